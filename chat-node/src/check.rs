@@ -15,16 +15,16 @@ use std::{
 use chat_protocol::{Capability, Line};
 use rustls::CertificateError;
 
-pub(crate) use tls::Tls;
-use tls::Trust;
+use tls::TlsConnector;
+pub(crate) use tls::TlsOptions;
 
 /// Options of the `chat-node check` command.
 #[derive(Clone, Debug)]
-pub(crate) struct Check {
+pub(crate) struct CheckOptions {
     /// The server's IRC address, as `host:port`.
     pub(crate) server: String,
     /// TLS options, or `None` to connect in plaintext.
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsOptions>,
     pub(crate) channel: String,
     /// Timeout for the entire check.
     pub(crate) timeout: Duration,
@@ -58,7 +58,7 @@ pub(crate) enum CheckError {
     #[error("{step}: the server closed the connection")]
     Closed { step: &'static str },
     #[error("{step}: the server replied: {line}")]
-    Refused { step: &'static str, line: String },
+    UnexpectedReply { step: &'static str, line: String },
     #[error("the server does not offer the capabilities {missing}")]
     Capabilities { missing: String },
     #[error("cannot write the report: {0}")]
@@ -67,7 +67,7 @@ pub(crate) enum CheckError {
 
 /// IRCv3 capabilities that the check requests. Message IDs and echoes confirm that the test message was
 /// stored.
-const CAPABILITIES: [&str; 4] = [
+const REQUIRED_CAPABILITIES: [&str; 4] = [
     Capability::MessageTags.name(),
     Capability::EchoMessage.name(),
     Capability::StandardReplies.name(),
@@ -78,45 +78,46 @@ const CAPABILITIES: [&str; 4] = [
 ///
 /// Right after a room becomes ready, its Service refuses connections until every Kubernetes node has seen the
 /// update.
-const REFUSED_FOR: Duration = Duration::from_secs(3);
+const CONNECT_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum length of an IRC line from the server, including its tags.
-const MAX_LINE_BYTES: usize = chat_protocol::wire_sizes::TAGS_BYTES + chat_protocol::wire_sizes::BODY_BYTES;
+const MAX_LINE_BYTES: usize =
+    chat_protocol::wire_sizes::MAX_TAGS_BYTES + chat_protocol::wire_sizes::MAX_BODY_BYTES;
 
 /// Runs the smoke test against a server, and writes a line to `report` after each completed step.
-pub(crate) fn run(check: &Check, report: &mut impl Write) -> Result<(), CheckError> {
+pub(crate) fn run(options: &CheckOptions, report: &mut impl Write) -> Result<(), CheckError> {
     let mut print_step = |text: String| writeln!(report, "{text}").map_err(CheckError::Report);
-    let deadline = Instant::now() + check.timeout;
+    let deadline = Instant::now() + options.timeout;
     let mut random = [0; 8];
     getrandom::fill(&mut random).map_err(|error| CheckError::Report(io::Error::other(error)))?;
     let number = u64::from_le_bytes(random);
     let nick = |guest: char| format!("guest-{:06x}{guest}", number & 0xff_ffff);
 
-    let trust = check.tls.as_ref().map(|tls| Trust::new(tls, &check.server)).transpose()?;
-    let mut sender = Guest::connect(check, trust.as_ref(), deadline)?;
+    let trust = options.tls.as_ref().map(|tls| TlsConnector::new(tls, &options.server)).transpose()?;
+    let mut sender = Guest::connect(options, trust.as_ref(), deadline)?;
     let over = if trust.is_some() { " over TLS" } else { "" };
-    print_step(format!("connected to {}{over}", check.server))?;
+    print_step(format!("connected to {}{over}", options.server))?;
     sender.register(&nick('a'))?;
-    let mut receiver = Guest::connect(check, trust.as_ref(), deadline)?;
+    let mut receiver = Guest::connect(options, trust.as_ref(), deadline)?;
     receiver.register(&nick('b'))?;
     print_step(format!("registered as {} and {}", nick('a'), nick('b')))?;
 
-    receiver.join(&check.channel)?;
-    sender.join(&check.channel)?;
-    print_step(format!("both joined {}", check.channel))?;
+    receiver.join(&options.channel)?;
+    sender.join(&options.channel)?;
+    print_step(format!("both joined {}", options.channel))?;
 
     let text = format!("check {number:016x}");
-    sender.send(&format!("@chatroom.dev/id=1 PRIVMSG {} :{text}", check.channel))?;
-    let echoed = sender.wait("waiting for the echo", |line| is_message(line, &text))?;
+    sender.send(&format!("@chatroom.dev/id=1 PRIVMSG {} :{text}", options.channel))?;
+    let echoed = sender.wait_for_line("waiting for the echo", |line| is_message(line, &text))?;
     print_step(format!(
         "message stored and acknowledged as {}",
         msgid(&echoed).unwrap_or_else(|| "?".to_owned())
     ))?;
-    let received =
-        receiver.wait("waiting for the message at the other guest", |line| is_message(line, &text))?;
+    let received = receiver
+        .wait_for_line("waiting for the message at the other guest", |line| is_message(line, &text))?;
     if msgid(&received) != msgid(&echoed) {
-        return Err(CheckError::Refused { step: "comparing the message's ids", line: received });
+        return Err(CheckError::UnexpectedReply { step: "comparing the message's ids", line: received });
     }
     print_step("the other guest received it".to_owned())?;
     sender.send("QUIT :checked")?;
@@ -147,7 +148,11 @@ struct Guest {
 }
 
 impl Guest {
-    fn connect(check: &Check, trust: Option<&Trust>, deadline: Instant) -> Result<Self, CheckError> {
+    fn connect(
+        check: &CheckOptions,
+        trust: Option<&TlsConnector>,
+        deadline: Instant,
+    ) -> Result<Self, CheckError> {
         let socket = Self::open_socket(check, deadline)?;
         let plaintext = set_timeouts(&socket, deadline).and_then(|()| socket.try_clone());
         let plaintext = plaintext.map_err(|source| step_error("connecting", source))?;
@@ -158,7 +163,7 @@ impl Guest {
         Ok(Self { reader: BufReader::new(stream), socket, deadline })
     }
 
-    fn open_socket(check: &Check, deadline: Instant) -> Result<TcpStream, CheckError> {
+    fn open_socket(check: &CheckOptions, deadline: Instant) -> Result<TcpStream, CheckError> {
         let server = check.server.clone();
         let addresses = match check.server.to_socket_addrs() {
             Ok(addresses) => addresses,
@@ -166,7 +171,7 @@ impl Guest {
         };
         let addresses: Vec<_> = addresses.collect();
         let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
-        let retry_until = deadline.min(Instant::now() + REFUSED_FOR);
+        let retry_until = deadline.min(Instant::now() + CONNECT_RETRY_TIMEOUT);
         loop {
             for address in &addresses {
                 match TcpStream::connect_timeout(address, remaining_time(deadline)) {
@@ -186,10 +191,10 @@ impl Guest {
         self.send("CAP LS 302")?;
         self.send(&format!("NICK {nick}"))?;
         self.send("USER check 0 * :chat-node check")?;
-        self.send(&format!("CAP REQ :{}", CAPABILITIES.join(" ")))?;
-        let reply = self.wait(step, |line| line.contains(" ACK ") || line.contains(" NAK "))?;
+        self.send(&format!("CAP REQ :{}", REQUIRED_CAPABILITIES.join(" ")))?;
+        let reply = self.wait_for_line(step, |line| line.contains(" ACK ") || line.contains(" NAK "))?;
         if reply.contains(" NAK ") {
-            return Err(CheckError::Capabilities { missing: CAPABILITIES.join(", ") });
+            return Err(CheckError::Capabilities { missing: REQUIRED_CAPABILITIES.join(", ") });
         }
         self.send("CAP END")?;
         self.wait_numeric(step, "001").map(drop)
@@ -210,16 +215,20 @@ impl Guest {
     }
 
     fn wait_numeric(&mut self, step: &'static str, numeric: &str) -> Result<String, CheckError> {
-        self.wait(step, |line| Line::parse(line.as_bytes()).is_ok_and(|line| line.verb == numeric))
+        self.wait_for_line(step, |line| Line::parse(line.as_bytes()).is_ok_and(|line| line.verb == numeric))
     }
 
     /// Reads lines until one satisfies `predicate`, and returns that line.
     ///
     /// Fails if the server sends `ERROR`, `FAIL` or an error numeric first.
-    fn wait(&mut self, step: &'static str, wanted: impl Fn(&str) -> bool) -> Result<String, CheckError> {
+    fn wait_for_line(
+        &mut self,
+        step: &'static str,
+        predicate: impl Fn(&str) -> bool,
+    ) -> Result<String, CheckError> {
         loop {
-            let line = self.read(step)?;
-            if wanted(&line) {
+            let line = self.read_line(step)?;
+            if predicate(&line) {
                 return Ok(line);
             }
             let Ok(parsed) = Line::parse(line.as_bytes()) else { continue };
@@ -228,17 +237,17 @@ impl Guest {
                     let token = parsed.params.last().copied().unwrap_or_default().to_owned();
                     self.send(&format!("PONG :{token}"))?;
                 }
-                "ERROR" | "FAIL" => return Err(CheckError::Refused { step, line }),
+                "ERROR" | "FAIL" => return Err(CheckError::UnexpectedReply { step, line }),
                 // 422 only means that there is no message of the day.
                 verb if verb.len() == 3 && matches!(verb.as_bytes()[0], b'4' | b'5') && verb != "422" => {
-                    return Err(CheckError::Refused { step, line });
+                    return Err(CheckError::UnexpectedReply { step, line });
                 }
                 _ => {}
             }
         }
     }
 
-    fn read(&mut self, step: &'static str) -> Result<String, CheckError> {
+    fn read_line(&mut self, step: &'static str) -> Result<String, CheckError> {
         let mut line = Vec::new();
         loop {
             if self.deadline <= Instant::now() {
@@ -258,7 +267,7 @@ impl Guest {
             }
             if line.len() > MAX_LINE_BYTES {
                 let line = "a line that is longer than the protocol allows".to_owned();
-                return Err(CheckError::Refused { step, line });
+                return Err(CheckError::UnexpectedReply { step, line });
             }
         }
     }

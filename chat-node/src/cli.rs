@@ -10,21 +10,21 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use contract::{
-    process::{self, BAD_CONFIGURATION},
+    process::{self, EXIT_BAD_CONFIGURATION},
     status::UnsafeRecoveryRequest,
 };
 
 use crate::{
-    accounts::password_text,
-    backup::{BackupError, list, restore, restore_history, take},
-    check::{self, Check, Tls},
+    accounts::scram_hash,
+    backup::{BackupError, create, list, restore, restore_history},
+    check::{self, CheckOptions, TlsOptions},
     config::{self, FileWatch, ListenerFlag, Overrides, RaftNodeFlags},
     logging,
     startup::{node, unsafe_recovery},
 };
 
 /// Exit code for a runtime failure. The error is printed to stderr.
-const FAILED: u8 = 1;
+const EXIT_FAILURE: u8 = 1;
 
 const AFTER_HELP: &str = "\
 Without a configuration file the defaults apply: IRC on port 6667, the web client and
@@ -51,12 +51,12 @@ struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    serve: Serve,
+    serve: ServeArguments,
 }
 
 #[derive(Args)]
 #[allow(rustdoc::broken_intra_doc_links, reason = "`[::]` is an address in the text of --help")]
-struct Serve {
+struct ServeArguments {
     /// Configuration file (YAML); docs/configuration.md lists its keys.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -115,7 +115,7 @@ enum Command {
     /// Test a server: join as two guests, send a message and wait for it; exit code 0 on success.
     Check(CheckArguments),
     /// Back up a running room to a directory or to S3, and delete expired backups.
-    Backup(take::Arguments),
+    Backup(create::Arguments),
     /// List the backups in a directory or in S3.
     Backups(list::Arguments),
     /// Restore a backup into the empty data directory or store of a new room, before its nodes start.
@@ -209,11 +209,11 @@ pub fn run() -> ExitCode {
     let _ = rustls::crypto::ring::default_provider().install_default();
     match command {
         Some(Command::Check(CheckArguments { server, tls, trust, name, channel, timeout })) => {
-            let tls = tls.then_some(Tls { trust, name });
-            let check = Check { server, tls, channel, timeout: Duration::from_secs(timeout) };
+            let tls = tls.then_some(TlsOptions { trust_file: trust, server_name: name });
+            let check = CheckOptions { server, tls, channel, timeout: Duration::from_secs(timeout) };
             match check::run(&check, &mut io::stdout().lock()) {
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => fail(FAILED, &error),
+                Err(error) => fail(EXIT_FAILURE, &error),
             }
         }
         Some(Command::UnsafeRecovery(UnsafeRecoveryArguments { node, member, gives_up })) => {
@@ -222,53 +222,55 @@ pub fn run() -> ExitCode {
                 .map(|(member, gives_up)| UnsafeRecoveryRequest { member, abandoned_cluster: gives_up });
             match unsafe_recovery::run(&node, request.as_ref(), &mut io::stdout().lock()) {
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => fail(FAILED, &error),
+                Err(error) => fail(EXIT_FAILURE, &error),
             }
         }
-        Some(Command::Backup(arguments)) => print(take::run(arguments)),
-        Some(Command::Backups(arguments)) => print(list::run(&arguments)),
+        Some(Command::Backup(arguments)) => print_result(create::run(arguments)),
+        Some(Command::Backups(arguments)) => print_result(list::run(&arguments)),
         Some(Command::Restore(RestoreArguments { restore, config, data, network, raft_node })) => {
             let overrides = Overrides { data, network, raft_node: raft_node.into(), ..Overrides::default() };
             match config::load(config.as_ref(), overrides) {
-                Ok(config) => print(restore::run(&restore, &config)),
-                Err(error) => fail(BAD_CONFIGURATION, &error),
+                Ok(config) => print_result(restore::run(&restore, &config)),
+                Err(error) => fail(EXIT_BAD_CONFIGURATION, &error),
             }
         }
-        Some(Command::RestoreHistory(arguments)) => print(restore_history::run(&arguments)),
-        Some(Command::HashPassword) => match password_text::run() {
+        Some(Command::RestoreHistory(arguments)) => print_result(restore_history::run(&arguments)),
+        Some(Command::HashPassword) => match scram_hash::prompt_and_hash() {
             Ok(hash) => {
                 println!("{hash}");
                 ExitCode::SUCCESS
             }
-            Err(error) => fail(FAILED, &error),
+            Err(error) => fail(EXIT_FAILURE, &error),
         },
         None => run_node(serve),
     }
 }
 
-fn run_node(serve: Serve) -> ExitCode {
-    let Serve { config, data, irc, web, admin, any_address, workers, network, raft_node } = serve;
+fn run_node(serve: ServeArguments) -> ExitCode {
+    let ServeArguments { config, data, irc, web, admin, any_address, workers, network, raft_node } = serve;
     let raft_node = raft_node.into();
     let overrides = Overrides { data, irc, web, admin, any_address, workers, network, raft_node };
     let file_watch = FileWatch::new(config.clone(), overrides.clone());
     let config = match config::load(config.as_ref(), overrides) {
         Ok(config) => config,
-        Err(error) => return fail(BAD_CONFIGURATION, &error),
+        Err(error) => return fail(EXIT_BAD_CONFIGURATION, &error),
     };
     logging::init(&config.telemetry);
     match node::run(&config, file_watch) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(if error.is_configuration_error() { BAD_CONFIGURATION } else { FAILED }, &error),
+        Err(error) => {
+            fail(if error.is_configuration_error() { EXIT_BAD_CONFIGURATION } else { EXIT_FAILURE }, &error)
+        }
     }
 }
 
-fn print(outcome: Result<String, BackupError>) -> ExitCode {
+fn print_result(outcome: Result<String, BackupError>) -> ExitCode {
     match outcome {
         Ok(text) => {
             println!("{text}");
             ExitCode::SUCCESS
         }
-        Err(error) => fail(FAILED, &error),
+        Err(error) => fail(EXIT_FAILURE, &error),
     }
 }
 

@@ -12,12 +12,12 @@ use std::{
 use contract::{
     config::{Listeners, LogConfig, NodeConfig, TcpListener, WebListener},
     text,
-    yaml::Mistake,
+    yaml::YamlError,
 };
 
 pub(crate) use self::file_watch::FileWatch;
 use self::{
-    rules::{AND, check},
+    rules::{KEY_SEPARATOR, validate},
     yaml_error::explain,
 };
 
@@ -75,21 +75,22 @@ pub(crate) enum ConfigError {
 pub(crate) fn load(file: Option<&PathBuf>, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
     let Some(path) = file else { return from_text(None, "", overrides) };
     let file = path.display().to_string();
-    let text = read(path).map_err(|reason| ConfigError::Unreadable { file: file.clone(), reason })?;
+    let text = read_file(path).map_err(|reason| ConfigError::Unreadable { file: file.clone(), reason })?;
     from_text(Some(&file), &text, overrides)
 }
 
 fn from_text(file: Option<&str>, text: &str, overrides: Overrides) -> Result<NodeConfig, ConfigError> {
     let mut config = parse(file.unwrap_or("command line"), text)?;
-    let flags = overrides.flags();
-    apply(&mut config, overrides);
-    check(&config).map_err(|(keys, reason)| locate_error(file.map(str::to_owned), &flags, &keys, reason))?;
+    let flags = overrides.overridden_keys();
+    apply_overrides(&mut config, overrides);
+    validate(&config)
+        .map_err(|(keys, reason)| locate_error(file.map(str::to_owned), &flags, &keys, reason))?;
     Ok(config)
 }
 
 impl Overrides {
     /// Returns a `(configuration key, flag name)` pair for each override that is set.
-    fn flags(&self) -> Vec<(&'static str, &'static str)> {
+    fn overridden_keys(&self) -> Vec<(&'static str, &'static str)> {
         let Self { data, irc, web, admin, any_address: _, workers, network, raft_node } = self;
         let RaftNodeFlags { name, advertise, host: _, zone: _ } = raft_node;
         [
@@ -110,21 +111,25 @@ impl Overrides {
 
 /// Builds a validation error that points to the flag or file where each invalid key was set.
 ///
-/// `keys` contains one key, or several keys joined by [`AND`].
+/// `keys` contains one key, or several keys joined by [`KEY_SEPARATOR`].
 fn locate_error(file: Option<String>, flags: &[(&str, &str)], keys: &str, reason: String) -> ConfigError {
     let flag_of = |key: &str| {
         let key = key.strip_suffix(".address").unwrap_or(key);
         flags.iter().find(|(overridden, _)| *overridden == key).map(|(_, flag)| *flag)
     };
-    let all_flags = keys.split(AND).all(|key| flag_of(key).is_some());
-    let key = keys.split(AND).map(|key| flag_of(key).unwrap_or(key)).collect::<Vec<_>>().join(AND);
+    let all_flags = keys.split(KEY_SEPARATOR).all(|key| flag_of(key).is_some());
+    let key = keys
+        .split(KEY_SEPARATOR)
+        .map(|key| flag_of(key).unwrap_or(key))
+        .collect::<Vec<_>>()
+        .join(KEY_SEPARATOR);
     match file.filter(|_| !all_flags) {
         Some(file) => ConfigError::Invalid { file, key, reason },
         None => ConfigError::InvalidFlag { key, reason },
     }
 }
 
-fn read(path: &PathBuf) -> Result<String, String> {
+fn read_file(path: &PathBuf) -> Result<String, String> {
     let file = fs::File::open(path).map_err(|error| error.to_string())?;
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
@@ -146,13 +151,13 @@ fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {
         })
     });
     parsed.map_err(|error| {
-        let Mistake { key, mut reason, line } = explain(text, &path, &error);
+        let YamlError { key, mut reason, line } = explain(text, &path, &error);
         reason.extend(line.map(|line| format!(" (line {line})")));
         ConfigError::Invalid { file: file.to_owned(), key, reason }
     })
 }
 
-fn apply(config: &mut NodeConfig, overrides: Overrides) {
+fn apply_overrides(config: &mut NodeConfig, overrides: Overrides) {
     let Overrides { data, irc, web, admin, any_address, workers, network, raft_node } = overrides;
     // Do this first, so that addresses given as flags are used unchanged.
     if let Some(any_address) = any_address {
@@ -223,7 +228,7 @@ mod tests {
     use super::*;
 
     /// Loads `text` as an invalid configuration file and returns the error message.
-    fn refused(text: &str) -> String {
+    fn load_error(text: &str) -> String {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.yaml");
         fs::write(&path, text).expect("written");
@@ -249,10 +254,12 @@ mod tests {
             let config = parse("node.yaml", &format!("listeners: {{irc: {off}}}")).expect(off);
             assert_eq!(config.listeners.irc, None);
         }
-        assert!(refused("listeners: {web: on}").contains("listeners.web: must be an IP address and a port"));
+        assert!(
+            load_error("listeners: {web: on}").contains("listeners.web: must be an IP address and a port")
+        );
         assert_eq!(parse("node.yaml", "# Old Mac\rnetwork: office\r").expect("valid").network, "office");
         for channel in ["name: #lounge", "#lounge", "name: #lounge\n      topic: Hello"] {
-            let error = refused(&format!("chat:\n  channels:\n    - {channel}\n"));
+            let error = load_error(&format!("chat:\n  channels:\n    - {channel}\n"));
             assert!(
                 error.contains("chat.channels[0].name: is missing") && error.contains("quotes"),
                 "{error}"
@@ -299,7 +306,7 @@ mod tests {
             ("drainDeadline: 0s", "drainDeadline: "),
             ("telemetry: {level: loud}", "telemetry.level: "),
         ] {
-            let error = refused(text);
+            let error = load_error(text);
             assert!(error.contains(key), "{text}: {error}");
         }
     }
@@ -351,7 +358,7 @@ mod tests {
             ),
             ("hello", "the file: must be keys with values, such as `key: value` (line 1)"),
         ] {
-            let error = refused(text);
+            let error = load_error(text);
             let (_, message) = error.split_once("node.yaml: ").expect("names the file");
             assert_eq!(message, expected, "{text}");
         }
@@ -379,7 +386,7 @@ mod tests {
 
     #[test]
     fn broken_yaml_and_missing_files_are_reported() {
-        assert!(refused("a: [").contains("line"), "{}", refused("a: ["));
+        assert!(load_error("a: [").contains("line"), "{}", load_error("a: ["));
         let missing = PathBuf::from("no/such/file.yaml");
         let error = load(Some(&missing), Overrides::default()).expect_err("missing").to_string();
         assert!(error.contains("no/such/file.yaml") && error.contains("No such file"), "{error}");

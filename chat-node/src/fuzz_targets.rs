@@ -7,7 +7,7 @@ use std::{
     net::IpAddr,
 };
 
-use chat_protocol::wire_sizes::CLIENT_LINE_BYTES;
+use chat_protocol::wire_sizes::MAX_CLIENT_LINE_BYTES;
 use hyper::{
     HeaderMap, StatusCode,
     header::{HOST, HeaderValue, ORIGIN},
@@ -18,13 +18,13 @@ use tungstenite::{Message, WebSocket, protocol::Role};
 
 pub use crate::accounts::identity_provider::fuzz_target::identity_token;
 use crate::{
-    accounts::password_text,
+    accounts::scram_hash,
     listeners::{
         forwarded, http,
-        origin::Origins,
+        origin::OriginPolicy,
         proxy_protocol,
         trusted_proxies::{Client, TrustedProxies},
-        web::{self, Answer},
+        web::{self, RequestOutcome},
     },
     worker::websocket::{self, Decoder, Received, Violation},
 };
@@ -48,12 +48,12 @@ pub fn websocket_frames(input: &[u8]) {
         };
         match payload {
             Payload::Message(bytes) | Payload::Ping(bytes) => assert_eq!(bytes, expected),
-            Payload::TooLong => assert!(expected.len() > CLIENT_LINE_BYTES),
+            Payload::TooLong => assert!(expected.len() > MAX_CLIENT_LINE_BYTES),
             Payload::Pong => {}
         }
     }
     if let Err(violation) = end {
-        websocket::close(violation.code(), &String::from_utf8_lossy(input));
+        websocket::encode_close(violation.code(), &String::from_utf8_lossy(input));
     }
 }
 
@@ -74,7 +74,7 @@ fn decode_frames(input: &[u8], read_bytes: usize) -> (Vec<Payload>, Result<Optio
         while let Some(received) = decoder.next(&mut read).transpose() {
             payloads.push(match received {
                 Ok(Received::Message(bytes)) => Payload::Message(bytes.to_vec()),
-                Ok(Received::Ping(bytes)) => Payload::Ping(websocket::pong(bytes).split_off(2)),
+                Ok(Received::Ping(bytes)) => Payload::Ping(websocket::encode_pong(bytes).split_off(2)),
                 Ok(Received::Pong) => Payload::Pong,
                 Ok(Received::TooLong) => Payload::TooLong,
                 Ok(Received::Close(code)) => return (payloads, Ok(code)),
@@ -112,10 +112,10 @@ pub async fn http_requests(input: &[u8]) {
     client.write_all(input).await.expect("the buffer holds the input");
     let serve = http::serve(server, |request| {
         let headers = request.headers();
-        check_forwarded(headers);
-        future::ready(match web::answer(&request, Origins::default(), web::RoomInfo::default) {
-            Answer::Respond(response) => response,
-            Answer::Upgrade(response, _) => {
+        assert_address_not_spoofable(headers);
+        future::ready(match web::handle_request(&request, OriginPolicy::default(), web::RoomInfo::default) {
+            RequestOutcome::Respond(response) => response,
+            RequestOutcome::Upgrade(response, _) => {
                 assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
                 if let Some(origin) = headers.get(ORIGIN) {
                     let own = [b"://", headers[HOST].as_bytes()].concat().to_ascii_lowercase();
@@ -137,15 +137,15 @@ pub async fn http_requests(input: &[u8]) {
 }
 
 /// Asserts that client-supplied headers cannot override the address that a trusted proxy appends.
-fn check_forwarded(headers: &HeaderMap) {
+fn assert_address_not_spoofable(headers: &HeaderMap) {
     let trusted = TrustedProxies::new(vec!["10.0.0.0/8".parse().expect("a network")]);
     let proxy = Client { address: IpAddr::from([10, 0, 0, 1]), secure: false };
-    let _ = forwarded::client(headers, proxy, &trusted);
+    let _ = forwarded::identify_client(headers, proxy, &trusted);
     for (name, hop) in [("forwarded", "for=203.0.113.99"), ("x-forwarded-for", "203.0.113.99")] {
         let mut headers = headers.clone();
         headers.append(name, HeaderValue::from_static(hop));
         headers.append("x-forwarded-proto", HeaderValue::from_static("http"));
-        if let Ok(client) = forwarded::client(&headers, proxy, &trusted) {
+        if let Ok(client) = forwarded::identify_client(&headers, proxy, &trusted) {
             assert_eq!(client, Client { address: IpAddr::from([203, 0, 113, 99]), secure: false });
         }
     }
@@ -156,7 +156,8 @@ fn check_forwarded(headers: &HeaderMap) {
 /// Bytes after the header must not affect the result, and a truncated header must be reported as incomplete.
 pub fn proxy_header(input: &[u8]) {
     let parse = |bytes| {
-        proxy_protocol_rs::parse(bytes).map(|(header, length)| (proxy_protocol::client(&header), length))
+        proxy_protocol_rs::parse(bytes)
+            .map(|(header, length)| (proxy_protocol::client_from_header(&header), length))
     };
     let Ok((client, length)) = parse(input) else { return };
     assert_eq!(parse(&input[..length]).ok(), Some((client, length)));
@@ -167,6 +168,6 @@ pub fn proxy_header(input: &[u8]) {
 
 /// Fuzzes the parser for password hashes in managed account files.
 pub fn password_hash(input: &[u8]) {
-    let keys = contract::text::decode(input).and_then(|text| password_text::parse(&text));
+    let keys = contract::text::decode(input).and_then(|text| scram_hash::parse(&text));
     assert!(keys.is_none_or(|keys| keys.iterations > 0));
 }

@@ -8,8 +8,8 @@
 //! has any other kind of object depends only on immutable fields of its spec.
 
 mod backup;
+mod failed_write;
 mod hibernation;
-mod obstacle;
 mod secrets;
 
 use std::sync::Arc;
@@ -44,10 +44,10 @@ use crate::{
     },
     validate::Room,
 };
-use obstacle::WriteResult;
+use failed_write::WriteResult;
 use secrets::MissingCertificates;
 
-pub use obstacle::{Cause, Obstacle, Purpose};
+pub use failed_write::{FailedWrite, FailureCause, ObjectPurpose};
 
 /// Result of applying a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -68,9 +68,9 @@ pub struct Outcome {
     /// accepted.
     pub is_duplicate_request: bool,
     /// Writes that failed or were skipped, each with its cause.
-    pub obstacles: Vec<Obstacle>,
+    pub failed_writes: Vec<FailedWrite>,
     /// The API server's rejection of a request to expand a PersistentVolumeClaim, if any.
-    pub volume_expansion_rejected: Option<Rejection>,
+    pub rejected_expansion: Option<Rejection>,
     /// Whether clients are being moved between chat nodes to balance the load.
     pub is_rebalancing: bool,
     /// A request that a chat node rejected or did not receive.
@@ -165,7 +165,7 @@ fn needs_no_new_pod(step: &Step) -> bool {
         step,
         Step::Bootstrap { .. }
             | Step::UnsafeRecovery { .. }
-            | Step::MarkRestored { .. }
+            | Step::MarkRestoredClaimUsed { .. }
             | Step::SetClaimOwners { .. }
             | Step::ExpandVolume { .. }
             | Step::WithdrawExpansion { .. }
@@ -183,7 +183,7 @@ pub async fn write_scale(
     chat_room: &ChatRoom,
     replicas: i32,
 ) -> Result<bool, Error> {
-    if !crate::outdated_crds::is_current(client, chat_room).await? {
+    if !crate::outdated_crds::is_crd_current(client, chat_room).await? {
         return Ok(false);
     }
     let ObjectMeta { name, namespace, uid, resource_version, .. } = chat_room.metadata.clone();
@@ -267,15 +267,15 @@ impl Writer<'_> {
             Arc::make_mut(config_map).annotations_mut().remove(names::CERTIFICATES_HASH_ANNOTATION);
         }
         let account =
-            self.write(Purpose::Chat, service_account, existing.service_account.as_deref(), None).await;
-        let config = self.write(Purpose::Chat, config_map, existing.config_map.as_deref(), None).await;
+            self.write(ObjectPurpose::Chat, service_account, existing.service_account.as_deref(), None).await;
+        let config = self.write(ObjectPurpose::Chat, config_map, existing.config_map.as_deref(), None).await;
         for target in &changes.delete_network_policies {
             self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
         }
         let policy =
-            self.write(Purpose::Chat, network_policy, existing.network_policy.as_deref(), None).await;
+            self.write(ObjectPurpose::Chat, network_policy, existing.network_policy.as_deref(), None).await;
         let store_policy = self
-            .write(Purpose::Chat, store_network_policy, existing.store_network_policy.as_deref(), None)
+            .write(ObjectPurpose::Chat, store_network_policy, existing.store_network_policy.as_deref(), None)
             .await;
 
         if let Some(store) = room.managed_store()
@@ -283,8 +283,11 @@ impl Writer<'_> {
         {
             match generate_password() {
                 Ok(password) => {
-                    self.create_missing_secret(Purpose::Chat, &build::store_secret(room, store, &password))
-                        .await;
+                    self.create_missing_secret(
+                        ObjectPurpose::Chat,
+                        &build::store_secret(room, store, &password),
+                    )
+                    .await;
                 }
                 Err(bug) => self.error = Some(bug),
             }
@@ -298,20 +301,31 @@ impl Writer<'_> {
             unadopted_secret = Some(format!("Secret {}", store.secret));
         }
         let store_service =
-            self.write(Purpose::Chat, store_service, existing.store_service.as_deref(), None).await;
+            self.write(ObjectPurpose::Chat, store_service, existing.store_service.as_deref(), None).await;
         // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
         let store_blocker = account
             .missing()
             .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
             .or(unadopted_secret.as_deref());
         let store = self
-            .write(Purpose::Chat, store_stateful_set, existing.store_stateful_set.as_deref(), store_blocker)
+            .write(
+                ObjectPurpose::Chat,
+                store_stateful_set,
+                existing.store_stateful_set.as_deref(),
+                store_blocker,
+            )
             .await;
 
-        let peers = self.write(Purpose::Chat, peer_service, existing.peer_service.as_deref(), None).await;
-        self.write(Purpose::Chat, client_service, existing.client_service.as_deref(), None).await;
-        self.write(Purpose::Maintenance, disruption_budget, existing.disruption_budget.as_deref(), None)
-            .await;
+        let peers =
+            self.write(ObjectPurpose::Chat, peer_service, existing.peer_service.as_deref(), None).await;
+        self.write(ObjectPurpose::Chat, client_service, existing.client_service.as_deref(), None).await;
+        self.write(
+            ObjectPurpose::Maintenance,
+            disruption_budget,
+            existing.disruption_budget.as_deref(),
+            None,
+        )
+        .await;
         // A Service that has the store's name but belongs to someone else would receive the store's password.
         let log_blocker = account.missing().or(config.missing_or_outdated()).or(store_service.missing());
         let nodes_blocker = log_blocker
@@ -321,10 +335,11 @@ impl Writer<'_> {
         if nodes_blocker.is_none() {
             self.announce_hibernation(&changes.hibernation_notices).await;
         }
-        let stateful_set =
-            self.write(Purpose::Chat, stateful_set, existing.stateful_set.as_deref(), nodes_blocker).await;
+        let stateful_set = self
+            .write(ObjectPurpose::Chat, stateful_set, existing.stateful_set.as_deref(), nodes_blocker)
+            .await;
         let deployment =
-            self.write(Purpose::Chat, deployment, existing.deployment.as_deref(), nodes_blocker).await;
+            self.write(ObjectPurpose::Chat, deployment, existing.deployment.as_deref(), nodes_blocker).await;
         self.outcome.config_written = config == WriteResult::Changed;
         self.outcome.store_written = store == WriteResult::Changed;
         self.outcome.workload_written =
@@ -342,7 +357,7 @@ impl Writer<'_> {
     /// - `blocked_by` is set. It names a dependency that could not be written.
     async fn write<K>(
         &mut self,
-        purpose: Purpose,
+        purpose: ObjectPurpose,
         desired: Option<Arc<K>>,
         existing: Option<&K>,
         blocked_by: Option<&str>,
@@ -362,13 +377,13 @@ impl Writer<'_> {
             WriteResult::Missing(key.clone())
         };
         if self.foreign_objects.contains(&namespaced_key) {
-            let cause = Cause::NameTaken;
-            self.outcome.obstacles.push(Obstacle { object: namespaced_key, part: purpose, cause });
+            let cause = FailureCause::NameTaken;
+            self.outcome.failed_writes.push(FailedWrite { object: namespaced_key, purpose, cause });
             return unwritten;
         }
         if let Some(dependency) = blocked_by {
-            let cause = Cause::BlockedBy(dependency.to_owned());
-            self.outcome.obstacles.push(Obstacle { object: key, part: purpose, cause });
+            let cause = FailureCause::BlockedBy(dependency.to_owned());
+            self.outcome.failed_writes.push(FailedWrite { object: key, purpose, cause });
             return unwritten;
         }
         self.metrics.count_write(&kind);
@@ -393,16 +408,16 @@ impl Writer<'_> {
 
     /// Records a failed write in the outcome. If the error may be transient, also stores it so that the
     /// reconcile is retried.
-    fn record_failure(&mut self, purpose: Purpose, kind: &str, name: &str, error: kube::Error) {
+    fn record_failure(&mut self, purpose: ObjectPurpose, kind: &str, name: &str, error: kube::Error) {
         let cause = match (rejection_message(&error), &error) {
-            (Some(message), _) => Cause::Rejected(message),
-            (None, kube::Error::Api(status)) => Cause::Failed(status.message.clone()),
-            (None, error) => Cause::Failed(error.to_string()),
+            (Some(message), _) => FailureCause::Rejected(message),
+            (None, kube::Error::Api(status)) => FailureCause::Failed(status.message.clone()),
+            (None, error) => FailureCause::Failed(error.to_string()),
         };
-        if let Cause::Failed(_) = cause {
+        if let FailureCause::Failed(_) = cause {
             self.error.get_or_insert(Error::write(kind, name, error));
         }
-        self.outcome.obstacles.push(Obstacle { object: format!("{kind} {name}"), part: purpose, cause });
+        self.outcome.failed_writes.push(FailedWrite { object: format!("{kind} {name}"), purpose, cause });
     }
 
     /// Returns whether a write to an existing object succeeded, and records the failure otherwise.
@@ -413,7 +428,7 @@ impl Writer<'_> {
         match result {
             Ok(_) => return true,
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
-            Err(error) => self.record_failure(Purpose::Maintenance, kind, &target.name, error),
+            Err(error) => self.record_failure(ObjectPurpose::Maintenance, kind, &target.name, error),
         }
         false
     }
@@ -426,7 +441,7 @@ impl Writer<'_> {
             Ok(true) => self.outcome.written.push(format!("replicas of ChatRoom {name}")),
             Ok(false) => {}
             Err(Error::Transient { source, .. }) => {
-                self.record_failure(Purpose::Maintenance, "replicas of ChatRoom", &name, source);
+                self.record_failure(ObjectPurpose::Maintenance, "replicas of ChatRoom", &name, source);
             }
             Err(bug) => self.error = Some(bug),
         }
@@ -456,13 +471,13 @@ impl Writer<'_> {
                 self.delete::<StatefulSet>("StatefulSet", target, DeleteParams::orphan()).await
             }
             Step::ExpandVolume { target, size } => self.expand_volume(target, size).await,
-            Step::WithdrawExpansion { target, size } => self.withdraw_expansion(target, size).await,
+            Step::WithdrawExpansion { target, size } => self.cancel_expansion(target, size).await,
             Step::MarkAdditional { target } => {
-                let mark = serde_json::json!({"labels": {names::ADDITIONAL_LABEL: "true"}});
+                let mark = serde_json::json!({"labels": {names::REPLACEMENT_POD_LABEL: "true"}});
                 self.patch_metadata::<Pod>("Pod", target, mark).await
             }
-            Step::MarkRestored { target } => {
-                self.annotate_claim(target, serde_json::json!({names::USED_CLAIM_ANNOTATION: target.uid}))
+            Step::MarkRestoredClaimUsed { target } => {
+                self.annotate_claim(target, serde_json::json!({names::PVC_IN_USE_ANNOTATION: target.uid}))
                     .await
             }
             Step::SetClaimOwners { claims, .. } => self.set_claim_owners(claims).await,
@@ -483,7 +498,7 @@ impl Writer<'_> {
         }
         // Send the requests concurrently, because each request assumes how many clients the other nodes keep.
         join_all(relocations.iter().map(async |Relocation { pod, uid, request, is_due: _ }| {
-            match self.caches.node_monitor.request(uid, NodeRequest::MoveClients(request)).await {
+            match self.caches.node_monitor.send_request(uid, NodeRequest::MoveClients(request)).await {
                 Ok(_) => {
                     tracing::info!(
                         pod,
@@ -502,7 +517,7 @@ impl Writer<'_> {
     /// Sends a request to a chat node and returns whether the node accepted it. A failure is recorded in the
     /// outcome, and a later reconcile retries the request.
     async fn send_request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
-        match self.caches.node_monitor.request(uid, request).await {
+        match self.caches.node_monitor.send_request(uid, request).await {
             Ok(is_new) => {
                 self.outcome.is_duplicate_request = !is_new;
                 true
@@ -589,9 +604,9 @@ impl Writer<'_> {
     ///
     /// Kubernetes before 1.32 rejects the change. In that case the larger request stays, and the operator
     /// does not retry.
-    async fn withdraw_expansion(&mut self, target: &Target, size: &str) -> bool {
+    async fn cancel_expansion(&mut self, target: &Target, size: &str) -> bool {
         let is_withdrawn = self.expand_volume(target, size).await;
-        if let Some(Rejection { object, message }) = self.outcome.volume_expansion_rejected.take() {
+        if let Some(Rejection { object, message }) = self.outcome.rejected_expansion.take() {
             tracing::warn!(
                 object,
                 message,
@@ -617,7 +632,7 @@ impl Writer<'_> {
         let result = claims.patch(&target.name, &params, &Patch::Merge(patch)).await;
         if let Some(message) = result.as_ref().err().and_then(rejection_message) {
             let object = format!("PersistentVolumeClaim {}", target.name);
-            self.outcome.volume_expansion_rejected = Some(Rejection { object, message });
+            self.outcome.rejected_expansion = Some(Rejection { object, message });
             return false;
         }
         self.check_write_result("PersistentVolumeClaim", target, result)

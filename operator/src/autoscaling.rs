@@ -23,7 +23,7 @@ use crate::{
     apply::write_scale,
     controller::Context,
     names::room_key,
-    observe::{StoredRoom, managed_by_another},
+    observe::{StoredRoom, find_other_operator},
     quantity,
     report::{condition_types, events},
     schedule::Schedule,
@@ -48,14 +48,14 @@ pub struct Autoscalers(Mutex<BTreeMap<String, RoomAutoscaler>>);
 #[derive(Debug, Default)]
 struct RoomAutoscaler {
     autoscaler: Autoscaler,
-    last: Option<ScalingDecision>,
+    last_decision: Option<ScalingDecision>,
 }
 
 impl Autoscalers {
     /// Returns the latest scaling decision for a room, or `None` if there has been none since this operator
     /// became the leader.
     pub fn last_decision(&self, room: &str) -> Option<ScalingDecision> {
-        self.lock().get(room)?.last.clone()
+        self.lock().get(room)?.last_decision.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RoomAutoscaler>> {
@@ -78,10 +78,10 @@ pub async fn run(context: &Context) -> Infallible {
         if scaled.is_empty() {
             continue;
         }
-        let mut loads = context.caches.node_monitor.loads();
+        let mut loads = context.caches.node_monitor.loads_by_room();
         for room in scaled {
             let nodes = loads.remove(&object_ref(room)).unwrap_or_default();
-            scale(context, room, nodes, start.elapsed()).await;
+            autoscale_room(context, room, nodes, start.elapsed()).await;
         }
     }
 }
@@ -100,12 +100,12 @@ fn object_ref(room: &ChatRoom) -> ObjectRef<StoredRoom> {
     ObjectRef::new(&room.name_any()).within(&room.namespace().unwrap_or_default())
 }
 
-async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now: Duration) {
+async fn autoscale_room(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now: Duration) {
     let now_utc = Timestamp::now();
     let policy = policy(&room.spec).map(|policy| with_scheduled_minimum(policy, &room.spec, now_utc));
     let Some((policy, replicas)) = policy.zip(room.spec.replicas) else { return };
     let namespace = room.metadata.namespace.as_deref().unwrap_or_default();
-    if !room.has_current_revision() || managed_by_another(&context.caches, namespace).await.is_some() {
+    if !room.has_current_revision() || find_other_operator(&context.caches, namespace).await.is_some() {
         return;
     }
     let observation = Observation {
@@ -117,7 +117,7 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     let (decision, last) = {
         let mut states = context.autoscalers.lock();
         let state = states.entry(key.clone()).or_default();
-        (state.autoscaler.decide(&policy, &observation, now), state.last.clone())
+        (state.autoscaler.decide(&policy, &observation, now), state.last_decision.clone())
     };
     let to = i32::try_from(decision.replicas).unwrap_or(i32::MAX);
     if to < replicas && is_in_scale_down_cooldown(room, last.as_ref(), now_utc) {
@@ -145,9 +145,9 @@ async fn scale(context: &Context, room: &ChatRoom, nodes: Vec<Option<Load>>, now
     let decision =
         ScalingDecision { at: Time(Timestamp::now()), from: replicas, to, reason: decision.reason };
     if let Some(state) = context.autoscalers.lock().get_mut(&key) {
-        state.last = Some(decision);
+        state.last_decision = Some(decision);
     }
-    context.caches.node_monitor.trigger(object_ref(room));
+    context.caches.node_monitor.trigger_reconcile(object_ref(room));
     let event = events::event(EventType::Normal, "Autoscaled", "Scale", &note);
     events::publish(&context.client, room, vec![event]).await;
 }

@@ -16,7 +16,8 @@ pub struct Backoff {
 }
 
 /// Backoff for retrying essential API server requests, such as those at startup.
-pub const API_SERVER: Backoff = Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(10) };
+pub const API_SERVER_BACKOFF: Backoff =
+    Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(10) };
 
 impl Backoff {
     /// Returns the retry delay, given the number of earlier consecutive `failures`. Jitter scales the delay

@@ -36,7 +36,7 @@ pub struct RunOptions {
     pub default_node_image: Option<String>,
     /// Container image of the data store that the operator runs for rooms with `store.managed`. It must have
     /// `redis-server` in its PATH, as the Valkey and Redis images do.
-    #[arg(long, env = "STORE_IMAGE", value_name = "IMAGE", default_value = names::STORE_IMAGE, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, env = "STORE_IMAGE", value_name = "IMAGE", default_value = names::DEFAULT_STORE_IMAGE, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub store_image: String,
     /// Image that runs ChatExperiments. It must contain `chatctl`, as the operator's own image does. If
     /// unset, experiments are not run.
@@ -44,7 +44,7 @@ pub struct RunOptions {
     pub experiment_image: Option<String>,
     /// Name of the RBAC role that allows experiment pods to create rooms. It can be a ClusterRole, or a Role
     /// in each watched namespace.
-    #[arg(long, env = "EXPERIMENT_ROLE", value_name = "NAME", default_value = names::EXPERIMENT_ROLE)]
+    #[arg(long, env = "EXPERIMENT_ROLE", value_name = "NAME", default_value = names::DEFAULT_EXPERIMENT_ROLE)]
     pub experiment_role: String,
     /// Time to wait between rooms when an operator upgrade rolls them out one at a time, such as 5m. Changes
     /// to a room's own spec are not delayed.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contract::status::{Cluster, Group, Member, Membership, NodeStatus};
+use contract::status::{Cluster, Member, Membership, NodeStatus, RaftGroup};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
@@ -81,7 +81,7 @@ pub struct ClusterView<'a> {
     pub directory_report: Option<&'a Cluster>,
     /// Raft group of each shard as reported by its leader, keyed by shard number. Shards without a
     /// majority-confirmed leader are omitted.
-    groups: BTreeMap<u16, &'a Group>,
+    groups: BTreeMap<u16, &'a RaftGroup>,
     /// Name of the room.
     pub room: String,
 }
@@ -122,7 +122,7 @@ fn reported_cluster<'a>(node: &ClusterNode<'a>, cluster_id: Option<&str>) -> Opt
     (participates && Some(reported.id.as_str()) == cluster_id).then_some(reported)
 }
 
-fn is_leader_confirmed(group: &Group, reports: &[(&str, &Cluster)]) -> bool {
+fn is_leader_confirmed(group: &RaftGroup, reports: &[(&str, &Cluster)]) -> bool {
     let agrees = |id: &str| {
         let reported = reports.iter().find(|(reporter, _)| *reporter == id);
         reported
@@ -199,7 +199,11 @@ impl<'a> ClusterView<'a> {
     /// Returns a message that explains why a shard is not fully replicated, or `None` if all shards are.
     ///
     /// The health of `ignored_member` is not checked, because that member is about to be removed.
-    pub fn redundancy_gap(&self, stateful: &Stateful, ignored_member: Option<&str>) -> Option<String> {
+    pub fn describe_under_replication(
+        &self,
+        stateful: &Stateful,
+        ignored_member: Option<&str>,
+    ) -> Option<String> {
         if let Some(shard) = self.first_without_leader(stateful) {
             return Some(format!(
                 "{} has no leader confirmed by a majority of its voters",
@@ -240,7 +244,7 @@ impl<'a> ClusterView<'a> {
     /// it.
     fn expected_voters(&self, stateful: &Stateful) -> usize {
         let agreed = self.directory_report.and_then(|directory| directory.tolerate);
-        2 * usize::from(agreed.unwrap_or(stateful.tolerate).min(stateful.tolerate)) + 1
+        2 * usize::from(agreed.unwrap_or(stateful.effective_tolerance).min(stateful.effective_tolerance)) + 1
     }
 
     /// Returns the number of simultaneous host failures that the room can currently survive.
@@ -254,7 +258,7 @@ impl<'a> ClusterView<'a> {
         self.groups.values().map(|group| self.group_tolerated_failures(group)).min().flatten()
     }
 
-    fn group_tolerated_failures(&self, group: &'a Group) -> Option<i32> {
+    fn group_tolerated_failures(&self, group: &'a RaftGroup) -> Option<i32> {
         let mut voters_per_host: BTreeMap<&str, usize> = BTreeMap::new();
         for id in group.voters.iter().filter(|id| self.is_caught_up(group, id)) {
             // All voters whose host is unknown are assumed to share one host, which is the worst
@@ -270,7 +274,10 @@ impl<'a> ClusterView<'a> {
             survived = Some(survived.map_or(0, |count: i32| count + 1));
             remaining_voters -= hosts.pop().unwrap_or(remaining_voters);
         }
-        Some(survived?.min(self.hosts_with_history(group).saturating_sub(1).try_into().unwrap_or(i32::MAX)))
+        Some(
+            survived?
+                .min(self.count_hosts_with_history(group).saturating_sub(1).try_into().unwrap_or(i32::MAX)),
+        )
     }
 
     /// Returns whether every shard keeps a quorum of up-to-date voters without the dead member `id`.
@@ -287,8 +294,8 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether a voter is alive and has caught up with the group's log. The leader always counts as
     /// caught up.
-    fn is_caught_up(&self, group: &Group, id: &str) -> bool {
-        (group.leader == id || group.current.iter().any(|current| current == id))
+    fn is_caught_up(&self, group: &RaftGroup, id: &str) -> bool {
+        (group.leader == id || group.caught_up.iter().any(|current| current == id))
             && self.member(id).is_some_and(|member| self.is_alive(member))
     }
 

@@ -23,12 +23,12 @@ use crate::{
     metrics::Metrics,
     names::room_key,
     nodes::NodeView,
-    observe::{Caches, Observed, OtherOperator, StoredRoom, managed_by_another, observe},
+    observe::{Caches, Observed, OtherOperator, StoredRoom, find_other_operator, observe},
     outdated_crds,
     plan::{StatefulView, plan, settings, storage, upgrade},
     report::{
         self, condition_types, events, report,
-        status::{ReconcileResult, next_status_change, status},
+        status::{ReconcileResult, next_status_change_at, status},
         unverified,
     },
     upgrades::{RolloutWait, UpgradeQueue},
@@ -40,30 +40,30 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(120) };
 /// Requeue delay while waiting for a chat node's first status report. The report itself triggers a reconcile,
 /// so this delay is only a fallback for a lost trigger.
-const REQUEUE_FIRST_STATUS: Duration = Duration::from_secs(5);
+const FIRST_STATUS_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Requeue delay while an object that the room needs has a name conflict with an object that the room does
 /// not own.
-const REQUEUE_FOREIGN_OBJECTS: Duration = Duration::from_secs(15);
+const NAME_CONFLICT_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a pod waits for a Kubernetes node. Kubernetes nodes are not watched, so a
 /// change of their taints triggers no reconcile.
-const REQUEUE_KUBERNETES_NODES: Duration = Duration::from_secs(15);
+const KUBERNETES_NODE_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while Kubernetes fails to create pods or a backup Job, or rejects a write. Polling is needed
 /// because events and quotas are not watched.
-const REQUEUE_REJECTED_OBJECTS: Duration = Duration::from_secs(15);
+const REJECTED_OBJECT_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a new PVC waits for the scheduler. The scheduler may never update the PVC, so a watch
 /// event is not guaranteed.
-const REQUEUE_NEW_CLAIMS: Duration = Duration::from_secs(15);
+const NEW_PVC_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while a backup or restore Job is running. Polling is needed because the Job's pods are not
 /// watched.
-const REQUEUE_JOBS: Duration = Duration::from_secs(5);
+const RUNNING_JOB_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Delay before retrying a request that a chat node rejected.
-const REQUEUE_REJECTED_REQUEST: Duration = Duration::from_secs(5);
+const REJECTED_REQUEST_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Requeue delay while clients are being rebalanced between chat nodes. It is short because a load balancer
 /// may route a moved client back to the same node.
-const REQUEUE_REBALANCING: Duration = Duration::from_secs(1);
+const REBALANCING_REQUEUE_DELAY: Duration = Duration::from_secs(1);
 /// Requeue delay after an internal error. A retry can succeed if the state that triggered the bug has
 /// changed.
-const REQUEUE_BUG: Duration = Duration::from_secs(600);
+const INTERNAL_ERROR_REQUEUE_DELAY: Duration = Duration::from_secs(600);
 /// Number of consecutive failed reconciles after which a room's status is set to unknown. With the retry
 /// backoff, this takes about ten seconds.
 const MAX_CONSECUTIVE_FAILURES: u32 = 5;
@@ -103,7 +103,7 @@ impl SkippedRooms {
 pub async fn reconcile(stored: Arc<StoredRoom>, context: Arc<Context>) -> Result<Action, Error> {
     let start = Instant::now();
     let managed_elsewhere =
-        managed_by_another(&context.caches, &stored.namespace().unwrap_or_default()).await;
+        find_other_operator(&context.caches, &stored.namespace().unwrap_or_default()).await;
     let result = match (&stored.0, managed_elsewhere) {
         (_, Some(other)) => Ok(skip_room(&stored, &other, &context).await),
         (_, None) => {
@@ -133,7 +133,8 @@ async fn reconcile_stored(stored: Arc<StoredRoom>, context: &Context) -> Result<
     match &stored.0 {
         Ok(room) if room.metadata.deletion_timestamp.is_some() => {
             let now = Timestamp::now();
-            report(&context.client, &context.metrics, room, unverified::deleting(room, now), now).await?;
+            report(&context.client, &context.metrics, room, unverified::deleting_room_status(room, now), now)
+                .await?;
             Ok(Action::await_change())
         }
         Ok(room) => reconcile_room(room, context).await,
@@ -158,7 +159,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     skipped_rooms.remove(&room_key(chat_room));
     let mut observed = match observe(client, caches, chat_room).await {
         Ok(observed) => observed,
-        Err(error) => return report_unreadable(chat_room, error, context).await,
+        Err(error) => return handle_observe_error(chat_room, error, context).await,
     };
     observed.scaling_decision = context.autoscalers.last_decision(&room_key(chat_room));
     let now = Timestamp::now();
@@ -179,7 +180,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
             let plan = plan(&room, &observed, stateful_view, now);
             let (outcome, error) = apply(client, caches, metrics, chat_room, &room, &observed, plan).await;
             failure = error;
-            has_failed_writes = !outcome.obstacles.is_empty();
+            has_failed_writes = !outcome.failed_writes.is_empty();
             was_request_rejected = outcome.rejected_request.is_some();
             is_rebalancing = outcome.is_rebalancing;
             events::publish(client, chat_room, events::for_outcome(&outcome)).await;
@@ -189,28 +190,28 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     if observed.nodes.values().any(|view| *view == NodeView::Connecting) {
         // The operator or a pod has just started. A room status written without that chat node's report would
         // be stale within a second.
-        return failure.map_or(Ok(Action::requeue(REQUEUE_FIRST_STATUS)), Err);
+        return failure.map_or(Ok(Action::requeue(FIRST_STATUS_REQUEUE_DELAY)), Err);
     }
-    let status_change = next_status_change(&status, &observed, stateful_view, now);
+    let status_change = next_status_change_at(&status, &observed, stateful_view, now);
     let requeue_after = report(client, metrics, chat_room, status, now).await?;
-    metrics.record_status(room_key(chat_room), now);
+    metrics.record_status_check(room_key(chat_room), now);
     if let Some(error) = failure {
         return Err(error);
     }
     // Objects that the room does not own have no room label, so no watch reports their changes.
-    let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(REQUEUE_FOREIGN_OBJECTS);
-    let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(REQUEUE_KUBERNETES_NODES);
+    let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(NAME_CONFLICT_REQUEUE_DELAY);
+    let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(KUBERNETES_NODE_REQUEUE_DELAY);
     let awaits_job =
         observed.backups.awaits_job || (observed.backups.is_incomplete && chat_room.spec.backup.is_some());
     let rejected_objects = (!observed.pod_creation_errors.is_empty() || awaits_job || has_failed_writes)
-        .then_some(REQUEUE_REJECTED_OBJECTS);
+        .then_some(REJECTED_OBJECT_REQUEUE_DELAY);
     let is_new = |claim: &Arc<_>| storage::awaits_scheduler(claim, now);
-    let new_claims = observed.all_claims().any(is_new).then_some(REQUEUE_NEW_CLAIMS);
-    let jobs = observed.backups.is_running().then_some(REQUEUE_JOBS);
-    let rejected_request = was_request_rejected.then_some(REQUEUE_REJECTED_REQUEST);
-    let rebalancing = is_rebalancing.then_some(REQUEUE_REBALANCING);
+    let new_claims = observed.all_claims().any(is_new).then_some(NEW_PVC_REQUEUE_DELAY);
+    let jobs = observed.backups.is_running().then_some(RUNNING_JOB_REQUEUE_DELAY);
+    let rejected_request = was_request_rejected.then_some(REJECTED_REQUEST_REQUEUE_DELAY);
+    let rebalancing = is_rebalancing.then_some(REBALANCING_REQUEUE_DELAY);
     let refresh = settings::pods_with_stale_config(&observed).next().map(|_| settings::REFRESH_INTERVAL);
-    let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue));
+    let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue_after));
     let requested_delay = [
         requeue_after,
         foreign_objects,
@@ -231,11 +232,17 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
 
 /// Handles a failure to read a room's objects, and returns `error`. Sets the room's status to unknown if the
 /// failure is persistent or an internal error.
-async fn report_unreadable(room: &ChatRoom, error: Error, context: &Context) -> Result<Action, Error> {
+async fn handle_observe_error(room: &ChatRoom, error: Error, context: &Context) -> Result<Action, Error> {
     if matches!(error, Error::Bug(_)) || context.failures.get(&room_key(room)) >= MAX_CONSECUTIVE_FAILURES {
         let now = Timestamp::now();
-        report(&context.client, &context.metrics, room, unverified::unreadable(room, &error, now), now)
-            .await?;
+        report(
+            &context.client,
+            &context.metrics,
+            room,
+            unverified::unreadable_room_status(room, &error, now),
+            now,
+        )
+        .await?;
     }
     Err(error)
 }
@@ -284,7 +291,7 @@ async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<
         return Ok(Action::await_change());
     };
     let old: ChatRoomStatus = serde_json::from_value(stored.data["status"].clone()).unwrap_or_default();
-    let status = unverified::malformed(old.clone(), invalid, Timestamp::now());
+    let status = unverified::malformed_room_status(old.clone(), invalid, Timestamp::now());
     if status != old && report::write(&context.client, &context.metrics, &stored.metadata, &status).await? {
         let event = events::event(EventType::Warning, condition_types::INVALID_SPEC, "Read", &status.message);
         events::publish(&context.client, &unreadable, vec![event]).await;
@@ -297,7 +304,7 @@ pub fn error_policy(room: &StoredRoom, error: &Error, context: &Context) -> Acti
     let failures = context.failures.count_failure(&room_key(room));
     match error {
         Error::Transient { .. } => Action::requeue(RETRY_BACKOFF.delay(failures)),
-        Error::Bug(_) => Action::requeue(backoff::with_jitter(REQUEUE_BUG)),
+        Error::Bug(_) => Action::requeue(backoff::with_jitter(INTERNAL_ERROR_REQUEUE_DELAY)),
     }
 }
 

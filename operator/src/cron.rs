@@ -42,7 +42,7 @@ pub struct Calendar {
 /// The set of values that one field of a cron expression matches.
 #[derive(Clone, Debug, Default)]
 struct CronField {
-    listed: Vec<i8>,
+    values: Vec<i8>,
     is_wildcard: bool,
 }
 
@@ -156,15 +156,15 @@ fn active_schedule(cron_job: &CronJob) -> Option<ActiveSchedule> {
 
 impl Calendar {
     fn matches_date(&self, date: Date) -> bool {
-        let day = self.days.listed.contains(&date.day());
-        let weekday = self.weekdays.listed.contains(&date.weekday().to_sunday_zero_offset());
+        let day = self.days.values.contains(&date.day());
+        let weekday = self.weekdays.values.contains(&date.weekday().to_sunday_zero_offset());
         let needs_both = self.days.is_wildcard || self.weekdays.is_wildcard;
-        self.months.listed.contains(&date.month()) && if needs_both { day && weekday } else { day || weekday }
+        self.months.values.contains(&date.month()) && if needs_both { day && weekday } else { day || weekday }
     }
 
     fn times_on(&self, date: Date) -> impl Iterator<Item = DateTime> {
-        let in_hour = move |&hour| self.minutes.listed.iter().map(move |&minute| date.at(hour, minute, 0, 0));
-        self.hours.listed.iter().flat_map(in_hour)
+        let in_hour = move |&hour| self.minutes.values.iter().map(move |&minute| date.at(hour, minute, 0, 0));
+        self.hours.values.iter().flat_map(in_hour)
     }
 
     fn first_run_on(&self, date: Date, after: Timestamp) -> Option<Timestamp> {
@@ -189,8 +189,8 @@ impl CronField {
                 format!("`{item}` is not a valid {field_name}: use numbers from {min} to {max}, in a form such as `1,3`, `1-5` or `*/2`")
             })?;
         }
-        parsed.listed.sort_unstable();
-        parsed.listed.dedup();
+        parsed.values.sort_unstable();
+        parsed.values.dedup();
         Ok(parsed)
     }
 
@@ -216,7 +216,7 @@ impl CronField {
         };
         let step = step.unwrap_or(1);
         self.is_wildcard |= is_wildcard && step == 1;
-        self.listed.extend((first..=last).step_by(usize::try_from(step).ok()?));
+        self.values.extend((first..=last).step_by(usize::try_from(step).ok()?));
         (first <= last).then_some(())
     }
 }

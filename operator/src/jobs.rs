@@ -13,7 +13,7 @@ pub const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
 /// Returns the backup destination from a Job's annotations. Returns `None` for Jobs created by older operator
 /// versions, which do not set the annotation.
-pub fn destination(metadata: &ObjectMeta) -> Option<&String> {
+pub fn backup_destination(metadata: &ObjectMeta) -> Option<&String> {
     metadata.annotations.as_ref()?.get(names::DESTINATION_ANNOTATION)
 }
 

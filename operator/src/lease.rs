@@ -17,9 +17,9 @@ use crate::{backoff, cli::RunOptions, health::Health, names, watch_scope::WatchS
 
 /// Duration of the Lease in seconds. This is also how long a standby waits to take over from a crashed
 /// leader.
-const LEASE_SECONDS: u64 = 15;
+const LEASE_DURATION_SECONDS: u64 = 15;
 /// How long before its expiry the Lease is renewed, in seconds.
-const GRACE_SECONDS: u64 = 5;
+const RENEW_BEFORE_EXPIRY_SECONDS: u64 = 5;
 /// Timeout for Lease requests. It is short enough that a request fails before the Lease expires.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a standby replica checks whether the Lease was released.
@@ -100,7 +100,7 @@ impl ExpiryTracker {
     fn has_expired(&mut self, version: Option<String>, now: Instant) -> bool {
         let unchanged = self.0.take().filter(|observed| observed.version == version);
         let observed = self.0.insert(unchanged.unwrap_or(ObservedVersion { version, first_seen: now }));
-        now - observed.first_seen >= Duration::from_secs(LEASE_SECONDS)
+        now - observed.first_seen >= Duration::from_secs(LEASE_DURATION_SECONDS)
     }
 }
 
@@ -174,7 +174,7 @@ impl Candidate {
                             error => format!("{what}: {error}"),
                         },
                     );
-                    tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
+                    tokio::time::sleep(backoff::API_SERVER_BACKOFF.delay(failures)).await;
                     failures = failures.saturating_add(1);
                     continue;
                 }
@@ -218,8 +218,8 @@ impl Candidate {
         let manager = LeaseManagerBuilder::new(self.client.clone(), self.lease.name)
             .with_namespace(&self.lease.namespace)
             .with_identity(self.identity.to_string())
-            .with_duration(LEASE_SECONDS)
-            .with_grace(GRACE_SECONDS)
+            .with_duration(LEASE_DURATION_SECONDS)
+            .with_grace(RENEW_BEFORE_EXPIRY_SECONDS)
             .build()
             .await?;
         // If the timeout interrupts a successful acquisition, the next attempt finds this
@@ -249,7 +249,7 @@ impl Leadership {
     ///
     /// A single failed renewal ends the leadership, because the Lease may expire before the next attempt.
     /// This operator can be elected again as soon as the API server responds.
-    pub async fn lost(&self) {
+    pub async fn renew_until_lost(&self) {
         loop {
             match self.0.changed().await {
                 Ok(true) => {}
@@ -264,7 +264,7 @@ impl Leadership {
     /// Releases the Lease, so that the next leader does not have to wait for it to expire.
     pub async fn resign(self) {
         if let Err(error) = self.0.release().await {
-            tracing::warn!(%error, "failed to release the Lease; it expires in {} s", LEASE_SECONDS);
+            tracing::warn!(%error, "failed to release the Lease; it expires in {} s", LEASE_DURATION_SECONDS);
         }
     }
 }

@@ -55,14 +55,14 @@ impl ManagedRooms {
     }
 
     /// Returns the number of chat nodes whose status is monitored.
-    pub fn monitored_nodes(&self) -> usize {
+    pub fn monitored_node_count(&self) -> usize {
         self.lock().values().map(|caches| caches.node_monitor.len()).sum()
     }
 
     /// Returns the number of client connections of each room, keyed by namespace and name. Rooms with an
     /// unresponsive chat node are omitted.
     pub fn connections(&self) -> BTreeMap<(String, String), u32> {
-        self.lock().values().flat_map(|caches| caches.node_monitor.connections()).collect()
+        self.lock().values().flat_map(|caches| caches.node_monitor.connections_by_room()).collect()
     }
 
     /// Returns `true` if this process is not the leader of any watch scope.

@@ -83,7 +83,7 @@ impl Metrics {
     }
 
     /// Records that the room's status was confirmed to be up to date at `now`.
-    pub fn record_status(&self, room: String, now: Timestamp) {
+    pub fn record_status_check(&self, room: String, now: Timestamp) {
         let mut times = self.status_times.lock().unwrap_or_else(PoisonError::into_inner);
         if times.insert(room, now).is_none() {
             // Prune the entries of deleted rooms whenever a new room is added.
@@ -134,7 +134,7 @@ impl Collector for RoomCollector {
             (
                 "nodes_followed",
                 "Number of chat nodes whose status is monitored",
-                managed_rooms.monitored_nodes(),
+                managed_rooms.monitored_node_count(),
             ),
         ] {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));

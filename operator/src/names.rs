@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub const OPERATOR: &str = "chatroom-operator";
 
 /// Default name of the RBAC role for experiment pods. `--experiment-role` overrides it.
-pub const EXPERIMENT_ROLE: &str = "chatroom-operator-experiments";
+pub const DEFAULT_EXPERIMENT_ROLE: &str = "chatroom-operator-experiments";
 
 /// Name of the leader election Lease of a namespace-scoped operator. The Lease is created in the watched
 /// namespace.
@@ -37,7 +37,7 @@ pub const ROOM_LABEL: &str = "chatroom.dev/room";
 pub const EXPERIMENT_LABEL: &str = "chatroom.dev/experiment";
 
 /// Default Valkey image for the data stores that the operator manages.
-pub const STORE_IMAGE: &str = "docker.io/valkey/valkey:8-alpine";
+pub const DEFAULT_STORE_IMAGE: &str = "docker.io/valkey/valkey:8-alpine";
 
 /// Annotation on every object of a room that holds a hash of the applied content. The object is applied again
 /// if the desired content has a different hash.
@@ -57,11 +57,11 @@ pub const UPGRADE_ANNOTATION: &str = "chatroom.dev/upgrade";
 
 /// Pod annotation with a hash of the configuration. It is updated only for changes that require a restart,
 /// which triggers a rollout.
-pub const CONFIG_ANNOTATION: &str = "chatroom.dev/config";
+pub const CONFIG_HASH_ANNOTATION: &str = "chatroom.dev/config";
 
 /// Annotation on a StatefulSet or Deployment with a hash of the settings that chat nodes read only at
 /// startup.
-pub const FIXED_CONFIG_ANNOTATION: &str = "chatroom.dev/fixed-config";
+pub const STARTUP_CONFIG_HASH_ANNOTATION: &str = "chatroom.dev/fixed-config";
 
 /// Annotation on a StatefulSet or Deployment that stores the replica count to restore when the room resumes
 /// from hibernation.
@@ -110,7 +110,7 @@ pub const DATA_RECORD_ANNOTATION: &str = "chatroom.dev/data-record";
 ///
 /// Its value contains the time at which the reduction takes effect, the time since which it has been pending,
 /// and the new settings.
-pub const LOWERED_RETENTION_ANNOTATION: &str = "chatroom.dev/lowered-retention";
+pub const RETENTION_REDUCTION_ANNOTATION: &str = "chatroom.dev/lowered-retention";
 
 /// Annotation that a user sets on a ChatRoom to restart its chat nodes, usually with a timestamp as the
 /// value. It is copied to the pods, so each new value triggers one rollout.
@@ -125,7 +125,7 @@ pub const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 /// Annotation that marks a PVC restored by a backup tool, such as Velero, as in use by the room.
 ///
 /// It is set once the PVC's chat node has joined the Raft cluster. Its value is the PVC's own UID.
-pub const USED_CLAIM_ANNOTATION: &str = "chatroom.dev/used";
+pub const PVC_IN_USE_ANNOTATION: &str = "chatroom.dev/used";
 
 /// PVC annotation that records the size that the operator requested. It ensures that the operator cancels
 /// only its own expansion requests.
@@ -135,7 +135,7 @@ pub const REQUESTED_SIZE_ANNOTATION: &str = "chatroom.dev/requested-size";
 ///
 /// Argo CD treats an ownerless object as its own if the label `app.kubernetes.io/instance` matches an
 /// application, and would prune the object because it is not in Git.
-pub const KEEP_CLAIM_ANNOTATIONS: [(&str, &str); 2] = [
+pub const ARGO_CD_NO_PRUNE_ANNOTATIONS: [(&str, &str); 2] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
 ];
@@ -150,7 +150,7 @@ pub const DELETION_COST_TIME_ANNOTATION: &str = "chatroom.dev/ranked-at";
 
 /// Label on pods that temporarily replace unavailable pods of a stateful room. The rules that spread pods
 /// across hosts and zones ignore pods with this label.
-pub const ADDITIONAL_LABEL: &str = "chatroom.dev/additional";
+pub const REPLACEMENT_POD_LABEL: &str = "chatroom.dev/additional";
 
 /// Value of `app.kubernetes.io/name` on chat node pods and their related objects.
 pub const NODE_APP: &str = "chat-node";
@@ -259,13 +259,13 @@ pub fn pod(room: &str, ordinal: i32) -> String {
 }
 
 /// Returns the name of a pod's PersistentVolumeClaim.
-pub fn claim(pod: &str) -> String {
+pub fn pvc(pod: &str) -> String {
     format!("{DATA_VOLUME}-{pod}")
 }
 
 /// Parses the StatefulSet ordinal from the name of a chat node's PVC.
-pub fn claim_ordinal(room: &str, name: &str) -> Option<i32> {
-    ordinal(room, name.strip_prefix(&claim(""))?)
+pub fn pvc_ordinal(room: &str, name: &str) -> Option<i32> {
+    ordinal(room, name.strip_prefix(&pvc(""))?)
 }
 
 /// Returns the name of a stateless room's Deployment.
@@ -283,8 +283,8 @@ pub fn store(room: &str) -> String {
 }
 
 /// Returns the name of the managed store's PersistentVolumeClaim.
-pub fn store_claim(room: &str) -> String {
-    claim(&pod(&store(room), 0))
+pub fn store_pvc(room: &str) -> String {
+    pvc(&pod(&store(room), 0))
 }
 
 /// Returns the name of the managed store's Secret.
@@ -439,7 +439,8 @@ fn with_common_labels(mut labels: BTreeMap<String, String>, room: &str) -> BTree
 pub fn is_reserved(key: &str) -> bool {
     labels("").contains_key(key)
         || key.starts_with("chatroom.dev/")
-        || [ADDITIONAL_LABEL, TEMPLATE_HASH_LABEL, REVISION_LABEL, DELETION_COST_ANNOTATION].contains(&key)
+        || [REPLACEMENT_POD_LABEL, TEMPLATE_HASH_LABEL, REVISION_LABEL, DELETION_COST_ANNOTATION]
+            .contains(&key)
 }
 
 /// Returns whether an object's labels mark it as part of a room's managed store.

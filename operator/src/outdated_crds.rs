@@ -24,7 +24,7 @@ use prometheus_client::{
 use serde_json::json;
 
 use crate::{
-    api::{CRD_REVISIONS, ChatExperiment, ChatRoom, HasCrdRevision},
+    api::{CRD_REVISIONS_FIELD, ChatExperiment, ChatRoom, HasCrdRevision},
     backoff,
     error::Error,
     names::room_key,
@@ -70,7 +70,7 @@ impl OutdatedCrds {
             let Some(stored) = read_untyped(client, &cached).await? else {
                 return Ok(Action::await_change());
             };
-            if stored.data["status"][CRD_REVISIONS][K::revision()].is_null() {
+            if stored.data["status"][CRD_REVISIONS_FIELD][K::revision()].is_null() {
                 return Ok(self.report(client, &cached).await);
             }
             if self.lock().remove(K::crd_name()).is_some() {
@@ -83,7 +83,7 @@ impl OutdatedCrds {
         };
         match reconcile(object).await {
             Err(Error::Transient { source: kube::Error::Api(status), .. })
-                if status.message.contains(CRD_REVISIONS) =>
+                if status.message.contains(CRD_REVISIONS_FIELD) =>
             {
                 Ok(self.report(client, &cached).await)
             }
@@ -150,9 +150,10 @@ pub async fn read_untyped<K: HasCrdRevision>(
 /// Queries the API server and returns whether the ChatRoom CRD is up to date.
 ///
 /// Call this before a write that an outdated CRD would not reject, such as a write to `/scale`.
-pub async fn is_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
+pub async fn is_crd_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
     let stored = read_untyped(client, &DeserializeGuard(Ok(room.clone()))).await?;
-    Ok(stored.is_some_and(|stored| !stored.data["status"][CRD_REVISIONS][ChatRoom::revision()].is_null()))
+    Ok(stored
+        .is_some_and(|stored| !stored.data["status"][CRD_REVISIONS_FIELD][ChatRoom::revision()].is_null()))
 }
 
 impl Collector for OutdatedCrds {

@@ -18,20 +18,20 @@ const LOST_POD_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 /// Condition reason for a pod whose container is in a crash loop.
 ///
 /// The same reason is used whether the container has exited, is waiting to restart, or is running again.
-const CRASHED: &str = "Crashed";
+const CRASHED_REASON: &str = "Crashed";
 
 pub const UNSCHEDULABLE: &str = "Unschedulable";
 
 /// A problem that keeps a pod from running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub struct PodProblem {
     /// The reason, such as `ImagePullBackOff`, and a message for the user.
     pub detail: ReasonAndMessage,
     /// Whether the problem persists until a user intervenes.
     pub is_permanent: bool,
 }
 
-impl Problem {
+impl PodProblem {
     /// Creates a problem that may resolve without user intervention.
     pub fn temporary(reason: &str, message: impl Into<String>) -> Self {
         Self { detail: ReasonAndMessage::new(reason, message), is_permanent: false }
@@ -63,7 +63,7 @@ pub fn is_starting(pod: &Pod) -> bool {
 
 /// Returns whether the pod appears to be waiting for a volume, such as a missing Secret. That is assumed if
 /// the pod is scheduled but none of its containers has started.
-pub fn waits_for_volumes(pod: &Pod) -> bool {
+pub fn is_waiting_for_volumes(pod: &Pod) -> bool {
     let started = |status: &ContainerStatus| {
         let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
         let reason = waiting.and_then(|waiting| waiting.reason.as_deref());
@@ -92,7 +92,7 @@ pub fn last_exit(pod: &Pod) -> Option<&ContainerStateTerminated> {
 }
 
 /// Returns whether the `chat-node` container is running and has never been restarted.
-pub fn is_in_first_run(pod: &Pod) -> bool {
+pub fn is_running_without_restarts(pod: &Pod) -> bool {
     let runs = |status: &ContainerStatus| status.state.as_ref().is_some_and(|state| state.running.is_some());
     last_exit(pod).is_none()
         && containers(pod).any(|status| status.name == names::NODE_CONTAINER && runs(status))
@@ -132,7 +132,7 @@ pub fn unschedulable_since(pod: &Pod) -> Option<Timestamp> {
 
 /// Returns the problem that keeps one of the pod's containers from running, such as an image pull failure or
 /// a crash loop.
-pub fn container_problem(pod: &Pod) -> Option<Problem> {
+pub fn container_problem(pod: &Pod) -> Option<PodProblem> {
     let name = pod.name_any();
     let image = |status: &ContainerStatus| {
         let spec = pod.spec.as_ref();
@@ -167,17 +167,17 @@ pub fn container_problem(pod: &Pod) -> Option<Problem> {
                     true,
                 ),
                 "CrashLoopBackOff" => {
-                    return Some(Problem::temporary(CRASHED, crash_message(pod, status)));
+                    return Some(PodProblem::temporary(CRASHED_REASON, crash_message(pod, status)));
                 }
                 "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
                     (format!("pod {name} cannot start its container ({reason}: {detail})"), false)
                 }
                 _ => return None,
             };
-            return Some(Problem { detail: ReasonAndMessage::new(reason, message), is_permanent });
+            return Some(PodProblem { detail: ReasonAndMessage::new(reason, message), is_permanent });
         }
         let ended = state.terminated.as_ref()?;
-        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(pod, status)))
+        (ended.exit_code != 0).then(|| PodProblem::temporary(CRASHED_REASON, crash_message(pod, status)))
     })
 }
 
@@ -221,15 +221,15 @@ fn image_pull_advice(status: &ContainerStatus, detail: &str) -> &'static str {
 
 /// Returns a problem that describes the previous run of a restarted container, if that run exited with a
 /// non-zero code.
-pub fn previous_crash(pod: &Pod) -> Option<Problem> {
+pub fn previous_crash(pod: &Pod) -> Option<PodProblem> {
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;
-        (ended.exit_code != 0).then(|| Problem::temporary(CRASHED, crash_message(pod, status)))
+        (ended.exit_code != 0).then(|| PodProblem::temporary(CRASHED_REASON, crash_message(pod, status)))
     })
 }
 
 /// Returns the container or scheduling problem that keeps a pod from becoming ready, if there is one.
-pub fn problem(pod: &Pod) -> Option<Problem> {
+pub fn find_problem(pod: &Pod) -> Option<PodProblem> {
     if let Some(stuck) = container_problem(pod) {
         return Some(stuck);
     }
@@ -239,7 +239,7 @@ pub fn problem(pod: &Pod) -> Option<Problem> {
     // immediately.
     (scheduled.status == "False" && scheduled.reason.as_deref() == Some(UNSCHEDULABLE)).then(|| {
         let why = scheduled.message.as_deref().unwrap_or("the scheduler reported no reason");
-        Problem::temporary(UNSCHEDULABLE, format!("pod {name} cannot be scheduled: {why}"))
+        PodProblem::temporary(UNSCHEDULABLE, format!("pod {name} cannot be scheduled: {why}"))
     })
 }
 
@@ -320,12 +320,12 @@ mod tests {
             message.contains("`kubectl logs lounge-0 --container proxy --previous --namespace default`"),
             "{message}"
         );
-        assert!(!waits_for_volumes(&crashed));
+        assert!(!is_waiting_for_volumes(&crashed));
 
         let message =
             container_problem(&pod(json!({"waiting": {"reason": "ErrImagePull"}}))).unwrap().detail.message;
         assert!(message.contains("mesh/proxy:1") && message.contains("spec.podTemplate"), "{message}");
-        assert!(waits_for_volumes(&pod(json!({"waiting": {"reason": "PodInitializing"}}))));
+        assert!(is_waiting_for_volumes(&pod(json!({"waiting": {"reason": "PodInitializing"}}))));
     }
 
     fn status(name: &str, state: &serde_json::Value) -> serde_json::Value {

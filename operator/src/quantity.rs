@@ -65,7 +65,7 @@ fn suffix_multiplier(suffix: &str) -> Option<(i128, i128)> {
 
 /// Caps each resource request at its limit, because Kubernetes rejects a request that exceeds the limit.
 /// Intended for default requests, not for values that a user has set.
-pub fn lower_requests_to_limits(resources: &mut k8s_openapi::api::core::v1::ResourceRequirements) {
+pub fn cap_requests_at_limits(resources: &mut k8s_openapi::api::core::v1::ResourceRequirements) {
     for (name, request) in resources.requests.iter_mut().flatten() {
         let limit = resources.limits.as_ref().and_then(|limits| limits.get(name));
         if let Some(limit) = limit

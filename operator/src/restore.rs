@@ -19,7 +19,7 @@ use crate::{
 
 /// Returns the result of the restore requested by `spec.restore`. Returns `None` if the restore is still
 /// pending or was never requested.
-pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
+pub fn restore_result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult> {
     if let Some(recorded) = chat_room.status.as_ref().and_then(|status| status.restore.clone()) {
         let has_sent_history =
             |run: &JobRun| RestoreStage::from_job(&run.job) == RestoreStage::History && run.has_succeeded();
@@ -60,7 +60,7 @@ pub fn result(chat_room: &ChatRoom, observed: &Observed) -> Option<RestoreResult
 pub fn pending_history_restore(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
     // The first Job must be kept until its result is recorded in the status.
     chat_room.status.as_ref()?.restore.as_ref()?;
-    let result = result(chat_room, observed).filter(|result| result.history_pending)?;
+    let result = restore_result(chat_room, observed).filter(|result| result.history_pending)?;
     Some(Restore { backup: result.backup, ..chat_room.spec.restore.clone()? })
 }
 
@@ -78,7 +78,7 @@ pub fn is_pending(chat_room: &ChatRoom) -> bool {
 /// Data in a shared store or on the first pod's PVC does not count, because the restore Job checks for that
 /// data itself.
 fn has_had_nodes(chat_room: &ChatRoom, observed: &Observed) -> bool {
-    let first_claim = names::claim(&names::pod(&chat_room.name_any(), 0));
+    let first_claim = names::pvc(&names::pod(&chat_room.name_any(), 0));
     let mut claims =
         observed.claims.iter().filter(|claim| !is_pending_deletion(claim, chat_room.uid().as_deref()));
     observed.objects.stateful_set.is_some()

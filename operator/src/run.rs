@@ -114,7 +114,7 @@ async fn manage_scope(
         let mut leading = pin!(run_controllers(&operator, &scope, stopped.map(|_| ())));
         let lost = tokio::select! {
             () = &mut shutdown => false,
-            () = leadership.lost() => true,
+            () = leadership.renew_until_lost() => true,
             () = &mut leading => true,
         };
         if !lost {
@@ -142,7 +142,7 @@ async fn wait_for_crd(client: &Client, scope: &WatchScope, health: &Health) {
             Err(error) => scope.describe_failure("ChatRooms cannot be listed", &error),
         };
         health.set_not_ready(scope, why);
-        tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
+        tokio::time::sleep(backoff::API_SERVER_BACKOFF.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }

@@ -149,7 +149,7 @@ async fn cluster_assigns_users(client: &Client, options: &RunOptions) -> bool {
             }
             Err(error) => tracing::warn!(%error, "failed to list the cluster's API groups; retrying"),
         }
-        tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
+        tokio::time::sleep(backoff::API_SERVER_BACKOFF.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
@@ -173,7 +173,7 @@ async fn load_master_key(
             }
             Err(error) => {
                 health.set_not_ready(scope, error.to_string());
-                tokio::time::sleep(backoff::API_SERVER.delay(failures)).await;
+                tokio::time::sleep(backoff::API_SERVER_BACKOFF.delay(failures)).await;
                 failures = failures.saturating_add(1);
             }
         }

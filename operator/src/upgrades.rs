@@ -11,8 +11,9 @@ use std::{
 };
 
 /// Requeue delay per room in the queue. A longer queue is polled less often.
-const REQUEUE_PER_ROOM: Duration = Duration::from_secs(2);
-const REQUEUE_RANGE: std::ops::RangeInclusive<Duration> = Duration::from_secs(4)..=Duration::from_secs(60);
+const REQUEUE_DELAY_PER_ROOM: Duration = Duration::from_secs(2);
+const REQUEUE_DELAY_RANGE: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(4)..=Duration::from_secs(60);
 
 /// Queue that lets only one room at a time roll out its pods after an operator upgrade.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub struct UpgradeQueue {
 struct QueueState {
     current: Option<String>,
     /// Earliest time at which the next room may start its rollout.
-    next_at: Option<Instant>,
+    next_rollout_at: Option<Instant>,
     waiting: BTreeSet<String>,
 }
 
@@ -35,7 +36,7 @@ struct QueueState {
 pub struct RolloutWait {
     pub reason: String,
     /// Delay after which the room should check the queue again.
-    pub requeue: Duration,
+    pub requeue_after: Duration,
 }
 
 impl UpgradeQueue {
@@ -56,7 +57,7 @@ impl UpgradeQueue {
             Some(other) if other != room => {
                 format!("the operator was upgraded and rolls out one room at a time; room {other} goes first")
             }
-            None if state.next_at.is_some_and(|next_at| now < next_at) => {
+            None if state.next_rollout_at.is_some_and(|next_at| now < next_at) => {
                 "the operator was upgraded and pauses between the rollouts of two rooms (--rollout-pause)"
                     .into()
             }
@@ -68,9 +69,10 @@ impl UpgradeQueue {
         };
         state.waiting.insert(room.to_owned());
         let waiting = u32::try_from(state.waiting.len()).unwrap_or(u32::MAX);
-        let delay =
-            REQUEUE_PER_ROOM.saturating_mul(waiting).clamp(*REQUEUE_RANGE.start(), *REQUEUE_RANGE.end());
-        Some(RolloutWait { reason, requeue: delay })
+        let delay = REQUEUE_DELAY_PER_ROOM
+            .saturating_mul(waiting)
+            .clamp(*REQUEUE_DELAY_RANGE.start(), *REQUEUE_DELAY_RANGE.end());
+        Some(RolloutWait { reason, requeue_after: delay })
     }
 
     /// Removes a room from the queue once it has no pending rollout. If the room was rolling out, starts the
@@ -79,7 +81,7 @@ impl UpgradeQueue {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.waiting.remove(room);
         if state.current.take_if(|current| current == room).is_some() {
-            state.next_at = Some(now + self.pause);
+            state.next_rollout_at = Some(now + self.pause);
         }
     }
 }

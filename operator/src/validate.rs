@@ -231,12 +231,12 @@ pub struct ManagedStore {
 pub struct Stateful {
     pub volume: Volume,
     /// Number of simultaneous node failures to tolerate, as written to the chat nodes' configuration.
-    pub tolerate: u16,
+    pub effective_tolerance: u16,
     /// Number of simultaneous node failures to tolerate, as requested in the spec.
     ///
     /// It differs from `effective_tolerance` while the room's log format is too old to support changing the
     /// value.
-    pub declared_tolerance: u16,
+    pub requested_tolerance: u16,
     /// How long a node may be unavailable before it is replaced.
     pub replace_after: SignedDuration,
     /// Number of Raft groups across which the chat channels are partitioned.
@@ -279,8 +279,12 @@ impl Stateful {
                 class_name: storage.class_name.clone(),
                 retain: storage.retain,
             },
-            tolerate: version_skew::configured_tolerance(chat_room, tolerate.node_failures, observed),
-            declared_tolerance: tolerate.node_failures,
+            effective_tolerance: version_skew::configured_tolerance(
+                chat_room,
+                tolerate.node_failures,
+                observed,
+            ),
+            requested_tolerance: tolerate.node_failures,
             replace_after: replace_after.0.parse().map_or(SignedDuration::MAX, |span: Span| {
                 SignedDuration::from_secs(i64::try_from(span.as_secs()).unwrap_or(i64::MAX))
             }),
@@ -303,7 +307,7 @@ impl Stateful {
 
     /// Returns the number of Raft voters per shard (2f + 1), which is also the minimum number of nodes.
     pub fn voters(&self) -> u16 {
-        2 * self.tolerate + 1
+        2 * self.effective_tolerance + 1
     }
 }
 
@@ -351,7 +355,7 @@ pub fn validate(
     observed: &Observed,
     defaults: &Defaults,
 ) -> Result<Room, Vec<UserError>> {
-    let mut errors = Errors(workload_name_conflicts(chat_room, observed));
+    let mut errors = ValidationErrors(workload_name_conflicts(chat_room, observed));
 
     let api::ChatRoomSpec {
         replicas,
@@ -401,10 +405,10 @@ pub fn validate(
         return Err(errors.0);
     }
     let mode = room_mode(mode, stateful, &name, identity, defaults);
-    let authority = defaults.master_key.authority(&namespace, identity);
+    let authority = defaults.master_key.derive_authority(&namespace, identity);
     let generation = chat_room.metadata.generation.unwrap_or_default();
     let status = chat_room.status.as_ref();
-    let new_restart = restarts::pending_request(chat_room, observed);
+    let new_restart = restarts::pending_restart_request(chat_room, observed);
     Ok(Room {
         owner: OwnerReference {
             block_owner_deletion: None,
@@ -428,7 +432,7 @@ pub fn validate(
         uses_ipv6: defaults.cluster_prefers_ipv6 || service.uses_ipv6(),
         config_hash: restarts::config_hash(&config, observed),
         is_restart_pending: new_restart.is_some(),
-        restarted_at: new_restart.or_else(|| restarts::applied_request(observed)),
+        restarted_at: new_restart.or_else(|| restarts::applied_restart_request(observed)),
         config,
         stop_delay_seconds,
         mode,
@@ -439,7 +443,7 @@ pub fn validate(
         backup,
         data_record: data_record::desired_annotation(chat_room),
         last_backup_job: status.and_then(|status| Some(status.last_backup.as_ref()?.job.clone())),
-        pending_restore: restore.clone().filter(|_| restore::result(chat_room, observed).is_none()),
+        pending_restore: restore.clone().filter(|_| restore::restore_result(chat_room, observed).is_none()),
         pending_history_restore: restore::pending_history_restore(chat_room, observed),
         is_restore_unrecorded: restore::is_pending(chat_room),
         authority,
@@ -508,10 +512,10 @@ fn resolve_image(
     chat_room: &ChatRoom,
     observed: &Observed,
     defaults: &Defaults,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) -> ResolvedImage {
     let requested = &chat_room.spec.node.image;
-    let newer = version_skew::newer_image(chat_room, observed).filter(|_| requested.is_none());
+    let newer = version_skew::required_newer_image(chat_room, observed).filter(|_| requested.is_none());
     let keeps_newer_image = newer.is_some() && newer != defaults.node_image;
     let image = requested.clone().or(newer).or_else(|| defaults.node_image.clone());
     if image.is_none() {
@@ -554,9 +558,9 @@ fn room_mode(
 }
 
 /// Collects the validation errors of a room.
-struct Errors(Vec<UserError>);
+struct ValidationErrors(Vec<UserError>);
 
-impl Errors {
+impl ValidationErrors {
     /// Records an error for the spec field at path `field`.
     fn add(&mut self, field: &'static str, problem: String) {
         self.0.push(UserError::Spec { field, problem });

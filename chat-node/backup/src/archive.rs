@@ -11,7 +11,7 @@ use std::{
     io::{self, BufRead, BufReader, Read, Write},
 };
 
-use chat_history::{Catalog, Options, SegmentStore};
+use chat_history::{Catalog, SegmentOptions, SegmentStore};
 use chat_log::snapshot::NewChunk;
 use chat_state::{
     channels::{self, ChannelShard, history::SEGMENTS_SINCE},
@@ -31,7 +31,7 @@ const MAX_MANIFEST_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Size of one `history-K` file in bytes. It limits how many messages are encoded at a time.
-const CHUNK_BYTES: usize = 4 << 20;
+const HISTORY_FILE_BYTES: usize = 4 << 20;
 
 /// Metadata of a backup, stored in the archive as `backup.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub struct Manifest {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Numbered<T> {
+struct Versioned<T> {
     format: u32,
     #[serde(flatten)]
     rest: T,
@@ -73,11 +73,11 @@ pub enum Shard {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("is not a backup of a room: it does not begin with {MANIFEST}")]
-    Foreign,
+    NotABackup,
     #[error("has format {0}, but this binary reads up to format {FORMAT}: use a newer version")]
-    Format(u32),
+    UnsupportedFormat(u32),
     #[error("needs a newer version of this binary: {0}")]
-    Newer(RestoreError),
+    NeedsNewerVersion(RestoreError),
     #[error("is damaged or incomplete: {0}")]
     Damaged(String),
     #[error("is encrypted, and {0}")]
@@ -105,7 +105,7 @@ pub fn write(
     out: impl Write,
     manifest: &Manifest,
     room: &RoomSnapshot,
-    history: (&SegmentStore, Options),
+    history: (&SegmentStore, SegmentOptions),
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(out);
     let mut add = |path: &str, bytes: &[u8]| {
@@ -116,15 +116,15 @@ pub fn write(
     };
     let has_segments = room.channels.iter().any(|shard| shard.retention().is_some());
     let format = if has_segments { FORMAT } else { LEGACY_FORMAT };
-    add(MANIFEST, &serde_json::to_vec_pretty(&Numbered { format, rest: manifest })?)?;
+    add(MANIFEST, &serde_json::to_vec_pretty(&Versioned { format, rest: manifest })?)?;
     add("0/state", &room.directory.encode_state())?;
     for (number, shard) in (1..).zip(&room.channels) {
         if let Some(retention) = shard.retention() {
-            let out = |chunk: &NewChunk| add(&format!("{number}/{}", chunk.reference().name()), &chunk.bytes);
+            let out = |chunk: &NewChunk| add(&format!("{number}/{}", chunk.to_ref().name()), &chunk.bytes);
             let catalog = chat_history::export(history, ShardId(number), (shard, &retention), out)?;
             add(&format!("{number}/catalog"), &catalog.encode().bytes)?;
         }
-        let chunks = shard.encode_early_history(Position(0), CHUNK_BYTES);
+        let chunks = shard.encode_legacy_history(Position(0), HISTORY_FILE_BYTES);
         for (chunk, (_, bytes)) in chunks.into_iter().enumerate() {
             add(&format!("{number}/history-{chunk}"), &bytes)?;
         }
@@ -161,7 +161,7 @@ fn read_tar(
     let manifest = match files.next() {
         Some(Ok(file)) if *file.path_bytes() == *MANIFEST.as_bytes() => read_manifest(file)?,
         Some(Err(error)) if error.raw_os_error().is_some() => return Err(ReadError::Io(error)),
-        _ => return Err(ReadError::Foreign),
+        _ => return Err(ReadError::NotABackup),
     };
     for number in 0..=manifest.shards {
         let mut legacy_history = Vec::new();
@@ -186,9 +186,9 @@ fn read_tar(
                 name => {
                     let misplaced =
                         || ReadError::Damaged(format!("expected a file of shard {number}, found {path:?}"));
-                    let (first, last) = name.and_then(positions_of_chunk).ok_or_else(misplaced)?;
+                    let (first, last) = name.and_then(parse_chunk_range).ok_or_else(misplaced)?;
                     let chunk = NewChunk { first, last, bytes };
-                    chunks_read.insert(chunk.reference());
+                    chunks_read.insert(chunk.to_ref());
                     on_chunk(ShardId(number), chunk)?;
                 }
             }
@@ -201,14 +201,14 @@ fn read_tar(
                 missing.name()
             )));
         }
-        on_shard(decode(ShardId(number), &state, &legacy_history, catalog)?);
+        on_shard(decode_shard(ShardId(number), &state, &legacy_history, catalog)?);
     }
     // Read to the end, so that the gzip checksum in the trailer is verified.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     Ok(manifest)
 }
 
-fn positions_of_chunk(name: &str) -> Option<(Position, Position)> {
+fn parse_chunk_range(name: &str) -> Option<(Position, Position)> {
     let mut numbers = name.strip_prefix("chunk-")?.split('-').map(|number| number.parse().ok().map(Position));
     Some((numbers.next()??, numbers.next()??))
 }
@@ -219,21 +219,21 @@ fn read_manifest(file: impl Read) -> Result<Manifest, ReadError> {
     let mut bytes = Vec::new();
     file.take(MAX_MANIFEST_BYTES).read_to_end(&mut bytes)?;
     let damaged = |error| ReadError::Damaged(format!("{MANIFEST}: {error}"));
-    let Numbered { format, rest: Anything {} } = serde_json::from_slice(&bytes).map_err(damaged)?;
+    let Versioned { format, rest: Anything {} } = serde_json::from_slice(&bytes).map_err(damaged)?;
     if !(LEGACY_FORMAT..=FORMAT).contains(&format) {
-        return Err(ReadError::Format(format));
+        return Err(ReadError::UnsupportedFormat(format));
     }
     serde_json::from_slice(&bytes).map_err(damaged)
 }
 
-fn decode(
+fn decode_shard(
     shard: ShardId,
     state: &[u8],
     chunks: &[Vec<u8>],
     catalog: Option<Catalog>,
 ) -> Result<Shard, ReadError> {
     let unusable = |error| match error {
-        RestoreError::Level { .. } | RestoreError::Version { .. } => ReadError::Newer(error),
+        RestoreError::Level { .. } | RestoreError::Version { .. } => ReadError::NeedsNewerVersion(error),
         _ => ReadError::Damaged(format!("the state of shard {shard} cannot be decoded")),
     };
     if shard.is_directory() {
@@ -273,7 +273,7 @@ mod tests {
             2,
             MemoryLimits { cache_bytes: 0, recent_bytes: 0 },
         );
-        write(&mut bytes, &manifest(), &room, (&store, Options::default())).unwrap();
+        write(&mut bytes, &manifest(), &room, (&store, SegmentOptions::default())).unwrap();
         bytes
     }
 
@@ -283,7 +283,7 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    fn shards(bytes: &[u8]) -> Result<usize, ReadError> {
+    fn count_shards(bytes: &[u8]) -> Result<usize, ReadError> {
         let mut count = 0;
         assert_eq!(read(bytes, |_| count += 1, |_, _| Ok(()))?, manifest());
         Ok(count)
@@ -291,18 +291,18 @@ mod tests {
 
     #[test]
     fn a_backup_is_read_with_and_without_compression() {
-        assert_eq!(shards(&plain()).unwrap(), 3);
-        assert_eq!(shards(&compressed()).unwrap(), 3);
+        assert_eq!(count_shards(&plain()).unwrap(), 3);
+        assert_eq!(count_shards(&compressed()).unwrap(), 3);
     }
 
     #[test]
     fn a_truncated_backup_is_rejected() {
         let bytes = compressed();
         for length in 0..bytes.len() {
-            assert!(shards(&bytes[..length]).is_err(), "{length} of {} bytes", bytes.len());
+            assert!(count_shards(&bytes[..length]).is_err(), "{length} of {} bytes", bytes.len());
         }
         // A node's response may be cut off between two files.
-        let error = shards(&plain()[..2048]).unwrap_err().to_string();
+        let error = count_shards(&plain()[..2048]).unwrap_err().to_string();
         assert_eq!(error, "is damaged or incomplete: it ends before shard 1 is complete");
     }
 
@@ -324,8 +324,8 @@ mod tests {
     #[test]
     fn other_files_and_newer_formats_have_distinct_errors() {
         for other in [&b""[..], b"<html>Access denied</html>", &[b'x'; 4096]] {
-            assert!(matches!(shards(other), Err(ReadError::Foreign)));
+            assert!(matches!(count_shards(other), Err(ReadError::NotABackup)));
         }
-        assert!(matches!(read_manifest(&br#"{"format": 3}"#[..]), Err(ReadError::Format(3))));
+        assert!(matches!(read_manifest(&br#"{"format": 3}"#[..]), Err(ReadError::UnsupportedFormat(3))));
     }
 }

@@ -12,11 +12,11 @@ use contract::age_keys;
 
 use crate::{
     archive::ReadError,
-    folder::{FolderError, NewFile},
+    storage::{PendingFile, StorageError},
 };
 
 const MAGIC: &[u8] = b"age-encryption.org/";
-const ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
+const ARMOR_HEADER: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 const PRIVATE_KEY_HINT: &str = "--private-key-file; in a ChatRoom, the Secret of spec.restore.privateKeyFrom";
 
 /// A non-empty list of the age public keys that a backup is encrypted to.
@@ -34,15 +34,18 @@ impl Recipients {
             let text = read_key_file(file).map_err(|problem| format!("--recipients-file: {problem}"))?;
             inputs.push((file.display().to_string(), text));
         }
-        let recipients = age_keys::recipients(&inputs, decode_recipient)?;
+        let recipients = age_keys::parse_recipients(&inputs, decode_recipient)?;
         Ok((!recipients.is_empty()).then_some(Self(recipients)))
     }
 
     /// Wraps `file` in a writer that encrypts the data in blocks of 64 KiB.
-    pub fn encrypt<'a>(&self, file: Box<dyn NewFile + 'a>) -> Result<Box<dyn NewFile + 'a>, FolderError> {
+    pub fn encrypt<'a>(
+        &self,
+        file: Box<dyn PendingFile + 'a>,
+    ) -> Result<Box<dyn PendingFile + 'a>, StorageError> {
         let encryptor = Encryptor::with_recipients(self.0.iter().map(|recipient| &**recipient as _));
         let encryptor =
-            encryptor.map_err(|error| FolderError::lasting(format!("cannot encrypt: {error}")))?;
+            encryptor.map_err(|error| StorageError::permanent(format!("cannot encrypt: {error}")))?;
         Ok(Box::new(EncryptedFile(encryptor.wrap_output(file)?)))
     }
 }
@@ -62,7 +65,7 @@ fn decode_private_key(key: &str) -> Option<Box<dyn Identity>> {
     }
 }
 
-struct EncryptedFile<'a>(StreamWriter<Box<dyn NewFile + 'a>>);
+struct EncryptedFile<'a>(StreamWriter<Box<dyn PendingFile + 'a>>);
 
 impl Write for EncryptedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -74,8 +77,8 @@ impl Write for EncryptedFile<'_> {
     }
 }
 
-impl NewFile for EncryptedFile<'_> {
-    fn finish(self: Box<Self>) -> Result<u64, FolderError> {
+impl PendingFile for EncryptedFile<'_> {
+    fn finish(self: Box<Self>) -> Result<u64, StorageError> {
         self.0.finish()?.finish()
     }
 }
@@ -97,7 +100,7 @@ pub fn decrypt<'a>(
     }
     let no_key =
         |problem: &str| ReadError::Key(format!("{problem}. Provide its private key ({PRIVATE_KEY_HINT})"));
-    let keys = private_keys(key_file.ok_or_else(|| no_key("no key was given"))?);
+    let keys = read_private_keys(key_file.ok_or_else(|| no_key("no key was given"))?);
     let keys = keys.map_err(|problem| no_key(&problem))?;
     let decryptor = Decryptor::new_buffered(BufReader::new(stored));
     match decryptor.and_then(|decryptor| decryptor.decrypt(keys.iter().map(|key| &**key as _))) {
@@ -109,7 +112,7 @@ pub fn decrypt<'a>(
     }
 }
 
-fn private_keys(file: &Path) -> Result<Vec<Box<dyn Identity>>, String> {
+fn read_private_keys(file: &Path) -> Result<Vec<Box<dyn Identity>>, String> {
     let text = read_key_file(file)?.to_ascii_uppercase();
     let lines = || age_keys::key_lines(&text);
     // Skip invalid lines, because another line may have the key that decrypts the backup.
@@ -136,7 +139,7 @@ fn read_key_file(file: &Path) -> Result<String, String> {
         io::ErrorKind::NotFound => format!("the key file {name} is missing"),
         _ => format!("the key file {name} cannot be read: {error}"),
     })?;
-    if bytes.starts_with(MAGIC) || bytes.starts_with(ARMOR.as_bytes()) {
+    if bytes.starts_with(MAGIC) || bytes.starts_with(ARMOR_HEADER.as_bytes()) {
         return Err(format!("the key file {name} is itself encrypted: open it with `age --decrypt` first"));
     }
     contract::text::decode(&bytes).ok_or_else(|| format!("the key file {name} is not text"))

@@ -11,9 +11,9 @@
 
 pub mod archive;
 pub mod encryption;
-pub mod folder;
 pub mod listing;
 pub mod name;
 pub mod retention;
+pub mod storage;
 #[cfg(feature = "test-server")]
 pub mod test_server;

@@ -2,26 +2,26 @@
 
 use contract::backup::ListedBackup;
 
-use crate::{folder::Entry, name::Name};
+use crate::{name::BackupName, storage::DirEntry};
 
 /// Maximum number of other rooms' backups listed in a report. Kubernetes truncates the report, a termination
 /// message, to 4 KiB.
-const MAX_OTHERS: usize = 8;
+const MAX_OTHER_BACKUPS: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct Listing {
     /// The name and size in bytes of each backup, oldest first.
-    backups: Vec<(Name, u64)>,
+    backups: Vec<(BackupName, u64)>,
     /// Sorted names of the files and subdirectories that are not backups. Hidden files and `lost+found` are
     /// omitted.
     pub other_files: Vec<String>,
 }
 
 impl Listing {
-    pub fn new(entries: Vec<Entry>) -> Self {
+    pub fn new(entries: Vec<DirEntry>) -> Self {
         let mut listing = Self::default();
-        for Entry { name, bytes } in entries {
-            match Name::parse(&name) {
+        for DirEntry { name, bytes } in entries {
+            match BackupName::parse(&name) {
                 Some(name) => listing.backups.push((name, bytes)),
                 None if name.starts_with('.') || name == "lost+found" => {}
                 None => listing.other_files.push(name),
@@ -33,34 +33,34 @@ impl Listing {
     }
 
     /// Returns the names of the backups, oldest first.
-    pub fn names(&self) -> impl DoubleEndedIterator<Item = &Name> {
+    pub fn names(&self) -> impl DoubleEndedIterator<Item = &BackupName> {
         self.backups.iter().map(|(name, _)| name)
     }
 
     /// Returns the name, time and size of each backup, oldest first.
     pub fn backups(&self) -> Vec<ListedBackup> {
-        self.backups.iter().map(listed).collect()
+        self.backups.iter().map(to_listed_backup).collect()
     }
 
     /// Returns the newest backup of every other room or data set in the directory, newest first.
     ///
     /// A backup belongs to another room or data set if its label or data ID differs from that of `own`.
-    pub fn newest_of_others(&self, own: &Name) -> Vec<ListedBackup> {
-        let (room, data) = own.room_and_data();
+    pub fn newest_of_other_rooms(&self, own: &BackupName) -> Vec<ListedBackup> {
+        let (room, data) = own.label_and_data_id();
         // Backups with the same label and no data ID predate the ID, and count as the room's own.
         let mut seen = vec![(room, data), (room, None)];
         let mut others = Vec::new();
         for backup in self.backups.iter().rev() {
-            if others.len() < MAX_OTHERS && !seen.contains(&backup.0.room_and_data()) {
-                seen.push(backup.0.room_and_data());
-                others.push(listed(backup));
+            if others.len() < MAX_OTHER_BACKUPS && !seen.contains(&backup.0.label_and_data_id()) {
+                seen.push(backup.0.label_and_data_id());
+                others.push(to_listed_backup(backup));
             }
         }
         others
     }
 }
 
-fn listed((name, bytes): &(Name, u64)) -> ListedBackup {
+fn to_listed_backup((name, bytes): &(BackupName, u64)) -> ListedBackup {
     ListedBackup {
         name: name.to_string(),
         taken_at: name.taken_at.to_string(),

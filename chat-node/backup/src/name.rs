@@ -11,12 +11,12 @@ use std::{fmt, str::FromStr};
 use contract::backup::{DATA_ID_PREFIX, ENCRYPTED_EXTENSION, EXTENSION};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
-const TIME: &str = "%Y%m%dT%H%M%SZ";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const MAX_LABEL_BYTES: usize = 63;
 
 /// The parsed file name of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name {
+pub struct BackupName {
     /// When the backup was taken, truncated to whole seconds.
     pub taken_at: Timestamp,
     pub label: Option<Label>,
@@ -32,7 +32,7 @@ impl FromStr for Label {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        if is_plain && (1..=MAX_LABEL_BYTES).contains(&split(text).0.map_or(text.len(), str::len)) {
+        if is_plain && (1..=MAX_LABEL_BYTES).contains(&split_label(text).0.map_or(text.len(), str::len)) {
             return Ok(Self(text.to_owned()));
         }
         Err(format!("write 1 to {MAX_LABEL_BYTES} letters, digits, `-`, `_` and `.`"))
@@ -40,7 +40,7 @@ impl FromStr for Label {
 }
 
 /// Splits a label into its user-defined prefix and its data ID suffix. Either part may be absent.
-fn split(label: &str) -> (Option<&str>, Option<&str>) {
+fn split_label(label: &str) -> (Option<&str>, Option<&str>) {
     let (chosen, last) = label.rsplit_once('-').map_or((None, label), |(chosen, last)| (Some(chosen), last));
     match last.strip_prefix(DATA_ID_PREFIX).filter(|id| is_data_id(id)) {
         Some(id) => (chosen, Some(id)),
@@ -52,13 +52,13 @@ fn is_data_id(text: &str) -> bool {
     text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-impl Name {
+impl BackupName {
     /// Appends `id`, the ID of the room's data set, to the label. Does nothing if `id` is `None` or
     /// malformed.
     ///
     /// Because the ID is part of the label, versions without data IDs can still parse the name.
     #[must_use]
-    pub fn of_data(self, id: Option<&str>) -> Self {
+    pub fn with_data_id(self, id: Option<&str>) -> Self {
         let Some(id) = id.filter(|id| is_data_id(id)) else { return self };
         let chosen = self.label.as_ref().map(|Label(label)| format!("{label}-")).unwrap_or_default();
         Self { label: Some(Label(format!("{chosen}{DATA_ID_PREFIX}{id}"))), ..self }
@@ -66,8 +66,8 @@ impl Name {
 
     /// Returns the user-defined part of the label, which identifies the room, and the ID of the room's data
     /// set.
-    pub(crate) fn room_and_data(&self) -> (Option<&str>, Option<&str>) {
-        self.label.as_ref().map_or((None, None), |Label(label)| split(label))
+    pub(crate) fn label_and_data_id(&self) -> (Option<&str>, Option<&str>) {
+        self.label.as_ref().map_or((None, None), |Label(label)| split_label(label))
     }
 
     pub fn new(now: Timestamp, label: Option<Label>) -> Self {
@@ -82,14 +82,14 @@ impl Name {
             Some((time, label)) => (time, Some(label.parse().ok()?)),
             None => (stem, None),
         };
-        let taken_at = DateTime::strptime(TIME, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
+        let taken_at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
         Some(Self { taken_at, label, is_encrypted }).filter(|name| name.to_string() == file)
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.taken_at.strftime(TIME))?;
+        write!(f, "{}", self.taken_at.strftime(TIME_FORMAT))?;
         if let Some(Label(label)) = &self.label {
             write!(f, "-{label}")?;
         }
@@ -104,10 +104,10 @@ mod tests {
     #[test]
     fn a_name_with_a_data_id_round_trips() {
         for label in [None, Some("a-b"), Some("x".repeat(MAX_LABEL_BYTES).as_str())] {
-            let name = Name::new(Timestamp::UNIX_EPOCH, label.map(|label| label.parse().unwrap()));
-            assert_eq!(name.clone().of_data(Some("../other")), name);
-            let read = Name::parse(&name.of_data(Some("1a2b3c4d")).to_string()).unwrap();
-            assert_eq!(read.room_and_data(), (label, Some("1a2b3c4d")));
+            let name = BackupName::new(Timestamp::UNIX_EPOCH, label.map(|label| label.parse().unwrap()));
+            assert_eq!(name.clone().with_data_id(Some("../other")), name);
+            let read = BackupName::parse(&name.with_data_id(Some("1a2b3c4d")).to_string()).unwrap();
+            assert_eq!(read.label_and_data_id(), (label, Some("1a2b3c4d")));
         }
     }
 
@@ -116,11 +116,11 @@ mod tests {
         for file in
             ["20261225T030000Z.tar.gz", "20261225T030000Z-a-b.tar.gz", "20261225T030000Z-a.tar.gz.age"]
         {
-            let name = Name::parse(file).expect(file);
+            let name = BackupName::parse(file).expect(file);
             assert_eq!(name.taken_at.to_string(), "2026-12-25T03:00:00Z");
         }
         for file in ["photos.tar.gz", "20261225T030000Z.tar.gz.partial", "20261225T030000Z-a copy.tar.gz"] {
-            assert_eq!(Name::parse(file), None, "{file}");
+            assert_eq!(BackupName::parse(file), None, "{file}");
         }
     }
 }

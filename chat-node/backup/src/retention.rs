@@ -4,13 +4,13 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::name::Name;
+use crate::name::BackupName;
 
 /// Longest gap between two backups that is not treated as a possible clock jump. It covers a daily schedule,
 /// including the day on which daylight saving time ends.
-const BELIEVED_STEP: SignedDuration = SignedDuration::from_hours(25);
+const MAX_TRUSTED_GAP: SignedDuration = SignedDuration::from_hours(25);
 /// Time after a suspected forward jump of the clock until the new time is trusted for expiring backups.
-const DOUBTED_FOR: SignedDuration = SignedDuration::from_hours(1);
+const CLOCK_JUMP_CONFIRMATION_DELAY: SignedDuration = SignedDuration::from_hours(1);
 
 /// A retention policy for backups. A backup is kept if either `keep` or `keep_for` applies to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,20 +26,21 @@ impl Retention {
     ///
     /// Backups with another label or data ID never expire. Otherwise an empty room that replaced a lost room
     /// would delete the lost room's backups.
-    pub fn expired(&self, mut names: Vec<Name>, newest: &Name) -> Vec<Name> {
-        let (room, data) = newest.room_and_data();
+    pub fn expired(&self, mut names: Vec<BackupName>, newest: &BackupName) -> Vec<BackupName> {
+        let (room, data) = newest.label_and_data_id();
         // Ignore backups from the future. They were named by a clock that was ahead, and would displace the
         // backups that really are the newest.
         names.retain(|name| {
-            name.taken_at <= newest.taken_at && [(room, data), (room, None)].contains(&name.room_and_data())
+            name.taken_at <= newest.taken_at
+                && [(room, data), (room, None)].contains(&name.label_and_data_id())
         });
         names.sort();
         // Backups without a data ID expire too. They may contain a different data set, so the last of them is
         // kept.
-        let last_without_id = names.iter().rfind(|name| name.room_and_data().1 != data).cloned();
-        let now = believed_time(&names, newest);
+        let last_without_id = names.iter().rfind(|name| name.label_and_data_id().1 != data).cloned();
+        let now = trusted_time(&names, newest);
         names.truncate(names.len().saturating_sub(self.keep.get()));
-        let is_old = |name: &Name, keep_for| {
+        let is_old = |name: &BackupName, keep_for| {
             Duration::try_from(now.duration_since(name.taken_at)).is_ok_and(|age| age > keep_for)
         };
         names.retain(|name| {
@@ -53,9 +54,11 @@ impl Retention {
 /// Returns the time against which the age of backups is measured. `names` must be sorted.
 ///
 /// This is the time of `newest`, capped if the gap before that backup suggests that the clock jumped forward.
-fn believed_time(names: &[Name], newest: &Name) -> Timestamp {
-    let earlier = names.iter().rfind(|name| newest.taken_at.duration_since(name.taken_at) >= DOUBTED_FOR);
-    let latest = earlier.and_then(|name| name.taken_at.checked_add(BELIEVED_STEP).ok());
+fn trusted_time(names: &[BackupName], newest: &BackupName) -> Timestamp {
+    let earlier = names
+        .iter()
+        .rfind(|name| newest.taken_at.duration_since(name.taken_at) >= CLOCK_JUMP_CONFIRMATION_DELAY);
+    let latest = earlier.and_then(|name| name.taken_at.checked_add(MAX_TRUSTED_GAP).ok());
     latest.map_or(newest.taken_at, |latest| latest.min(newest.taken_at))
 }
 
@@ -63,12 +66,12 @@ fn believed_time(names: &[Name], newest: &Name) -> Timestamp {
 mod tests {
     use super::*;
 
-    fn name(day: &str) -> Name {
+    fn name(day: &str) -> BackupName {
         let (day, label) = day.split_at(2);
-        Name::parse(&format!("202612{day}T030000Z{label}.tar.gz")).unwrap()
+        BackupName::parse(&format!("202612{day}T030000Z{label}.tar.gz")).unwrap()
     }
 
-    fn expired(keep: usize, keep_for_days: Option<u64>, days: &[&str]) -> Vec<Name> {
+    fn expired(keep: usize, keep_for_days: Option<u64>, days: &[&str]) -> Vec<BackupName> {
         let keep_for = keep_for_days.map(|days| Duration::from_secs(days * 86_400));
         let retention = Retention { keep: keep.try_into().unwrap(), keep_for };
         retention.expired(days.iter().copied().map(name).collect(), &name("20"))
@@ -88,7 +91,7 @@ mod tests {
         assert_eq!(expired(2, None, &["01-lost", "02-lost", "18", "19", "20", "30", "31"]), [name("18")]);
     }
 
-    fn expired_of_new_data(days: &[&str]) -> Vec<Name> {
+    fn expired_of_new_data(days: &[&str]) -> Vec<BackupName> {
         let retention = Retention { keep: NonZeroUsize::MIN, keep_for: None };
         retention.expired(days.iter().copied().map(name).collect(), &name("20-room-id_0000000b"))
     }
@@ -114,7 +117,7 @@ mod tests {
             Retention { keep: NonZeroUsize::MIN, keep_for: Some(Duration::from_secs(30 * 86_400)) };
         let mut names = ["01", "10", "20"].map(name).to_vec();
         for (time, expired) in [("030000", 0), ("030100", 0), ("040000", 3)] {
-            let newest = Name::parse(&format!("20301220T{time}Z.tar.gz")).unwrap();
+            let newest = BackupName::parse(&format!("20301220T{time}Z.tar.gz")).unwrap();
             names.push(newest.clone());
             assert_eq!(retention.expired(names.clone(), &newest).len(), expired, "{time}");
         }

@@ -38,22 +38,22 @@ pub struct TestServer {
 /// SeaweedFS names a Unix socket in `/tmp` after the port, so the number must be unique across all addresses
 /// of the host. A bound UDP socket keeps other tests from choosing the same number.
 struct GrpcPort {
-    part: &'static str,
+    component: &'static str,
     number: u16,
-    _mark: UdpSocket,
+    _reservation: UdpSocket,
 }
 
 impl GrpcPort {
-    fn of(part: &'static str) -> Self {
+    fn reserve(part: &'static str) -> Self {
         let mark = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        Self { part, number: mark.local_addr().expect("bound").port(), _mark: mark }
+        Self { component: part, number: mark.local_addr().expect("bound").port(), _reservation: mark }
     }
 }
 
 impl Drop for GrpcPort {
     fn drop(&mut self) {
         // The server may have exited before it created the socket.
-        let _ = fs::remove_file(format!("/tmp/seaweedfs-{}-grpc-{}.sock", self.part, self.number));
+        let _ = fs::remove_file(format!("/tmp/seaweedfs-{}-grpc-{}.sock", self.component, self.number));
     }
 }
 
@@ -74,7 +74,7 @@ impl TestServer {
         fs::write(path("s3.json"), serde_json::json!({"identities": identities}).to_string())
             .expect("written");
         let master = harness::reserve();
-        let grpc_ports = ["master", "volume", "filer", "s3"].map(GrpcPort::of);
+        let grpc_ports = ["master", "volume", "filer", "s3"].map(GrpcPort::reserve);
         let program = find_program(PROGRAM);
         let mut command = Command::new(
             program.expect("`weed` in PATH: `cargo xtask test` installs SeaweedFS from conda-forge"),
@@ -99,7 +99,7 @@ impl TestServer {
             command.arg(format!("-{flag}={value}"));
         }
         let addresses = [master, harness::reserve(), harness::reserve(), address];
-        for (GrpcPort { part, number, .. }, address) in grpc_ports.iter().zip(addresses) {
+        for (GrpcPort { component: part, number, .. }, address) in grpc_ports.iter().zip(addresses) {
             command.args([format!("-{part}.port={}", address.port()), format!("-{part}.port.grpc={number}")]);
         }
         if let Some((certificate, key)) = tls {
@@ -124,7 +124,7 @@ impl TestServer {
     /// Returns the names of the files under a prefix of the bucket. Returns an empty list while the server is
     /// paused.
     pub fn files(&self, prefix: &str) -> Vec<String> {
-        let printed = shell(&self.master, &format!("fs.ls /buckets/{BUCKET}/{prefix}\n"));
+        let printed = run_weed_shell(&self.master, &format!("fs.ls /buckets/{BUCKET}/{prefix}\n"));
         printed
             .lines()
             .map(|line| line.trim_start_matches(['>', ' ']).to_owned())
@@ -142,17 +142,17 @@ impl TestServer {
     }
 
     pub fn enable_versioning(&self) {
-        let printed = shell(&self.master, &format!("s3.bucket.versioning -name {BUCKET} -enable\n"));
+        let printed = run_weed_shell(&self.master, &format!("s3.bucket.versioning -name {BUCKET} -enable\n"));
         assert!(printed.contains("Enabled"), "{printed}");
     }
 }
 
 fn create_bucket(master: &str) -> bool {
-    shell(master, &format!("s3.bucket.create -name {BUCKET}\ns3.bucket.list\n")).contains(BUCKET)
+    run_weed_shell(master, &format!("s3.bucket.create -name {BUCKET}\ns3.bucket.list\n")).contains(BUCKET)
 }
 
 /// Runs `commands` in `weed shell` and returns their output, or an empty string if the shell fails.
-fn shell(master: &str, commands: &str) -> String {
+fn run_weed_shell(master: &str, commands: &str) -> String {
     let mut shell = Command::new(PROGRAM);
     shell.args(["shell", &format!("-master={master}")]);
     let output = process::output(&mut shell, commands, Duration::from_secs(20));

@@ -66,7 +66,7 @@ impl Catalog {
     }
 
     /// Reads the catalog of the shard's latest snapshot. Returns an empty catalog if there is no snapshot.
-    pub fn newest(chunks: &dyn Chunks, shard: ShardId) -> Result<Self, ChunkError> {
+    pub fn read_latest(chunks: &dyn Chunks, shard: ShardId) -> Result<Self, ChunkError> {
         chunks.catalog(shard)?.map_or_else(|| Ok(Self::default()), |file| Self::read(chunks, shard, &file))
     }
 
@@ -84,7 +84,7 @@ impl Catalog {
     /// from `meta`.
     ///
     /// The chunks of all segments must already be stored.
-    pub fn snapshot(&mut self, meta: SnapshotMeta, state: Vec<u8>) -> NewSnapshot {
+    pub fn build_snapshot(&mut self, meta: SnapshotMeta, state: Vec<u8>) -> NewSnapshot {
         self.lineage = meta.lineage;
         self.index = meta.index;
         self.through = meta.position;
@@ -105,7 +105,7 @@ impl Catalog {
     }
 
     /// Returns the total size of the chunk files in bytes.
-    pub fn bytes(&self) -> u64 {
+    pub fn total_bytes(&self) -> u64 {
         self.files().iter().map(|file| file.bytes).sum()
     }
 
@@ -119,18 +119,18 @@ impl Catalog {
     /// `self` is a catalog that another chat node wrote. Reusing local segments lets a node that was offline
     /// fetch only the messages that it missed.
     #[must_use]
-    pub fn continuing(&self, own: &Self) -> Self {
+    pub fn merged_with_local(&self, own: &Self) -> Self {
         if own.lineage != self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
             let mut catalog = self.clone();
             catalog.prepend(own);
             return catalog;
         }
-        let segments = own.segments.iter().cloned().chain(self.between(own.through, self.through));
+        let segments = own.segments.iter().cloned().chain(self.segments_between(own.through, self.through));
         Self { segments: segments.collect(), cutoff: own.cutoff, ..*self }
     }
 
     /// Returns whether this catalog covers the positions immediately before `cutoff`.
-    pub fn precedes(&self, cutoff: Cutoff) -> bool {
+    pub fn can_extend_below(&self, cutoff: Cutoff) -> bool {
         self.lineage >= cutoff.lineage
             && self.cutoff.position < cutoff.position
             && cutoff.position <= self.through
@@ -139,8 +139,8 @@ impl Catalog {
     /// Prepends the segments of `older` that lie before this catalog's cutoff, and lowers the cutoff. Does
     /// nothing if `older` does not reach the cutoff.
     pub fn prepend(&mut self, older: &Self) {
-        if older.precedes(self.cutoff) {
-            self.segments.splice(..0, older.between(older.cutoff.position, self.cutoff.position));
+        if older.can_extend_below(self.cutoff) {
+            self.segments.splice(..0, older.segments_between(older.cutoff.position, self.cutoff.position));
             self.lower_cutoff(older.cutoff.position);
         }
     }
@@ -153,21 +153,21 @@ impl Catalog {
     }
 
     /// Returns the segments that end at or before `position`.
-    pub fn up_to(&self, position: Position) -> &[Arc<Segment>] {
+    pub fn segments_up_to(&self, position: Position) -> &[Arc<Segment>] {
         &self.segments[..self.segments.partition_point(|segment| segment.through <= position)]
     }
 
     /// Removes the segments that end at or before `cutoff`, and raises the catalog's cutoff to match. Used
     /// when other chat nodes store their messages.
-    pub fn release(&mut self, cutoff: Cutoff) {
-        let count = self.up_to(cutoff.position).len();
+    pub fn release_up_to(&mut self, cutoff: Cutoff) {
+        let count = self.segments_up_to(cutoff.position).len();
         if let Some(last) = self.segments.drain(..count).next_back() {
             self.cutoff = Cutoff { position: last.through, ..cutoff };
         }
     }
 
     /// Returns copies of the segments, trimmed to the positions in `(after, through]`.
-    pub fn between(&self, after: Position, through: Position) -> impl Iterator<Item = Arc<Segment>> {
+    pub fn segments_between(&self, after: Position, through: Position) -> impl Iterator<Item = Arc<Segment>> {
         let overlapping =
             self.segments.iter().filter(move |found| found.through > after && found.after < through);
         overlapping.filter_map(move |segment| {
@@ -183,7 +183,7 @@ impl Catalog {
 
     /// Replaces the segments that overlap the range of `segment` with `segment`. If `segment` has no chunks,
     /// they are only removed.
-    pub fn replace(&mut self, segment: Segment) {
+    pub fn replace_segments(&mut self, segment: Segment) {
         self.segments.retain(|old| old.through <= segment.after || old.after >= segment.through);
         if !segment.chunks.is_empty() {
             let at = self.segments.partition_point(|old| old.through <= segment.after);

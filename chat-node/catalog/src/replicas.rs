@@ -10,7 +10,7 @@ use crate::catalog::{Catalog, Cutoff};
 
 /// What a chat node must do with its local copy of a shard's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duty {
+pub enum HistoryDuty {
     /// Store the whole history, and copy any missing part from other nodes.
     ///
     /// The local segments must reach the given position, because other nodes may drop their segments up to
@@ -29,14 +29,14 @@ pub enum Duty {
 pub trait Replicas: Send + Sync {
     /// Returns the chunk stores of the other chat nodes that may have the message at `position`, best
     /// candidate first.
-    fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>>;
+    fn candidates_for(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>>;
 
     /// Returns what this chat node must do with its copy of the shard's history.
-    fn duty(&self, shard: ShardId) -> Duty;
+    fn duty(&self, shard: ShardId) -> HistoryDuty;
 
     /// Returns a catalog of imported segments that are complete on the local disk, but not yet listed in a
     /// snapshot.
-    fn import(&self, shard: ShardId) -> Option<Arc<Catalog>>;
+    fn completed_import(&self, shard: ShardId) -> Option<Arc<Catalog>>;
 }
 
 /// A [`Replicas`] implementation without other nodes. Used by a single chat node, and by chat nodes that
@@ -44,15 +44,15 @@ pub trait Replicas: Send + Sync {
 pub struct NoReplicas;
 
 impl Replicas for NoReplicas {
-    fn having(&self, _: ShardId, _: Position) -> Vec<Arc<dyn Chunks>> {
+    fn candidates_for(&self, _: ShardId, _: Position) -> Vec<Arc<dyn Chunks>> {
         Vec::new()
     }
 
-    fn duty(&self, _: ShardId) -> Duty {
-        Duty::Hold
+    fn duty(&self, _: ShardId) -> HistoryDuty {
+        HistoryDuty::Hold
     }
 
-    fn import(&self, _: ShardId) -> Option<Arc<Catalog>> {
+    fn completed_import(&self, _: ShardId) -> Option<Arc<Catalog>> {
         None
     }
 }

@@ -5,7 +5,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use chat_entry::{
-    conversation::{ConversationKey, Stamp},
+    conversation::{ConversationKey, MessageStamp},
     ids::Position,
 };
 use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
@@ -26,7 +26,7 @@ pub struct Segment {
     pub filtered_ms: u64,
     /// Sample of messages, evenly spaced over the segment's bytes. Used to estimate how much of the segment
     /// has been deleted without reading it.
-    pub samples: Vec<(ConversationKey, Stamp)>,
+    pub samples: Vec<(ConversationKey, MessageStamp)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub struct Chunk {
     pub file: ChunkRef,
     pub index: Slice,
     /// Location of the header of the chunk's word index, or `None` if the chunk has no word index.
-    pub words: Option<Slice>,
+    pub word_index: Option<Slice>,
     pub extent: Extent,
 }
 
@@ -76,7 +76,7 @@ pub struct SortKey {
 }
 
 impl Segment {
-    pub fn has(&self, at: Position) -> bool {
+    pub fn covers(&self, at: Position) -> bool {
         self.after < at && at <= self.through
     }
 
@@ -112,11 +112,11 @@ impl Slice {
     }
 
     pub fn decode_index<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, ChunkError> {
-        postcard::from_bytes(self.verify(bytes)?).map_err(|_| self.unreadable())
+        postcard::from_bytes(self.verify(bytes)?).map_err(|_| self.decode_error())
     }
 
     /// Returns the error to report when the slice has a valid checksum but cannot be decoded.
-    pub fn unreadable(self) -> ChunkError {
+    pub fn decode_error(self) -> ChunkError {
         ChunkError::Damaged(format!("its content at byte {} cannot be decoded", self.offset))
     }
 }

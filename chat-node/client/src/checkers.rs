@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::{
     record::{Record, SeenMessage},
-    sequence::Sequence,
+    sequence::SequenceTracker,
 };
 
 /// Checks all invariants; returns a description of each violation.
@@ -26,8 +26,12 @@ pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
 /// Removes from `records` the messages that were evicted from the channel history because it was full.
 ///
 /// A history with fewer than `capacity` messages is not full, so the records are then returned unchanged.
-pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], capacity: usize) -> Vec<Record> {
-    let position = |msgid: &str| MsgidPosition::of(msgid).map(|msgid| msgid.position);
+pub fn without_evicted_messages(
+    mut records: Vec<Record>,
+    history: &[SeenMessage],
+    capacity: usize,
+) -> Vec<Record> {
+    let position = |msgid: &str| MsgidPosition::parse(msgid).map(|msgid| msgid.position);
     let Some(oldest) = history.first().filter(|_| history.len() >= capacity) else { return records };
     let is_dropped = |msgid: &str| position(msgid).is_some_and(|at| Some(at) < position(&oldest.msgid));
     for record in &mut records {
@@ -43,7 +47,7 @@ pub fn without_dropped(mut records: Vec<Record>, history: &[SeenMessage], capaci
 fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
     let mut last: Option<MsgidPosition<'_>> = None;
     for seen in history {
-        let Some(msgid_position) = MsgidPosition::of(&seen.msgid) else {
+        let Some(msgid_position) = MsgidPosition::parse(&seen.msgid) else {
             violations.push(format!("C2: {:?} is not a valid msgid", seen.msgid));
             continue;
         };
@@ -65,7 +69,8 @@ fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
     let mut acknowledged = Vec::new();
     for record in records {
         for (id, msgid) in &record.acknowledged {
-            let (Some(times), Some(msgid_position)) = (record.times.get(id), MsgidPosition::of(msgid)) else {
+            let (Some(times), Some(msgid_position)) = (record.times.get(id), MsgidPosition::parse(msgid))
+            else {
                 continue;
             };
             sent.push((times.sent, msgid_position.position, msgid));
@@ -127,7 +132,7 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
 /// of the history. `history` maps each message to its index.
 fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
     let name = &record.name;
-    let mut sequence = Sequence::default();
+    let mut sequence = SequenceTracker::default();
     let mut first_wrong = None;
     for (at, seen) in record.sessions.iter().flat_map(|session| session.iter().enumerate()) {
         let number = history
@@ -136,12 +141,12 @@ fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Re
         if at == 0 {
             sequence.skip_to(*number);
         }
-        if *number != sequence.due() {
+        if *number != sequence.next_expected() {
             first_wrong.get_or_insert(seen);
         }
         sequence.receive(*number);
     }
-    if sequence.due() == 0 && !history.is_empty() {
+    if sequence.next_expected() == 0 && !history.is_empty() {
         return Err(format!("C3: {name} saw no message at all"));
     }
     // If the last session is empty, the client may have reconnected after the last message was sent.
@@ -185,7 +190,7 @@ struct MsgidPosition<'a> {
 }
 
 impl<'a> MsgidPosition<'a> {
-    fn of(msgid: &'a str) -> Option<Self> {
+    fn parse(msgid: &'a str) -> Option<Self> {
         let (stream, position) = msgid.rsplit_once('-')?;
         let (shard, lineage) = stream.split_once('.')?;
         Some(Self { shard, lineage: lineage.parse().ok()?, position: position.parse().ok()? })
@@ -198,7 +203,7 @@ pub fn summary(records: &[Record]) -> String {
     let acknowledged: usize = records.iter().map(|record| record.acknowledged.len()).sum();
     let seen: usize = records.iter().flat_map(|record| &record.sessions).map(Vec::len).sum();
     let reconnects: usize = records.iter().map(Record::reconnects).sum();
-    let slowest = records.iter().map(|record| record.slowest).max().unwrap_or_default();
+    let slowest = records.iter().map(|record| record.max_latency).max().unwrap_or_default();
     let names: BTreeSet<&str> = records.iter().map(|record| record.name.as_str()).collect();
     format!(
         "{} clients, {acknowledged} messages acknowledged, {seen} received, {reconnects} reconnects, \
@@ -243,7 +248,7 @@ mod tests {
         let said = [seen(3, "a"), seen(5, "b"), seen(6, "c")];
         let record = record(&[(1, "a", 3), (2, "b", 5), (3, "c", 6)], &said);
         let violations = |history: &[SeenMessage], full_at| {
-            check(&without_dropped(vec![record.clone()], history, full_at), history).len()
+            check(&without_evicted_messages(vec![record.clone()], history, full_at), history).len()
         };
         assert_eq!(violations(&said[1..], 2), 0);
         assert_eq!(violations(&said[1..], 3), 2);
@@ -251,14 +256,14 @@ mod tests {
     }
 
     #[test]
-    fn a_doubled_message_is_found() {
+    fn a_duplicated_message_is_found() {
         let history = [seen(3, "a"), seen(5, "a")];
         let violations = check(&[record(&[(1, "a", 3)], &history)], &history);
         assert!(violations.iter().any(|line| line.starts_with("C5")), "{violations:?}");
     }
 
     #[test]
-    fn a_hole_in_what_was_seen_is_found() {
+    fn a_gap_in_received_messages_is_found() {
         let history = [seen(3, "a"), seen(5, "b"), seen(6, "c")];
         let violations = check(&[record(&[], &[seen(3, "a"), seen(6, "c")])], &history);
         assert!(violations.iter().any(|line| line.starts_with("C3")), "{violations:?}");
@@ -276,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_against_time_is_found() {
+    fn a_real_time_order_violation_is_found() {
         let history = [seen(3, "a"), seen(5, "b")];
         let mut record = Record { name: "ann".into(), sessions: vec![history.to_vec()], ..Record::default() };
         for (id, text, position) in [(1, "b", 5), (2, "a", 3)] {
@@ -288,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lineage_may_follow_and_not_go_back() {
+    fn lineage_may_increase_but_not_decrease() {
         let other =
             |position, text: &str| SeenMessage { msgid: format!("2.7-{position}"), ..seen(position, text) };
         let history = [seen(3, "a"), other(5, "b")];
@@ -309,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_is_missing_is_found() {
+    fn missing_final_messages_are_found() {
         let history = [seen(3, "a"), seen(5, "b")];
         let violations = check(&[record(&[], &[seen(3, "a")])], &history);
         assert!(violations.iter().any(|line| line.starts_with("C3")), "{violations:?}");

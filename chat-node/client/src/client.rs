@@ -20,7 +20,7 @@ use crate::{
     endpoints::{Endpoint, Endpoints},
     irc::{Connection, Received},
     record::{ConnectionRecord, Record, SeenMessage},
-    session::{Progress, Session, line},
+    session::{Session, SessionUpdate, push_line},
     transcript::Transcript,
 };
 
@@ -30,22 +30,22 @@ const STOCK_CAPABILITIES: &str = "message-tags server-time batch echo-message st
 /// The channel that test clients join by default.
 pub const CHANNEL: &str = "#lounge";
 /// Time without any data from the server after which the client closes the connection.
-const SILENCE: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// Interval between the messages of a sending client. It keeps the client, including its PINGs, below the
 /// server's default rate limit.
 pub const SEND_INTERVAL: Duration = Duration::from_millis(300);
-const PING_EVERY: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before resending a message that the server rejected with a temporary error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before reconnecting after a connection has closed.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of unacknowledged messages per client.
-const WINDOW: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 /// Payload of the PING that the client sends to confirm that a resume is complete.
 ///
 /// The client sends this PING right after its own PONG. A reply proves that the server has processed that
 /// PONG, so the client can discard its older resume tokens.
-const CONFIRM: &str = "confirm";
+const CONFIRM_PING_PAYLOAD: &str = "confirm";
 
 /// Configuration of a test client: how often it sends messages, and whether it resumes its session after a
 /// disconnect.
@@ -94,23 +94,23 @@ impl Client {
 
     /// Returns a copy of the client's record of sent and received messages.
     pub fn record(&self) -> Record {
-        self.with(|record| record.clone())
+        self.with_record(|record| record.clone())
     }
 
     /// Locks the client's record of sent and received messages, and calls `f` with it.
-    pub fn with<T>(&self, f: impl FnOnce(&mut Record) -> T) -> T {
+    pub fn with_record<T>(&self, f: impl FnOnce(&mut Record) -> T) -> T {
         f(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the number of messages that the server has acknowledged.
-    pub fn acknowledged(&self) -> usize {
-        self.with(|record| record.acknowledged.len())
+    pub fn acknowledged_count(&self) -> usize {
+        self.with_record(|record| record.acknowledged.len())
     }
 
     /// Pauses or unpauses the sending of new messages. A paused client still reads, reconnects and resends.
-    pub fn pause(&self, paused: bool) {
+    pub fn set_paused(&self, paused: bool) {
         // A requested pause must not be measured as an outage of the room.
-        self.with(|record| record.last_acknowledged_at = None);
+        self.with_record(|record| record.last_acknowledged_at = None);
         self.paused.send_replace(paused);
     }
 
@@ -163,10 +163,10 @@ struct ClientTask {
 struct ConnectionState {
     pod: Option<String>,
     /// Buffered lines that have not been written to the socket yet.
-    out: String,
+    output: String,
     /// Reference tag of the open `chathistory` batch, if any. Messages in that batch are not recorded as
     /// received.
-    history: Option<String>,
+    history_batch: Option<String>,
     /// Whether the server has finished replaying the missed messages after a resume.
     resumed: bool,
     ready: bool,
@@ -190,11 +190,11 @@ impl ClientTask {
         while *self.requested.borrow() != ClientRequest::Quit {
             self.reconnect_delay = RECONNECT_DELAY;
             match self.endpoints.next() {
-                Some(endpoint) => match self.connection(endpoint).await {
+                Some(endpoint) => match self.run_connection(endpoint).await {
                     Ok(()) => return,
-                    Err(error) => self.ended(&format!("{error:#}")),
+                    Err(error) => self.on_disconnect(&format!("{error:#}")),
                 },
-                None => self.record(|record| record.problem("no endpoint to connect to")),
+                None => self.with_record(|record| record.record_error("no endpoint to connect to")),
             }
             sleep(self.reconnect_delay).await;
         }
@@ -202,33 +202,33 @@ impl ClientTask {
 
     /// Returns an interval timer whose phase is derived from the client's name, so that clients do not all
     /// tick at once.
-    fn interval(&self, period: Duration) -> Interval {
+    fn staggered_interval(&self, period: Duration) -> Interval {
         let mut hasher = DefaultHasher::new();
         self.session.name.hash(&mut hasher);
         let phase = (hasher.finish() % 1_000) as f64 / 1_000.0;
         interval_at(Instant::now() + period.mul_f64(phase), period)
     }
 
-    fn record<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
+    fn with_record<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
         change(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn note(&self, what: std::fmt::Arguments<'_>) {
-        self.transcript.note(&self.session.name, what);
+        self.transcript.log(&self.session.name, what);
     }
 
-    fn ended(&mut self, reason: &str) {
+    fn on_disconnect(&mut self, reason: &str) {
         self.note(format_args!("is disconnected: {reason}"));
         let resumes = self.behavior.resumes;
-        self.record(|record| {
-            record.problem(reason);
+        self.with_record(|record| {
+            record.record_error(reason);
             record.mark_in_doubt();
             if let Some(connection_record) = record
                 .connection_records
                 .last_mut()
-                .filter(|connection_record| connection_record.ended.is_none())
+                .filter(|connection_record| connection_record.close_reason.is_none())
             {
-                connection_record.ended = Some(reason.to_owned());
+                connection_record.close_reason = Some(reason.to_owned());
             }
             if !resumes {
                 record.abandon_pending();
@@ -236,7 +236,7 @@ impl ClientTask {
         });
     }
 
-    async fn connection(&mut self, endpoint: Endpoint) -> Result<()> {
+    async fn run_connection(&mut self, endpoint: Endpoint) -> Result<()> {
         self.note(format_args!(
             "connects to {} at {}",
             endpoint.pod.as_deref().unwrap_or("a node"),
@@ -249,20 +249,20 @@ impl ClientTask {
             ..ConnectionState::default()
         };
         let capabilities = if self.behavior.resumes { CAPABILITIES } else { STOCK_CAPABILITIES };
-        line(&mut state.out, format_args!("CAP LS 302\r\nCAP REQ :{capabilities}"));
-        self.session.begin(&mut state.out);
+        push_line(&mut state.output, format_args!("CAP LS 302\r\nCAP REQ :{capabilities}"));
+        self.session.write_handshake(&mut state.output);
         if !self.session.is_resuming {
-            self.record(Record::begin_session);
+            self.with_record(Record::begin_session);
         }
         // The new connection satisfies an earlier reconnect request, but a request to quit must stay pending.
         if *self.requested.borrow_and_update() == ClientRequest::Quit {
             self.requested.mark_changed();
         }
         let pace = self.behavior.send_interval.unwrap_or(Duration::from_secs(3600));
-        let (mut sends, mut pings) = (self.interval(pace), self.interval(PING_EVERY));
+        let (mut sends, mut pings) = (self.staggered_interval(pace), self.staggered_interval(PING_INTERVAL));
         loop {
-            state.out.lines().for_each(|line| self.note(format_args!("> {line}")));
-            connection.write(&std::mem::take(&mut state.out)).await?;
+            state.output.lines().for_each(|line| self.note(format_args!("> {line}")));
+            connection.write(&std::mem::take(&mut state.output)).await?;
             tokio::select! {
                 received = connection.next() => {
                     state.last_received = Some(Instant::now());
@@ -270,21 +270,21 @@ impl ClientTask {
                 }
                 _ = pings.tick() => {
                     let silence = state.last_received.map_or(Duration::ZERO, |last_received| last_received.elapsed());
-                    if silence > SILENCE {
-                        bail!("nothing received for {SILENCE:?}");
+                    if silence > READ_TIMEOUT {
+                        bail!("nothing received for {READ_TIMEOUT:?}");
                     }
-                    if state.ready && silence >= PING_EVERY / 2 {
-                        line(&mut state.out, format_args!("PING :still there"));
+                    if state.ready && silence >= PING_INTERVAL / 2 {
+                        push_line(&mut state.output, format_args!("PING :still there"));
                     }
                 }
                 _ = sends.tick(), if state.ready && self.behavior.send_interval.is_some() => self.send_next(&mut state),
                 requested = self.requested.changed() => {
                     if requested.is_ok() && *self.requested.borrow() == ClientRequest::Quit {
                         connection.send("QUIT :Goodbye").await?;
-                        return connection.reply(&["ERROR"], SILENCE).await.map(drop);
+                        return connection.wait_for_reply(&["ERROR"], READ_TIMEOUT).await.map(drop);
                     }
-                    self.record(|record| {
-                        record.connection_records.iter_mut().rev().take(1).for_each(|connection_record| connection_record.on_request = true);
+                    self.with_record(|record| {
+                        record.connection_records.iter_mut().rev().take(1).for_each(|connection_record| connection_record.closed_on_request = true);
                     });
                     return Err(requested.map_or_else(Into::into, |()| anyhow!("a reconnect was requested")));
                 }
@@ -294,7 +294,7 @@ impl ClientTask {
 
     fn send_next(&mut self, state: &mut ConnectionState) {
         if let Some(retry) = state.retry {
-            let pending = self.record(|record| record.pending().into_iter().next());
+            let pending = self.with_record(|record| record.pending().into_iter().next());
             match pending {
                 Some((id, text)) if matches!(retry, Retry::At(at) if Instant::now() >= at) => {
                     state.retry = Some(Retry::Sent);
@@ -304,37 +304,37 @@ impl ClientTask {
                 None => state.retry = None,
             }
         }
-        if *self.is_paused.borrow() || self.record(|record| record.pending().len()) >= WINDOW {
+        if *self.is_paused.borrow() || self.with_record(|record| record.pending().len()) >= MAX_IN_FLIGHT {
             return;
         }
         let id = self.next_id;
         self.next_id += 1;
         let text = format!("{} says {id}", self.session.name);
-        self.record(|record| record.send(id, text.clone()));
+        self.with_record(|record| record.send(id, text.clone()));
         self.send(id, &text, state);
     }
 
     fn send(&self, id: u64, text: &str, state: &mut ConnectionState) {
         let tags = if self.behavior.resumes { format!("@chatroom.dev/id={id} ") } else { String::new() };
-        line(&mut state.out, format_args!("{tags}PRIVMSG {} :{text}", self.session.channel));
+        push_line(&mut state.output, format_args!("{tags}PRIVMSG {} :{text}", self.session.channel));
     }
 
     fn receive(&mut self, received: &Received, state: &mut ConnectionState) -> Result<()> {
         self.note(format_args!("< {}", received.text));
         let words = [&received.verb, received.param(0), received.param(1)];
         state.resumed |= self.session.is_resuming && matches!(words, ["BATCH", "-resume", _]);
-        match self.session.receive(received.nick(), words, &mut state.out) {
-            Progress::Unaffected => self.receive_other(received, words, state)?,
-            Progress::Arrived => self.ready(state),
-            Progress::TokenRefused => {
+        match self.session.receive(received.nick(), words, &mut state.output) {
+            SessionUpdate::Unaffected => self.receive_other(received, words, state)?,
+            SessionUpdate::Joined => self.on_ready(state),
+            SessionUpdate::TokenRejected => {
                 bail!("the server does not know the newest resume token; trying the previous one")
             }
-            Progress::Lost => self.record(|record| {
+            SessionUpdate::Lost => self.with_record(|record| {
                 record.sessions_lost.push(received.params.join(" "));
                 record.begin_session();
             }),
         }
-        if state.history.as_ref().is_none_or(|batch| received.tags.get("batch") != Some(batch)) {
+        if state.history_batch.as_ref().is_none_or(|batch| received.tags.get("batch") != Some(batch)) {
             self.record_seen(received, state);
         }
         Ok(())
@@ -348,18 +348,18 @@ impl ClientTask {
     ) -> Result<()> {
         match words {
             ["PING", ..] if state.resumed && self.session.tokens.len() > 1 => {
-                line(&mut state.out, format_args!("PING :{CONFIRM}"));
+                push_line(&mut state.output, format_args!("PING :{CONFIRM_PING_PAYLOAD}"));
             }
-            ["PONG", _, CONFIRM] => self.session.keep_tokens(1),
+            ["PONG", _, CONFIRM_PING_PAYLOAD] => self.session.retain_latest_tokens(1),
             ["RESUME", "GAP", stream] => {
-                self.record(|record| record.gaps.push(format!("{stream} {}", received.param(2))));
+                self.with_record(|record| record.gaps.push(format!("{stream} {}", received.param(2))));
             }
             ["BATCH", reference, "chathistory"] => {
-                state.history = reference.strip_prefix('+').map(str::to_owned);
+                state.history_batch = reference.strip_prefix('+').map(str::to_owned);
             }
             ["NOTE", _, "DUPLICATE"] => {
                 if let Ok(id) = received.param(2).parse() {
-                    self.acknowledged(id, received.param(3), state);
+                    self.on_acknowledged(id, received.param(3), state);
                 }
             }
             ["RECONNECT", _, seconds] => {
@@ -367,14 +367,14 @@ impl ClientTask {
                 self.reconnect_delay = self.reconnect_delay.max(delay);
             }
             ["FAIL", "PRIVMSG", "READ_ONLY" | "UNKNOWN_RESULT"] if state.ready => {
-                self.refused(received, state);
+                self.on_rejected(received, state);
             }
             // Temporary errors: retry on another connection.
             ["FAIL", "RESUME", "TRY_AGAIN"] | ["FAIL", _, "READ_ONLY" | "UNKNOWN_RESULT"] => {
                 bail!("{}", received.params.join(" "))
             }
             ["FAIL", ..] => {
-                self.record(|record| record.unexpected_errors.insert(received.params.join(" ")));
+                self.with_record(|record| record.unexpected_errors.insert(received.params.join(" ")));
             }
             ["433", ..] => bail!("the nick is already in use"),
             ["ERROR", reason, _] => bail!("{reason}"),
@@ -383,32 +383,32 @@ impl ClientTask {
         Ok(())
     }
 
-    fn ready(&self, state: &mut ConnectionState) {
+    fn on_ready(&self, state: &mut ConnectionState) {
         if !state.ready {
             state.ready = true;
             let connection_record =
-                ConnectionRecord { pod: state.pod.clone(), ended: None, on_request: false };
-            self.record(|record| record.connection_records.push(connection_record));
+                ConnectionRecord { pod: state.pod.clone(), close_reason: None, closed_on_request: false };
+            self.with_record(|record| record.connection_records.push(connection_record));
             self.resend_pending(state);
         }
     }
 
     fn resend_pending(&self, state: &mut ConnectionState) {
-        for (id, text) in self.record(|record| record.pending()) {
+        for (id, text) in self.with_record(|record| record.pending()) {
             self.send(id, &text, state);
         }
     }
 
-    fn acknowledged(&self, id: u64, msgid: &str, state: &mut ConnectionState) {
-        self.record(|record| record.acknowledge(id, msgid));
+    fn on_acknowledged(&self, id: u64, msgid: &str, state: &mut ConnectionState) {
+        self.with_record(|record| record.acknowledge(id, msgid));
         if state.retry.take().is_some() {
             self.resend_pending(state);
         }
     }
 
-    fn refused(&self, refusal: &Received, state: &mut ConnectionState) {
-        self.record(|record| {
-            record.refused += 1;
+    fn on_rejected(&self, refusal: &Received, state: &mut ConnectionState) {
+        self.with_record(|record| {
+            record.rejected_count += 1;
             if refusal.param(1) == "UNKNOWN_RESULT" {
                 record.in_doubt.extend(refusal.param(2).parse::<u64>());
             }
@@ -423,7 +423,7 @@ impl ClientTask {
 
     fn record_seen(&mut self, received: &Received, state: &mut ConnectionState) {
         let Some(msgid) = received.tags.get("msgid") else { return };
-        received.tags.iter().for_each(|(key, value)| self.session.see_tag(key, value));
+        received.tags.iter().for_each(|(key, value)| self.session.record_position_tag(key, value));
         if received.verb != "PRIVMSG" || received.param(0) != self.session.channel {
             return;
         }
@@ -435,9 +435,9 @@ impl ClientTask {
         } else {
             None
         };
-        self.record(|record| record.record_seen(SeenMessage { msgid: msgid.clone(), sender, text }));
+        self.with_record(|record| record.record_seen(SeenMessage { msgid: msgid.clone(), sender, text }));
         if let Some(id) = own {
-            self.acknowledged(id, msgid, state);
+            self.on_acknowledged(id, msgid, state);
         }
     }
 }

@@ -21,35 +21,35 @@ pub struct Endpoint {
 /// A list of server endpoints that are handed out round-robin. The list may change over time.
 #[derive(Clone)]
 pub struct Endpoints {
-    known: watch::Receiver<Vec<Endpoint>>,
-    turn: Arc<AtomicUsize>,
+    list: watch::Receiver<Vec<Endpoint>>,
+    next_index: Arc<AtomicUsize>,
 }
 
 impl Endpoints {
     pub fn fixed(addresses: Vec<SocketAddr>) -> Self {
-        Self::known(addresses.into_iter().map(|address| Endpoint { pod: None, address }).collect())
+        Self::from_list(addresses.into_iter().map(|address| Endpoint { pod: None, address }).collect())
     }
 
     /// Creates a fixed list of endpoints.
-    pub fn known(endpoints: Vec<Endpoint>) -> Self {
-        Self::following(watch::channel(endpoints).1)
+    pub fn from_list(endpoints: Vec<Endpoint>) -> Self {
+        Self::from_watch(watch::channel(endpoints).1)
     }
 
     /// Creates a list that tracks the value of a watch channel. The receiver is dropped with the last clone
     /// of the list.
-    pub fn following(receiver: watch::Receiver<Vec<Endpoint>>) -> Self {
-        Self { known: receiver, turn: Arc::default() }
+    pub fn from_watch(receiver: watch::Receiver<Vec<Endpoint>>) -> Self {
+        Self { list: receiver, next_index: Arc::default() }
     }
 
     /// Returns the next endpoint in round-robin order, or `None` if the list is empty.
     pub fn next(&self) -> Option<Endpoint> {
-        let known = self.known.borrow();
-        let index = self.turn.fetch_add(1, Ordering::Relaxed);
+        let known = self.list.borrow();
+        let index = self.next_index.fetch_add(1, Ordering::Relaxed);
         known.get(index % known.len().max(1)).cloned()
     }
 
     pub fn all(&self) -> Vec<Endpoint> {
-        self.known.borrow().clone()
+        self.list.borrow().clone()
     }
 }
 

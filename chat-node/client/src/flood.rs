@@ -7,27 +7,27 @@ use tokio::time::timeout;
 
 use crate::irc::Connection;
 
-const WITHIN: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Connects and registers a client that does not use session resumption.
-pub async fn guest(address: SocketAddr, nick: &str) -> Result<Connection> {
+pub async fn connect_guest(address: SocketAddr, nick: &str) -> Result<Connection> {
     let capabilities = "message-tags echo-message batch standard-replies draft/chathistory";
-    let connection = Connection::registered(address, nick, capabilities, WITHIN).await;
+    let connection = Connection::open_and_register(address, nick, capabilities, TIMEOUT).await;
     connection.with_context(|| format!("cannot register {nick}"))
 }
 
 /// Floods a dedicated channel with large messages until the server rejects a message with `READ_ONLY`.
 ///
 /// Sends as fast as the rate limit allows. Returns the parameters of the `FAIL` reply.
-pub async fn flood(address: SocketAddr, client_id: usize) -> Result<String> {
-    let mut connection = guest(address, &format!("flooder{client_id}")).await?;
+pub async fn flood_until_read_only(address: SocketAddr, client_id: usize) -> Result<String> {
+    let mut connection = connect_guest(address, &format!("flooder{client_id}")).await?;
     let channel = format!("#flood{client_id}");
     connection.send(&format!("JOIN {channel}")).await?;
     let filler = "x".repeat(4000);
     let refused = async {
         loop {
             connection.send(&format!("@+filler={filler} PRIVMSG {channel} :more")).await?;
-            let answer = connection.reply(&["PRIVMSG", "FAIL"], WITHIN).await?;
+            let answer = connection.wait_for_reply(&["PRIVMSG", "FAIL"], TIMEOUT).await?;
             // A message that was in flight when the disk became full is stored once there is space.
             if answer.verb == "FAIL" && answer.param(1) != "UNKNOWN_RESULT" {
                 return anyhow::Ok(answer);

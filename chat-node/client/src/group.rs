@@ -19,16 +19,16 @@ use crate::{
 };
 
 /// Time that newly started clients have to get their first messages acknowledged.
-const FIRST_PROGRESS_WITHIN: Duration = Duration::from_secs(30);
+const FIRST_ACK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Number of messages above which a channel's history may start to evict old messages.
 ///
 /// A channel retains 8 MiB, which is more than this many test messages. Eleven writers reach this number in
 /// 15 minutes.
-const FULL_HISTORY: usize = 30_000;
+const MIN_HISTORY_CAPACITY: usize = 30_000;
 
 /// Maximum number of violations listed in an error message.
-const MAX_SHOWN: usize = 20;
+const MAX_LISTED_VIOLATIONS: usize = 20;
 
 /// A group of test clients that have joined the same channel.
 pub struct ClientGroup {
@@ -46,7 +46,7 @@ pub struct Pause {
     pub client: String,
     pub resumes: bool,
     /// Whether the client lost its connection.
-    pub moved: bool,
+    pub was_disconnected: bool,
     pub longest: Duration,
     /// Errors that the client encountered during the pause.
     pub causes: Vec<String>,
@@ -83,19 +83,30 @@ impl ClientGroup {
     /// has acknowledged messages from every writer.
     pub async fn start(endpoints: Endpoints, writers: usize, readers: usize) -> Result<Self> {
         let mut group = Self::empty(endpoints.clone());
-        group.join("reader", readers, &endpoints, ClientBehavior { send_interval: None, resumes: true });
-        group.join(
+        group.add_clients(
+            "reader",
+            readers,
+            &endpoints,
+            ClientBehavior { send_interval: None, resumes: true },
+        );
+        group.add_clients(
             "writer",
             writers,
             &endpoints,
             ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true },
         );
-        group.wait_progress(FIRST_PROGRESS_WITHIN).await?;
+        group.wait_progress(FIRST_ACK_TIMEOUT).await?;
         Ok(group)
     }
 
     /// Starts `count` clients that connect to `endpoints`, and adds them to the group.
-    pub fn join(&mut self, nick_prefix: &str, count: usize, endpoints: &Endpoints, behavior: ClientBehavior) {
+    pub fn add_clients(
+        &mut self,
+        nick_prefix: &str,
+        count: usize,
+        endpoints: &Endpoints,
+        behavior: ClientBehavior,
+    ) {
         // The sessions of an earlier run may still hold their nicks.
         let run = std::process::id();
         let client = |number| {
@@ -122,29 +133,36 @@ impl ClientGroup {
     }
 
     /// Removes the client at `index`, and returns it as a new group.
-    pub fn take(&mut self, index: usize) -> Self {
+    pub fn take_client(&mut self, index: usize) -> Self {
         self.clients[index..].rotate_left(1);
         self.split_off(self.clients.len() - 1)
     }
 
     /// Waits until the server has acknowledged three more messages from every sending client.
     pub async fn wait_progress(&self, within: Duration) -> Result<()> {
-        self.wait_progress_of(within, |_| true).await
+        self.wait_progress_where(within, |_| true).await
     }
 
     /// Waits until the server has acknowledged three more messages from every sending client that is
     /// connected to one of `pods`. This includes clients that connect during the wait.
-    pub async fn wait_progress_at(&self, pods: &BTreeSet<String>, within: Duration) -> Result<()> {
-        self.wait_progress_of(within, |client| client.with(pod).is_some_and(|pod| pods.contains(&pod))).await
+    pub async fn wait_progress_on_pods(&self, pods: &BTreeSet<String>, within: Duration) -> Result<()> {
+        self.wait_progress_where(within, |client| {
+            client.with_record(current_pod).is_some_and(|pod| pods.contains(&pod))
+        })
+        .await
     }
 
-    async fn wait_progress_of(&self, within: Duration, is_included: impl Fn(&Client) -> bool) -> Result<()> {
-        let before: Vec<usize> = self.clients.iter().map(Client::acknowledged).collect();
+    async fn wait_progress_where(
+        &self,
+        within: Duration,
+        is_included: impl Fn(&Client) -> bool,
+    ) -> Result<()> {
+        let before: Vec<usize> = self.clients.iter().map(Client::acknowledged_count).collect();
         let deadline = Instant::now() + within;
         loop {
             let stuck = |(client, before): &(&Client, &usize)| {
                 client.behavior.send_interval.is_some()
-                    && client.acknowledged() < *before + 3
+                    && client.acknowledged_count() < *before + 3
                     && is_included(client)
             };
             let Some((client, _)) = self.clients.iter().zip(&before).find(stuck) else { return Ok(()) };
@@ -154,7 +172,7 @@ impl ClientGroup {
                     "{} got no further acknowledgements within {within:?}; {} are pending; last problem: {}",
                     record.name,
                     record.pending().len(),
-                    record.last_problem
+                    record.last_error
                 );
             }
             sleep(Duration::from_millis(50)).await;
@@ -167,32 +185,34 @@ impl ClientGroup {
     /// The writers are paused until all their messages are acknowledged and the verification is done.
     pub async fn check(&mut self, within: Duration) -> Result<String> {
         self.verify(within).await?;
-        self.pause(false);
+        self.set_paused(false);
         Ok(checkers::summary(&self.records()))
     }
 
     /// Like [`ClientGroup::check`], but returns the history and leaves the writers paused.
     pub async fn verify(&mut self, within: Duration) -> Result<Vec<SeenMessage>> {
-        self.pause(true);
+        self.set_paused(true);
         let deadline = Instant::now() + within;
-        while let Some(client) = self.clients.iter().find(|client| client.with(|r| !r.pending().is_empty())) {
+        while let Some(client) =
+            self.clients.iter().find(|client| client.with_record(|r| !r.pending().is_empty()))
+        {
             if Instant::now() > deadline {
                 let (name, problem) =
-                    client.with(|record| (record.name.clone(), record.last_problem.clone()));
+                    client.with_record(|record| (record.name.clone(), record.last_error.clone()));
                 bail!("{name} still has unacknowledged messages after {within:?}; last problem: {problem}");
             }
             sleep(Duration::from_millis(50)).await;
         }
         let history = loop {
-            match self.history().await {
+            match self.read_history().await {
                 Ok(history) => break history,
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => sleep(Duration::from_millis(200)).await,
             }
         };
-        self.transcript.note_history(&format!("history of {}", self.channel), &history);
+        self.transcript.log_history(&format!("history of {}", self.channel), &history);
         // Clients that have just reconnected may not have received the last messages yet.
-        let records = || checkers::without_dropped(self.records(), &history, FULL_HISTORY);
+        let records = || checkers::without_evicted_messages(self.records(), &history, MIN_HISTORY_CAPACITY);
         let mut violations = checkers::check(&records(), &history);
         while !violations.is_empty() && Instant::now() < deadline {
             sleep(Duration::from_millis(500)).await;
@@ -201,9 +221,12 @@ impl ClientGroup {
         if !violations.is_empty() {
             violations
                 .iter()
-                .for_each(|line| self.transcript.note("check", format_args!("violation: {line}")));
-            let first =
-                violations.iter().take(MAX_SHOWN).map(|line| format!("\n  {line}")).collect::<String>();
+                .for_each(|line| self.transcript.log("check", format_args!("violation: {line}")));
+            let first = violations
+                .iter()
+                .take(MAX_LISTED_VIOLATIONS)
+                .map(|line| format!("\n  {line}"))
+                .collect::<String>();
             bail!("{} violations, the first ones:{first}", violations.len());
         }
         Ok(history)
@@ -211,18 +234,18 @@ impl ClientGroup {
 
     /// Reads the full channel history from one endpoint, and checks that all other pods return the same
     /// latest messages (invariant C7).
-    async fn history(&mut self) -> Result<Vec<SeenMessage>> {
+    async fn read_history(&mut self) -> Result<Vec<SeenMessage>> {
         self.checks += 1;
         let checks = self.checks;
         let Some(endpoint) = self.endpoints.next() else { bail!("no endpoint to read history from") };
         // Other groups may be reading at the same time, so the nick includes the channel name.
         let suffix = self.channel.trim_start_matches('#');
         let whole =
-            history::whole(endpoint.address, &self.channel, &format!("newcomer{checks}-{suffix}")).await?;
+            history::read_all(endpoint.address, &self.channel, &format!("newcomer{checks}-{suffix}")).await?;
         for (number, Endpoint { pod, address }) in self.endpoints.all().into_iter().enumerate() {
             let Some(pod) = pod.filter(|_| address != endpoint.address) else { continue };
             let name = format!("comparer{checks}-{number}-{suffix}");
-            let end = history::end(address, &self.channel, &name).await?;
+            let end = history::read_latest_page(address, &self.channel, &name).await?;
             ensure!(
                 whole.ends_with(&end) && !end.is_empty(),
                 "C7: {pod} and {:?} have different histories: they end with {:?} and {:?}",
@@ -247,13 +270,13 @@ impl ClientGroup {
 
     /// Tells all clients to quit, except the client called `name`.
     pub fn quit_all_but(&self, name: &str) {
-        let others = |client: &&Client| client.with(|record| record.name != name);
+        let others = |client: &&Client| client.with_record(|record| record.name != name);
         self.clients.iter().filter(others).for_each(Client::quit);
     }
 
     /// Pauses or unpauses the sending of new messages on all clients.
-    pub fn pause(&self, paused: bool) {
-        self.clients.iter().for_each(|client| client.pause(paused));
+    pub fn set_paused(&self, paused: bool) {
+        self.clients.iter().for_each(|client| client.set_paused(paused));
     }
 
     pub fn records(&self) -> Vec<Record> {
@@ -262,26 +285,26 @@ impl ClientGroup {
 
     /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
     /// `since`.
-    pub fn delays_since(&self, since: std::time::Instant) -> Vec<Duration> {
+    pub fn latencies_since(&self, since: std::time::Instant) -> Vec<Duration> {
         let latencies =
-            |client: &Client| client.with(|record| record.delays_since(since).collect::<Vec<_>>());
+            |client: &Client| client.with_record(|record| record.latencies_since(since).collect::<Vec<_>>());
         self.clients.iter().flat_map(latencies).collect()
     }
 
     /// Returns the total number of reconnects of all clients, excluding those that the test requested.
     pub fn reconnects(&self) -> usize {
-        self.clients.iter().map(|client| client.with(|record| record.reconnects())).sum()
+        self.clients.iter().map(|client| client.with_record(|record| record.reconnects())).sum()
     }
 
     /// Returns how many times the server rejected a message because it could not write to its log, summed
     /// over all clients.
-    pub fn refused(&self) -> usize {
-        self.clients.iter().map(|client| client.with(|record| record.refused)).sum()
+    pub fn rejected_count(&self) -> usize {
+        self.clients.iter().map(|client| client.with_record(|record| record.rejected_count)).sum()
     }
 
     /// Tells every client whose name contains `name` to reconnect to the next endpoint.
     pub fn reconnect(&self, name: &str) {
-        let named = |client: &&Client| client.with(|record| record.name.contains(name));
+        let named = |client: &&Client| client.with_record(|record| record.name.contains(name));
         self.clients.iter().filter(named).for_each(Client::reconnect);
     }
 
@@ -292,33 +315,33 @@ impl ClientGroup {
 
     /// Returns the number of closed connections of each client. Pass the result to
     /// [`ClientGroup::ended_since`] to get the connections that closed later.
-    pub fn mark(&self) -> Vec<usize> {
+    pub fn closed_connection_counts(&self) -> Vec<usize> {
         let count_closed = |record: &mut Record| {
             record
                 .connection_records
                 .iter()
-                .filter(|connection_record| connection_record.ended.is_some())
+                .filter(|connection_record| connection_record.close_reason.is_some())
                 .count()
         };
-        self.clients.iter().map(|client| client.with(count_closed)).collect()
+        self.clients.iter().map(|client| client.with_record(count_closed)).collect()
     }
 
     /// Returns the connections that have closed since `baseline` was taken with
     /// [`ClientGroup::closed_connection_counts`]. Reconnects that the test requested are excluded.
     pub fn ended_since(&self, baseline: &[usize]) -> Vec<EndedConnection> {
         let of_client = |(client, &already_closed): (&Client, &usize)| {
-            client.with(|record| {
+            client.with_record(|record| {
                 let name = &record.name;
                 let ended = record
                     .connection_records
                     .iter()
                     .skip(already_closed)
-                    .filter(|connection_record| !connection_record.on_request);
+                    .filter(|connection_record| !connection_record.closed_on_request);
                 let ended = ended.filter_map(|connection_record| {
                     Some(EndedConnection {
                         client: name.clone(),
                         pod: connection_record.pod.clone(),
-                        reason: connection_record.ended.clone()?,
+                        reason: connection_record.close_reason.clone()?,
                     })
                 });
                 ended.collect::<Vec<_>>()
@@ -329,15 +352,15 @@ impl ClientGroup {
 
     /// Returns the names of the pods to which at least one client is connected.
     pub fn pods(&self) -> BTreeSet<String> {
-        self.clients.iter().filter_map(|client| client.with(pod)).collect()
+        self.clients.iter().filter_map(|client| client.with_record(current_pod)).collect()
     }
 
     /// Returns the names of the clients that are currently connected.
-    pub fn connected(&self) -> BTreeSet<String> {
+    pub fn connected_clients(&self) -> BTreeSet<String> {
         let name = |client: &Client| {
-            client.with(|record| {
+            client.with_record(|record| {
                 let last = record.connection_records.last()?;
-                last.ended.is_none().then(|| record.name.clone())
+                last.close_reason.is_none().then(|| record.name.clone())
             })
         };
         self.clients.iter().filter_map(name).collect()
@@ -346,25 +369,27 @@ impl ClientGroup {
     /// Returns a map from the name of each connected client to the name of its pod.
     pub fn pods_by_client(&self) -> BTreeMap<String, String> {
         let client_and_pod =
-            |client: &Client| client.with(|record| Some((record.name.clone(), pod(record)?)));
+            |client: &Client| client.with_record(|record| Some((record.name.clone(), current_pod(record)?)));
         self.clients.iter().filter_map(client_and_pod).collect()
     }
 
     /// Resets every client's measurement of the longest time between two acknowledgements.
     pub fn reset_longest_pauses(&self) {
-        self.clients.iter().for_each(|client| client.with(|record| record.longest_pause = Duration::ZERO));
+        self.clients
+            .iter()
+            .for_each(|client| client.with_record(|record| record.longest_pause = Duration::ZERO));
     }
 
     /// Returns the longest time between two acknowledgements for each sending client.
     ///
     /// A client is reported as disconnected if `ended` contains one of its connections.
-    pub fn pauses(&self, ended: &[EndedConnection]) -> Vec<Pause> {
+    pub fn longest_pauses(&self, ended: &[EndedConnection]) -> Vec<Pause> {
         let writers = self.clients.iter().filter(|client| client.behavior.send_interval.is_some());
         let of_client = |client: &Client| {
-            client.with(|record| Pause {
+            client.with_record(|record| Pause {
                 client: record.name.clone(),
                 resumes: client.behavior.resumes,
-                moved: ended.iter().any(|ended| ended.client == record.name),
+                was_disconnected: ended.iter().any(|ended| ended.client == record.name),
                 longest: record.longest_pause,
                 causes: record.pause_causes.clone(),
             })
@@ -374,11 +399,11 @@ impl ClientGroup {
 }
 
 /// Returns the name of the pod that the client is currently connected to, if known.
-fn pod(record: &mut Record) -> Option<String> {
+fn current_pod(record: &mut Record) -> Option<String> {
     record
         .connection_records
         .last()
-        .filter(|connection_record| connection_record.ended.is_none())?
+        .filter(|connection_record| connection_record.close_reason.is_none())?
         .pod
         .clone()
 }

@@ -11,38 +11,38 @@ use crate::{
 };
 
 /// Number of messages requested with each `CHATHISTORY` command.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 /// Number of pages that are read before the client starts to throttle its requests. The server's rate limit
 /// allows a slightly larger burst.
-const AT_ONCE: usize = 10;
-const WAIT: Duration = Duration::from_secs(10);
+const BURST_PAGES: usize = 10;
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects as `nick` and returns the channel's full history, oldest message first.
-pub async fn whole(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
+pub async fn read_all(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
     read(address, channel, nick, usize::MAX).await
 }
 
 /// Connects as `nick` and returns the latest page of the channel's history, oldest message first.
-pub async fn end(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
+pub async fn read_latest_page(address: SocketAddr, channel: &str, nick: &str) -> Result<Vec<SeenMessage>> {
     read(address, channel, nick, 1).await
 }
 
 async fn read(address: SocketAddr, channel: &str, nick: &str, max_pages: usize) -> Result<Vec<SeenMessage>> {
     let capabilities = "message-tags server-time batch draft/chathistory";
-    let mut connection = Connection::registered(address, nick, capabilities, WAIT).await?;
-    connection.join(channel, WAIT).await?;
+    let mut connection = Connection::open_and_register(address, nick, capabilities, TIMEOUT).await?;
+    connection.join(channel, TIMEOUT).await?;
     let mut pages: Vec<Vec<SeenMessage>> = Vec::new();
     let mut before = "*".to_owned();
     while pages.len() < max_pages {
         let request = match &*before {
-            "*" => format!("CHATHISTORY LATEST {channel} * {PAGE}"),
-            msgid => format!("CHATHISTORY BEFORE {channel} msgid={msgid} {PAGE}"),
+            "*" => format!("CHATHISTORY LATEST {channel} * {PAGE_SIZE}"),
+            msgid => format!("CHATHISTORY BEFORE {channel} msgid={msgid} {PAGE_SIZE}"),
         };
-        if pages.len() > AT_ONCE {
+        if pages.len() > BURST_PAGES {
             sleep(Duration::from_millis(250)).await;
         }
         connection.send(&request).await?;
-        let page = page(&mut connection, WAIT).await?;
+        let page = read_page(&mut connection, TIMEOUT).await?;
         let Some(oldest) = page.first() else { break };
         ensure!(oldest.msgid != before, "CHATHISTORY BEFORE {before} returned that same message");
         before.clone_from(&oldest.msgid);
@@ -52,7 +52,7 @@ async fn read(address: SocketAddr, channel: &str, nick: &str, max_pages: usize) 
     Ok(pages.into_iter().rev().flatten().collect())
 }
 
-async fn page(connection: &mut Connection, within: Duration) -> Result<Vec<SeenMessage>> {
+async fn read_page(connection: &mut Connection, within: Duration) -> Result<Vec<SeenMessage>> {
     let mut page = Vec::new();
     let is_last = |line: &Received| {
         if line.verb == "PRIVMSG" && line.tags.contains_key("batch") {
@@ -78,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn pings_do_not_prolong_the_wait_for_a_page() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut connection = Connection::open(listener.local_addr().unwrap(), WAIT).await.unwrap();
+        let mut connection = Connection::open(listener.local_addr().unwrap(), TIMEOUT).await.unwrap();
         let (mut socket, _) = listener.accept().await.unwrap();
         let pinging = async {
             for _ in 0..100 {
@@ -88,7 +88,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            page = page(&mut connection, Duration::from_millis(200)) => {
+            page = read_page(&mut connection, Duration::from_millis(200)) => {
                 let error = page.unwrap_err().to_string();
                 assert!(error.starts_with("the end of a page of history did not arrive"), "{error}");
             }

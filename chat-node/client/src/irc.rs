@@ -14,7 +14,7 @@ use tokio::{
 };
 
 /// Maximum time that a write to the socket may block.
-const SENT_WITHIN: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A parsed line from the server.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +79,7 @@ impl Connection {
     }
 
     /// Connects, requests `capabilities` and registers as `nick`. Returns once the server has sent its MOTD.
-    pub async fn registered(
+    pub async fn open_and_register(
         address: SocketAddr,
         nick: &str,
         capabilities: &str,
@@ -90,14 +90,14 @@ impl Connection {
         connection.send(&format!("NICK {nick}")).await?;
         connection.send(&format!("USER {nick} 0 * :{nick}")).await?;
         connection.send("CAP END").await?;
-        connection.reply(&["376", "422"], within).await?;
+        connection.wait_for_reply(&["376", "422"], within).await?;
         Ok(connection)
     }
 
     /// Joins a channel, and waits for the end of its `NAMES` list.
     pub async fn join(&mut self, channel: &str, within: Duration) -> Result<()> {
         self.send(&format!("JOIN {channel}")).await?;
-        self.reply(&["366"], within).await.map(drop)
+        self.wait_for_reply(&["366"], within).await.map(drop)
     }
 
     pub async fn send(&mut self, line: &str) -> Result<()> {
@@ -106,9 +106,9 @@ impl Connection {
 
     /// Writes `lines` to the socket. Each line must already end in CRLF.
     pub(crate) async fn write(&mut self, lines: &str) -> Result<()> {
-        timeout(SENT_WITHIN, self.writer.write_all(lines.as_bytes()))
+        timeout(WRITE_TIMEOUT, self.writer.write_all(lines.as_bytes()))
             .await
-            .with_context(|| format!("the server did not read a line within {SENT_WITHIN:?}"))?
+            .with_context(|| format!("the server did not read a line within {WRITE_TIMEOUT:?}"))?
             .context("the connection broke")
     }
 
@@ -133,12 +133,12 @@ impl Connection {
     }
 
     /// Waits for a line whose command or numeric is one of `verbs`.
-    pub async fn reply(&mut self, verbs: &[&str], within: Duration) -> Result<Received> {
+    pub async fn wait_for_reply(&mut self, verbs: &[&str], within: Duration) -> Result<Received> {
         self.wait_for(&verbs.join(" or "), within, |line| verbs.contains(&line.verb.as_str())).await
     }
 
     /// Waits for a `PRIVMSG` with the given text.
-    pub async fn message(&mut self, text: &str, within: Duration) -> Result<Received> {
+    pub async fn wait_for_message(&mut self, text: &str, within: Duration) -> Result<Received> {
         let has_text = |line: &Received| line.verb == "PRIVMSG" && line.param(1) == text;
         self.wait_for(&format!("the message {text:?}"), within, has_text).await
     }

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use crate::{
-    sequence::{Faults, Sequence},
-    session::{Progress, Session, line},
+    sequence::{DeliveryFaults, SequenceTracker},
+    session::{Session, SessionUpdate, push_line},
 };
 
 const CAPABILITIES: &str =
@@ -15,13 +15,13 @@ const CAPABILITIES: &str =
 const RESUME: &str = "chatroom.dev/resume";
 /// Timeout for joining the channel after connecting, and for the acknowledgement of a message. Most IRC
 /// clients wait longer.
-const PATIENCE: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay before a rejected message is resent.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Configuration shared by all clients of a load test.
 #[derive(Clone, Copy, Debug)]
-pub struct Behavior {
+pub struct LoadClientConfig {
     /// Number of clients per channel. Only the first client of each channel sends messages.
     pub channel_size: usize,
     pub write_every: Duration,
@@ -31,55 +31,55 @@ pub struct Behavior {
 }
 
 /// A lightweight IRC client for load tests. The caller provides the socket and the clock.
-pub struct Member {
+pub struct LoadClient {
     session: Session,
-    behavior: Behavior,
-    writes: bool,
-    pub is_here: bool,
+    behavior: LoadClientConfig,
+    is_writer: bool,
+    pub is_joined: bool,
     connected_at: Duration,
     /// Sequence number of the last message sent, counting from 1.
-    sent: u64,
+    last_sent: u64,
     /// Time at which the last message was sent, or `None` once it is acknowledged.
     sent_at: Option<Duration>,
     next_write: Duration,
     /// Time at which to resend a rejected message, or `None` if no retry is scheduled.
     retry_at: Option<Duration>,
     /// Tracks the messages received in the current session. `None` until the first message arrives.
-    seen: Option<Sequence>,
+    received: Option<SequenceTracker>,
     /// Counts of lost, duplicated and reordered messages in earlier sessions.
-    earlier: Faults,
+    earlier_faults: DeliveryFaults,
     pub lost_sessions: u64,
 }
 
 /// The result of handling one line from the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum LineOutcome {
     Nothing,
     /// The server acknowledged the client's message. Contains the latency since the message was sent.
     Acknowledged(Duration),
     /// The caller should close the connection and open a new one.
-    Leave,
+    Reconnect,
 }
 
-impl Member {
+impl LoadClient {
     /// Creates a client. `index` determines its nick and channel, and must be unique among the clients of a
     /// server.
-    pub fn new(index: usize, behavior: Behavior, now: Duration) -> Self {
+    pub fn new(index: usize, behavior: LoadClientConfig, now: Duration) -> Self {
         let index_in_channel = index % behavior.channel_size;
         let phase = index as f64 * 0.618;
         Self {
             session: Session::new(format!("m{index}"), format!("#crowd{}", index / behavior.channel_size)),
             behavior,
-            writes: index_in_channel == 0,
-            is_here: false,
+            is_writer: index_in_channel == 0,
+            is_joined: false,
             connected_at: now,
-            sent: 0,
+            last_sent: 0,
             sent_at: None,
             // Stagger the writers, so that they do not all send at the same time.
             next_write: now + behavior.write_every.mul_f64(phase.fract()),
             retry_at: None,
-            seen: None,
-            earlier: Faults::default(),
+            received: None,
+            earlier_faults: DeliveryFaults::default(),
             lost_sessions: 0,
         }
     }
@@ -89,65 +89,65 @@ impl Member {
     }
 
     /// Returns whether a sent message is still waiting for its acknowledgement.
-    pub fn waits(&self) -> bool {
+    pub fn is_awaiting_ack(&self) -> bool {
         self.sent_at.is_some()
     }
 
     /// Returns the number of messages that this client has sent.
-    pub fn written(&self) -> u64 {
-        self.sent
+    pub fn sent_count(&self) -> u64 {
+        self.last_sent
     }
 
     /// Returns how many messages to this client were lost, duplicated or reordered.
     ///
     /// `sent_count` is a lower bound on the number of messages sent to the channel. A session that has
     /// received nothing reports no loss, because it may have joined after the last message.
-    pub fn faults(&self, sent_count: u64) -> Faults {
-        self.seen.iter().map(|seen| seen.faults(sent_count)).chain([self.earlier]).sum()
+    pub fn faults(&self, sent_count: u64) -> DeliveryFaults {
+        self.received.iter().map(|seen| seen.faults(sent_count)).chain([self.earlier_faults]).sum()
     }
 
     /// Returns whether the client has waited too long to join or for an acknowledgement. The caller should
     /// then close the connection.
-    pub fn gives_up(&self, now: Duration) -> bool {
+    pub fn has_timed_out(&self, now: Duration) -> bool {
         let awaiting_ack_since = self.sent_at.filter(|_| self.retry_at.is_none());
-        let since = if self.is_here { awaiting_ack_since } else { Some(self.connected_at) };
-        since.is_some_and(|since| now > since.max(self.connected_at) + PATIENCE)
+        let since = if self.is_joined { awaiting_ack_since } else { Some(self.connected_at) };
+        since.is_some_and(|since| now > since.max(self.connected_at) + RESPONSE_TIMEOUT)
     }
 
     /// Handles a new connection by appending the lines that register or resume the session to `out`.
-    pub fn connected(&mut self, now: Duration, out: &mut String) {
-        self.is_here = false;
+    pub fn on_connect(&mut self, now: Duration, out: &mut String) {
+        self.is_joined = false;
         self.connected_at = now;
-        line(out, format_args!("CAP REQ :{CAPABILITIES}"));
+        push_line(out, format_args!("CAP REQ :{CAPABILITIES}"));
         if self.behavior.resumes {
-            line(out, format_args!("CAP REQ :{RESUME}"));
+            push_line(out, format_args!("CAP REQ :{RESUME}"));
         }
-        self.session.begin(out);
+        self.session.write_handshake(out);
     }
 
-    pub fn disconnected(&mut self) {
-        self.is_here = false;
+    pub fn on_disconnect(&mut self) {
+        self.is_joined = false;
         if !self.behavior.resumes {
-            self.forget();
+            self.reset_session();
         }
     }
 
-    fn forget(&mut self) {
-        self.earlier = self.faults(0);
-        self.seen = None;
+    fn reset_session(&mut self) {
+        self.earlier_faults = self.faults(0);
+        self.received = None;
         // It is unknown whether the pending message was stored, so its number is reused.
-        self.sent -= u64::from(self.sent_at.take().is_some());
+        self.last_sent -= u64::from(self.sent_at.take().is_some());
     }
 
     /// Appends any message that is due to `out`. This is a retry of a rejected message, or a new message if
     /// `may_send_new` is set.
-    pub fn write(&mut self, now: Duration, may_send_new: bool, out: &mut String) {
-        if self.retry_at.take_if(|at| now >= *at).is_some() && self.is_here {
+    pub fn send_if_due(&mut self, now: Duration, may_send_new: bool, out: &mut String) {
+        if self.retry_at.take_if(|at| now >= *at).is_some() && self.is_joined {
             self.send(out);
         }
-        let is_idle_writer = self.writes && self.is_here && self.sent_at.is_none();
+        let is_idle_writer = self.is_writer && self.is_joined && self.sent_at.is_none();
         if may_send_new && is_idle_writer && now >= self.next_write {
-            self.sent += 1;
+            self.last_sent += 1;
             self.sent_at = Some(now);
             self.next_write = (self.next_write + self.behavior.write_every).max(now);
             self.send(out);
@@ -155,17 +155,17 @@ impl Member {
     }
 
     fn send(&self, out: &mut String) {
-        let (id, channel) = (self.sent, &self.session.channel);
-        line(out, format_args!("@chatroom.dev/id={id} PRIVMSG {channel} :{id}"));
+        let (id, channel) = (self.last_sent, &self.session.channel);
+        push_line(out, format_args!("@chatroom.dev/id={id} PRIVMSG {channel} :{id}"));
     }
 
-    pub fn receive(&mut self, text: &str, now: Duration, out: &mut String) -> Answer {
+    pub fn receive(&mut self, text: &str, now: Duration, out: &mut String) -> LineOutcome {
         let (tags, text) = match text.strip_prefix('@') {
             Some(tagged) => tagged.split_once(' ').unwrap_or((tagged, "")),
             None => ("", text),
         };
         for (key, value) in tags.split(';').filter_map(|tag| tag.split_once('=')) {
-            self.session.see_tag(key, value);
+            self.session.record_position_tag(key, value);
         }
         let (source, text) = match text.strip_prefix(':') {
             Some(text) => text.split_once(' ').unwrap_or((text, "")),
@@ -174,46 +174,50 @@ impl Member {
         let mut words = text.split(' ');
         let words = [(); 3].map(|()| words.next().unwrap_or(""));
         match self.session.receive(source.split('!').next().unwrap_or(""), words, out) {
-            Progress::Unaffected => return self.receive_other(words, now),
-            Progress::Arrived => self.arrived(out),
-            Progress::TokenRefused => return Answer::Leave,
-            Progress::Lost => {
+            SessionUpdate::Unaffected => return self.receive_other(words, now),
+            SessionUpdate::Joined => self.on_joined(out),
+            SessionUpdate::TokenRejected => return LineOutcome::Reconnect,
+            SessionUpdate::Lost => {
                 self.lost_sessions += 1;
-                self.forget();
+                self.reset_session();
             }
         }
-        Answer::Nothing
+        LineOutcome::Nothing
     }
 
-    fn receive_other(&mut self, words: [&str; 3], now: Duration) -> Answer {
+    fn receive_other(&mut self, words: [&str; 3], now: Duration) -> LineOutcome {
         match words {
-            ["RESUME", "TOKEN", _] => self.session.keep_tokens(2),
+            ["RESUME", "TOKEN", _] => self.session.retain_latest_tokens(2),
             ["NOTE", _, "DUPLICATE"] => return self.acknowledge(now),
             ["PRIVMSG", channel, text] if channel == self.session.channel => {
                 // Clients number their messages from 1.
                 let count: u64 = text.strip_prefix(':').unwrap_or(text).parse().unwrap_or(0);
-                if self.writes {
-                    return if count == self.sent { self.acknowledge(now) } else { Answer::Nothing };
+                if self.is_writer {
+                    return if count == self.last_sent {
+                        self.acknowledge(now)
+                    } else {
+                        LineOutcome::Nothing
+                    };
                 }
                 let number = count.saturating_sub(1);
-                self.seen.get_or_insert_with(|| Sequence::beginning_at(number)).receive(number);
+                self.received.get_or_insert_with(|| SequenceTracker::starting_at(number)).receive(number);
             }
-            ["FAIL", "PRIVMSG", _] => self.retry_at = Some(now + RETRY_AFTER),
+            ["FAIL", "PRIVMSG", _] => self.retry_at = Some(now + RETRY_DELAY),
             // 433 means that the previous session still holds the nick: the server has not noticed the
             // disconnect yet.
-            ["433" | "ERROR" | "FAIL", ..] => return Answer::Leave,
+            ["433" | "ERROR" | "FAIL", ..] => return LineOutcome::Reconnect,
             _ => {}
         }
-        Answer::Nothing
+        LineOutcome::Nothing
     }
 
-    fn acknowledge(&mut self, now: Duration) -> Answer {
-        self.sent_at.take().map_or(Answer::Nothing, |at| Answer::Acknowledged(now - at))
+    fn acknowledge(&mut self, now: Duration) -> LineOutcome {
+        self.sent_at.take().map_or(LineOutcome::Nothing, |at| LineOutcome::Acknowledged(now - at))
     }
 
-    fn arrived(&mut self, out: &mut String) {
-        if !self.is_here {
-            self.is_here = true;
+    fn on_joined(&mut self, out: &mut String) {
+        if !self.is_joined {
+            self.is_joined = true;
             if self.sent_at.is_some() {
                 self.send(out);
             }

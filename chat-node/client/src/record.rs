@@ -19,9 +19,9 @@ pub struct ConnectionRecord {
     /// Pod that the client connected to; `None` if it connected through the Service.
     pub pod: Option<String>,
     /// The reason why the connection closed, or `None` while it is open.
-    pub ended: Option<String>,
+    pub close_reason: Option<String>,
     /// Whether the client closed the connection because the test requested a reconnect.
-    pub on_request: bool,
+    pub closed_on_request: bool,
 }
 
 /// A record of the messages that one test client sent and received, and of the errors that it encountered.
@@ -50,9 +50,9 @@ pub struct Record {
     /// are omitted.
     pub connection_records: Vec<ConnectionRecord>,
     /// Number of times that the server rejected a message because it could not write to its log.
-    pub refused: usize,
+    pub rejected_count: usize,
     /// Longest time between sending a message and its acknowledgement.
-    pub slowest: Duration,
+    pub max_latency: Duration,
     /// Longest time between two acknowledgements while the client was sending, since
     /// [`crate::group::ClientGroup::reset_longest_pauses`].
     pub longest_pause: Duration,
@@ -61,10 +61,10 @@ pub struct Record {
     /// The `FAIL` replies received that indicate a bug rather than a temporary failure.
     pub unexpected_errors: BTreeSet<String>,
     /// The most recent error, usually the reason why the last connection closed.
-    pub last_problem: String,
+    pub last_error: String,
     /// Errors encountered since the last acknowledgement.
-    pub(crate) problems: Vec<String>,
-    pub(crate) times: BTreeMap<u64, Times>,
+    pub(crate) errors_since_ack: Vec<String>,
+    pub(crate) times: BTreeMap<u64, MessageTimes>,
     /// Time of the last acknowledgement. Pausing the client resets it to `None` until the next message is
     /// sent.
     pub(crate) last_acknowledged_at: Option<Instant>,
@@ -72,7 +72,7 @@ pub struct Record {
 
 /// The times at which a message was first sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Times {
+pub(crate) struct MessageTimes {
     pub(crate) sent: Instant,
     pub(crate) acknowledged: Option<Instant>,
 }
@@ -82,7 +82,7 @@ impl Record {
         let now = Instant::now();
         self.last_acknowledged_at.get_or_insert(now);
         self.sent.insert(id, text);
-        self.times.insert(id, Times { sent: now, acknowledged: None });
+        self.times.insert(id, MessageTimes { sent: now, acknowledged: None });
     }
 
     pub(crate) fn acknowledge(&mut self, id: u64, msgid: &str) {
@@ -91,8 +91,8 @@ impl Record {
             return;
         };
         times.acknowledged = Some(now);
-        self.slowest = self.slowest.max(now - times.sent);
-        let problems = std::mem::take(&mut self.problems);
+        self.max_latency = self.max_latency.max(now - times.sent);
+        let problems = std::mem::take(&mut self.errors_since_ack);
         if let Some(before) = self.last_acknowledged_at.replace(now)
             && now - before > self.longest_pause
         {
@@ -104,8 +104,8 @@ impl Record {
 
     /// Returns the send-to-acknowledgement latencies of recent messages that were acknowledged at or after
     /// `since`.
-    pub fn delays_since(&self, since: Instant) -> impl Iterator<Item = Duration> {
-        let recent = self.times.values().rev().take(PENDING_AMONG);
+    pub fn latencies_since(&self, since: Instant) -> impl Iterator<Item = Duration> {
+        let recent = self.times.values().rev().take(MAX_SCANNED_MESSAGES);
         recent.filter_map(move |times| {
             let acknowledged = times.acknowledged.filter(|at| *at >= since)?;
             Some(acknowledged - times.sent)
@@ -121,7 +121,7 @@ impl Record {
             .sent
             .iter()
             .rev()
-            .take(PENDING_AMONG)
+            .take(MAX_SCANNED_MESSAGES)
             .filter(|(id, _)| open(id))
             .map(|(id, text)| (*id, text.clone()))
             .collect();
@@ -141,10 +141,10 @@ impl Record {
         self.abandoned.extend(pending.into_iter().map(|(id, _)| id));
     }
 
-    pub(crate) fn problem(&mut self, what: &str) {
-        what.clone_into(&mut self.last_problem);
-        if self.problems.len() < PROBLEMS {
-            self.problems.push(what.to_owned());
+    pub(crate) fn record_error(&mut self, what: &str) {
+        what.clone_into(&mut self.last_error);
+        if self.errors_since_ack.len() < MAX_ERRORS_BETWEEN_ACKS {
+            self.errors_since_ack.push(what.to_owned());
         }
     }
 
@@ -152,7 +152,9 @@ impl Record {
     pub fn reconnects(&self) -> usize {
         self.connection_records
             .iter()
-            .filter(|connection_record| connection_record.ended.is_some() && !connection_record.on_request)
+            .filter(|connection_record| {
+                connection_record.close_reason.is_some() && !connection_record.closed_on_request
+            })
             .count()
     }
 
@@ -171,7 +173,7 @@ impl Record {
 }
 
 /// Maximum number of errors recorded between two acknowledgements.
-const PROBLEMS: usize = 16;
+const MAX_ERRORS_BETWEEN_ACKS: usize = 16;
 /// Number of most recent messages that are scanned for pending messages and latencies. It exceeds the number
 /// of messages that a client can have in flight.
-const PENDING_AMONG: usize = 64;
+const MAX_SCANNED_MESSAGES: usize = 64;

@@ -8,7 +8,7 @@ use std::{fmt, iter::Sum, ops::Range};
 /// Tracks the sequence numbers received from one sender, to detect lost, duplicated and reordered messages.
 /// Numbers start at 0.
 #[derive(Clone, Debug, Default)]
-pub struct Sequence {
+pub struct SequenceTracker {
     /// The next expected sequence number: one more than the highest number received.
     next: u64,
     /// Ranges of sequence numbers below `next` that have not arrived.
@@ -19,17 +19,17 @@ pub struct Sequence {
 
 /// Counts of lost, duplicated and reordered messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Faults {
+pub struct DeliveryFaults {
     pub lost: u64,
     pub duplicated: u64,
     /// Number of messages that arrived after a message with a higher sequence number.
     pub reordered: u64,
 }
 
-impl Sequence {
+impl SequenceTracker {
     /// Creates a tracker that expects `number` first, for a receiver that joined after the earlier messages
     /// were sent.
-    pub(crate) fn beginning_at(number: u64) -> Self {
+    pub(crate) fn starting_at(number: u64) -> Self {
         Self { next: number, ..Self::default() }
     }
 
@@ -58,24 +58,24 @@ impl Sequence {
     }
 
     /// Returns the next expected sequence number.
-    pub(crate) fn due(&self) -> u64 {
+    pub(crate) fn next_expected(&self) -> u64 {
         self.next
     }
 
     /// Returns the counts of lost, duplicated and reordered messages, given that at least `sent` messages
     /// were sent.
-    pub fn faults(&self, sent: u64) -> Faults {
+    pub fn faults(&self, sent: u64) -> DeliveryFaults {
         let gaps: u64 = self.gaps.iter().map(|gap| gap.end - gap.start).sum();
         let lost = gaps + sent.saturating_sub(self.next);
-        Faults { lost, duplicated: self.duplicated, reordered: self.reordered }
+        DeliveryFaults { lost, duplicated: self.duplicated, reordered: self.reordered }
     }
 }
 
-impl Faults {
+impl DeliveryFaults {
     /// Adjusts the counts for messages that the server rejected.
     ///
     /// A rejected message does not count as lost. If it was delivered anyway, it counts as a duplicate.
-    pub fn with_refused(self, rejected: u64) -> Self {
+    pub fn with_rejected(self, rejected: u64) -> Self {
         let duplicated = self.duplicated + rejected.saturating_sub(self.lost);
         Self { lost: self.lost.saturating_sub(rejected), duplicated, ..self }
     }
@@ -86,7 +86,7 @@ impl Faults {
     }
 }
 
-impl Sum for Faults {
+impl Sum for DeliveryFaults {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
         all.fold(Self::default(), |sum, faults| Self {
             lost: sum.lost + faults.lost,
@@ -96,14 +96,14 @@ impl Sum for Faults {
     }
 }
 
-impl fmt::Display for Faults {
+impl fmt::Display for DeliveryFaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { lost, duplicated, reordered } = self;
         write!(f, "deliveries: {lost} lost, {duplicated} duplicated, {reordered} reordered")
     }
 }
 
-impl std::error::Error for Faults {}
+impl std::error::Error for DeliveryFaults {}
 
 #[cfg(test)]
 mod tests {
@@ -121,11 +121,11 @@ mod tests {
             (&[0, 1, 3, 4], 1, [0, 0, 0]),
             (&[0, 1, 2, 3, 4], 1, [0, 1, 0]),
         ] {
-            let mut sequence = Sequence::default();
+            let mut sequence = SequenceTracker::default();
             for number in numbers {
                 sequence.receive(*number);
             }
-            let Faults { lost, duplicated, reordered } = sequence.faults(5).with_refused(refused);
+            let DeliveryFaults { lost, duplicated, reordered } = sequence.faults(5).with_rejected(refused);
             assert_eq!([lost, duplicated, reordered], expected, "{numbers:?}");
         }
     }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 /// Maximum number of stream positions sent in one `RESUME` line.
-const STREAMS_A_LINE: usize = 6;
+const MAX_STREAMS_PER_LINE: usize = 6;
 
 /// Client state that persists across reconnects.
 #[derive(Default)]
@@ -15,20 +15,20 @@ pub(crate) struct Session {
     /// the client has received the latest token.
     pub(crate) tokens: Vec<String>,
     /// The last position received in each of the server's event streams, keyed by msgid prefix.
-    streams: BTreeMap<String, u64>,
+    stream_positions: BTreeMap<String, u64>,
     has_joined: bool,
     pub(crate) is_resuming: bool,
 }
 
 /// The effect that a line from the server had on the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum SessionUpdate {
     /// The line needs no session-level action from the caller, which may handle the line itself.
     Unaffected,
     /// The client has joined its channel and can send messages.
-    Arrived,
+    Joined,
     /// The server rejected the latest resume token. The next connection tries the previous token.
-    TokenRefused,
+    TokenRejected,
     /// The server rejected all resume tokens, so the client registers a new session.
     Lost,
 }
@@ -40,29 +40,30 @@ impl Session {
 
     /// Appends the handshake for a new connection to `out`: `RESUME` if there is a resume token, otherwise
     /// `NICK` and `USER`, and then `CAP END`.
-    pub(crate) fn begin(&mut self, out: &mut String) {
+    pub(crate) fn write_handshake(&mut self, out: &mut String) {
         self.is_resuming = !self.tokens.is_empty();
         if let Some(token) = self.tokens.last() {
-            let seen: Vec<_> = self.streams.iter().map(|(stream, at)| format!("{stream}-{at}")).collect();
-            let mut parts = seen.chunks(STREAMS_A_LINE).map(|seen| seen.join(","));
-            line(out, format_args!("RESUME {token} {}", parts.next().as_deref().unwrap_or("*")));
-            parts.for_each(|more| line(out, format_args!("RESUME + {more}")));
+            let seen: Vec<_> =
+                self.stream_positions.iter().map(|(stream, at)| format!("{stream}-{at}")).collect();
+            let mut parts = seen.chunks(MAX_STREAMS_PER_LINE).map(|seen| seen.join(","));
+            push_line(out, format_args!("RESUME {token} {}", parts.next().as_deref().unwrap_or("*")));
+            parts.for_each(|more| push_line(out, format_args!("RESUME + {more}")));
         } else {
-            line(out, format_args!("NICK {0}\r\nUSER {0} 0 * :{0}", self.name));
+            push_line(out, format_args!("NICK {0}\r\nUSER {0} 0 * :{0}", self.name));
         }
-        line(out, format_args!("CAP END"));
+        push_line(out, format_args!("CAP END"));
     }
 
     /// Records the stream position in a `msgid` or `chatroom.dev/seen` tag, so that a later resume continues
     /// from there. Ignores other tags.
-    pub(crate) fn see_tag(&mut self, key: &str, value: &str) {
+    pub(crate) fn record_position_tag(&mut self, key: &str, value: &str) {
         if matches!(key, "msgid" | "chatroom.dev/seen")
             && let Some((stream, at)) = value.rsplit_once('-')
             && let Ok(at) = at.parse::<u64>()
         {
-            match self.streams.get_mut(stream) {
+            match self.stream_positions.get_mut(stream) {
                 Some(last) => *last = at.max(*last),
-                None => drop(self.streams.insert(stream.to_owned(), at)),
+                None => drop(self.stream_positions.insert(stream.to_owned(), at)),
             }
         }
     }
@@ -70,46 +71,46 @@ impl Session {
     /// Handles a line from the server, and appends any reply to `out`.
     ///
     /// `nick` is the line's sender. `words` holds the command and its first two parameters.
-    pub(crate) fn receive(&mut self, nick: &str, words: [&str; 3], out: &mut String) -> Progress {
+    pub(crate) fn receive(&mut self, nick: &str, words: [&str; 3], out: &mut String) -> SessionUpdate {
         match words {
-            ["PING", token, _] => line(out, format_args!("PONG {token}")),
+            ["PING", token, _] => push_line(out, format_args!("PONG {token}")),
             ["RESUME", "TOKEN", token] => self.tokens.push(token.to_owned()),
             ["BATCH", "-resume", _] if self.is_resuming => {
                 self.is_resuming = false;
                 if self.has_joined {
-                    return Progress::Arrived;
+                    return SessionUpdate::Joined;
                 }
-                line(out, format_args!("JOIN {}", self.channel));
+                push_line(out, format_args!("JOIN {}", self.channel));
             }
-            ["376" | "422", ..] if !self.is_resuming => line(out, format_args!("JOIN {}", self.channel)),
+            ["376" | "422", ..] if !self.is_resuming => push_line(out, format_args!("JOIN {}", self.channel)),
             // The connection may close before the end of NAMES, and the server does not reply to a second
             // JOIN.
             ["JOIN", channel, _] if channel == self.channel && nick == self.name => self.has_joined = true,
             ["366", _, channel] if channel == self.channel => {
                 self.has_joined = true;
-                return Progress::Arrived;
+                return SessionUpdate::Joined;
             }
             ["FAIL", "RESUME", "INVALID_TOKEN"] => {
                 self.tokens.pop();
                 if !self.tokens.is_empty() {
-                    return Progress::TokenRefused;
+                    return SessionUpdate::TokenRejected;
                 }
                 self.has_joined = false;
-                self.streams.clear();
-                self.begin(out);
-                return Progress::Lost;
+                self.stream_positions.clear();
+                self.write_handshake(out);
+                return SessionUpdate::Lost;
             }
             _ => {}
         }
-        Progress::Unaffected
+        SessionUpdate::Unaffected
     }
 
     /// Discards all but the latest `count` resume tokens.
-    pub(crate) fn keep_tokens(&mut self, count: usize) {
+    pub(crate) fn retain_latest_tokens(&mut self, count: usize) {
         self.tokens.drain(..self.tokens.len().saturating_sub(count));
     }
 }
 
-pub(crate) fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
+pub(crate) fn push_line(out: &mut String, text: std::fmt::Arguments<'_>) {
     write!(out, "{text}\r\n").expect("writing to a String does not fail");
 }

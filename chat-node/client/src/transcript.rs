@@ -21,7 +21,7 @@ impl Transcript {
         Self(Some(Arc::default()))
     }
 
-    pub fn note(&self, who: &str, what: impl Display) {
+    pub fn log(&self, who: &str, what: impl Display) {
         let Some(text) = &self.0 else { return };
         let mut text = text.lock().unwrap_or_else(PoisonError::into_inner);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -30,9 +30,9 @@ impl Transcript {
     }
 
     /// Logs messages that were read from a channel's history, each prefixed with `label`.
-    pub fn note_history(&self, label: &str, messages: &[SeenMessage]) {
+    pub fn log_history(&self, label: &str, messages: &[SeenMessage]) {
         for SeenMessage { msgid, sender, text } in messages {
-            self.note("check", format_args!("{label}: {msgid} {sender} {text}"));
+            self.log("check", format_args!("{label}: {msgid} {sender} {text}"));
         }
     }
 

@@ -2,14 +2,14 @@
 //!
 //! Error messages never quote the input, because it may be a private key.
 
-const PRIVATE_KEY_MARKS: [&str; 3] = ["AGE-SECRET-KEY-", "AGE-PLUGIN-", "PRIVATE KEY-----"];
+const PRIVATE_KEY_MARKERS: [&str; 3] = ["AGE-SECRET-KEY-", "AGE-PLUGIN-", "PRIVATE KEY-----"];
 /// Prefix that `age-keygen` prints before the public key, in lowercase.
-const PUBLIC_KEY_CAPTION: &str = "public key:";
+const PUBLIC_KEY_PREFIX: &str = "public key:";
 const POST_QUANTUM_PREFIX: &str = "age1pq1";
 
 pub fn has_private_key(text: &str) -> bool {
     let text = text.to_ascii_uppercase();
-    PRIVATE_KEY_MARKS.iter().any(|mark| text.contains(mark))
+    PRIVATE_KEY_MARKERS.iter().any(|mark| text.contains(mark))
 }
 
 /// Returns the non-empty lines of a key file with their line numbers, after removing comments and surrounding
@@ -23,7 +23,7 @@ pub fn key_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 ///
 /// Each input is a pair of a name for error messages and a text with one or more keys. `decode` receives each
 /// key in lowercase, and returns `None` if it is invalid.
-pub fn recipients<R>(
+pub fn parse_recipients<R>(
     inputs: &[(String, String)],
     decode: impl Fn(&str) -> Option<R>,
 ) -> Result<Vec<R>, String> {
@@ -39,7 +39,7 @@ pub fn recipients<R>(
         let text = text.to_ascii_lowercase();
         let count_before = keys.len();
         for (number, line) in key_lines(&text) {
-            let key = line.strip_prefix(PUBLIC_KEY_CAPTION).unwrap_or(line).trim_start();
+            let key = line.strip_prefix(PUBLIC_KEY_PREFIX).unwrap_or(line).trim_start();
             let Some(decoded) = decode(key) else {
                 let line =
                     if text.trim().contains('\n') { format!("line {number} of ") } else { String::new() };
@@ -70,7 +70,7 @@ mod tests {
     fn read(texts: &[&str]) -> Result<Vec<String>, String> {
         let inputs: Vec<_> =
             (1..).zip(texts).map(|(n, text)| (format!("key {n}"), (*text).to_owned())).collect();
-        recipients(&inputs, |key| key.starts_with("age1").then(|| key.to_owned()))
+        parse_recipients(&inputs, |key| key.starts_with("age1").then(|| key.to_owned()))
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// It is served on the control port, and on the admin port only if `listeners.backupsOnAdmin` is set.
 /// Responds with 503 and a reason if the node may be lagging or is already sending a backup.
-pub const BACKUP: &str = "/v1/backup";
+pub const BACKUP_PATH: &str = "/v1/backup";
 /// HTTP header that carries the [`data_id`](crate::status::NodeStatus::data_id) of a backup. It is omitted if
 /// the room has no data ID.
 pub const DATA_ID_HEADER: &str = "chatroom-data-id";
@@ -20,7 +20,7 @@ pub const DATA_ID_HEADER: &str = "chatroom-data-id";
 ///   upload, one per line, or with 200 once the room has the history. 409 means that this is not the missing
 ///   history, and 503 that the request should go to another node.
 /// - `PUT /v1/history/SHARD/NAME` uploads one chunk. Responds with 200.
-pub const HISTORY: &str = "/v1/history/";
+pub const HISTORY_PATH_PREFIX: &str = "/v1/history/";
 /// Prefix of the data ID in a backup's file name, as in `20261225T030000Z-id_1a2b3c4d.tar.gz`.
 pub const DATA_ID_PREFIX: &str = "id_";
 
@@ -90,12 +90,12 @@ pub struct ListedBackup {
 
 impl fmt::Display for ListedBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({}, {})", self.name, self.taken_at, size_text(self.bytes))
+        write!(f, "{} ({}, {})", self.name, self.taken_at, format_size(self.bytes))
     }
 }
 
 /// Formats a size in human-readable form, such as `512 B` or `1.5 MiB`.
-pub fn size_text(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     let units = [("GiB", 1_u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units.into_iter().find(|(_, unit)| bytes >= *unit) {
         Some((name, unit)) => format!("{:.1} {name}", bytes as f64 / unit as f64),

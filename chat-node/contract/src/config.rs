@@ -72,7 +72,7 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// Returns the part of the configuration that needs a restart to change. All reloadable keys are reset to
     /// their defaults.
-    pub fn fixed_part(&self) -> Self {
+    pub fn without_reloadable_keys(&self) -> Self {
         let default = Self::default();
         let Accounts { directory, oidc, .. } = self.accounts.clone();
         Self {
@@ -86,7 +86,7 @@ impl NodeConfig {
             limits: default.limits,
             accounts: Accounts {
                 directory,
-                oidc: oidc.map(IdentityProvider::fixed_part),
+                oidc: oidc.map(IdentityProvider::without_reloadable_keys),
                 ..default.accounts
             },
             contact: default.contact,
@@ -342,7 +342,7 @@ pub fn default_username_claim() -> String {
 impl IdentityProvider {
     /// Returns these settings with all reloadable keys cleared, leaving the keys that need a restart to
     /// change.
-    fn fixed_part(self) -> Self {
+    fn without_reloadable_keys(self) -> Self {
         Self {
             allow: None,
             recheck_after: None,
@@ -355,7 +355,7 @@ impl IdentityProvider {
     }
 
     /// Returns the URL of the provider's OIDC discovery document.
-    pub fn configuration_url(&self) -> String {
+    pub fn discovery_url(&self) -> String {
         format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'))
     }
 
@@ -549,7 +549,7 @@ impl Default for Telemetry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listeners::any;
+    use crate::listeners::wildcard_address;
 
     #[test]
     fn an_empty_file_is_the_default() {
@@ -573,7 +573,7 @@ mod tests {
         }
         let text = "listeners: {ircs: {certificateFile: a, keyFile: b}}";
         let ircs = serde_yaml::from_str::<NodeConfig>(text).unwrap().listeners.ircs.unwrap();
-        assert_eq!(ircs.address, any(6697));
+        assert_eq!(ircs.address, wildcard_address(6697));
     }
 
     #[test]

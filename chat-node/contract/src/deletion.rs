@@ -11,10 +11,10 @@ use crate::duration::Span;
 pub const DEFAULT_GRACE_PERIOD: Span = Span::from_secs(7 * 86_400);
 
 /// Maximum number of pending deletions listed in a node's status.
-pub const MAX_LISTED: usize = 100;
+pub const MAX_LISTED_DELETIONS: usize = 100;
 
-const ALL: &str = "all";
-const HISTORY: &str = "history";
+const SUBJECT_ALL: &str = "all";
+const SUBJECT_HISTORY: &str = "history";
 const ACCOUNT_PREFIX: &str = "account:";
 
 /// Summary of the accounts, channels and history that will be deleted when their grace period expires.
@@ -68,9 +68,9 @@ pub struct DeletionId {
 }
 
 impl DeletionId {
-    pub fn of(kind: DeletionKind, name: &str, since_ms: u64) -> Self {
+    pub fn new(kind: DeletionKind, name: &str, since_ms: u64) -> Self {
         let subject = match kind {
-            DeletionKind::History => HISTORY.to_owned(),
+            DeletionKind::History => SUBJECT_HISTORY.to_owned(),
             DeletionKind::Account | DeletionKind::ReplacedAccount => format!("{ACCOUNT_PREFIX}{name}"),
             DeletionKind::Channel | DeletionKind::Other => name.to_owned(),
         };
@@ -78,11 +78,11 @@ impl DeletionId {
     }
 
     pub fn all(since_ms: u64) -> Self {
-        Self { subject: ALL.to_owned(), since_ms }
+        Self { subject: SUBJECT_ALL.to_owned(), since_ms }
     }
 
     pub fn confirms(&self, pending: &Self) -> bool {
-        (self.subject == ALL || self.subject.eq_ignore_ascii_case(&pending.subject))
+        (self.subject == SUBJECT_ALL || self.subject.eq_ignore_ascii_case(&pending.subject))
             && pending.since_ms <= self.since_ms
     }
 }
@@ -98,7 +98,9 @@ impl FromStr for DeletionId {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let is_subject = |text: &str| {
-            [ALL, HISTORY].contains(&text) || text.starts_with('#') || text.starts_with(ACCOUNT_PREFIX)
+            [SUBJECT_ALL, SUBJECT_HISTORY].contains(&text)
+                || text.starts_with('#')
+                || text.starts_with(ACCOUNT_PREFIX)
         };
         let parts = text.trim().rsplit_once('@').filter(|(subject, _)| is_subject(subject));
         let id = parts
@@ -125,11 +127,11 @@ impl From<DeletionId> for String {
 
 impl PendingDeletions {
     /// Builds the summary from a list of all pending deletions. Returns `None` if the list is empty.
-    pub fn of(mut all: Vec<PendingDeletion>) -> Option<Self> {
+    pub fn from_list(mut all: Vec<PendingDeletion>) -> Option<Self> {
         let newest_ms = all.iter().map(|pending| pending.id.since_ms).max()?;
         let count = u32::try_from(all.len()).unwrap_or(u32::MAX);
         all.sort_by_key(|pending| (pending.due_ms, pending.kind));
-        all.truncate(MAX_LISTED);
+        all.truncate(MAX_LISTED_DELETIONS);
         Some(Self { count, all: DeletionId::all(newest_ms), next: all })
     }
 
@@ -168,14 +170,14 @@ mod tests {
 
     #[test]
     fn an_id_confirms_no_later_deletion_and_no_other_subject() {
-        let ann = DeletionId::of(DeletionKind::Account, "Ann", 5);
+        let ann = DeletionId::new(DeletionKind::Account, "Ann", 5);
         let confirms = |text: &str| text.parse::<DeletionId>().unwrap().confirms(&ann);
         assert_eq!(["account:Ann@5", " account:ann@5\r", "all@6"].map(confirms), [true; 3]);
         assert_eq!(
             ["account:Ann@4", "all@4", "account:anna@5", "#ann@5", "history@5"].map(confirms),
             [false; 5]
         );
-        let channel = DeletionId::of(DeletionKind::Channel, "#a@b", 7);
+        let channel = DeletionId::new(DeletionKind::Channel, "#a@b", 7);
         assert_eq!(channel.to_string().parse(), Ok(channel));
         for text in ["all", "ann@5", "all@now", ""] {
             assert!(text.parse::<DeletionId>().is_err(), "{text}");

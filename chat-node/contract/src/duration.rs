@@ -60,7 +60,7 @@ impl FromStr for Span {
             )
         };
         let mut parts = text.split_inclusive(|char: char| !char.is_ascii_digit());
-        let seconds = parts.try_fold(0, |sum: u64, part| sum.checked_add(seconds_of(part)?));
+        let seconds = parts.try_fold(0, |sum: u64, part| sum.checked_add(parse_component(part)?));
         let seconds = seconds.filter(|_| !text.is_empty()).ok_or_else(wrong)?;
         if seconds > MAX_SECONDS {
             return Err(format!("`{text}` is too long: at most 3650d"));
@@ -71,7 +71,7 @@ impl FromStr for Span {
 
 /// Parses one number with its unit, such as `30m`, into seconds. Returns `None` if it is malformed or
 /// overflows.
-fn seconds_of(part: &str) -> Option<u64> {
+fn parse_component(part: &str) -> Option<u64> {
     let unit = match part.as_bytes().last()? {
         b's' => 1,
         b'm' => 60,

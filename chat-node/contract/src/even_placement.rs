@@ -25,14 +25,14 @@ pub struct Candidate<'a> {
 ///
 /// Voters are spread across hosts first, then across zones, and then evenly across members. `voter_count`
 /// maps the number of eligible members to the number of voters that a shard should have.
-pub fn voters<Id: Copy + Ord>(
+pub fn target_voters<Id: Copy + Ord>(
     current: &[BTreeSet<Id>],
     members: &BTreeMap<Id, Candidate<'_>>,
     voter_count: impl Fn(usize) -> usize,
 ) -> Vec<BTreeSet<Id>> {
     let mut placement = Placement {
         members,
-        present: current,
+        current,
         shards: vec![BTreeSet::new(); current.len()],
         votes: members.keys().map(|id| (*id, 0)).collect(),
     };
@@ -42,7 +42,7 @@ pub fn voters<Id: Copy + Ord>(
         }
     }
     for shard in 0..current.len() {
-        let eligible = placement.shards[shard].len() + placement.takers(shard).count();
+        let eligible = placement.shards[shard].len() + placement.available_non_voters(shard).count();
         placement.resize(shard, voter_count(eligible));
     }
     // The loop terminates: each move reduces either the number of colocated voters, or the sum of the squared
@@ -56,7 +56,7 @@ pub fn voters<Id: Copy + Ord>(
 
 struct Placement<'a, Id> {
     members: &'a BTreeMap<Id, Candidate<'a>>,
-    present: &'a [BTreeSet<Id>],
+    current: &'a [BTreeSet<Id>],
     shards: Vec<BTreeSet<Id>>,
     votes: BTreeMap<Id, usize>,
 }
@@ -72,14 +72,14 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
         *self.votes.entry(id).or_default() -= 1;
     }
 
-    fn takers(&self, shard: usize) -> impl Iterator<Item = Id> {
+    fn available_non_voters(&self, shard: usize) -> impl Iterator<Item = Id> {
         let available = self.members.iter().filter(|(_, member)| member.is_available);
         available.map(|(id, _)| *id).filter(move |id| !self.shards[shard].contains(id))
     }
 
     /// Counts the voters of `shard` that share a host with member `id`, and those that share its zone. The
     /// voter `excluded` is not counted.
-    fn crowding(&self, shard: usize, id: Id, excluded: Id) -> (usize, usize) {
+    fn count_colocated_voters(&self, shard: usize, id: Id, excluded: Id) -> (usize, usize) {
         let own = self.members[&id];
         let shared = |own: &str, other: &str| usize::from(!own.is_empty() && own == other);
         let others =
@@ -91,7 +91,11 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
 
     fn resize(&mut self, shard: usize, count: usize) {
         let cost = |placement: &Self, id: Id| {
-            (!placement.members[&id].is_available, placement.crowding(shard, id, id), placement.votes[&id])
+            (
+                !placement.members[&id].is_available,
+                placement.count_colocated_voters(shard, id, id),
+                placement.votes[&id],
+            )
         };
         while self.shards[shard].len() > count
             && let Some(id) = self.shards[shard].iter().copied().max_by_key(|id| cost(self, *id))
@@ -99,7 +103,7 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
             self.remove(shard, id);
         }
         while self.shards[shard].len() < count
-            && let Some(id) = self.takers(shard).min_by_key(|id| cost(self, *id))
+            && let Some(id) = self.available_non_voters(shard).min_by_key(|id| cost(self, *id))
         {
             self.add(shard, id);
         }
@@ -111,16 +115,16 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
         let mut best = None;
         for (shard, voters) in self.shards.iter().enumerate() {
             for from in voters.iter().copied().filter(|id| self.members[id].is_available) {
-                let before = self.crowding(shard, from, from);
-                for to in self.takers(shard) {
+                let before = self.count_colocated_voters(shard, from, from);
+                for to in self.available_non_voters(shard) {
                     let gain = self.votes[&from].saturating_sub(self.votes[&to] + 1);
                     if gain == 0 && before == (0, 0) {
                         continue;
                     }
-                    let after = self.crowding(shard, to, from);
+                    let after = self.count_colocated_voters(shard, to, from);
                     if after < before || (after == before && gain > 0) {
                         // Replacing a voter that is only planned so far costs no additional copy.
-                        let is_free = !self.present[shard].contains(&from);
+                        let is_free = !self.current[shard].contains(&from);
                         best = best.max(Some((after < before, is_free, gain, Reverse((shard, from, to)))));
                     }
                 }
@@ -148,7 +152,7 @@ mod tests {
     fn settle(shards: &mut Shards, members: &BTreeMap<usize, Candidate<'_>>, seed: usize) -> usize {
         let mut copies = 0;
         for step in 1..200 {
-            let target = voters(shards, members, |members| members.min(3));
+            let target = target_voters(shards, members, |members| members.min(3));
             let open: Vec<_> = (0..shards.len()).filter(|shard| shards[*shard] != target[*shard]).collect();
             let Some(&shard) = open.get(seed * step % open.len().max(1)) else { return copies };
             copies += target[shard].difference(&shards[shard]).count();

@@ -2,7 +2,7 @@
 //! node's source documents what each level adds.
 
 /// The highest feature level that nodes of this version can read.
-pub const SUPPORTED: u16 = 5;
+pub const MAX_SUPPORTED: u16 = 5;
 
 /// First feature level at which a room's nodes agree on the number of failures to tolerate.
 ///

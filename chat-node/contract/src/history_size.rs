@@ -42,7 +42,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 /// Formats a size as a Kubernetes quantity, rounded up to whole mebibytes.
-pub fn text(bytes: u64) -> String {
+pub fn format_quantity(bytes: u64) -> String {
     match bytes.div_ceil(MIB) {
         mib if mib > 0 && mib.is_multiple_of(1024) => format!("{}Gi", mib / 1024),
         mib => format!("{mib}Mi"),
@@ -108,8 +108,9 @@ mod tests {
 
     #[test]
     fn sizes_are_shown_with_two_digits() {
-        let shown =
-            |bytes| text(HistorySize { bytes, max_bytes: 2048 * MIB, full_shards: 0 }.rounded().bytes);
+        let shown = |bytes| {
+            format_quantity(HistorySize { bytes, max_bytes: 2048 * MIB, full_shards: 0 }.rounded().bytes)
+        };
         assert_eq!(
             [0, 1, 99 * MIB, 101 * MIB, 2047 * MIB].map(shown),
             ["0Mi", "1Mi", "99Mi", "110Mi", "2Gi"]

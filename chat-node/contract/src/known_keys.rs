@@ -13,7 +13,7 @@ use serde::{
 pub(crate) fn deny_unknown<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
-    T::deserialize(Checked(deserializer, &[]))
+    T::deserialize(DenyUnknownFields(deserializer, &[]))
 }
 
 pub(crate) fn deny_unknown_in_each<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
@@ -27,9 +27,9 @@ pub(crate) fn deny_unknown_in_each<'de, D: Deserializer<'de>, T: Deserialize<'de
 
 /// A serde adapter that rejects unknown keys. It wraps each stage of deserialization, and carries the
 /// struct's field names to the stage that reads the keys.
-struct Checked<T>(T, &'static [&'static str]);
+struct DenyUnknownFields<T>(T, &'static [&'static str]);
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Checked<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for DenyUnknownFields<D> {
     type Error = D::Error;
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -38,7 +38,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Checked<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_struct(name, fields, Checked(visitor, fields))
+        self.0.deserialize_struct(name, fields, DenyUnknownFields(visitor, fields))
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -51,7 +51,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Checked<D> {
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for Checked<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for DenyUnknownFields<V> {
     type Value = V::Value;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,15 +59,15 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Checked<V> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<V::Value, A::Error> {
-        self.0.visit_map(Checked(map, self.1))
+        self.0.visit_map(DenyUnknownFields(map, self.1))
     }
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Checked<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for DenyUnknownFields<A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
-        self.0.next_key_seed(Checked(seed, self.1))
+        self.0.next_key_seed(DenyUnknownFields(seed, self.1))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
@@ -75,7 +75,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Checked<A> {
     }
 }
 
-impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for Checked<K> {
+impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for DenyUnknownFields<K> {
     type Value = K::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<K::Value, D::Error> {

@@ -17,7 +17,7 @@ use serde::{
 use crate::{duration::Span, ports};
 
 /// Addresses that the node listens on. `[::]` means all IPv4 and IPv6 addresses. `0.0.0.0` means all IPv4
-/// addresses, unless `--any-address` overrides it.
+/// addresses, unless `--wildcard_address-address` overrides it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
@@ -68,9 +68,9 @@ where
     D: Deserializer<'de>,
     T: Deserialize<'de> + From<SocketAddr>,
 {
-    struct Either<T>(PhantomData<T>);
+    struct ListenerVisitor<T>(PhantomData<T>);
 
-    impl<'de, T: Deserialize<'de> + From<SocketAddr>> Visitor<'de> for Either<T> {
+    impl<'de, T: Deserialize<'de> + From<SocketAddr>> Visitor<'de> for ListenerVisitor<T> {
         type Value = Option<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,7 +102,7 @@ where
         }
     }
 
-    deserializer.deserialize_any(Either(PhantomData))
+    deserializer.deserialize_any(ListenerVisitor(PhantomData))
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -239,11 +239,11 @@ pub const PEER_NAME: &str = "peer.chatroom.dev";
 impl Default for Listeners {
     fn default() -> Self {
         Self {
-            irc: Some(TcpListener { address: any(ports::IRC) }),
+            irc: Some(TcpListener { address: wildcard_address(ports::IRC) }),
             ircs: None,
-            web: Some(WebListener { address: any(ports::WEB), allowed_origins: Vec::new() }),
+            web: Some(WebListener { address: wildcard_address(ports::WEB), allowed_origins: Vec::new() }),
             webs: None,
-            admin: any(ports::ADMIN),
+            admin: wildcard_address(ports::ADMIN),
             backups_on_admin: false,
             control: None,
             peer: None,
@@ -252,22 +252,22 @@ impl Default for Listeners {
     }
 }
 
-pub(crate) fn any(port: u16) -> SocketAddr {
+pub(crate) fn wildcard_address(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
 }
 
 fn default_ircs_address() -> SocketAddr {
-    any(ports::IRCS)
+    wildcard_address(ports::IRCS)
 }
 
 fn default_webs_address() -> SocketAddr {
-    any(ports::WEBS)
+    wildcard_address(ports::WEBS)
 }
 
 fn default_control_address() -> SocketAddr {
-    any(ports::CONTROL)
+    wildcard_address(ports::CONTROL)
 }
 
 fn default_peer_address() -> SocketAddr {
-    any(ports::PEER)
+    wildcard_address(ports::PEER)
 }

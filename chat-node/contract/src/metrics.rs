@@ -1,7 +1,7 @@
 //! Names of the node's Prometheus metrics. No label ever contains a user's name.
 
 /// Info metric with the labels `version` and `profile` (`release` or `debug`).
-pub const BUILD: &str = "chat_build";
+pub const BUILD_INFO: &str = "chat_build";
 /// Gauge of open client connections, labeled by `kind` (`tcp` or `websocket`).
 pub const CONNECTIONS: &str = "chat_connections";
 /// Counter of connections that the server rejected or closed, labeled by `reason`.
@@ -17,13 +17,13 @@ pub const LATE_DELIVERIES: &str = "chat_late_deliveries";
 /// a store failover.
 pub const RESUMES_AFTER_LOSS: &str = "chat_resumes_after_loss";
 /// Gauge of new connections that are queued for registration.
-pub const NEWCOMERS: &str = "chat_newcomers";
+pub const QUEUED_REGISTRATIONS: &str = "chat_newcomers";
 /// Counter of clients that disconnected before they received a session.
-pub const LEFT_EARLY: &str = "chat_left_early";
+pub const EARLY_DISCONNECTS: &str = "chat_left_early";
 /// Counter of events that were read to catch up clients that resumed a session.
-pub const EVENTS_READ: &str = "chat_resume_events_read";
+pub const RESUME_EVENTS_READ: &str = "chat_resume_events_read";
 /// Histogram of the duration of one iteration of a worker's event loop, in seconds.
-pub const TURN_SECONDS: &str = "chat_turn_seconds";
+pub const LOOP_ITERATION_SECONDS: &str = "chat_turn_seconds";
 /// Histogram of the time from reading a client's line to receiving its committed log entry, in seconds.
 pub const ACKNOWLEDGE_SECONDS: &str = "chat_acknowledge_seconds";
 /// Histogram of the fsync latency of the write-ahead log, in seconds.

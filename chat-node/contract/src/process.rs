@@ -16,8 +16,8 @@ pub const ANY_ADDRESS_VARIABLE: &str = "CHAT_ANY_ADDRESS";
 /// Environment variable that enables the [`CRASH_PATH`](crate::status::CRASH_PATH) endpoint.
 ///
 /// It has no `CHAT_` prefix because experiments set it through `podTemplate`, which rejects that prefix.
-pub const MAY_CRASH_VARIABLE: &str = "EXPERIMENT_MAY_CRASH";
+pub const ALLOW_CRASH_VARIABLE: &str = "EXPERIMENT_MAY_CRASH";
 
 /// Exit code of a chat node whose configuration, or the store that it specifies, is unusable. The message on
 /// stderr gives the file and the key.
-pub const BAD_CONFIGURATION: u8 = 2;
+pub const EXIT_BAD_CONFIGURATION: u8 = 2;

@@ -11,10 +11,10 @@ use crate::{
 };
 
 /// The key, minimum and maximum of each numeric setting.
-const NUMBERS: &[(&str, u64, u64)] = &[
+const NUMBER_RANGES: &[(&str, u64, u64)] = &[
     ("workers", 1, MAX_WORKERS as u64),
     ("revision", 1, u64::MAX),
-    ("featureLevel", 1, feature_level::SUPPORTED as u64),
+    ("featureLevel", 1, feature_level::MAX_SUPPORTED as u64),
     ("log.local.shards", 1, MAX_SHARDS as u64),
     ("log.jetstream.replicas", 1, 5),
     ("log.jetstream.shards", 1, MAX_SHARDS as u64),
@@ -41,7 +41,7 @@ const NUMBERS: &[(&str, u64, u64)] = &[
 ];
 
 /// The key, minimum and maximum of each duration setting, in seconds.
-const DURATIONS: &[(&str, u64, u64)] = &[
+const DURATION_RANGES: &[(&str, u64, u64)] = &[
     ("drainDeadline", 1, 3_600),
     ("resumeWindow", 1, MAX_RESUME_WINDOW.as_secs()),
     ("listeners.ircs.stsDuration", 0, MAX_SECONDS),
@@ -54,13 +54,13 @@ const DURATIONS: &[(&str, u64, u64)] = &[
 
 /// Returns the minimum and maximum of a numeric setting such as `limits.commandBurst`, or `None` if `key` has
 /// no range.
-pub fn of_number(key: &str) -> Option<(u64, u64)> {
-    find(NUMBERS, key)
+pub fn number_range(key: &str) -> Option<(u64, u64)> {
+    find(NUMBER_RANGES, key)
 }
 
 /// Returns the minimum and maximum of a duration setting, or `None` if `key` has no range.
-pub fn of_duration(key: &str) -> Option<(Span, Span)> {
-    find(DURATIONS, key).map(|(low, high)| (Span::from_secs(low), Span::from_secs(high)))
+pub fn duration_range(key: &str) -> Option<(Span, Span)> {
+    find(DURATION_RANGES, key).map(|(low, high)| (Span::from_secs(low), Span::from_secs(high)))
 }
 
 fn find(ranges: &[(&str, u64, u64)], key: &str) -> Option<(u64, u64)> {

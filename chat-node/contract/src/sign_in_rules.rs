@@ -45,7 +45,7 @@ pub const DEFAULT_RECHECK_AFTER: Span = Span::from_secs(7 * 86_400);
 
 /// Claims that state whether the email address is verified: the standard OIDC claim, and Microsoft Entra's
 /// equivalent.
-pub const VERIFICATION_CLAIMS: [&str; 2] = ["email_verified", "xms_edov"];
+pub const EMAIL_VERIFIED_CLAIMS: [&str; 2] = ["email_verified", "xms_edov"];
 
 impl SignInRule {
     pub fn requires_verified_email(&self) -> bool {
@@ -55,17 +55,17 @@ impl SignInRule {
     /// Returns whether the rule matches only specific users, by domain, email address or claim.
     ///
     /// Requiring a verified email address does not count, because anyone can have one.
-    pub fn excludes_strangers(&self) -> bool {
+    pub fn is_restrictive(&self) -> bool {
         let mut claims = self.claims.iter().flat_map(BTreeMap::keys);
         self.domains.is_some()
             || self.emails.is_some()
-            || claims.any(|name| !VERIFICATION_CLAIMS.contains(&name.trim()))
+            || claims.any(|name| !EMAIL_VERIFIED_CLAIMS.contains(&name.trim()))
     }
 
     /// Validates the rule and returns the first error as `(field, message)`.
     ///
     /// The field has a leading dot, such as `.domains`, or is empty if the error concerns the whole rule.
-    fn problem(&self) -> Option<(&'static str, String)> {
+    fn first_error(&self) -> Option<(&'static str, String)> {
         let empty = || "is empty, so the rule would match no user: add an entry, or remove it".to_owned();
         if self.domains.as_ref().is_some_and(Vec::is_empty) {
             return Some((".domains", empty()));
@@ -74,12 +74,12 @@ impl SignInRule {
             return Some((".emails", empty()));
         }
         let is_pattern = |text: &str| is_domain(text.strip_prefix("*.").unwrap_or(text));
-        if let Some(text) = self.domains.iter().flatten().find(|text| !is_pattern(&plain_domain(text))) {
+        if let Some(text) = self.domains.iter().flatten().find(|text| !is_pattern(&normalize_domain(text))) {
             let remedy =
                 "write example.org, or \"*.example.org\" for its subdomains; addresses belong in emails";
             return Some((".domains", format!("`{text}` is not a domain: {remedy}")));
         }
-        let is_email = |text: &str| !text.contains('*') && domain_of(text.trim()).is_some();
+        let is_email = |text: &str| !text.contains('*') && email_domain(text.trim()).is_some();
         if let Some(text) = self.emails.iter().flatten().find(|text| !is_email(text)) {
             let remedy = "write ann@example.org; whole domains belong in domains";
             return Some((".emails", format!("`{text}` is not an email address: {remedy}")));
@@ -96,21 +96,21 @@ impl SignInRule {
             return Some((".claims", problem));
         }
         let has_claims = self.claims.as_ref().is_some_and(|claims| !claims.is_empty());
-        let has_condition = has_claims || self.excludes_strangers() || self.requires_verified_email();
+        let has_condition = has_claims || self.is_restrictive() || self.requires_verified_email();
         let remedy = "set domains, emails, claims or requireVerifiedEmail: true";
         (!has_condition).then(|| ("", format!("has no condition, so it would match every user: {remedy}")))
     }
 }
 
 /// Normalizes an entry of `domains`. For example, `@Example.org.` becomes `example.org`.
-pub fn plain_domain(text: &str) -> String {
+pub fn normalize_domain(text: &str) -> String {
     text.trim().trim_start_matches('@').trim_end_matches('.').to_ascii_lowercase()
 }
 
 /// Returns the domain of an email address, or `None` if the address is malformed.
 ///
 /// An address with more than one `@` counts as malformed, because parsers disagree on its domain.
-pub fn domain_of(email: &str) -> Option<&str> {
+pub fn email_domain(email: &str) -> Option<&str> {
     let (local, domain) = email.split_once('@')?;
     (!local.is_empty() && is_domain(domain)).then_some(domain)
 }
@@ -124,11 +124,11 @@ fn is_domain(text: &str) -> bool {
 impl IdentityProvider {
     /// Returns whether sign-in is limited to specific users, which requires `allow` to be set and all of its
     /// rules to be restrictive.
-    pub fn excludes_strangers(&self) -> bool {
-        self.allow.as_ref().is_some_and(|rules| rules.iter().all(SignInRule::excludes_strangers))
+    pub fn restricts_sign_in(&self) -> bool {
+        self.allow.as_ref().is_some_and(|rules| rules.iter().all(SignInRule::is_restrictive))
     }
 
-    fn problems(&self) -> Vec<(&'static str, String)> {
+    fn validation_errors(&self) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
         if self.allow.as_ref().is_some_and(Vec::is_empty) {
             problems.push(("allow", "is empty: add a rule, or remove it to admit all users".to_owned()));
@@ -144,7 +144,7 @@ impl IdentityProvider {
         for scope in self.scopes.iter().filter(|scope| scope.trim().is_empty() || !is_scope(scope)) {
             problems.push(("scopes", format!("`{scope}` is not a scope: write a name such as groups")));
         }
-        if self.id_claim.as_deref().is_some_and(|claim| claim.trim().is_empty() || may_be_address(claim)) {
+        if self.id_claim.as_deref().is_some_and(|claim| claim.trim().is_empty() || may_contain_email(claim)) {
             let reason = "must name a claim that never changes and that users cannot choose, such as oid";
             problems.push(("idClaim", reason.to_owned()));
         }
@@ -168,7 +168,7 @@ impl IdentityProvider {
 }
 
 /// Returns whether identity providers are known to put email addresses into `claim`.
-pub fn may_be_address(claim: &str) -> bool {
+pub fn may_contain_email(claim: &str) -> bool {
     let claim = claim.trim().to_ascii_lowercase();
     claim.contains("mail") || ["preferred_username", "upn", "unique_name"].contains(&&*claim)
 }
@@ -193,17 +193,17 @@ impl NodeConfig {
 
     /// Validates the rules and the related identity provider settings. Returns each error as
     /// `(key path, message)`.
-    pub fn sign_in_problems(&self) -> Vec<(String, String)> {
-        let of_provider = self.accounts.oidc.iter().flat_map(IdentityProvider::problems);
+    pub fn sign_in_errors(&self) -> Vec<(String, String)> {
+        let of_provider = self.accounts.oidc.iter().flat_map(IdentityProvider::validation_errors);
         let of_rules = self.sign_in_rules().filter_map(|(key, rule)| {
             let (field, problem) = if self.accounts.oidc.is_none() {
                 ("", "needs an identity provider: set accounts.oidc".to_owned())
-            } else if !key.starts_with("accounts.oidc") && !rule.excludes_strangers() {
-                rule.problem().unwrap_or_else(|| {
+            } else if !key.starts_with("accounts.oidc") && !rule.is_restrictive() {
+                rule.first_error().unwrap_or_else(|| {
                     ("", "would let any user become an operator: add domains, emails or claims".to_owned())
                 })
             } else {
-                rule.problem()?
+                rule.first_error()?
             };
             Some((format!("{key}{field}"), problem))
         });
@@ -219,9 +219,7 @@ mod tests {
         let text =
             format!("accounts: {{oidc: {{issuer: 'https://a.example', clientId: c, {oidc}}}, {accounts}}}");
         match serde_yaml::from_str::<NodeConfig>(&text) {
-            Ok(config) => {
-                config.sign_in_problems().iter().map(|(key, why)| [key, " ", why].concat()).collect()
-            }
+            Ok(config) => config.sign_in_errors().iter().map(|(key, why)| [key, " ", why].concat()).collect(),
             Err(error) => error.to_string(),
         }
     }

@@ -43,7 +43,7 @@ impl StoredHistory {
     }
 
     /// Rounds all sizes up, so that the reported values do not change constantly.
-    pub fn round(&mut self) {
+    pub fn round_sizes(&mut self) {
         self.free_bytes = round_up(self.free_bytes);
         for shard in &mut self.shards {
             shard.bytes = round_up(shard.bytes);
@@ -73,7 +73,7 @@ impl StoredHistory {
     ///
     /// A quarter of the resulting history size must remain free for compactions and the log. Shards that the
     /// node would drop are not subtracted, because their space may be freed last.
-    pub fn shortfall(&self, shards: impl IntoIterator<Item = (u16, u64)>) -> u64 {
+    pub fn missing_disk_bytes(&self, shards: impl IntoIterator<Item = (u16, u64)>) -> u64 {
         match self.bytes_to_copy(shards) {
             0 => 0,
             more => (more + (self.bytes() + more) / 4).saturating_sub(self.free_bytes),
@@ -82,7 +82,7 @@ impl StoredHistory {
 }
 
 /// Formats a list of shard numbers for a message, such as `shard 3` or `shards 3, 5`.
-pub fn name_shards(shards: &[u16]) -> String {
+pub fn format_shards(shards: &[u16]) -> String {
     let numbers: Vec<_> = shards.iter().map(u16::to_string).collect();
     format!("shard{} {}", if shards.len() == 1 { "" } else { "s" }, numbers.join(", "))
 }

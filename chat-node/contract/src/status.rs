@@ -5,38 +5,39 @@ use serde::{Deserialize, Serialize};
 use crate::{
     deletion::PendingDeletions,
     history_size::HistorySize,
-    split_history::{StoredHistory, name_shards},
+    split_history::{StoredHistory, format_shards},
 };
 
 /// Value of [`NodeStatus::reason`] when a node is read-only because it is out of memory, although its log
 /// would accept writes.
-pub const OUT_OF_MEMORY: &str = "this node is out of memory: an administrator should raise its memory limit";
+pub const OUT_OF_MEMORY_REASON: &str =
+    "this node is out of memory: an administrator should raise its memory limit";
 
 /// Path of the liveness probe. Responds with 200 while the node's event loops and storage thread are running,
 /// regardless of quorum.
-pub const LIVEZ: &str = "/livez";
+pub const LIVEZ_PATH: &str = "/livez";
 /// Path of the readiness probe. Responds with 200 if clients can join and chat on this node, and otherwise
 /// with 503 and a reason.
-pub const READYZ: &str = "/readyz";
+pub const READYZ_PATH: &str = "/readyz";
 /// Path that serves metrics in the Prometheus text format.
-pub const METRICS: &str = "/metrics";
+pub const METRICS_PATH: &str = "/metrics";
 /// Path that makes the process exit immediately, without a response, as if it had been killed (POST).
 ///
 /// Experiments use it because Kubernetes cannot stop a container without SIGTERM. It exists only if
 /// [`ALLOW_CRASH_VARIABLE`](crate::process::ALLOW_CRASH_VARIABLE) is set.
-pub const CRASH: &str = "/crash";
+pub const CRASH_PATH: &str = "/crash";
 /// Path that serves the [`NodeStatus`] as JSON.
 ///
 /// With `?watch`, it streams one JSON document per line: immediately, after every change, and at least once
 /// per second.
-pub const STATUS: &str = "/v1/status";
+pub const STATUS_PATH: &str = "/v1/status";
 /// Path that bootstraps the room's Raft cluster on this node (POST with a [`BootstrapRequest`]).
 ///
 /// The node's data directory must be empty. Nodes that start later join through this node. Call it only once
 /// per room, because a second bootstrap creates a separate cluster.
 ///
 /// Responds with 202 if the bootstrap starts, 200 if it was already done, and otherwise 409 with a reason.
-pub const BOOTSTRAP: &str = "/v1/found";
+pub const BOOTSTRAP_PATH: &str = "/v1/found";
 /// Path prefix for removing a Raft member: `DELETE /v1/members/ID`, with the ID in hexadecimal.
 ///
 /// Any node accepts the request. The member hands its shards over to other members and then leaves the
@@ -47,13 +48,13 @@ pub const BOOTSTRAP: &str = "/v1/found";
 /// - 200: the removal had already been accepted.
 /// - 404: there is no such member.
 /// - 409: it is the last remaining member, or the other members cannot take over its history.
-pub const MEMBERS: &str = "/v1/members/";
+pub const MEMBERS_PATH_PREFIX: &str = "/v1/members/";
 /// Path that makes this node transfer the leadership of all its shards to other members (POST without a
 /// body).
 ///
 /// Leadership is not transferred back for 30 seconds. Responds with 200 once the node leads no shard that has
 /// another voter, or with 503 if no other member takes over.
-pub const TRANSFER_LEADER: &str = "/v1/transfer-leader";
+pub const TRANSFER_LEADER_PATH: &str = "/v1/transfer-leader";
 
 /// Path that starts an unsafe recovery after a shard has permanently lost its quorum (POST with an
 /// [`UnsafeRecoveryRequest`]).
@@ -65,20 +66,20 @@ pub const TRANSFER_LEADER: &str = "/v1/transfer-leader";
 /// - 200: the recovery had already been accepted.
 /// - 409, with a reason: no shard has lost its quorum, another member has more data, or the body specifies a
 ///   different member or cluster.
-pub const UNSAFE_RECOVERY: &str = "/v1/rescue";
+pub const UNSAFE_RECOVERY_PATH: &str = "/v1/rescue";
 
 /// Path that makes this node move clients to other nodes (POST with a [`MoveClientsRequest`]).
 ///
 /// Only clients that can resume their session are moved, because they lose nothing. Responds with 202 and no
 /// body. The node's status shows the progress.
-pub const MOVE_CLIENTS: &str = "/v1/move-clients";
+pub const MOVE_CLIENTS_PATH: &str = "/v1/move-clients";
 
 /// Path that announces that all nodes of the room are about to be stopped (POST with a [`HibernateRequest`]).
 /// Responds with 202.
 ///
 /// If the shutdown signal arrives in time, the node tells its clients that the room is hibernating. It does
 /// not move them to other nodes or transfer leadership.
-pub const HIBERNATE: &str = "/v1/hibernate";
+pub const HIBERNATE_PATH: &str = "/v1/hibernate";
 
 /// Request body for [`HIBERNATE_PATH`], which announces that all nodes of the room are about to be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,7 +236,7 @@ pub struct Cluster {
     /// All members in the committed Raft membership of the directory shard (shard 0), ordered by ID.
     pub members: Vec<Member>,
     /// The Raft group of each shard, starting with the directory shard (shard 0).
-    pub groups: Vec<Group>,
+    pub groups: Vec<RaftGroup>,
     /// Number of node failures that the room should tolerate, as agreed by its nodes. `None` until this node
     /// has read the value from the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -257,11 +258,11 @@ pub struct Cluster {
 pub struct QuorumLoss {
     /// IDs of the unreachable members.
     #[serde(rename = "silent")]
-    pub silent: Vec<String>,
+    pub unreachable_members: Vec<String>,
     /// ID of a reachable member that has more data, and should be used for the recovery instead of this
     /// member. Empty if there is none.
     #[serde(rename = "better")]
-    pub better: String,
+    pub preferred_member: String,
     /// The shards that have lost their quorum. All other shards lose no data.
     pub shards: Vec<ShardLoss>,
     /// Shards whose message history is missing on this member, but is available on another reachable member.
@@ -304,7 +305,7 @@ impl QuorumLoss {
             ),
         ];
         let history = history.into_iter().filter(|(shards, _)| !shards.is_empty());
-        let history = history.map(|(shards, what)| format!("{}: {what}", name_shards(shards)));
+        let history = history.map(|(shards, what)| format!("{}: {what}", format_shards(shards)));
         self.shards.iter().map(of_shard).chain(history).collect::<Vec<_>>().join("; ")
     }
 }
@@ -346,7 +347,7 @@ pub struct Member {
 /// The status of one shard's Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Group {
+pub struct RaftGroup {
     pub shard: u16,
     /// Member ID of the leader, or empty if this node knows of no leader.
     pub leader: String,
@@ -359,7 +360,7 @@ pub struct Group {
     /// Member IDs of the voters and learners that have all or nearly all committed entries. Empty unless this
     /// node is the leader.
     #[serde(rename = "current")]
-    pub current: Vec<String>,
+    pub caught_up: Vec<String>,
     /// The failover that made this node the leader. `None` if this node is not the leader, or if the previous
     /// leader did not fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]

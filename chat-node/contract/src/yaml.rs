@@ -6,7 +6,7 @@ const MAPPING: &str = "keys with values, such as `key: value`";
 
 /// A user-facing description of an error in a YAML file.
 #[derive(Debug)]
-pub struct Mistake {
+pub struct YamlError {
     /// Path of the offending key, such as `chat.channels[0].name`. It is the text `the file` if the error
     /// concerns no particular key.
     pub key: String,
@@ -17,7 +17,7 @@ pub struct Mistake {
 
 /// Converts an error from parsing `text` into a user-facing description. `path` is the key path that the
 /// parser had reached, and may be empty.
-pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
+pub fn explain_error(text: &str, path: &str, error: &Error) -> YamlError {
     let error = error.without_snippet();
     let line = error.location().map(|at| at.line()).filter(|line| *line > 0);
     let has_tab =
@@ -67,13 +67,13 @@ pub fn explain(text: &str, path: &str, error: &Error) -> Mistake {
             here(&format!("is not valid YAML: {text}"))
         }
     };
-    Mistake { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
+    YamlError { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
 }
 
 /// Rewords a serde error `message` about a missing field or a value of the wrong type.
 ///
 /// If the key expects a string, `expected_string` describes that string to the user.
-pub fn explain_value(message: &str, expected_string: &str) -> String {
+pub fn explain_value_error(message: &str, expected_string: &str) -> String {
     if let Some(field) = message.strip_prefix("missing field ") {
         return format!("{} is missing", field.trim_matches('`'));
     }

@@ -14,13 +14,15 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    accounts::{EndedAccount, Entrant, Invitee, NamedAccount, Period},
+    accounts::{DeletedAccount, Invitee, JoiningAccount, NamedAccount, Period},
     channel::{AccountId, ChannelCommand, Target},
-    credentials::{Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, Proof, SignedIn},
+    credentials::{
+        Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
+    },
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
-    modes::{ChannelFlag, FloodLimit, ListKind, MemberPrefix, ModeChange},
+    modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::Preference,
-    provider::{Attestation, AttestedPerson, Fact, NameSource, ProviderCommand},
+    provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
 };
 use crate::{
     deletions::{self, Deletion, GracePeriod},
@@ -52,10 +54,10 @@ impl Command {
     /// Returns the lowest feature level at which a shard accepts this command.
     ///
     /// The data that the command changes is part of the shard's state from that level on.
-    pub fn since(&self) -> FeatureLevel {
+    pub fn min_feature_level(&self) -> FeatureLevel {
         let is_in_first_level = match self {
             Self::Common(
-                CommonCommand::SetGracePeriod(_) | CommonCommand::Delete(_) | CommonCommand::Sweep,
+                CommonCommand::SetGracePeriod(_) | CommonCommand::Delete(_) | CommonCommand::ForceSnapshot,
             )
             | Self::Channel(ChannelCommand::ShedHistory { .. }) => return deletions::SINCE,
             Self::Common(CommonCommand::SetReplayBudget(_)) => return ReplayBudget::SINCE,
@@ -66,15 +68,16 @@ impl Command {
             ) => {
                 return AccountNumber::SINCE;
             }
-            Self::Channel(command) if command.names_accounts() => return AccountNumber::SINCE,
+            Self::Channel(command) if command.uses_account_numbers() => return AccountNumber::SINCE,
             Self::Directory(
                 DirectoryCommand::Provider(_)
-                | DirectoryCommand::SignIn(SignedIn { proof: Proof::Attested(_), .. })
-                | DirectoryCommand::OpenAs {
-                    signed_in: Some(SignedIn { proof: Proof::Attested(_), .. }), ..
+                | DirectoryCommand::SignIn(SignedIn { proof: SignInProof::Attested(_), .. })
+                | DirectoryCommand::OpenWithIdentity {
+                    signed_in: Some(SignedIn { proof: SignInProof::Attested(_), .. }),
+                    ..
                 },
             )
-            | Self::Channel(ChannelCommand::LendRank { .. }) => return Attestation::SINCE,
+            | Self::Channel(ChannelCommand::SetProviderRank { .. }) => return Attestation::SINCE,
             Self::Directory(
                 DirectoryCommand::RememberDevice { .. }
                 | DirectoryCommand::ForgetDevice { .. }
@@ -90,7 +93,7 @@ impl Command {
                     | DirectoryCommand::Away { .. }
                     | DirectoryCommand::RealName { .. }
                     | DirectoryCommand::UserModes { .. }
-                    | DirectoryCommand::Reach { .. }
+                    | DirectoryCommand::AllowShards { .. }
                     | DirectoryCommand::Detach { .. }
                     | DirectoryCommand::Attach(_)
                     | DirectoryCommand::ConfirmToken { .. }
@@ -99,9 +102,9 @@ impl Command {
                     | DirectoryCommand::ReleaseNick { .. }
             ),
             Self::Channel(ChannelCommand::Message {
-                target: Target::Channel { at_least: Some(rank), .. },
+                target: Target::Channel { min_rank: Some(rank), .. },
                 ..
-            }) => return rank.since(),
+            }) => return rank.min_feature_level(),
             Self::Channel(command) => matches!(
                 command,
                 ChannelCommand::Join { .. }
@@ -111,8 +114,8 @@ impl Command {
                     | ChannelCommand::Kick { .. }
                     | ChannelCommand::Mode { .. }
                     | ChannelCommand::Invite { .. }
-                    | ChannelCommand::Forget { .. }
-                    | ChannelCommand::Copy { .. }
+                    | ChannelCommand::ForgetUser { .. }
+                    | ChannelCommand::CopyDirectMessage { .. }
             ),
         };
         if is_in_first_level { FeatureLevel::FIRST } else { FeatureLevel(3) }
@@ -140,7 +143,7 @@ pub enum CommonCommand {
     Delete(Deletion),
     /// Makes the chat nodes write a snapshot, so that deleted text is purged from logs and segments even in
     /// an idle room. Produces no event.
-    Sweep,
+    ForceSnapshot,
     SetReplayBudget(ReplayBudget),
 }
 
@@ -182,7 +185,7 @@ pub enum DirectoryCommand {
         clear: UserModes,
     },
     /// Allows the requesting user to propose commands to the given shards.
-    Reach {
+    AllowShards {
         shards: Vec<ShardId>,
     },
     /// Reports that a session has lost its connection, which starts its resume window.
@@ -225,7 +228,7 @@ pub enum DirectoryCommand {
     /// Sets how many chat nodes may fail at the same time. See `chat_state::directory::Tolerance`.
     ///
     /// `revision` is the settings revision in the proposing node's configuration file, or 0 if it has none.
-    SetTolerance {
+    SetFaultTolerance {
         revision: u64,
         node_failures: u16,
     },
@@ -233,7 +236,7 @@ pub enum DirectoryCommand {
     ///
     /// Unlike with `Detach`, a resumable session is exempt from the limits on detached sessions, because the
     /// client did not cause the disconnect.
-    SendAway {
+    DetachForRelocation {
         session: SessionId,
         generation: Generation,
         reason: String,
@@ -248,7 +251,7 @@ pub enum DirectoryCommand {
     /// Like `Open`, but for a client that has signed in or whose IP address is hidden from other users.
     ///
     /// If the nick belongs to a user of the same account, the client gets an additional session of that user.
-    OpenAs {
+    OpenWithIdentity {
         signed_in: Option<SignedIn>,
         /// Key for deriving hidden hosts (cloaks), adopted only if the room has no key yet. `None` if the
         /// client's address is not to be hidden.
@@ -274,7 +277,7 @@ pub enum DirectoryCommand {
     },
     /// Grants or revokes the requesting user's server operator status. The proposing chat node has already
     /// checked the authorization.
-    ServerOperator {
+    SetServerOperator {
         is_operator: bool,
     },
     /// Closes all sessions of a user (KILL). Requires server operator status.
@@ -297,7 +300,7 @@ pub enum DirectoryCommand {
         is_on: bool,
     },
     /// Closes a user that has had no client for 30 days, or whose account has been deleted.
-    EndAbsence {
+    CloseAbsentUser {
         user: UserId,
     },
     /// Resets the password of another user's account, or deletes the account if `password` is `None`.
@@ -316,7 +319,7 @@ pub enum DirectoryCommand {
         text: String,
     },
     /// Records that the messages of the given users have been erased from every shard.
-    Erased {
+    ConfirmErasure {
         users: BTreeSet<UserId>,
     },
     /// Adds or removes a TLS client certificate as a credential of the requesting user's account.
@@ -331,7 +334,7 @@ pub enum DirectoryCommand {
     RememberDevice {
         signed_in: SignedIn,
         token: TokenHash,
-        most: u16,
+        max_devices: u16,
     },
     ForgetDevice {
         account: String,
@@ -372,16 +375,16 @@ pub enum DirectoryCommand {
 
 impl DirectoryCommand {
     /// Lowest feature level that supports `DetachForRelocation`, as well as accounts and server operators.
-    pub const SEND_AWAY_SINCE: FeatureLevel = FeatureLevel(3);
+    pub const RELOCATION_SINCE: FeatureLevel = FeatureLevel(3);
 
     /// Lowest feature level that supports device tokens, mailboxes, and registering an account without a
     /// session.
     pub const DEVICES_SINCE: FeatureLevel = FeatureLevel(4);
 
     /// Returns the session to open if this is an `Open` or `OpenWithIdentity` command.
-    pub fn opens(&self) -> Option<&OpenSession> {
+    pub fn session_to_open(&self) -> Option<&OpenSession> {
         match self {
-            Self::Open(open) | Self::OpenAs { open, .. } => Some(open),
+            Self::Open(open) | Self::OpenWithIdentity { open, .. } => Some(open),
             _ => None,
         }
     }
@@ -409,9 +412,9 @@ pub struct AttachSession {
     /// Node-local ID of the connection that is waiting for the outcome.
     pub request: u64,
     /// Hash of the resume token that the client presented.
-    pub shown: TokenHash,
+    pub presented_token: TokenHash,
     /// Hash of the new resume token, which replaces the presented token.
-    pub token: TokenHash,
+    pub new_token: TokenHash,
     pub secure: bool,
 }
 

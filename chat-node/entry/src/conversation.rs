@@ -32,18 +32,18 @@ impl ConversationKey {
     }
 
     /// Returns the key of the conversation that a new message belongs to. Applies from feature level 5 on.
-    pub fn of(sender: UserId, target: &Target, message: &Message) -> Self {
+    pub fn for_message(sender: UserId, target: &Target, message: &Message) -> Self {
         match target {
             Target::Channel { channel, .. } => Self::Channel(*channel),
             Target::User { user } => Self::between(
-                PersonId::of(sender, message.author().map(|author| author.number)),
-                PersonId::of(*user, message.attribution.as_ref().and_then(|found| found.recipient)),
+                PersonId::new(sender, message.author().map(|author| author.number)),
+                PersonId::new(*user, message.attribution.as_ref().and_then(|found| found.recipient)),
             ),
         }
     }
 
     /// Returns the two participants of a direct conversation, or `None` for a channel.
-    pub fn people(self) -> Option<(PersonId, PersonId)> {
+    pub fn participants(self) -> Option<(PersonId, PersonId)> {
         match self {
             Self::Channel(_) => None,
             Self::Direct(one, other) | Self::Copied(one, other, _) => {
@@ -55,14 +55,14 @@ impl ConversationKey {
 
     /// Returns the shard that assigned the IDs of the conversation's messages. `shard` is the shard that
     /// stores the conversation.
-    pub fn source(self, shard: ShardId) -> ShardId {
+    pub fn source_shard(self, shard: ShardId) -> ShardId {
         if let Self::Copied(.., source) = self { source } else { shard }
     }
 }
 
 /// The metadata needed to decide whether a message has expired or been deleted from history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct MessageStamp {
     pub at: Position,
     pub number: u64,
     pub time_ms: u64,

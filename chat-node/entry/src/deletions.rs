@@ -13,7 +13,7 @@ pub const INITIAL_GRACE_PERIOD_MS: u64 = 7 * 86_400_000;
 
 /// The data that a deletion removes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Subject {
+pub enum DeletionTarget {
     /// A locked or replaced account, identified by its case-folded name.
     Account(String),
     /// A channel that is no longer declared in the settings.
@@ -25,7 +25,7 @@ pub enum Subject {
 /// A request to carry out a pending deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deletion {
-    pub subject: Subject,
+    pub subject: DeletionTarget,
     /// Start of the grace period in Unix milliseconds. It also identifies the pending deletion.
     pub since_ms: u64,
     /// Whether an administrator has confirmed the deletion. An unconfirmed deletion is rejected until the

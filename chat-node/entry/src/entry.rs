@@ -21,7 +21,7 @@ pub struct Entry {
 /// A [`Request`] that has been assigned a sequence number and is ready to be appended to the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
-    pub producer: Stamp,
+    pub producer: ProducerStamp,
     /// The session that made the request, or `None` for a chat node's background jobs.
     pub origin: Option<Origin>,
     /// Latest position of the directory shard that the proposer had seen. A chat node delivers the result
@@ -46,9 +46,9 @@ pub struct Request {
 impl Proposal {
     /// Creates the proposal that starts a new lineage (generation) of the log. It has incarnation 0 and
     /// sequence number 0, because it is not part of any node's stream.
-    pub fn begins_lineage(lineage: Lineage) -> Self {
+    pub fn begin_lineage(lineage: Lineage) -> Self {
         Self {
-            producer: Stamp { incarnation: Incarnation(0), sequence: 0 },
+            producer: ProducerStamp { incarnation: Incarnation(0), sequence: 0 },
             origin: None,
             directory_position: Position(0),
             command: Command::Common(CommonCommand::BeginLineage(lineage)),
@@ -57,10 +57,10 @@ impl Proposal {
 }
 
 /// Maximum encoded size of an entry, or batch of proposals, that contains only a `BeginLineage` command.
-pub const MAX_LINEAGE_BYTES: usize = 64;
+pub const MAX_LINEAGE_ENTRY_BYTES: usize = 64;
 
 /// Returns the lineage of the first `BeginLineage` command in `proposals`, if there is one.
-pub fn lineage_begun(proposals: &[Proposal]) -> Option<Lineage> {
+pub fn find_new_lineage(proposals: &[Proposal]) -> Option<Lineage> {
     proposals.iter().find_map(|proposal| match proposal.command {
         Command::Common(CommonCommand::BeginLineage(lineage)) => Some(lineage),
         _ => None,
@@ -70,7 +70,7 @@ pub fn lineage_begun(proposals: &[Proposal]) -> Option<Lineage> {
 /// Identifies a proposal within the ordered stream from one chat node to one shard. Sequence numbers start at
 /// 1 and have no gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct ProducerStamp {
     pub incarnation: Incarnation,
     pub sequence: u64,
 }
@@ -88,7 +88,7 @@ pub struct Origin {
 /// Format version of encoded entries, stored in their first byte.
 const VERSION: u8 = 2;
 /// Initial buffer capacity per proposal. Most messages fit, so the buffer rarely has to grow.
-const USUAL_PROPOSAL_BYTES: usize = 256;
+const TYPICAL_PROPOSAL_BYTES: usize = 256;
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum DecodeError {
@@ -105,10 +105,10 @@ pub enum DecodeError {
 }
 
 impl Entry {
-    pub fn has_sweep(&self) -> bool {
+    pub fn forces_snapshot(&self) -> bool {
         self.proposals
             .iter()
-            .any(|proposal| matches!(proposal.command, Command::Common(CommonCommand::Sweep)))
+            .any(|proposal| matches!(proposal.command, Command::Common(CommonCommand::ForceSnapshot)))
     }
 
     /// Appends the encoded entry to `out`.
@@ -127,7 +127,7 @@ impl Entry {
 
     /// Encodes a batch of proposals without an index or timestamp, for stores that assign those themselves.
     pub fn encode_proposals(proposals: &[Proposal]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(proposals.len() * USUAL_PROPOSAL_BYTES);
+        let mut out = Vec::with_capacity(proposals.len() * TYPICAL_PROPOSAL_BYTES);
         out.push(VERSION);
         postcard::to_io(proposals, &mut out).expect("writing to memory does not fail");
         out

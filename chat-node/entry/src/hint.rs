@@ -16,7 +16,7 @@ pub enum Hint {
 impl Hint {
     /// Lowest feature level at which every chat node sends hints, so that readers can rely on them.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
-    pub const NOBODY: Self = Self::Nodes(Vec::new());
+    pub const NO_NODES: Self = Self::Nodes(Vec::new());
     /// Maximum number of listed nodes, above which a hint becomes [`Self::All`]. Each listed node costs one
     /// store operation, whereas `All` costs one in total.
     const MAX_NODES: usize = 16;

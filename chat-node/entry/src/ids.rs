@@ -72,7 +72,7 @@ pub enum PersonId {
 }
 
 impl PersonId {
-    pub fn of(user: UserId, account: Option<AccountNumber>) -> Self {
+    pub fn new(user: UserId, account: Option<AccountNumber>) -> Self {
         account.map_or(Self::Guest(user), Self::Account)
     }
 
@@ -111,7 +111,7 @@ pub struct ChannelId {
     pub created: Position,
     /// Distinguishes the channels that one settings entry creates, counting from 1. It is 0 for a channel
     /// created by a JOIN.
-    pub nth: u16,
+    pub ordinal: u16,
 }
 
 /// Generation number of a shard's log, which changes whenever entries may have been lost.
@@ -171,26 +171,26 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 
 /// Returns the shard that stores the channel with the given case-folded name.
 pub fn channel_shard(folded_name: &str, shards: u16) -> ShardId {
-    spread(fnv1a(folded_name.as_bytes()), shards)
+    shard_for_hash(fnv1a(folded_name.as_bytes()), shards)
 }
 
 /// Returns the shard that stores a user's direct messages.
 pub fn home_shard(user: UserId, shards: u16) -> ShardId {
-    spread(fnv1a(&user.0.to_le_bytes()), shards)
+    shard_for_hash(fnv1a(&user.0.to_le_bytes()), shards)
 }
 
 /// Applies the MurmurHash3 finalizer, which makes every output bit depend on every input bit.
 ///
 /// With FNV-1a alone, the first letters of a name determine the middle bits.
-fn mixed(hash: u64) -> u64 {
+fn finalize_hash(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     hash ^ (hash >> 33)
 }
 
-fn spread(hash: u64, shards: u16) -> ShardId {
+fn shard_for_hash(hash: u64, shards: u16) -> ShardId {
     assert!(shards > 0, "a room has at least one channel shard");
-    let slot = mixed(hash) % u64::from(shards);
+    let slot = finalize_hash(hash) % u64::from(shards);
     ShardId(1 + u16::try_from(slot).expect("a slot is below the number of shards"))
 }
 

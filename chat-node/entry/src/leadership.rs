@@ -7,12 +7,12 @@ use crate::ids::Incarnation;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// Whether this chat node is the leader, which runs the room's background jobs.
-    pub leads: bool,
+    pub is_leader: bool,
     /// The chat nodes that sent a heartbeat recently, or `None` if this node is the log's only user.
     pub alive: Option<Arc<BTreeSet<Incarnation>>>,
 }
 
 impl Leadership {
     /// The role of a chat node that has the log to itself, and is therefore always the leader.
-    pub const SINGLE_NODE: Self = Self { leads: true, alive: None };
+    pub const SINGLE_NODE: Self = Self { is_leader: true, alive: None };
 }

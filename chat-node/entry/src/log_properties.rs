@@ -4,17 +4,17 @@ use std::io;
 
 use crate::{
     command::{ChannelCommand, Command, CommonCommand, DirectoryCommand},
-    deletions::{Deletion, Subject},
+    deletions::{Deletion, DeletionTarget},
     entry::Request,
 };
 
 /// Estimated size of a request in bytes, excluding its payload.
-const FRAME_BYTES: usize = 128;
+const REQUEST_OVERHEAD_BYTES: usize = 128;
 
 impl Command {
     /// Returns whether the command may shrink the history. A full disk or store must accept these commands,
     /// or it would stay full.
-    pub fn makes_space(&self) -> bool {
+    pub fn may_free_space(&self) -> bool {
         matches!(
             self,
             Self::Common(
@@ -28,7 +28,7 @@ impl Command {
         matches!(
             self,
             Self::Channel(ChannelCommand::ShedHistory { .. })
-                | Self::Common(CommonCommand::Delete(Deletion { subject: Subject::History, .. }))
+                | Self::Common(CommonCommand::Delete(Deletion { subject: DeletionTarget::History, .. }))
         )
     }
 
@@ -38,13 +38,13 @@ impl Command {
     /// number is bounded by the number of things that can be closed.
     pub fn is_essential(&self) -> bool {
         match self {
-            _ if self.makes_space() => true,
+            _ if self.may_free_space() => true,
             Self::Common(command) => matches!(command, CommonCommand::DropNode(_)),
             Self::Directory(command) => matches!(
                 command,
                 DirectoryCommand::RegisterNode { .. }
                     | DirectoryCommand::Detach { .. }
-                    | DirectoryCommand::SendAway { .. }
+                    | DirectoryCommand::DetachForRelocation { .. }
                     | DirectoryCommand::ConfirmToken { .. }
                     | DirectoryCommand::Close { .. }
                     | DirectoryCommand::Expire { .. }
@@ -52,9 +52,9 @@ impl Command {
             ),
             Self::Channel(command) => matches!(
                 command,
-                ChannelCommand::Forget { .. }
-                    | ChannelCommand::ForgetSignedIn { .. }
-                    | ChannelCommand::ForgetAs { .. }
+                ChannelCommand::ForgetUser { .. }
+                    | ChannelCommand::ForgetSignedInUser { .. }
+                    | ChannelCommand::ForgetUserOfAccount { .. }
             ),
         }
     }
@@ -70,16 +70,16 @@ impl Request {
     ///
     /// Messages are frequent, so their size is a cheap estimate. Other commands are rare but may be large, so
     /// they are measured exactly.
-    pub fn weight(&self) -> usize {
+    pub fn estimated_bytes(&self) -> usize {
         let body = match &self.command {
             Command::Channel(
-                ChannelCommand::Message { message, .. } | ChannelCommand::Copy { message, .. },
+                ChannelCommand::Message { message, .. } | ChannelCommand::CopyDirectMessage { message, .. },
             ) => message.text.len() + message.tags.len() + message.prefix.len() + message.to_nick.len(),
             command => {
                 postcard::to_io(command, ByteCounter(0)).map_or(usize::MAX / 2, |ByteCounter(bytes)| bytes)
             }
         };
-        FRAME_BYTES + body
+        REQUEST_OVERHEAD_BYTES + body
     }
 }
 

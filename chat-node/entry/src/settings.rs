@@ -17,7 +17,7 @@ pub struct Settings {
     /// How long events are retained for resuming clients, in milliseconds.
     pub resume_window_ms: u64,
     pub limits: Limits,
-    pub bounds: Bounds,
+    pub bounds: ResourceBounds,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ pub struct Limits {
 
 /// Limits on data that accumulates over time: detached sessions and message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bounds {
+pub struct ResourceBounds {
     /// Maximum number of detached (disconnected but resumable) sessions per IP address. Loopback addresses
     /// are exempt.
     ///
@@ -68,7 +68,7 @@ pub struct Bounds {
     pub history_bytes_per_shard: u64,
 }
 
-impl Default for Bounds {
+impl Default for ResourceBounds {
     fn default() -> Self {
         Self {
             detached_per_address: 128,
@@ -102,7 +102,7 @@ impl Default for Settings {
                 key_length: 23,
                 list_entries: 100,
             },
-            bounds: Bounds::default(),
+            bounds: ResourceBounds::default(),
         }
     }
 }

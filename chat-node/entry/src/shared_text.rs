@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Visitor};
 /// Base-2 logarithm of the number of slots in the interning cache.
 const SLOT_BITS: u32 = 10;
 /// Maximum length of an interned string. Longer strings get their own allocation.
-const MAX_BYTES: usize = 160;
+const MAX_INTERNED_BYTES: usize = 160;
 
 thread_local! {
     /// Direct-mapped cache that holds the most recently interned string for each hash slot.
@@ -22,7 +22,7 @@ pub struct SharedText(pub Arc<str>);
 
 impl SharedText {
     pub fn new(text: &str) -> Self {
-        if text.len() > MAX_BYTES {
+        if text.len() > MAX_INTERNED_BYTES {
             return Self(text.into());
         }
         let hash = text.bytes().fold(0, |hash: u32, byte| hash.rotate_left(5) ^ u32::from(byte));
@@ -41,13 +41,13 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str
 
 impl<'de> Deserialize<'de> for SharedText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_str(Sharing)
+        deserializer.deserialize_str(SharedTextVisitor)
     }
 }
 
-struct Sharing;
+struct SharedTextVisitor;
 
-impl Visitor<'_> for Sharing {
+impl Visitor<'_> for SharedTextVisitor {
     type Value = SharedText;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_texts_share_their_memory_and_others_stay_themselves() {
+    fn equal_strings_share_memory_and_all_strings_round_trip() {
         let decode =
             |text: &str| postcard::from_bytes::<SharedText>(&postcard::to_allocvec(text).unwrap()).unwrap().0;
         assert!(Arc::ptr_eq(&decode("ann!a@host"), &decode("ann!a@host")));

@@ -16,26 +16,26 @@ use std::{
 
 /// UDP port that a process binds to reserve a loopback IP address. Listener ports are allocated from the next
 /// port upward.
-const MARK: u16 = 23_400;
+const RESERVATION_PORT: u16 = 23_400;
 
 /// Start of Linux's default ephemeral port range, which is used for port 0 and outgoing connections.
-const EPHEMERAL: u16 = 32_768;
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 /// Maximum number of random IP addresses to try. It is only reached if another process has bound the
 /// reservation port on all addresses.
-const MAX_DRAWS: usize = 100;
+const MAX_ATTEMPTS: usize = 100;
 
 /// This process's loopback IP address, and the UDP socket that reserves it until the process exits.
-static OWN: LazyLock<(Ipv4Addr, UdpSocket)> = LazyLock::new(|| {
-    for _ in 0..MAX_DRAWS {
-        let ip = draw();
-        match UdpSocket::bind((ip, MARK)) {
+static RESERVED_IP: LazyLock<(Ipv4Addr, UdpSocket)> = LazyLock::new(|| {
+    for _ in 0..MAX_ATTEMPTS {
+        let ip = random_loopback_ip();
+        match UdpSocket::bind((ip, RESERVATION_PORT)) {
             Ok(mark) => return (ip, mark),
             Err(error) if error.kind() == ErrorKind::AddrInUse => {}
             Err(error) => panic!("cannot reserve an address in 127.0.0.0/8: {error}"),
         }
     }
-    panic!("cannot reserve an address in 127.0.0.0/8: UDP port {MARK} is in use on all of them");
+    panic!("cannot reserve an address in 127.0.0.0/8: UDP port {RESERVATION_PORT} is in use on all of them");
 });
 
 /// Returns a loopback address and port that stay reserved until this process exits.
@@ -46,15 +46,18 @@ static OWN: LazyLock<(Ipv4Addr, UdpSocket)> = LazyLock::new(|| {
 ///
 /// Panics if no address or port is left, or if the system's random number generator fails.
 pub fn reserve() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(MARK + 1);
+    static NEXT: AtomicU16 = AtomicU16::new(RESERVATION_PORT + 1);
     let port = NEXT.fetch_add(1, Ordering::Relaxed);
-    assert!((MARK..EPHEMERAL).contains(&port), "this process has reserved all ports of its address");
-    SocketAddr::from((OWN.0, port))
+    assert!(
+        (RESERVATION_PORT..FIRST_EPHEMERAL_PORT).contains(&port),
+        "this process has reserved all ports of its address"
+    );
+    SocketAddr::from((RESERVED_IP.0, port))
 }
 
 /// Returns a random loopback address. It avoids 127.0.0.0/16, where servers listen by default and some tests
 /// use fixed addresses.
-fn draw() -> Ipv4Addr {
+fn random_loopback_ip() -> Ipv4Addr {
     let [second, third, fourth, _] = getrandom::u32().expect("the system's randomness").to_ne_bytes();
     Ipv4Addr::new(127, second.clamp(1, 254), third, fourth.clamp(1, 254))
 }
@@ -74,7 +77,7 @@ mod tests {
             assert_eq!(listener.local_addr().expect("bound"), one);
         }
         // Another process that picks the same IP address gets this error.
-        let taken = UdpSocket::bind((one.ip(), MARK)).map(drop).map_err(|error| error.kind());
+        let taken = UdpSocket::bind((one.ip(), RESERVATION_PORT)).map(drop).map_err(|error| error.kind());
         assert_eq!(taken, Err(ErrorKind::AddrInUse));
     }
 }

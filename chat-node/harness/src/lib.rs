@@ -19,4 +19,4 @@ pub mod valkey;
 mod wait;
 
 pub use address::reserve;
-pub use wait::{Deadline, PATIENCE, wait_until};
+pub use wait::{Deadline, PROCESS_TIMEOUT, wait_until};

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 pub use rustix::process::Signal;
 use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::{Deadline, PATIENCE, wait_until};
+use crate::{Deadline, PROCESS_TIMEOUT, wait_until};
 
 /// A child process that is killed on drop. Unlike a power failure, this does not lose the process's unflushed
 /// writes.
@@ -75,7 +75,8 @@ impl Process {
     pub fn wait_until_listening(&mut self, address: SocketAddr) -> Result<()> {
         let ended = wait_until(&format!("{} listens at {address}", self.program), || {
             let ended = self.exit_status();
-            (ended.is_some() || TcpStream::connect_timeout(&address, PATIENCE).is_ok()).then_some(ended)
+            (ended.is_some() || TcpStream::connect_timeout(&address, PROCESS_TIMEOUT).is_ok())
+                .then_some(ended)
         })?;
         match ended {
             Some(status) => bail!("{} ended with {status} before it listened at {address}", self.program),
@@ -114,7 +115,7 @@ pub fn output(command: &mut Command, input: &str, timeout: Duration) -> Result<O
 
 /// Runs `command` and returns its stdout. Fails unless it exits successfully within [`PROCESS_TIMEOUT`].
 pub fn run(command: &mut Command, input: &str) -> Result<String> {
-    let Output { status, stdout, stderr } = output(command, input, PATIENCE)?;
+    let Output { status, stdout, stderr } = output(command, input, PROCESS_TIMEOUT)?;
     ensure!(status.success(), "{command:?} ended with {status}: {}", String::from_utf8_lossy(&stderr).trim());
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }

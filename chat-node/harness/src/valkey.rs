@@ -15,7 +15,7 @@ use crate::process::{Process, find_program};
 ///
 /// Debian's `redis-tools` package ships the server as `redis-check-rdb`, and does not install a service that
 /// starts automatically.
-const PROGRAMS: [(&str, &str); 3] = [
+const SERVER_BINARIES: [(&str, &str); 3] = [
     ("valkey-server", "valkey-server"),
     ("redis-server", "redis-server"),
     ("redis-check-rdb", "redis-server"),
@@ -24,7 +24,7 @@ const PROGRAMS: [(&str, &str); 3] = [
 /// Starts a server that stores its data in `directory`, and waits until it listens at `address`. `arguments`
 /// are appended to its command line.
 pub fn start(address: SocketAddr, directory: &Path, arguments: &[&str]) -> Result<Process> {
-    let mut command = program()?;
+    let mut command = server_command()?;
     command.args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
     command.args(["--save", "", "--dir"]).arg(directory).args(arguments);
     let mut server = Process::start_with_log(&mut command, Stdio::inherit())?;
@@ -33,8 +33,8 @@ pub fn start(address: SocketAddr, directory: &Path, arguments: &[&str]) -> Resul
 }
 
 /// Returns a command without arguments that runs the installed Valkey or Redis server.
-pub fn program() -> Result<Command> {
-    let (file, name) = PROGRAMS.iter().find_map(|(file, name)| Some((find_program(file)?, name))).context(
+pub fn server_command() -> Result<Command> {
+    let (file, name) = SERVER_BINARIES.iter().find_map(|(file, name)| Some((find_program(file)?, name))).context(
         "the room needs a store: install valkey-server or redis-server (on Debian, redis-tools is enough)",
     )?;
     let mut command = Command::new(file);

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, bail};
 
 /// Default timeout for a process to start, respond or exit. It is long enough for a slow host.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -19,18 +19,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
     start: Instant,
-    within: Duration,
+    timeout: Duration,
 }
 
 impl Deadline {
     pub fn after(timeout: Duration) -> Self {
-        Self { start: Instant::now(), within: timeout }
+        Self { start: Instant::now(), timeout }
     }
 
     /// Returns an error if the deadline has passed. Use it in loops that do more than poll.
     pub fn check(self, what: &str) -> Result<()> {
-        if self.start.elapsed() > self.within {
-            bail!("timed out after {:?} waiting until {what}", self.within);
+        if self.start.elapsed() > self.timeout {
+            bail!("timed out after {:?} waiting until {what}", self.timeout);
         }
         Ok(())
     }
@@ -57,5 +57,5 @@ impl Deadline {
 
 /// Polls `probe` until it returns a value. Fails after [`PROCESS_TIMEOUT`].
 pub fn wait_until<T>(what: &str, probe: impl FnMut() -> Option<T>) -> Result<T> {
-    Deadline::after(PATIENCE).until(what, probe)
+    Deadline::after(PROCESS_TIMEOUT).until(what, probe)
 }

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
 /// Maximum size of a decompressed block. Prevents a corrupt length from exhausting memory.
-const MAX_BYTES: usize = 4 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = 4 << 20;
 /// The zstd compression level. Higher levels save little at this block size, and compaction compresses every
 /// message several times.
-const LEVEL: i32 = 1;
+const COMPRESSION_LEVEL: i32 = 1;
 
 /// A stored message and the key of its conversation.
 pub(crate) type Row = (ConversationKey, Record);
@@ -29,7 +29,7 @@ struct Columns {
     /// The distinct envelopes of the block's messages.
     envelopes: Vec<Envelope>,
     /// The index into `envelopes` of each message.
-    envelope: Vec<u32>,
+    envelope_indexes: Vec<u32>,
     at: Vec<i64>,
     /// The offset of each message's event position from its `at` position. Zero unless the message is a copy.
     position: Vec<i64>,
@@ -52,13 +52,13 @@ struct Envelope {
 }
 
 /// Estimates how many bytes a message adds to a block before compression.
-pub(crate) fn size(record: &Record) -> usize {
+pub(crate) fn estimated_size(record: &Record) -> usize {
     let EventKind::Message { message, .. } = &record.event.kind else { return 0 };
     message.text.len() + message.tags.len() + 16
 }
 
 pub(crate) fn compressor() -> Compressor<'static> {
-    Compressor::new(LEVEL).expect("the level exists")
+    Compressor::new(COMPRESSION_LEVEL).expect("the level exists")
 }
 
 /// Encodes and compresses `rows` as one block.
@@ -72,10 +72,13 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
             Some((last, count)) if last == key => *count += 1,
             _ => columns.conversations.push((*key, 1)),
         }
-        let envelope = Envelope::of(event.actor, target, message);
+        let envelope = Envelope::from_message(event.actor, target, message);
         // Try the previous message's envelope first, since comparing is much cheaper than hashing.
-        let repeated =
-            columns.envelope.last().copied().filter(|last| columns.envelopes[*last as usize] == envelope);
+        let repeated = columns
+            .envelope_indexes
+            .last()
+            .copied()
+            .filter(|last| columns.envelopes[*last as usize] == envelope);
         let index = repeated.unwrap_or_else(|| {
             *envelopes.entry(envelope).or_insert_with_key(|new| {
                 columns.envelopes.push(new.clone());
@@ -86,7 +89,7 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
         let [at_step, number_step, time_step] =
             [0, 1, 2].map(|n| values[n].wrapping_sub(last[n]).cast_signed());
         last = values;
-        columns.envelope.push(index);
+        columns.envelope_indexes.push(index);
         columns.at.push(at_step);
         columns.position.push(event.position.0.wrapping_sub(at.0).cast_signed());
         columns.number.push(number_step);
@@ -104,7 +107,7 @@ pub(crate) fn encode(rows: &[Row], compressor: &mut Compressor<'_>) -> Vec<u8> {
 ///
 /// Event fields that clients never see are not stored, and are filled with placeholder values.
 pub(crate) fn decode(shard: ShardId, compressed: &[u8]) -> Option<Vec<Row>> {
-    let bytes = zstd::bulk::decompress(compressed, MAX_BYTES).ok()?;
+    let bytes = zstd::bulk::decompress(compressed, MAX_DECOMPRESSED_BYTES).ok()?;
     let (columns, texts): (Columns, _) = postcard::take_from_bytes(&bytes).ok()?;
     let mut texts = str::from_utf8(texts).ok()?;
     let mut next_text = |length: u32| {
@@ -115,30 +118,33 @@ pub(crate) fn decode(shard: ShardId, compressed: &[u8]) -> Option<Vec<Row>> {
     let keys =
         columns.conversations.iter().flat_map(|(key, count)| std::iter::repeat_n(*key, *count as usize));
     let (mut at, mut number, mut time_ms, name) = (0_u64, 0_u64, 0_u64, Arc::<str>::from(""));
-    let mut rows = Vec::with_capacity(columns.envelope.len());
+    let mut rows = Vec::with_capacity(columns.envelope_indexes.len());
     for (n, key) in keys.enumerate() {
-        let envelope = columns.envelopes.get(*columns.envelope.get(n)? as usize)?;
+        let envelope = columns.envelopes.get(*columns.envelope_indexes.get(n)? as usize)?;
         at = at.wrapping_add_signed(*columns.at.get(n)?);
         number = number.wrapping_add_signed(*columns.number.get(n)?);
         time_ms = time_ms.wrapping_add_signed(*columns.time_ms.get(n)?);
         let position = Position(at.wrapping_add_signed(*columns.position.get(n)?));
         let (tags, text) = *columns.lengths.get(n)?;
-        let message = Arc::new(envelope.message(next_text(tags)?, next_text(text)?));
+        let message = Arc::new(envelope.to_message(next_text(tags)?, next_text(text)?));
         let target = match key {
-            ConversationKey::Channel(channel) => Target::Channel { channel, at_least: None },
+            ConversationKey::Channel(channel) => Target::Channel { channel, min_rank: None },
             _ => Target::User { user: envelope.recipient.as_ref()?.0 },
         };
         let kind =
             EventKind::Message { target, name: Arc::clone(&name), message, number, session: SessionId(0) };
         let event =
             Event { position, time_ms, directory_position: Position(0), actor: envelope.sender, kind };
-        rows.push((key, Record { source: key.source(shard), at: Position(at), number, event: event.into() }));
+        rows.push((
+            key,
+            Record { source: key.source_shard(shard), at: Position(at), number, event: event.into() },
+        ));
     }
     Some(rows)
 }
 
 impl Envelope {
-    fn of(sender: Option<UserId>, target: &Target, message: &Message) -> Self {
+    fn from_message(sender: Option<UserId>, target: &Target, message: &Message) -> Self {
         let attribution = message.attribution.as_ref();
         let recipient = match target {
             Target::User { user } => {
@@ -156,11 +162,12 @@ impl Envelope {
         }
     }
 
-    fn message(&self, tags: String, text: String) -> Message {
+    fn to_message(&self, tags: String, text: String) -> Message {
         let (recipient, to_nick) =
             self.recipient.clone().map(|(_, account, nick)| (account, nick)).unwrap_or_default();
         let author = self.account.clone().map(|(number, name)| NamedAccount { number, name });
-        let attribution = self.is_bot.map(|is_bot| Attribution { author, is_bot, recipient, follows_ms: 0 });
+        let attribution =
+            self.is_bot.map(|is_bot| Attribution { author, is_bot, recipient, previous_message_ms: 0 });
         Message {
             kind: self.kind,
             prefix: Arc::clone(&self.prefix),

@@ -10,7 +10,7 @@ use zstd::bulk::Compressor;
 
 use crate::{
     block::{self, Row},
-    plan::Options,
+    compaction_policy::SegmentOptions,
     search::index::IndexBuilder,
     segment::extent_of,
 };
@@ -20,25 +20,30 @@ use crate::{
 const MAX_SAMPLES: usize = 32;
 
 pub(crate) struct SegmentBuilder {
-    options: Options,
+    options: SegmentOptions,
     segment: Segment,
     compressor: Compressor<'static>,
     rows: Vec<Row>,
     row_bytes: usize,
     /// The encoded bytes of the current chunk.
-    bytes: Vec<u8>,
+    chunk_bytes: Vec<u8>,
     blocks: Vec<Block>,
     /// The lowest and highest message position in the current chunk.
     positions: Option<(Position, Position)>,
     words: IndexBuilder,
     /// The sampling interval, in bytes of messages.
-    sample_every: usize,
+    sample_interval_bytes: usize,
     /// Bytes of messages added since the last sample.
-    unsampled: usize,
+    bytes_since_sample: usize,
 }
 
 impl SegmentBuilder {
-    pub(crate) fn new(after: Position, through: Position, retention: &Retention, options: Options) -> Self {
+    pub(crate) fn new(
+        after: Position,
+        through: Position,
+        retention: &Retention,
+        options: SegmentOptions,
+    ) -> Self {
         let (filtered_at, filtered_ms) = (retention.position, retention.time_ms);
         Self {
             options,
@@ -53,17 +58,17 @@ impl SegmentBuilder {
             compressor: block::compressor(),
             rows: Vec::new(),
             row_bytes: 0,
-            bytes: Vec::new(),
+            chunk_bytes: Vec::new(),
             blocks: Vec::new(),
             positions: None,
             words: IndexBuilder::default(),
-            sample_every: 1,
-            unsampled: 0,
+            sample_interval_bytes: 1,
+            bytes_since_sample: 0,
         }
     }
 
     /// Returns the chunks that have been stored so far.
-    pub(crate) fn files(&self) -> impl Iterator<Item = ChunkRef> {
+    pub(crate) fn stored_chunks(&self) -> impl Iterator<Item = ChunkRef> {
         self.segment.chunks.iter().map(|chunk| chunk.file)
     }
 
@@ -73,54 +78,54 @@ impl SegmentBuilder {
         row: Row,
         store: impl FnOnce(NewChunk) -> Result<ChunkRef, E>,
     ) -> Result<(), E> {
-        let (size, at) = (block::size(&row.1), row.1.at);
+        let (size, at) = (block::estimated_size(&row.1), row.1.at);
         self.sample(&row, size);
         self.positions = Some(self.positions.map_or((at, at), |(first, last)| (first.min(at), last.max(at))));
         self.rows.push(row);
         self.row_bytes += size;
         if self.row_bytes >= self.options.block_bytes {
-            self.end_block();
+            self.finish_block();
         }
-        let is_full =
-            self.bytes.len() + self.words.bytes() >= self.options.chunk_bytes || self.words.is_full();
-        if is_full { self.end_chunk(store) } else { Ok(()) }
+        let is_full = self.chunk_bytes.len() + self.words.estimated_bytes() >= self.options.chunk_bytes
+            || self.words.is_full();
+        if is_full { self.finish_chunk(store) } else { Ok(()) }
     }
 
     pub(crate) fn finish<E>(
         &mut self,
         store: impl FnOnce(NewChunk) -> Result<ChunkRef, E>,
     ) -> Result<Segment, E> {
-        self.end_block();
-        self.end_chunk(store)?;
+        self.finish_block();
+        self.finish_chunk(store)?;
         Ok(self.segment.clone())
     }
 
     fn sample(&mut self, (key, record): &Row, size: usize) {
-        self.unsampled += size;
-        if self.unsampled < self.sample_every {
+        self.bytes_since_sample += size;
+        if self.bytes_since_sample < self.sample_interval_bytes {
             return;
         }
         let samples = &mut self.segment.samples;
         samples.push((*key, record.stamp()));
-        self.sample_every = if samples.len() == 1 { size } else { self.sample_every };
-        self.unsampled = 0;
+        self.sample_interval_bytes = if samples.len() == 1 { size } else { self.sample_interval_bytes };
+        self.bytes_since_sample = 0;
         if samples.len() == MAX_SAMPLES {
             *samples = samples.iter().copied().skip(1).step_by(2).collect();
-            self.sample_every *= 2;
+            self.sample_interval_bytes *= 2;
         }
     }
 
-    fn end_block(&mut self) {
+    fn finish_block(&mut self) {
         let Some(extent) = self.rows.iter().map(extent_of).reduce(Extent::followed_by) else { return };
         let block = block::encode(&self.rows, &mut self.compressor);
-        self.blocks.push(Block { slice: Slice::append(&mut self.bytes, &block), extent });
+        self.blocks.push(Block { slice: Slice::append(&mut self.chunk_bytes, &block), extent });
         self.words.add_block(&self.rows);
         self.rows.clear();
         self.row_bytes = 0;
     }
 
-    fn end_chunk<E>(&mut self, store: impl FnOnce(NewChunk) -> Result<ChunkRef, E>) -> Result<(), E> {
-        let (blocks, mut bytes) = (std::mem::take(&mut self.blocks), std::mem::take(&mut self.bytes));
+    fn finish_chunk<E>(&mut self, store: impl FnOnce(NewChunk) -> Result<ChunkRef, E>) -> Result<(), E> {
+        let (blocks, mut bytes) = (std::mem::take(&mut self.blocks), std::mem::take(&mut self.chunk_bytes));
         let extent = blocks.iter().map(|block| block.extent).reduce(Extent::followed_by);
         let Some((extent, (first, last))) = extent.zip(self.positions.take()) else { return Ok(()) };
         let index = Slice::append(
@@ -131,7 +136,7 @@ impl SegmentBuilder {
         self.segment.chunks.push(Chunk {
             file: store(NewChunk { first, last, bytes })?,
             index,
-            words,
+            word_index: words,
             extent,
         });
         Ok(())
@@ -144,12 +149,12 @@ pub(crate) fn write_tail<E>(
     snapshot: &channels::Snapshot,
     retention: &Retention,
     after: Position,
-    options: Options,
+    options: SegmentOptions,
     mut store: impl FnMut(NewChunk) -> Result<ChunkRef, E>,
 ) -> Result<Segment, E> {
     let mut builder = SegmentBuilder::new(after, snapshot.position(), retention, options);
     for (key, record) in snapshot.tail() {
-        if record.at > after && retention.keeps(key, &record.stamp()) {
+        if record.at > after && retention.retains(key, &record.stamp()) {
             builder.push((key, record.clone()), &mut store)?;
         }
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// A thread-safe LRU cache with a size limit in bytes.
-pub(crate) struct Cache<K, V> {
+pub(crate) struct LruCache<K, V> {
     max_bytes: usize,
     entries: Mutex<Entries<K, V>>,
 }
@@ -27,7 +27,7 @@ struct CachedValue<V> {
     last_use: u64,
 }
 
-impl<K: Copy + Eq + Hash, V> Cache<K, V> {
+impl<K: Copy + Eq + Hash, V> LruCache<K, V> {
     pub(crate) fn new(max_bytes: usize) -> Self {
         let entries = Entries { values: HashMap::new(), by_use: BTreeMap::new(), uses: 0, bytes: 0 };
         Self { max_bytes, entries: Mutex::new(entries) }
@@ -40,7 +40,11 @@ impl<K: Copy + Eq + Hash, V> Cache<K, V> {
     /// Returns the cached value for `key`, calling `load` on a cache miss.
     ///
     /// `load` returns the value and its size in bytes. The cache is not locked while `load` runs.
-    pub(crate) fn get<E>(&self, key: K, load: impl FnOnce() -> Result<(V, usize), E>) -> Result<Arc<V>, E> {
+    pub(crate) fn get_or_load<E>(
+        &self,
+        key: K,
+        load: impl FnOnce() -> Result<(V, usize), E>,
+    ) -> Result<Arc<V>, E> {
         let found = self.entries().touch(key);
         if let Some(value) = found {
             return Ok(value);
@@ -78,14 +82,14 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_value_is_evicted() {
-        let cache = Cache::new(20);
+        let cache = LruCache::new(20);
         let is_loaded = |key: u8| {
             let mut is_loaded = false;
             let load = || {
                 is_loaded = true;
                 Ok::<_, ()>((key, 10))
             };
-            assert_eq!(*cache.get(key, load).unwrap(), key);
+            assert_eq!(*cache.get_or_load(key, load).unwrap(), key);
             is_loaded
         };
         assert_eq!([1, 2, 1, 3, 1, 2].map(is_loaded), [true, true, false, true, false, true]);

@@ -15,13 +15,13 @@ use chat_state::{
 use crate::{
     block::Row,
     builder::SegmentBuilder,
-    plan::Options,
-    segment::{decode_block, is_block_removed, part_of},
+    compaction_policy::SegmentOptions,
+    segment::{decode_block, is_block_removed, slice_chunk_range},
     store::HistoryError,
 };
 
 /// Number of bytes to read ahead in an input chunk. Reads are batched because each is a request to the store.
-const READ_BYTES: u64 = 512 << 10;
+const READ_AHEAD_BYTES: u64 = 512 << 10;
 const BLOCKS_PER_STEP: usize = 64;
 
 pub(crate) struct Compaction {
@@ -32,13 +32,13 @@ pub(crate) struct Compaction {
     pub(crate) through: Position,
     /// The storage that contains the input segments. For a repair, this is another node's storage.
     source: Arc<dyn Chunks>,
-    inputs: Vec<Input>,
+    inputs: Vec<SegmentCursor>,
     retention: Arc<Retention>,
     builder: SegmentBuilder,
 }
 
 /// A read cursor over one input segment of a compaction.
-struct Input {
+struct SegmentCursor {
     segment: Arc<Segment>,
     next_chunk: usize,
     /// The blocks of the current chunk that have not been decoded yet.
@@ -58,9 +58,9 @@ impl Compaction {
         source: Arc<dyn Chunks>,
         segments: Vec<Arc<Segment>>,
         retention: Arc<Retention>,
-        options: Options,
+        options: SegmentOptions,
     ) -> Self {
-        let input = |segment| Input {
+        let input = |segment| SegmentCursor {
             segment,
             next_chunk: 0,
             blocks: VecDeque::new(),
@@ -81,8 +81,8 @@ impl Compaction {
     }
 
     /// Returns the output chunks that have been written so far.
-    pub(crate) fn files(&self) -> impl Iterator<Item = ChunkRef> {
-        self.builder.files()
+    pub(crate) fn written_chunks(&self) -> impl Iterator<Item = ChunkRef> {
+        self.builder.stored_chunks()
     }
 
     /// Merges the next batch of blocks into `target`. Returns the finished segment, or `None` if more steps
@@ -92,15 +92,15 @@ impl Compaction {
     pub(crate) fn step(&mut self, target: &dyn Chunks) -> Result<Option<Segment>, HistoryError> {
         for _ in 0..BLOCKS_PER_STEP {
             for input in &mut self.inputs {
-                input.fill(&*self.source, self.shard, &self.retention)?;
+                input.fill_rows(&*self.source, self.shard, &self.retention)?;
             }
             // If several inputs have the same key, `min_by_key` picks the first, which has the older
             // messages.
-            let unfinished = self.inputs.iter_mut().filter(|input| input.key().is_some());
-            let Some(input) = unfinished.min_by_key(|input| input.key()) else {
+            let unfinished = self.inputs.iter_mut().filter(|input| input.next_conversation().is_some());
+            let Some(input) = unfinished.min_by_key(|input| input.next_conversation()) else {
                 return Ok(Some(self.builder.finish(|chunk| target.write(self.shard, chunk))?));
             };
-            let key = input.key();
+            let key = input.next_conversation();
             while let Some(row) = input.rows.pop_front_if(|row| Some(row.0) == key) {
                 #[cfg(feature = "mutations")]
                 if row.1.at == input.segment.through
@@ -111,7 +111,7 @@ impl Compaction {
                     continue;
                 }
                 let (conversation, record) = &row;
-                if input.segment.has(record.at) && self.retention.keeps(*conversation, &record.stamp()) {
+                if input.segment.covers(record.at) && self.retention.retains(*conversation, &record.stamp()) {
                     self.builder.push(row, |chunk| target.write(self.shard, chunk))?;
                 }
             }
@@ -120,13 +120,13 @@ impl Compaction {
     }
 }
 
-impl Input {
-    fn key(&self) -> Option<ConversationKey> {
+impl SegmentCursor {
+    fn next_conversation(&self) -> Option<ConversationKey> {
         self.rows.front().map(|(key, _)| *key)
     }
 
     /// Decodes the next block if `rows` is empty. `rows` stays empty only at the end of the segment.
-    fn fill(
+    fn fill_rows(
         &mut self,
         source: &dyn Chunks,
         shard: ShardId,
@@ -137,7 +137,7 @@ impl Input {
                 let Some(chunk) = self.segment.chunks.get(self.next_chunk) else { return Ok(()) };
                 let index = source.read(shard, &chunk.file, chunk.index.range());
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
-                self.blocks = index.map_err(HistoryError::of(shard, chunk.file))?;
+                self.blocks = index.map_err(HistoryError::for_chunk(shard, chunk.file))?;
                 self.blocks.retain(|block| !is_block_removed(&self.segment, block, retention));
                 self.next_chunk += 1;
                 self.buffer = Vec::new();
@@ -146,14 +146,14 @@ impl Input {
             };
             let file = self.segment.chunks[self.next_chunk - 1].file;
             let range = slice.range();
-            let to_error = HistoryError::of(shard, file);
+            let to_error = HistoryError::for_chunk(shard, file);
             let buffer_end = self.buffer_offset + self.buffer.len() as u64;
             if range.end > buffer_end {
-                let end = (range.start + READ_BYTES).min(file.bytes).max(range.end);
+                let end = (range.start + READ_AHEAD_BYTES).min(file.bytes).max(range.end);
                 self.buffer = source.read(shard, &file, range.start..end).map_err(&to_error)?;
                 self.buffer_offset = range.start;
             }
-            let compressed = part_of(&self.buffer, self.buffer_offset, range);
+            let compressed = slice_chunk_range(&self.buffer, self.buffer_offset, range);
             self.rows = decode_block(slice, shard, compressed).map_err(to_error)?.into();
         }
         Ok(())

@@ -10,33 +10,33 @@ use chat_log::snapshot::{ChunkRef, NewChunk};
 use chat_state::ids::ShardId;
 
 use crate::{
-    remote::Source,
+    remote::SegmentSource,
     store::{HistoryError, SegmentStore},
 };
 
 pub(crate) struct SegmentCopy {
     shard: ShardId,
-    source: Source,
+    source: SegmentSource,
     /// The segments that remain to be copied, oldest first. The last segment is the one being copied.
-    left: Vec<Arc<Segment>>,
+    remaining_segments: Vec<Arc<Segment>>,
     /// The chunks of the current segment that have already been copied.
-    pub(crate) written: Vec<ChunkRef>,
+    pub(crate) copied_chunks: Vec<ChunkRef>,
 }
 
 impl SegmentCopy {
-    pub(crate) fn begin(
+    pub(crate) fn start(
         store: &SegmentStore,
         shard: ShardId,
         local_catalog: &Catalog,
     ) -> Result<Self, HistoryError> {
         let cutoff = local_catalog.cutoff.position;
-        let source = store.source(shard, (cutoff, cutoff))?;
-        let left = source.catalog.between(source.catalog.cutoff.position, cutoff).collect();
-        Ok(Self { shard, source, left, written: Vec::new() })
+        let source = store.remote_source(shard, (cutoff, cutoff))?;
+        let left = source.catalog.segments_between(source.catalog.cutoff.position, cutoff).collect();
+        Ok(Self { shard, source, remaining_segments: left, copied_chunks: Vec::new() })
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.left.is_empty()
+        self.remaining_segments.is_empty()
     }
 
     /// Copies the next chunk and returns its size in bytes. Adds each completed segment to `local_catalog`.
@@ -45,7 +45,12 @@ impl SegmentCopy {
         store: &SegmentStore,
         local_catalog: &mut Catalog,
     ) -> Result<u64, HistoryError> {
-        let mut chunks = self.left.iter().rev().flat_map(|segment| &segment.chunks).skip(self.written.len());
+        let mut chunks = self
+            .remaining_segments
+            .iter()
+            .rev()
+            .flat_map(|segment| &segment.chunks)
+            .skip(self.copied_chunks.len());
         let remaining_bytes = chunks.clone().map(|chunk| chunk.file.bytes).sum();
         if !store.chunks.has_space_for(remaining_bytes) {
             return Err(HistoryError::Unavailable(format!(
@@ -54,13 +59,15 @@ impl SegmentCopy {
         }
         let file = chunks.next().map(|chunk| chunk.file);
         if let Some(file @ ChunkRef { first, last, .. }) = file {
-            let bytes = store.read_chunk_of(&self.source, self.shard, file)?;
-            self.written.push(store.chunks.write(self.shard, NewChunk { first, last, bytes })?);
+            let bytes = store.read_remote_chunk(&self.source, self.shard, file)?;
+            self.copied_chunks.push(store.chunks.write(self.shard, NewChunk { first, last, bytes })?);
         }
-        if let Some(segment) = self.left.pop_if(|segment| segment.chunks.len() == self.written.len()) {
+        if let Some(segment) =
+            self.remaining_segments.pop_if(|segment| segment.chunks.len() == self.copied_chunks.len())
+        {
             local_catalog.lower_cutoff(segment.after);
             local_catalog.segments.insert(0, segment);
-            self.written.clear();
+            self.copied_chunks.clear();
         }
         if self.is_complete() {
             local_catalog.lower_cutoff(self.source.catalog.cutoff.position);

@@ -11,9 +11,9 @@ use chat_state::{
 
 use crate::{
     builder::write_tail,
-    plan::Options,
+    compaction_policy::SegmentOptions,
     segment::check_catalog_reaches,
-    store::{SegmentStore, TRIES},
+    store::{MAX_READ_RETRIES, SegmentStore},
 };
 
 /// Passes the chunks that contain a snapshot's messages to `out`, and returns their catalog.
@@ -22,7 +22,7 @@ use crate::{
 /// therefore receive chunks that the catalog does not list. Older segments that this node does not store are
 /// read from another node.
 pub fn export(
-    (store, options): (&SegmentStore, Options),
+    (store, options): (&SegmentStore, SegmentOptions),
     shard: ShardId,
     (snapshot, retention): (&channels::Snapshot, &Retention),
     mut out: impl FnMut(&NewChunk) -> io::Result<()>,
@@ -37,7 +37,7 @@ pub fn export(
         let cutoff = local_catalog.cutoff.position.min(stored);
         let remote = if exported_through < cutoff {
             let missing = (Position(exported_through.0 + 1), cutoff);
-            Some(store.source(shard, missing).map_err(io::Error::other)?)
+            Some(store.remote_source(shard, missing).map_err(io::Error::other)?)
         } else {
             None
         };
@@ -45,18 +45,21 @@ pub fn export(
             Some(source) => (&source.catalog, cutoff),
             None => (&local_catalog, stored),
         };
-        let Some(segment) = catalog.between(exported_through, end).next() else {
+        let Some(segment) = catalog.segments_between(exported_through, end).next() else {
             exported_through = end;
             continue;
         };
         for file in segment.chunks.iter().map(|chunk| chunk.file) {
             let read = match &remote {
-                Some(source) => store.read_chunk_of(source, shard, file),
+                Some(source) => store.read_remote_chunk(source, shard, file),
                 None => store.read_chunk(shard, file),
             };
             match read {
                 Ok(bytes) => out(&NewChunk { first: file.first, last: file.last, bytes })?,
-                Err(error) if retries < TRIES && store.was_replaced(&error).map_err(io::Error::other)? => {
+                Err(error)
+                    if retries < MAX_READ_RETRIES
+                        && store.is_retryable_or_mark_damaged(&error).map_err(io::Error::other)? =>
+                {
                     retries += 1;
                     continue 'segments;
                 }
@@ -65,10 +68,10 @@ pub fn export(
         }
         exported_through = segment.through;
         retries = 0;
-        exported.replace(Arc::unwrap_or_clone(segment));
+        exported.replace_segments(Arc::unwrap_or_clone(segment));
     }
-    exported.replace(write_tail(snapshot, retention, stored, options, |chunk| {
-        out(&chunk).map(|()| chunk.reference())
+    exported.replace_segments(write_tail(snapshot, retention, stored, options, |chunk| {
+        out(&chunk).map(|()| chunk.to_ref())
     })?);
     Ok(exported)
 }

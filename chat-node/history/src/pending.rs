@@ -8,7 +8,7 @@ use chat_state::{
     ids::{Index, Position, ShardId},
 };
 
-use crate::early;
+use crate::legacy;
 
 /// The captured state of a shard, waiting to be written as a snapshot. Capturing the state is cheap.
 pub struct PendingSnapshot {
@@ -25,21 +25,21 @@ impl PendingSnapshot {
     /// Captures the state of `shard`. Returns `None` if the shard does not exist or has no entries yet.
     ///
     /// `channels` must contain all channel shards in order, starting with shard 1.
-    pub fn of(directory: &Directory, channels: &[ChannelShard], shard: ShardId) -> Option<Self> {
+    pub fn capture(directory: &Directory, channels: &[ChannelShard], shard: ShardId) -> Option<Self> {
         let pending = match usize::from(shard.0).checked_sub(1) {
-            None => Self::of_directory(directory),
-            Some(at) => Self::of_channels(channels.get(at)?),
+            None => Self::from_directory(directory),
+            Some(at) => Self::from_channels(channels.get(at)?),
         };
         (pending.meta.index > Index(0)).then_some(pending)
     }
 
-    pub fn of_directory(directory: &Directory) -> Self {
+    pub fn from_directory(directory: &Directory) -> Self {
         let (lineage, index, position) = (directory.lineage(), directory.index(), directory.position());
         let meta = SnapshotMeta { shard: ShardId::DIRECTORY, lineage, index, position };
         Self { meta, state: PendingState::Directory(Box::new(directory.snapshot())) }
     }
 
-    pub fn of_channels(channels: &ChannelShard) -> Self {
+    pub fn from_channels(channels: &ChannelShard) -> Self {
         let (lineage, index, position) = (channels.lineage(), channels.index(), channels.position());
         let meta = SnapshotMeta { shard: channels.shard(), lineage, index, position };
         Self { meta, state: PendingState::Channels(Box::new(channels.snapshot())) }
@@ -56,12 +56,12 @@ impl PendingSnapshot {
     ///
     /// `catalog` lists the backup's segments. If it is `None`, a channel shard is written in the legacy
     /// format.
-    pub fn restored(&self, catalog: Option<Catalog>) -> NewSnapshot {
+    pub fn to_restored_snapshot(&self, catalog: Option<Catalog>) -> NewSnapshot {
         match (&self.state, catalog) {
             (PendingState::Directory(directory), _) => NewSnapshot::new(self.meta, directory.encode_state()),
-            (PendingState::Channels(channels), None) => early::snapshot(self.meta, channels, &[]),
+            (PendingState::Channels(channels), None) => legacy::build_snapshot(self.meta, channels, &[]),
             (PendingState::Channels(channels), Some(mut catalog)) => {
-                catalog.snapshot(self.meta, channels.encode_state())
+                catalog.build_snapshot(self.meta, channels.encode_state())
             }
         }
     }

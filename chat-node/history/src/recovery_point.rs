@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use chat_log::{
     local::Recovered,
     shared::store::Snapshots,
-    snapshot::{Snapshot, SnapshotError, SnapshotStore, chunks_for_start},
+    snapshot::{Snapshot, SnapshotError, SnapshotStore, chunks_needed_at_startup},
 };
 use chat_state::{
     channels::ChannelShard,
@@ -17,14 +17,14 @@ use chat_state::{
 /// The latest snapshot of each shard, from which a node restores its state at startup. Later entries arrive
 /// through the log subscription.
 pub struct RecoveryPoint {
-    history: History,
+    history: StartupChunks,
     snapshots: BTreeMap<ShardId, Option<Snapshot>>,
     shards: u16,
     lineage: Lineage,
 }
 
 /// The source of the history chunks that are needed to restore the snapshots.
-enum History {
+enum StartupChunks {
     OnDisk(SnapshotStore),
     /// The contents of each shard's chunks, already loaded from a shared store.
     Loaded(BTreeMap<ShardId, Vec<Vec<u8>>>),
@@ -53,16 +53,16 @@ impl RecoveryPoint {
         for damaged in skipped_snapshots {
             tracing::warn!(error = %damaged, "skipped a damaged snapshot and used an older one");
         }
-        if report.cut_bytes > 0 {
+        if report.truncated_bytes > 0 {
             tracing::warn!(
-                bytes = report.cut_bytes,
+                bytes = report.truncated_bytes,
                 "the last batch of the log was incomplete, as after a crash during a write, and was removed. \
                  None of it had been acknowledged, provided that the disk keeps what it reports as flushed"
             );
         }
         tracing::debug!(?report, "the log was recovered");
         Self {
-            history: History::OnDisk(store),
+            history: StartupChunks::OnDisk(store),
             snapshots: std::mem::take(snapshots),
             shards: identity.shards,
             lineage: identity.lineage,
@@ -73,25 +73,25 @@ impl RecoveryPoint {
     pub fn from_store(found: Snapshots, shards: u16, lineage: Lineage) -> Self {
         let mut snapshots: BTreeMap<_, _> = (0..=shards).map(|shard| (ShardId(shard), None)).collect();
         let mut history = BTreeMap::new();
-        for (shard, (snapshot, chunks)) in found.of {
+        for (shard, (snapshot, chunks)) in found.by_shard {
             snapshots.insert(shard, Some(snapshot));
             history.insert(shard, chunks);
         }
-        Self { history: History::Loaded(history), snapshots, shards, lineage }
+        Self { history: StartupChunks::Loaded(history), snapshots, shards, lineage }
     }
 
     /// Returns the number of channel shards.
-    pub fn shards(&self) -> u16 {
+    pub fn channel_shard_count(&self) -> u16 {
         self.shards
     }
 
     /// Returns, for each shard, the index of the first log entry after its snapshot.
-    pub fn follow_from(&self) -> BTreeMap<ShardId, Index> {
-        self.snapshots.keys().map(|shard| (*shard, Index(self.index(*shard).0 + 1))).collect()
+    pub fn next_indexes(&self) -> BTreeMap<ShardId, Index> {
+        self.snapshots.keys().map(|shard| (*shard, Index(self.snapshot_index(*shard).0 + 1))).collect()
     }
 
     /// Returns the index of the last log entry in the shard's snapshot, or 0 if the shard has no snapshot.
-    pub fn index(&self, shard: ShardId) -> Index {
+    pub fn snapshot_index(&self, shard: ShardId) -> Index {
         self.snapshot(shard).map_or(Index(0), |snapshot| snapshot.meta.index)
     }
 
@@ -102,45 +102,48 @@ impl RecoveryPoint {
 
     /// Restores the state of all shards.
     pub fn restore(&self) -> Result<RestoredState, RecoverError> {
-        let channels = (1..=self.shards).map(|n| self.channel_shard(ShardId(n)));
-        Ok(RestoredState { directory: self.directory()?, channels: channels.collect::<Result<_, _>>()? })
+        let channels = (1..=self.shards).map(|n| self.restore_channel_shard(ShardId(n)));
+        Ok(RestoredState {
+            directory: self.restore_directory()?,
+            channels: channels.collect::<Result<_, _>>()?,
+        })
     }
 
     /// Restores the state of all shards like [`Self::restore`], but frees each snapshot as soon as its shard
     /// is restored.
     pub fn into_state(mut self) -> Result<RestoredState, RecoverError> {
-        let directory = self.directory()?;
+        let directory = self.restore_directory()?;
         let channels = (1..=self.shards).map(|n| {
             self.snapshots.remove(&ShardId(n - 1));
-            self.channel_shard(ShardId(n))
+            self.restore_channel_shard(ShardId(n))
         });
         Ok(RestoredState { directory, channels: channels.collect::<Result<_, _>>()? })
     }
 
-    fn directory(&self) -> Result<Directory, RecoverError> {
+    fn restore_directory(&self) -> Result<Directory, RecoverError> {
         let shard = ShardId::DIRECTORY;
         let Some(snapshot) = self.snapshot(shard) else { return Ok(Directory::new(self.lineage)) };
         Directory::restore(&snapshot.state).map_err(|source| RecoverError::Restore { shard, source })
     }
 
-    fn channel_shard(&self, shard: ShardId) -> Result<ChannelShard, RecoverError> {
+    fn restore_channel_shard(&self, shard: ShardId) -> Result<ChannelShard, RecoverError> {
         let Some(snapshot) = self.snapshot(shard) else {
             return Ok(ChannelShard::new(shard, self.shards, self.lineage));
         };
-        let chunks = self.chunks(snapshot)?;
+        let chunks = self.read_startup_chunks(snapshot)?;
         ChannelShard::restore(&snapshot.state, chunks.iter().map(Vec::as_slice))
             .map_err(|source| RecoverError::Restore { shard, source })
     }
 
-    /// Returns the contents of the chunks that are needed to restore `snapshot`. See [`chunks_for_start`].
-    pub fn chunks(&self, snapshot: &Snapshot) -> Result<Cow<'_, [Vec<u8>]>, SnapshotError> {
+    /// Returns the contents of the chunks that are needed to restore `snapshot`. See [`chunks_needed_at_startup`].
+    pub fn read_startup_chunks(&self, snapshot: &Snapshot) -> Result<Cow<'_, [Vec<u8>]>, SnapshotError> {
         let shard = snapshot.meta.shard;
         match &self.history {
-            History::OnDisk(store) => chunks_for_start(&snapshot.chunks)
+            StartupChunks::OnDisk(store) => chunks_needed_at_startup(&snapshot.chunks)
                 .iter()
                 .map(|chunk| store.read_chunk(shard, chunk))
                 .collect(),
-            History::Loaded(by_shard) => Ok(by_shard.get(&shard).map(Cow::from).unwrap_or_default()),
+            StartupChunks::Loaded(by_shard) => Ok(by_shard.get(&shard).map(Cow::from).unwrap_or_default()),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::store::HistoryError;
 
 /// One node's catalog of a shard, and the storage from which the catalog's segments can be read.
 #[derive(Clone)]
-pub(crate) struct Source {
+pub(crate) struct SegmentSource {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) catalog: Arc<Catalog>,
 }
@@ -22,40 +22,41 @@ pub(crate) struct Source {
 ///
 /// The selection is sticky until a read fails, because each node stores the same history in different chunks.
 #[derive(Default)]
-pub(crate) struct Remote(Mutex<State>);
+pub(crate) struct RemoteSelector(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    source: Option<Source>,
+    source: Option<SegmentSource>,
     /// The index of the selected node in the list of candidates. After a failed read, selection resumes at
     /// the next candidate.
-    rank: usize,
+    candidate_index: usize,
 }
 
-impl Remote {
+impl RemoteSelector {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the segments of another node that stores the positions `first..=last`. Reuses the previously
     /// selected node if possible.
-    pub(crate) fn source(
+    pub(crate) fn select_source(
         &self,
         replicas: &dyn Replicas,
         shard: ShardId,
         (first, last): (Position, Position),
-    ) -> Result<Source, HistoryError> {
+    ) -> Result<SegmentSource, HistoryError> {
         let covers_range = |catalog: &Catalog| catalog.cutoff.position < first && catalog.through >= last;
         if let Some(source) = self.state().source.clone().filter(|source| covers_range(&source.catalog)) {
             return Ok(source);
         }
-        let (candidates, start) = (replicas.having(shard, first), self.state().rank);
+        let (candidates, start) = (replicas.candidates_for(shard, first), self.state().candidate_index);
         let mut reason = "no reachable node stores it".to_owned();
         for index in (start..start + candidates.len()).map(|index| index % candidates.len()) {
-            match Catalog::newest(&*candidates[index], shard) {
+            match Catalog::read_latest(&*candidates[index], shard) {
                 Ok(catalog) if covers_range(&catalog) => {
-                    let source = Source { chunks: Arc::clone(&candidates[index]), catalog: catalog.into() };
-                    *self.state() = State { source: Some(source.clone()), rank: index };
+                    let source =
+                        SegmentSource { chunks: Arc::clone(&candidates[index]), catalog: catalog.into() };
+                    *self.state() = State { source: Some(source.clone()), candidate_index: index };
                     return Ok(source);
                 }
                 Ok(_) => {}
@@ -68,11 +69,16 @@ impl Remote {
     /// Deselects `source` after a failed read, and returns the error to report.
     ///
     /// A read fails if the other node is unreachable, or if the chunk has been compacted, dropped or damaged.
-    pub(crate) fn failed(&self, source: &Source, shard: ShardId, cause: &dyn ToString) -> HistoryError {
+    pub(crate) fn handle_read_failure(
+        &self,
+        source: &SegmentSource,
+        shard: ShardId,
+        cause: &dyn ToString,
+    ) -> HistoryError {
         let mut state = self.state();
         // If the selection differs from `source`, another thread has already selected a new node.
         if state.source.take_if(|chosen| Arc::ptr_eq(&chosen.catalog, &source.catalog)).is_some() {
-            state.rank += 1;
+            state.candidate_index += 1;
         }
         HistoryError::Replica { shard, reason: cause.to_string() }
     }

@@ -8,7 +8,7 @@ use chat_catalog::{
 };
 use chat_log::chunks::ChunkError;
 use chat_state::{
-    channels::history::{ConversationKey, Retention, Scan, Stamp},
+    channels::history::{ConversationKey, MessageStamp, Retention, Scan},
     ids::{Position, ShardId},
 };
 
@@ -34,27 +34,28 @@ pub fn check_catalog_reaches(catalog: &Catalog, shard: ShardId, seen: Position) 
 /// Uses only the block's metadata, and returns `false` if that is inconclusive.
 pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Retention) -> bool {
     let Extent { first, last: SortKey { key, at, number, .. }, newest_ms, .. } = block.extent;
-    let last_message = Stamp { at, number, time_ms: newest_ms, author: None };
+    let last_message = MessageStamp { at, number, time_ms: newest_ms, author: None };
     let is_single_conversation = first.key == key;
-    is_single_conversation && segment.has(at) && retention.has_lost_through(key, &last_message)
+    is_single_conversation && segment.covers(at) && retention.is_removed_through(key, &last_message)
 }
 
 /// Returns whether at least one in `n` of the segment's messages has been removed, estimated from sampled
 /// messages.
-pub(crate) fn has_lost_one_in(segment: &Segment, n: usize, retention: &Retention) -> bool {
-    let is_removed =
-        |(key, stamp): &&(ConversationKey, Stamp)| !segment.has(stamp.at) || !retention.keeps(*key, stamp);
+pub(crate) fn has_removed_one_in(segment: &Segment, n: usize, retention: &Retention) -> bool {
+    let is_removed = |(key, stamp): &&(ConversationKey, MessageStamp)| {
+        !segment.covers(stamp.at) || !retention.retains(*key, stamp)
+    };
     segment.samples.iter().filter(is_removed).count() * n >= segment.samples.len().max(1)
 }
 
 /// Verifies and decodes the bytes of a block.
 pub(crate) fn decode_block(slice: Slice, shard: ShardId, bytes: &[u8]) -> Result<Vec<Row>, ChunkError> {
-    block::decode(shard, slice.verify(bytes)?).ok_or_else(|| slice.unreadable())
+    block::decode(shard, slice.verify(bytes)?).ok_or_else(|| slice.decode_error())
 }
 
 /// Returns the bytes in `range` of a chunk, given a buffer `bytes` that starts at `offset` in the chunk. The
 /// range is clamped to the buffer.
-pub(crate) fn part_of(bytes: &[u8], offset: u64, range: Range<u64>) -> &[u8] {
+pub(crate) fn slice_chunk_range(bytes: &[u8], offset: u64, range: Range<u64>) -> &[u8] {
     let at = |n: u64| usize::try_from(n.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes.len());
     &bytes[at(range.start)..at(range.end)]
 }

@@ -22,11 +22,11 @@ use chat_state::{
 use crate::{
     builder::write_tail,
     compaction::Compaction,
-    early,
+    compaction_policy::{self, DueCompaction, SegmentOptions},
+    legacy,
     pending::{PendingSnapshot, PendingState},
-    plan::{self, Due, Options},
     segment::check_catalog_reaches,
-    staged::Staged,
+    staged::StagedChunks,
     store::{HistoryError, SegmentStore},
 };
 
@@ -35,12 +35,12 @@ mod split;
 /// Prepares the snapshots of all shards, and runs compactions, repairs and copies of their history.
 pub struct SnapshotWriter {
     store: Arc<SegmentStore>,
-    options: Options,
+    options: SegmentOptions,
     /// The latest saved snapshot of each shard.
     latest: BTreeMap<ShardId, SavedSnapshot>,
-    drafts: BTreeMap<ShardId, Draft>,
+    drafts: BTreeMap<ShardId, CatalogDraft>,
     /// The compaction or repair that is running in the background, if any.
-    running: Option<Compaction>,
+    running_compaction: Option<Compaction>,
 }
 
 /// The log index and the chunks of a saved snapshot.
@@ -57,13 +57,13 @@ impl From<&Snapshot> for SavedSnapshot {
 }
 
 /// A shard's unsaved catalog, which the shard's next snapshot will store.
-struct Draft {
+struct CatalogDraft {
     /// The saved catalog that this draft builds on.
     base: Arc<Catalog>,
     /// The `base` catalog, updated with the segments that have been written since it was saved.
     catalog: Catalog,
     /// Provides access to all chunks of the catalog, including small chunks that are still only in memory.
-    chunks: Arc<Staged>,
+    chunks: Arc<StagedChunks>,
     retention: Arc<Retention>,
     /// Chunks that the catalog lists but that are missing from storage.
     missing: BTreeSet<ChunkRef>,
@@ -73,11 +73,11 @@ struct Draft {
     ///
     /// No other background compaction of the shard starts until that snapshot has released the input
     /// segments.
-    has_result: bool,
+    has_unsaved_result: bool,
     /// Whether a compaction or a snapshot has failed. Background compaction is paused until the next
     /// successful snapshot.
     has_failed: bool,
-    moving: split::Moving,
+    split_progress: split::SplitProgress,
 }
 
 impl SnapshotWriter {
@@ -85,10 +85,10 @@ impl SnapshotWriter {
     pub fn new<'a>(
         store: Arc<SegmentStore>,
         existing: impl Iterator<Item = &'a Snapshot>,
-        options: Options,
+        options: SegmentOptions,
     ) -> Self {
         let latest = existing.map(|snapshot| (snapshot.meta.shard, SavedSnapshot::from(snapshot))).collect();
-        Self { store, options, latest, drafts: BTreeMap::new(), running: None }
+        Self { store, options, latest, drafts: BTreeMap::new(), running_compaction: None }
     }
 
     /// Writes the shard's new messages as a segment, and returns the snapshot to save.
@@ -110,7 +110,7 @@ impl SnapshotWriter {
         };
         let Some(retention) = channels.retention().map(Arc::new) else {
             let stored_chunks = latest.map_or(&[][..], |saved| saved.chunks.as_slice());
-            return Ok(Some(early::snapshot(meta, channels, stored_chunks)));
+            return Ok(Some(legacy::build_snapshot(meta, channels, stored_chunks)));
         };
         // If the stored catalog cannot be read, the catalog in memory replaces it.
         let base = self.store.reload(shard).unwrap_or_else(|_| self.store.catalog(shard));
@@ -119,25 +119,28 @@ impl SnapshotWriter {
         }
         check_catalog_reaches(&base, shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
-        self.follow_duty(shard, &mut draft);
-        let written = self.extend(shard, &mut draft, channels);
-        draft.chunks.keep(&draft.catalog.files());
+        self.apply_local_changes(shard, &mut draft);
+        let written = self.update_draft(shard, &mut draft, channels);
+        draft.chunks.retain_only(&draft.catalog.files());
         let prepared = written.map(|()| {
-            let mut new = draft.catalog.snapshot(meta, channels.encode_state());
+            let mut new = draft.catalog.build_snapshot(meta, channels.encode_state());
             #[cfg(feature = "mutations")]
             if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved) {
                 draft.missing.extend(draft.catalog.files());
             }
-            draft.missing.retain(|file| is_missing(&self.store, shard, file));
+            draft.missing.retain(|file| is_chunk_missing(&self.store, shard, file));
             new.kept_chunks.retain(|file| !draft.missing.contains(file));
             new.kept_chunks.extend(
-                self.running.iter().filter(|running| running.shard == shard).flat_map(Compaction::files),
+                self.running_compaction
+                    .iter()
+                    .filter(|running| running.shard == shard)
+                    .flat_map(Compaction::written_chunks),
             );
-            new.kept_chunks.extend(draft.moving.files());
+            new.kept_chunks.extend(draft.split_progress.copied_chunks());
             new.kept_chunks.sort_unstable();
             new.kept_chunks.dedup();
-            draft.chunks.add_to(&mut new);
-            draft.saving = Some(new.new_chunks[0].reference());
+            draft.chunks.add_to_snapshot(&mut new);
+            draft.saving = Some(new.new_chunks[0].to_ref());
             new
         });
         #[cfg(feature = "mutations")]
@@ -153,7 +156,7 @@ impl SnapshotWriter {
     /// Removes and returns the shard's draft if it builds on `base`.
     ///
     /// Otherwise, discards the stale draft, cancels the shard's running compaction, and returns a new draft.
-    fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> Draft {
+    fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> CatalogDraft {
         #[cfg(feature = "mutations")]
         if let Some(draft) = self.drafts.get_mut(&shard).filter(|_| {
             chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved)
@@ -166,34 +169,35 @@ impl SnapshotWriter {
             has_same_base && !is_ahead_of_state
         });
         if let Some(draft) = draft {
-            return Draft { retention, ..draft };
+            return CatalogDraft { retention, ..draft };
         }
-        self.running.take_if(|running| running.shard == shard);
+        self.running_compaction.take_if(|running| running.shard == shard);
         let catalog = Catalog::clone(&base);
-        Draft {
+        CatalogDraft {
             base,
             catalog,
-            chunks: Staged::new(Arc::clone(&self.store.chunks), self.options.quick_bytes).into(),
+            chunks: StagedChunks::new(Arc::clone(&self.store.chunks), self.options.inline_compaction_bytes)
+                .into(),
             retention,
             missing: BTreeSet::new(),
             saving: None,
-            has_result: false,
+            has_unsaved_result: false,
             has_failed: false,
-            moving: split::Moving::default(),
+            split_progress: split::SplitProgress::default(),
         }
     }
 
     /// Adds a segment with the new messages to the draft, drops expired segments, and runs small or urgent
     /// compactions.
-    fn extend(
+    fn update_draft(
         &self,
         shard: ShardId,
-        draft: &mut Draft,
+        draft: &mut CatalogDraft,
         channels: &channels::Snapshot,
     ) -> Result<(), HistoryError> {
         let chunks = Arc::clone(&draft.chunks);
         let after = draft.catalog.through;
-        draft.catalog.replace(write_tail(channels, &draft.retention, after, self.options, |new| {
+        draft.catalog.replace_segments(write_tail(channels, &draft.retention, after, self.options, |new| {
             chunks.write(shard, new)
         })?);
         draft.catalog.through = channels.position();
@@ -204,7 +208,7 @@ impl SnapshotWriter {
         draft
             .catalog
             .segments
-            .retain(|segment| has_unexpired_messages(segment) || self.is_running_on(shard, segment));
+            .retain(|segment| has_unexpired_messages(segment) || self.is_being_compacted(shard, segment));
         self.run_inline_compactions(shard, draft);
         Ok(())
     }
@@ -213,10 +217,10 @@ impl SnapshotWriter {
     ///
     /// The remaining compactions run in the background. The budget exists because the space of the inputs is
     /// only freed after this snapshot and the next.
-    fn run_inline_compactions(&self, shard: ShardId, draft: &mut Draft) {
+    fn run_inline_compactions(&self, shard: ShardId, draft: &mut CatalogDraft) {
         let chunks = Arc::clone(&draft.chunks);
-        let budget = self.options.quick_bytes;
-        let urgent_budget = 2 * plan::largest_segment(&draft.retention, self.options);
+        let budget = self.options.inline_compaction_bytes;
+        let urgent_budget = 2 * compaction_policy::max_segment_bytes(&draft.retention, self.options);
         let is_within_budget = |spent: u64, bytes: u64, is_urgent: bool| {
             if is_urgent { spent < urgent_budget } else { bytes <= budget && spent <= budget }
         };
@@ -230,17 +234,17 @@ impl SnapshotWriter {
                     break result;
                 }
             };
-            if !draft.take_result(&self.store, &compaction, result) {
+            if !draft.apply_compaction_result(&self.store, &compaction, result) {
                 break;
             }
-            chunks.keep(&draft.catalog.files());
+            chunks.retain_only(&draft.catalog.files());
         }
     }
 
-    fn is_running_on(&self, shard: ShardId, segment: &Segment) -> bool {
+    fn is_being_compacted(&self, shard: ShardId, segment: &Segment) -> bool {
         let overlaps =
             |running: &Compaction| segment.through > running.after && segment.after < running.through;
-        self.running.as_ref().is_some_and(|running| running.shard == shard && overlaps(running))
+        self.running_compaction.as_ref().is_some_and(|running| running.shard == shard && overlaps(running))
     }
 
     /// Returns the highest-priority compaction that can run, and its input size in bytes.
@@ -250,16 +254,21 @@ impl SnapshotWriter {
     fn next_compaction(
         &self,
         shard: ShardId,
-        draft: &Draft,
+        draft: &CatalogDraft,
         may_run: impl Fn(u64, bool) -> bool,
     ) -> Option<(Compaction, u64)> {
         let segments = &draft.catalog.segments;
-        let damaged = self.store.damaged(shard);
-        let is_available =
-            |segment: &Arc<Segment>| !is_among(segment, &damaged) && !self.is_running_on(shard, segment);
-        let candidates =
-            plan::due(segments, &draft.retention, self.options, self.store.recent_bytes_per_shard);
-        for Due { segments: range, is_urgent } in candidates {
+        let damaged = self.store.damaged_chunks(shard);
+        let is_available = |segment: &Arc<Segment>| {
+            !contains_any_chunk(segment, &damaged) && !self.is_being_compacted(shard, segment)
+        };
+        let candidates = compaction_policy::due_compactions(
+            segments,
+            &draft.retention,
+            self.options,
+            self.store.recent_bytes_per_shard,
+        );
+        for DueCompaction { segments: range, is_urgent } in candidates {
             let inputs = &segments[range];
             let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { continue };
             let bytes: u64 = inputs.iter().map(|segment| segment.bytes()).sum();
@@ -286,15 +295,15 @@ impl SnapshotWriter {
     /// Returns a compaction that rebuilds a damaged segment from another node's segments.
     ///
     /// Returns `None` if no segment is damaged, or if no other node has the messages.
-    fn next_repair(&self, shard: ShardId, draft: &Draft) -> Option<Compaction> {
-        let damaged = self.store.damaged(shard);
-        let segment = draft.catalog.segments.iter().find(|segment| is_among(segment, &damaged))?;
-        let mut replicas = self.store.replicas.having(shard, Position(segment.after.0 + 1));
+    fn next_repair(&self, shard: ShardId, draft: &CatalogDraft) -> Option<Compaction> {
+        let damaged = self.store.damaged_chunks(shard);
+        let segment = draft.catalog.segments.iter().find(|segment| contains_any_chunk(segment, &damaged))?;
+        let mut replicas = self.store.replicas.candidates_for(shard, Position(segment.after.0 + 1));
         // Rotate the candidates, so that a node whose own copy is damaged is not chosen every time.
         let first = usize::try_from(draft.base.index.0.checked_rem(replicas.len() as u64)?).unwrap_or(0);
         replicas.rotate_left(first);
         for replica in replicas {
-            let Ok(remote) = Catalog::newest(&*replica, shard) else { continue };
+            let Ok(remote) = Catalog::read_latest(&*replica, shard) else { continue };
             let covers_segment = remote.cutoff.position <= segment.after && remote.through >= segment.through;
             if remote.lineage == draft.base.lineage && covers_segment {
                 tracing::info!(shard = shard.0, "repairing history from another node");
@@ -303,7 +312,7 @@ impl SnapshotWriter {
                     segment.after,
                     segment.through,
                     replica,
-                    remote.between(segment.after, segment.through).collect(),
+                    remote.segments_between(segment.after, segment.through).collect(),
                     Arc::clone(&draft.retention),
                     self.options,
                 ));
@@ -314,7 +323,7 @@ impl SnapshotWriter {
 
     /// Handles the result of saving the snapshot that [`Self::prepare`] returned. On success, publishes the
     /// new catalog to readers.
-    pub fn saved(&mut self, shard: ShardId, result: &Result<Snapshot, SnapshotError>) {
+    pub fn finish_save(&mut self, shard: ShardId, result: &Result<Snapshot, SnapshotError>) {
         match result {
             Ok(saved) => drop(self.latest.insert(shard, SavedSnapshot::from(saved))),
             // Another node has deleted a chunk that the snapshot refers to. Below feature level 5, forgetting
@@ -326,43 +335,43 @@ impl SnapshotWriter {
         let Some(file) = draft.saving.take() else { return };
         match result {
             Ok(_) => {
-                draft.moving.saved();
+                draft.split_progress.on_snapshot_saved();
                 self.store.publish(shard, file, draft.catalog.clone());
                 draft.base = draft.catalog.clone().into();
-                draft.has_result = false;
+                draft.has_unsaved_result = false;
                 draft.has_failed = false;
             }
             // Keep the draft, so that the next attempt does not have to write the same segments again.
             Err(SnapshotError::Full { .. } | SnapshotError::Busy) => return,
             Err(_) => {
-                self.running.take_if(|running| running.shard == shard);
+                self.running_compaction.take_if(|running| running.shard == shard);
                 draft.catalog = Catalog::clone(&draft.base);
-                draft.has_result = false;
+                draft.has_unsaved_result = false;
                 draft.has_failed = true;
-                draft.moving = split::Moving::default();
-                draft.missing = find_missing(&self.store, shard, &draft.base).unwrap_or_default();
+                draft.split_progress = split::SplitProgress::default();
+                draft.missing = find_missing_chunks(&self.store, shard, &draft.base).unwrap_or_default();
             }
         }
-        draft.chunks.keep(&[]);
+        draft.chunks.retain_only(&[]);
     }
 
     /// Runs one step of a background compaction or repair. Returns `false` if there is nothing to do at the
     /// moment.
-    pub fn compact(&mut self) -> bool {
-        let next = self.running.take().or_else(|| self.next_background_compaction());
+    pub fn step_compaction(&mut self) -> bool {
+        let next = self.running_compaction.take().or_else(|| self.next_background_compaction());
         let Some(mut compaction) = next else { return false };
         let shard = compaction.shard;
         let Some(draft) = self.drafts.get_mut(&shard) else { return true };
         // The snapshot that is being saved would delete a new chunk, because it does not list the chunk.
         if draft.saving.is_some() {
-            self.running = Some(compaction);
+            self.running_compaction = Some(compaction);
             return false;
         }
         match compaction.step(&*self.store.chunks).transpose() {
-            None => self.running = Some(compaction),
+            None => self.running_compaction = Some(compaction),
             Some(result) => {
-                let has_succeeded = draft.take_result(&self.store, &compaction, result);
-                draft.has_result = has_succeeded;
+                let has_succeeded = draft.apply_compaction_result(&self.store, &compaction, result);
+                draft.has_unsaved_result = has_succeeded;
                 draft.has_failed = !has_succeeded;
             }
         }
@@ -372,7 +381,7 @@ impl SnapshotWriter {
     /// Returns the next repair or compaction to run in the background. Within a shard, repairs come first.
     fn next_background_compaction(&self) -> Option<Compaction> {
         for (&shard, draft) in &self.drafts {
-            let waits_for_snapshot = draft.saving.is_some() || draft.has_result || draft.has_failed;
+            let waits_for_snapshot = draft.saving.is_some() || draft.has_unsaved_result || draft.has_failed;
             if waits_for_snapshot {
                 continue;
             }
@@ -390,37 +399,38 @@ impl SnapshotWriter {
     ///
     /// A snapshot is needed to commit the result of a compaction, to move history between nodes, or to start
     /// a repair.
-    pub fn waiting_shards(&mut self) -> Vec<ShardId> {
+    pub fn shards_needing_snapshot(&mut self) -> Vec<ShardId> {
         // A compaction result is obsolete once another node has saved a snapshot.
         let is_outdated =
-            |shard, draft: &Draft| self.store.reload(shard).is_ok_and(|newest| *newest != *draft.base);
+            |shard, draft: &CatalogDraft| self.store.reload(shard).is_ok_and(|newest| *newest != *draft.base);
         self.drafts.retain(|shard, draft| {
-            let has_idle_result = draft.has_result && draft.saving.is_none();
+            let has_idle_result = draft.has_unsaved_result && draft.saving.is_none();
             !(has_idle_result && is_outdated(*shard, draft))
         });
         let needs_repair = |shard| {
-            !self.store.damaged(shard).is_empty()
-                && !self.store.replicas.having(shard, Position(u64::MAX)).is_empty()
+            !self.store.damaged_chunks(shard).is_empty()
+                && !self.store.replicas.candidates_for(shard, Position(u64::MAX)).is_empty()
         };
         let needs_snapshot = |shard: &ShardId| {
-            let is_idle = self.running.as_ref().is_none_or(|running| running.shard != *shard);
-            self.has_result(*shard) || (is_idle && needs_repair(*shard))
+            let is_idle = self.running_compaction.as_ref().is_none_or(|running| running.shard != *shard);
+            self.is_waiting_for_snapshot(*shard) || (is_idle && needs_repair(*shard))
         };
         self.store.shards().filter(needs_snapshot).collect()
     }
 
     /// Returns whether a finished compaction, or a transfer of history between nodes, is waiting for a
     /// snapshot of `shard`.
-    pub fn has_result(&self, shard: ShardId) -> bool {
-        self.drafts.get(&shard).is_some_and(|draft| draft.has_result) || self.move_waits(shard)
+    pub fn is_waiting_for_snapshot(&self, shard: ShardId) -> bool {
+        self.drafts.get(&shard).is_some_and(|draft| draft.has_unsaved_result)
+            || self.split_needs_snapshot(shard)
     }
 }
 
-impl Draft {
+impl CatalogDraft {
     /// Applies the result of a compaction to the draft, and returns whether the compaction succeeded.
     ///
     /// After a failure, deletes the chunks that the compaction has written.
-    fn take_result(
+    fn apply_compaction_result(
         &mut self,
         store: &SegmentStore,
         compaction: &Compaction,
@@ -429,8 +439,8 @@ impl Draft {
         let shard = compaction.shard;
         let error = match result {
             Ok(segment) => {
-                store.note_written(shard, &segment);
-                self.catalog.replace(segment);
+                store.clear_damage_marks(shard, &segment);
+                self.catalog.replace_segments(segment);
                 return true;
             }
             Err(error) => error,
@@ -439,25 +449,25 @@ impl Draft {
         // it.
         if let Ok(newest) = store.reload(shard) {
             let listed = [newest.files(), self.catalog.files()].concat();
-            for file in compaction.files() {
+            for file in compaction.written_chunks() {
                 if !listed.contains(&file) {
                     store.chunks.discard(shard, &file);
                 }
             }
         }
-        if store.was_replaced(&error) != Ok(true) {
+        if store.is_retryable_or_mark_damaged(&error) != Ok(true) {
             tracing::warn!(shard = shard.0, %error, "cannot compact history; retrying after the next snapshot. If this persists, check that the disk or store is reachable and has free space");
         }
         false
     }
 }
 
-fn is_among(segment: &Segment, files: &BTreeSet<ChunkRef>) -> bool {
+fn contains_any_chunk(segment: &Segment, files: &BTreeSet<ChunkRef>) -> bool {
     segment.chunks.iter().any(|chunk| files.contains(&chunk.file))
 }
 
 /// Returns whether a chunk is missing from storage or truncated, by reading its last byte.
-fn is_missing(store: &SegmentStore, shard: ShardId, file: &ChunkRef) -> bool {
+fn is_chunk_missing(store: &SegmentStore, shard: ShardId, file: &ChunkRef) -> bool {
     let end = store.chunks.read(shard, file, file.bytes.saturating_sub(1)..file.bytes);
     end.map_or_else(|error| error == ChunkError::Missing, |byte| byte.is_empty())
 }
@@ -466,14 +476,20 @@ fn is_missing(store: &SegmentStore, shard: ShardId, file: &ChunkRef) -> bool {
 ///
 /// Snapshots must omit these chunks, or they would all be rejected. Returns `None` unless `catalog` was the
 /// latest catalog throughout the check. The chunks of an older catalog may have been replaced by compaction.
-fn find_missing(store: &SegmentStore, shard: ShardId, catalog: &Catalog) -> Option<BTreeSet<ChunkRef>> {
+fn find_missing_chunks(
+    store: &SegmentStore,
+    shard: ShardId,
+    catalog: &Catalog,
+) -> Option<BTreeSet<ChunkRef>> {
     let ensure_latest = || store.reload(shard).ok().filter(|newest| **newest == *catalog);
     ensure_latest()?;
     let missing: BTreeSet<_> =
-        catalog.files().into_iter().filter(|file| is_missing(store, shard, file)).collect();
+        catalog.files().into_iter().filter(|file| is_chunk_missing(store, shard, file)).collect();
     ensure_latest()?;
     for file in missing.iter().copied() {
-        store.was_replaced(&HistoryError::Chunk { shard, file, error: ChunkError::Missing }).ok()?;
+        store
+            .is_retryable_or_mark_damaged(&HistoryError::Chunk { shard, file, error: ChunkError::Missing })
+            .ok()?;
     }
     Some(missing)
 }

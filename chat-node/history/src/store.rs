@@ -22,18 +22,18 @@ use chat_state::{
 
 use crate::{
     block::{self, Row},
-    cache::Cache,
+    cache::LruCache,
     reader::ChunkReader,
     recovery_point::RecoveryPoint,
-    remote::{Remote, Source},
-    search::index::Head,
+    remote::{RemoteSelector, SegmentSource},
+    search::index::IndexHeader,
     segment::{check_catalog_reaches, may_match},
 };
 
 /// Maximum number of retries of a read that fails because a concurrent compaction has replaced a chunk.
-pub(crate) const TRIES: usize = 8;
+pub(crate) const MAX_READ_RETRIES: usize = 8;
 /// Estimated memory use of a decoded message, excluding its text.
-const ROW_BYTES: usize = 480;
+const ROW_OVERHEAD_BYTES: usize = 480;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
@@ -57,7 +57,7 @@ pub enum HistoryError {
 
 impl HistoryError {
     /// Returns a function that converts a [`ChunkError`] for the given chunk into a `HistoryError`.
-    pub(crate) fn of(shard: ShardId, file: ChunkRef) -> impl Fn(ChunkError) -> Self {
+    pub(crate) fn for_chunk(shard: ShardId, file: ChunkRef) -> impl Fn(ChunkError) -> Self {
         move |error| match error {
             ChunkError::Unavailable(reason) => Self::Unavailable(reason),
             error => Self::Chunk { shard, file, error },
@@ -84,29 +84,29 @@ pub struct MemoryLimits {
 pub struct SegmentStore {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) replicas: Arc<dyn Replicas>,
-    shards: BTreeMap<ShardId, Mutex<Shard>>,
-    pub(crate) remotes: BTreeMap<ShardId, Remote>,
+    shards: BTreeMap<ShardId, Mutex<ShardState>>,
+    pub(crate) remotes: BTreeMap<ShardId, RemoteSelector>,
     pub(crate) recent_bytes_per_shard: u64,
-    indexes: Cache<(ShardId, ChunkRef), Vec<Block>>,
-    pub(crate) word_indexes: Cache<(ShardId, ChunkRef), Head>,
-    blocks: Cache<(ShardId, ChunkRef, u64), Vec<Row>>,
+    indexes: LruCache<(ShardId, ChunkRef), Vec<Block>>,
+    pub(crate) word_indexes: LruCache<(ShardId, ChunkRef), IndexHeader>,
+    blocks: LruCache<(ShardId, ChunkRef, u64), Vec<Row>>,
 }
 
 #[derive(Default)]
-struct Shard {
+struct ShardState {
     catalog: Arc<Catalog>,
     /// The chunk that contains `catalog`, or `None` if no catalog has been saved.
-    file: Option<ChunkRef>,
+    catalog_chunk: Option<ChunkRef>,
     /// The contents of the latest chunks, cached in memory.
     recent: BTreeMap<ChunkRef, Arc<Vec<u8>>>,
     damaged: BTreeSet<ChunkRef>,
 }
 
-impl Shard {
-    fn adopt(&mut self, file: Option<ChunkRef>, catalog: Catalog) {
+impl ShardState {
+    fn set_catalog(&mut self, file: Option<ChunkRef>, catalog: Catalog) {
         let files = catalog.files();
         self.damaged.retain(|damaged| files.binary_search(damaged).is_ok());
-        self.file = file;
+        self.catalog_chunk = file;
         self.catalog = catalog.into();
     }
 }
@@ -118,11 +118,11 @@ impl SegmentStore {
             chunks,
             shards: (1..=shards).map(|shard| (ShardId(shard), Mutex::default())).collect(),
             replicas: Arc::new(NoReplicas),
-            remotes: (1..=shards).map(|shard| (ShardId(shard), Remote::default())).collect(),
+            remotes: (1..=shards).map(|shard| (ShardId(shard), RemoteSelector::default())).collect(),
             recent_bytes_per_shard: limits.recent_bytes / u64::from(shards),
-            indexes: Cache::new(limits.cache_bytes / 4),
-            word_indexes: Cache::new(limits.cache_bytes / 8),
-            blocks: Cache::new(limits.cache_bytes / 8 * 5),
+            indexes: LruCache::new(limits.cache_bytes / 4),
+            word_indexes: LruCache::new(limits.cache_bytes / 8),
+            blocks: LruCache::new(limits.cache_bytes / 8 * 5),
         }
     }
 
@@ -132,15 +132,15 @@ impl SegmentStore {
         recovery_point: &RecoveryPoint,
         limits: MemoryLimits,
     ) -> Result<Self, HistoryError> {
-        let store = Self::new(chunks, recovery_point.shards(), limits);
+        let store = Self::new(chunks, recovery_point.channel_shard_count(), limits);
         for snapshot in recovery_point.snapshots() {
             let Some(file) = snapshot.chunks.first().filter(|first| first.is_catalog()) else { continue };
             let shard = snapshot.meta.shard;
             let bytes = recovery_point
-                .chunks(snapshot)
+                .read_startup_chunks(snapshot)
                 .map_err(|error| HistoryError::Unavailable(error.to_string()))?;
             let catalog = bytes.first().ok_or(ChunkError::Missing).and_then(|bytes| Catalog::decode(bytes));
-            store.publish(shard, *file, catalog.map_err(HistoryError::of(shard, *file))?);
+            store.publish(shard, *file, catalog.map_err(HistoryError::for_chunk(shard, *file))?);
         }
         Ok(store)
     }
@@ -152,7 +152,7 @@ impl SegmentStore {
         Self { replicas, ..self }
     }
 
-    fn shard(&self, shard: ShardId) -> MutexGuard<'_, Shard> {
+    fn lock_shard(&self, shard: ShardId) -> MutexGuard<'_, ShardState> {
         self.shards[&shard].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,21 +163,21 @@ impl SegmentStore {
     /// Returns the shard's latest catalog known to this node. The catalog is always part of a durable
     /// snapshot.
     pub fn catalog(&self, shard: ShardId) -> Arc<Catalog> {
-        Arc::clone(&self.shard(shard).catalog)
+        Arc::clone(&self.lock_shard(shard).catalog)
     }
 
     /// Makes the catalog of a saved snapshot visible to readers, unless a later catalog is already known.
     pub(crate) fn publish(&self, shard: ShardId, file: ChunkRef, catalog: Catalog) {
-        let mut known = self.shard(shard);
+        let mut known = self.lock_shard(shard);
         if catalog.index > known.catalog.index {
-            known.adopt(Some(file), catalog);
+            known.set_catalog(Some(file), catalog);
         }
     }
 
     /// Reloads the shard's latest catalog from storage and returns it. This picks up snapshots that other
     /// nodes have saved.
     pub fn reload(&self, shard: ShardId) -> Result<Arc<Catalog>, HistoryError> {
-        let known = self.shard(shard).file;
+        let known = self.lock_shard(shard).catalog_chunk;
         let mut tries = 0;
         let (file, catalog) = loop {
             let found = self.chunks.catalog(shard).and_then(|file| {
@@ -185,30 +185,35 @@ impl SegmentStore {
                 Ok((file, new.map(|new| Catalog::read(&*self.chunks, shard, &new)).transpose()?))
             });
             match found {
-                Err(ChunkError::Missing) if tries < TRIES => tries += 1,
+                Err(ChunkError::Missing) if tries < MAX_READ_RETRIES => tries += 1,
                 found => break found?,
             }
         };
-        let mut current = self.shard(shard);
+        let mut current = self.lock_shard(shard);
         // If the current catalog has changed meanwhile, another thread has loaded one that may be newer.
-        if current.file == known && file != known {
-            current.adopt(file, catalog.unwrap_or_default());
+        if current.catalog_chunk == known && file != known {
+            current.set_catalog(file, catalog.unwrap_or_default());
         }
         Ok(Arc::clone(&current.catalog))
     }
 
     /// Executes a history query. Returns either the complete page of messages or an error, never a partial
     /// page.
-    pub fn answer(&self, query: &Query) -> Result<Vec<Record>, HistoryError> {
-        self.retrying(|| query.answer(self))
+    pub fn execute_query(&self, query: &Query) -> Result<Vec<Record>, HistoryError> {
+        self.with_retries(|| query.execute(self))
     }
 
     /// Calls `read`, and retries if a compaction replaced a chunk or a read from another node failed.
-    pub(crate) fn retrying<T>(&self, read: impl Fn() -> Result<T, HistoryError>) -> Result<T, HistoryError> {
+    pub(crate) fn with_retries<T>(
+        &self,
+        read: impl Fn() -> Result<T, HistoryError>,
+    ) -> Result<T, HistoryError> {
         let mut tries = 0;
         loop {
             match read() {
-                Err(error) if tries < TRIES && self.was_replaced(&error)? => tries += 1,
+                Err(error) if tries < MAX_READ_RETRIES && self.is_retryable_or_mark_damaged(&error)? => {
+                    tries += 1
+                }
                 result => return result,
             }
         }
@@ -218,14 +223,14 @@ impl SegmentStore {
     ///
     /// A retry can succeed if compaction has replaced the chunk, or if the read failed on another node. If
     /// the unreadable chunk is still in the catalog, it is marked as damaged.
-    pub(crate) fn was_replaced(&self, error: &HistoryError) -> Result<bool, HistoryError> {
+    pub(crate) fn is_retryable_or_mark_damaged(&self, error: &HistoryError) -> Result<bool, HistoryError> {
         let HistoryError::Chunk { shard, file, error: cause } = error else {
             return Ok(matches!(error, HistoryError::Replica { .. }));
         };
         let catalog = if *cause == ChunkError::Missing { self.reload(*shard)? } else { self.catalog(*shard) };
         let mut chunks = catalog.segments.iter().flat_map(|segment| &segment.chunks);
         let Some(Chunk { extent, .. }) = chunks.find(|chunk| chunk.file == *file) else { return Ok(true) };
-        if self.shard(*shard).damaged.insert(*file) {
+        if self.lock_shard(*shard).damaged.insert(*file) {
             tracing::error!(
                 %error,
                 oldest_ms = extent.oldest_ms,
@@ -237,50 +242,50 @@ impl SegmentStore {
     }
 
     /// Returns the shard's chunks that are marked as damaged.
-    pub fn damaged(&self, shard: ShardId) -> BTreeSet<ChunkRef> {
-        self.shard(shard).damaged.clone()
+    pub fn damaged_chunks(&self, shard: ShardId) -> BTreeSet<ChunkRef> {
+        self.lock_shard(shard).damaged.clone()
     }
 
     /// Clears the damage marks of the chunks in a newly written segment. A repaired chunk can have the same
     /// name as the damaged chunk.
-    pub(crate) fn note_written(&self, shard: ShardId, segment: &Segment) {
-        self.shard(shard).damaged.retain(|file| segment.chunks.iter().all(|chunk| chunk.file != *file));
+    pub(crate) fn clear_damage_marks(&self, shard: ShardId, segment: &Segment) {
+        self.lock_shard(shard).damaged.retain(|file| segment.chunks.iter().all(|chunk| chunk.file != *file));
     }
 
     /// Reads a whole chunk from this node's storage and verifies its checksum.
     pub(crate) fn read_chunk(&self, shard: ShardId, file: ChunkRef) -> Result<Vec<u8>, HistoryError> {
         let bytes =
             self.chunks.read(shard, &file, 0..file.bytes).and_then(|bytes| verify_chunk(&file, bytes));
-        let bytes = bytes.map_err(HistoryError::of(shard, file))?;
+        let bytes = bytes.map_err(HistoryError::for_chunk(shard, file))?;
         // The chunk is intact. If it was marked as damaged, an administrator may have restored it.
-        self.shard(shard).damaged.remove(&file);
+        self.lock_shard(shard).damaged.remove(&file);
         Ok(bytes)
     }
 
     /// Returns the segments of another node that stores the given inclusive range of positions.
-    pub(crate) fn source(
+    pub(crate) fn remote_source(
         &self,
         shard: ShardId,
         positions: (Position, Position),
-    ) -> Result<Source, HistoryError> {
-        self.remotes[&shard].source(&*self.replicas, shard, positions)
+    ) -> Result<SegmentSource, HistoryError> {
+        self.remotes[&shard].select_source(&*self.replicas, shard, positions)
     }
 
     /// Reads a whole chunk from another node and verifies its checksum.
-    pub(crate) fn read_chunk_of(
+    pub(crate) fn read_remote_chunk(
         &self,
-        source: &Source,
+        source: &SegmentSource,
         shard: ShardId,
         file: ChunkRef,
     ) -> Result<Vec<u8>, HistoryError> {
         let bytes =
             source.chunks.read(shard, &file, 0..file.bytes).and_then(|bytes| verify_chunk(&file, bytes));
-        bytes.map_err(|error| self.remotes[&shard].failed(source, shard, &error))
+        bytes.map_err(|error| self.remotes[&shard].handle_read_failure(source, shard, &error))
     }
 
     /// Caches each shard's latest chunks in memory, up to the memory budget, and evicts older chunks. Stops
     /// at the first read error.
-    pub fn keep_recent(&self) {
+    pub fn cache_recent_chunks(&self) {
         for shard in self.shards() {
             let catalog = self.catalog(shard);
             let mut budget = self.recent_bytes_per_shard;
@@ -292,14 +297,14 @@ impl SegmentStore {
                 wanted.push(chunk.file);
             }
             {
-                let mut known = self.shard(shard);
+                let mut known = self.lock_shard(shard);
                 known.recent.retain(|file, _| wanted.contains(file));
                 wanted.retain(|file| !known.recent.contains_key(file) && !known.damaged.contains(file));
             }
             for file in wanted {
                 match self.read_chunk(shard, file) {
-                    Ok(bytes) => drop(self.shard(shard).recent.insert(file, bytes.into())),
-                    Err(error) => return drop(self.was_replaced(&error)),
+                    Ok(bytes) => drop(self.lock_shard(shard).recent.insert(file, bytes.into())),
+                    Err(error) => return drop(self.is_retryable_or_mark_damaged(&error)),
                 }
             }
         }
@@ -309,25 +314,30 @@ impl SegmentStore {
     /// in-memory copy of the chunk if there is one.
     pub(crate) fn reader(&self, storage: &Arc<dyn Chunks>, shard: ShardId, file: ChunkRef) -> ChunkReader {
         ChunkReader {
-            from: Arc::clone(storage),
+            storage: Arc::clone(storage),
             shard,
             file,
-            recent: self.shard(shard).recent.get(&file).cloned(),
+            cached_bytes: self.lock_shard(shard).recent.get(&file).cloned(),
         }
     }
 
-    pub(crate) fn index(&self, reader: &ChunkReader, index: Slice) -> Result<Arc<Vec<Block>>, ChunkError> {
-        self.indexes.get((reader.shard, reader.file), || {
+    pub(crate) fn load_block_index(
+        &self,
+        reader: &ChunkReader,
+        index: Slice,
+    ) -> Result<Arc<Vec<Block>>, ChunkError> {
+        self.indexes.get_or_load((reader.shard, reader.file), || {
             let blocks: Vec<Block> = index.decode_index(&reader.read(index.range())?)?;
             let bytes = blocks.capacity() * size_of::<Block>();
             Ok((blocks, bytes))
         })
     }
 
-    fn block(&self, reader: &ChunkReader, slice: Slice) -> Result<Arc<Vec<Row>>, ChunkError> {
-        self.blocks.get((reader.shard, reader.file, slice.range().start), || {
-            let rows = reader.block(slice)?;
-            let bytes = rows.iter().map(|(_, record)| ROW_BYTES + block::size(record)).sum();
+    fn load_block(&self, reader: &ChunkReader, slice: Slice) -> Result<Arc<Vec<Row>>, ChunkError> {
+        self.blocks.get_or_load((reader.shard, reader.file, slice.range().start), || {
+            let rows = reader.read_block(slice)?;
+            let bytes =
+                rows.iter().map(|(_, record)| ROW_OVERHEAD_BYTES + block::estimated_size(record)).sum();
             Ok((rows, bytes))
         })
     }
@@ -340,9 +350,9 @@ impl SegmentStore {
         mut visit: impl FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, ChunkError> {
         let reader = self.reader(from, scan.shard, chunk.file);
-        let index = self.index(&reader, chunk.index)?;
+        let index = self.load_block_index(&reader, chunk.index)?;
         for block in in_order(&index, scan.direction).filter(|block| may_match(&block.extent, scan)) {
-            let rows = self.block(&reader, block.slice)?;
+            let rows = self.load_block(&reader, block.slice)?;
             let in_conversation = in_order(&rows, scan.direction).filter(|(key, _)| *key == scan.key);
             if in_conversation.map(|(_, record)| record).try_for_each(&mut visit).is_break() {
                 return Ok(ControlFlow::Break(()));
@@ -355,7 +365,7 @@ impl SegmentStore {
     /// `last`.
     fn scan_segments(
         &self,
-        Source { chunks, catalog }: &Source,
+        SegmentSource { chunks, catalog }: &SegmentSource,
         (scan, last): (&Scan, Position),
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, HistoryError> {
@@ -369,7 +379,7 @@ impl SegmentStore {
                 in_order(&segment.chunks, scan.direction).filter(|chunk| may_match(&chunk.extent, scan))
             {
                 let visit_in_range = |record: &Record| {
-                    if segment.has(record.at) && record.at <= last {
+                    if segment.covers(record.at) && record.at <= last {
                         visit(record)
                     } else {
                         ControlFlow::Continue(())
@@ -382,7 +392,7 @@ impl SegmentStore {
                 {
                     return Ok(ControlFlow::Break(()));
                 }
-                if scanned.map_err(HistoryError::of(scan.shard, chunk.file))?.is_break() {
+                if scanned.map_err(HistoryError::for_chunk(scan.shard, chunk.file))?.is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
@@ -400,9 +410,10 @@ impl SegmentStore {
         let Some(first) = scan.first_position().filter(|first| *first <= cutoff) else {
             return Ok(ControlFlow::Continue(()));
         };
-        let scanned = self.source(scan.shard, (first, cutoff)).and_then(|source| {
+        let scanned = self.remote_source(scan.shard, (first, cutoff)).and_then(|source| {
             let scanned = self.scan_segments(&source, (scan, cutoff), visit);
-            scanned.map_err(|error| self.remotes[&scan.shard].failed(&source, scan.shard, &error))
+            scanned
+                .map_err(|error| self.remotes[&scan.shard].handle_read_failure(&source, scan.shard, &error))
         });
         #[cfg(feature = "mutations")]
         if scanned.is_err()
@@ -422,7 +433,7 @@ impl Segments for SegmentStore {
         scan: &Scan,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
-        let local = Source { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
+        let local = SegmentSource { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
         check_catalog_reaches(
             &local.catalog,
             scan.shard,

@@ -17,7 +17,7 @@ use std::{
 };
 
 use chat_history::{
-    HistoryError, MemoryLimits, Options, PendingSnapshot, SegmentStore, SnapshotWriter, Verifier,
+    HistoryError, MemoryLimits, PendingSnapshot, SegmentOptions, SegmentStore, SnapshotWriter, Verifier,
 };
 use chat_log::{
     chunks::{ChunkError, Chunks},
@@ -34,11 +34,11 @@ use room::{ClientSession, Room, expect_event, text_of};
 
 const SHARD: ShardId = ShardId(1);
 const HOUR_MS: u64 = 3_600_000;
-const OPTIONS: Options = Options {
+const OPTIONS: SegmentOptions = SegmentOptions {
     block_bytes: 300,
     chunk_bytes: 1_000,
-    small_bytes: 500,
-    quick_bytes: 3_000,
+    small_segment_bytes: 500,
+    inline_compaction_bytes: 3_000,
     purge_within: Duration::from_hours(24),
 };
 
@@ -48,29 +48,29 @@ struct Node {
     snapshots: SnapshotStore,
     store: Arc<SegmentStore>,
     writer: SnapshotWriter,
-    replicas: Arc<split::Others>,
+    replicas: Arc<split::FakeReplicas>,
 }
 
 impl Node {
-    fn on(disk: &MemoryDisk, other: Option<&Self>) -> Self {
+    fn on_disk(disk: &MemoryDisk, other: Option<&Self>) -> Self {
         let snapshots = SnapshotStore::new(Arc::new(disk.clone()));
         let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 0 };
-        let replicas = Arc::new(split::Others::of(other));
+        let replicas = Arc::new(split::FakeReplicas::new(other));
         let store = SegmentStore::new(Arc::new(snapshots.clone()), 1, limits);
-        let store = Arc::new(store.with_replicas(Arc::<split::Others>::clone(&replicas)));
+        let store = Arc::new(store.with_replicas(Arc::<split::FakeReplicas>::clone(&replicas)));
         let writer = SnapshotWriter::new(Arc::clone(&store), [].into_iter(), OPTIONS);
         Self { disk: disk.clone(), snapshots, store, writer, replicas }
     }
 
     fn new() -> Self {
-        Self::on(&MemoryDisk::new(), None)
+        Self::on_disk(&MemoryDisk::new(), None)
     }
 
     /// Saves a snapshot of the room, and returns whether the disk accepted it.
     fn save(&mut self, room: &Room) -> bool {
-        let new = self.writer.prepare(&PendingSnapshot::of_channels(room.one())).expect("the disk works");
+        let new = self.writer.prepare(&PendingSnapshot::from_channels(room.one())).expect("the disk works");
         let saved = self.snapshots.save(&new.expect("there are new entries"));
-        self.writer.saved(SHARD, &saved);
+        self.writer.finish_save(SHARD, &saved);
         saved.is_ok()
     }
 
@@ -92,54 +92,54 @@ impl Node {
 }
 
 /// A test room with two users in three channels, which records every message sent.
-struct Team {
+struct TestRoom {
     room: Room,
     node: Incarnation,
-    people: [ClientSession; 2],
+    users: [ClientSession; 2],
     channels: [ChannelId; 3],
     /// The channel, position, timestamp and text of each message sent.
-    said: Vec<(ChannelId, Position, u64, String)>,
+    sent: Vec<(ChannelId, Position, u64, String)>,
 }
 
-impl Team {
-    fn early() -> Self {
+impl TestRoom {
+    fn at_legacy_level() -> Self {
         let (mut room, node) = Room::small();
         let people = ["ann", "bob"].map(|nick| room.open(node, nick));
         let channels = ["#a", "#b", "#c"].map(|name| people.map(|person| room.join(person, name))[0]);
-        Self { room, node, people, channels, said: Vec::new() }
+        Self { room, node, users: people, channels, sent: Vec::new() }
     }
 
     fn new() -> Self {
-        let mut team = Self::early();
+        let mut team = Self::at_legacy_level();
         team.room.raise_level(team.node);
         team
     }
 
     /// Sends `count` messages across the channels. The last channel receives only a few.
-    fn talk(&mut self, count: usize) {
-        for n in self.said.len()..self.said.len() + count {
+    fn send_messages(&mut self, count: usize) {
+        for n in self.sent.len()..self.sent.len() + count {
             let channel = self.channels[if n % 41 == 0 { 2 } else { n * n % 7 % 2 }];
             let text =
                 format!("{} says {n:05} {:x}", ["ann", "bob"][n % 2], n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            let event = expect_event(self.room.send_to_channel(self.people[n % 2], channel, &text, None));
-            self.said.push((channel, event.position, event.time_ms, text));
+            let event = expect_event(self.room.send_to_channel(self.users[n % 2], channel, &text, None));
+            self.sent.push((channel, event.position, event.time_ms, text));
         }
     }
 
-    /// Proposes a `Sweep` command, saves a snapshot, and runs `steps` compaction steps. Returns whether the
+    /// Proposes a `ForceSnapshot` command, saves a snapshot, and runs `steps` compaction steps. Returns whether the
     /// snapshot was saved.
-    fn sweep(&mut self, node: &mut Node, steps: usize) -> bool {
-        self.room.propose_as_node(self.node, SHARD, Command::Common(CommonCommand::Sweep));
+    fn snapshot_and_compact(&mut self, node: &mut Node, steps: usize) -> bool {
+        self.room.propose_as_node(self.node, SHARD, Command::Common(CommonCommand::ForceSnapshot));
         let is_saved = node.save(&self.room);
         self.room.shards[0].drop_stored_messages(node.store.catalog(SHARD).through);
-        (0..steps).for_each(|_| _ = node.writer.compact());
+        (0..steps).for_each(|_| _ = node.writer.step_compaction());
         is_saved
     }
 
     fn fill(&mut self, node: &mut Node, snapshots: usize) {
         for n in 0..snapshots {
-            self.talk(5 + n * 7 % 40);
-            assert!(self.sweep(node, n % 3));
+            self.send_messages(5 + n * 7 % 40);
+            assert!(self.snapshot_and_compact(node, n % 3));
         }
     }
 
@@ -151,37 +151,37 @@ impl Team {
         limit: usize,
     ) -> Result<Vec<String>, HistoryError> {
         let query = Query::new([self.room.one().history(channel)], page, limit, u32::MAX);
-        Ok(node.store.answer(&query)?.iter().map(text_of).collect())
+        Ok(node.store.execute_query(&query)?.iter().map(text_of).collect())
     }
 
-    fn all(&self, node: &Node) -> Result<Vec<String>, HistoryError> {
+    fn read_all(&self, node: &Node) -> Result<Vec<String>, HistoryError> {
         let pages =
             self.channels.iter().map(|channel| self.page(node, *channel, Page::Latest(None), usize::MAX));
         Ok(pages.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
     fn expected(&self) -> Vec<String> {
-        let of = |channel| self.said.iter().filter(move |said| said.0 == channel).map(|said| said.3.clone());
+        let of = |channel| self.sent.iter().filter(move |said| said.0 == channel).map(|said| said.3.clone());
         self.channels.into_iter().flat_map(of).collect()
     }
 }
 
 #[test]
 fn every_page_matches_the_list_of_sent_messages() {
-    let (mut team, mut node) = (Team::early(), Node::new());
-    team.talk(100);
+    let (mut team, mut node) = (TestRoom::at_legacy_level(), Node::new());
+    team.send_messages(100);
     assert!(node.save(&team.room));
     team.room.raise_level(team.node);
     team.fill(&mut node, 60);
-    team.talk(20);
+    team.send_messages(20);
     assert!(team.room.one().tail_bytes() < 5_000, "older messages have left memory");
     assert!((2..25).contains(&node.store.catalog(SHARD).segment_count()), "segments are merged");
     assert_every_page(&team, &node);
 }
 
-fn assert_every_page(team: &Team, node: &Node) {
+fn assert_every_page(team: &TestRoom, node: &Node) {
     for channel in team.channels {
-        let said: Vec<_> = team.said.iter().filter(|said| said.0 == channel).collect();
+        let said: Vec<_> = team.sent.iter().filter(|said| said.0 == channel).collect();
         let texts = |range: std::ops::Range<usize>| said[range].iter().map(|said| said.3.clone()).collect();
         let (len, page) = (said.len(), |page| team.page(node, channel, page, 9));
         for at in (0..len).step_by(3) {
@@ -208,19 +208,19 @@ fn assert_every_page(team: &Team, node: &Node) {
 
 #[test]
 fn erased_and_expired_text_is_hidden_at_once_and_leaves_an_idle_disk_within_a_day() {
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     let settings =
         |revision, hours| Settings { revision, history_max_age_ms: hours * HOUR_MS, ..Settings::default() };
     team.room.settings(team.node, &settings(1, 48));
-    team.talk(301);
+    team.send_messages(301);
     for _ in 0..47 {
         team.room.now_ms += HOUR_MS;
-        team.sweep(&mut node, 1_000);
+        team.snapshot_and_compact(&mut node, 1_000);
     }
     team.fill(&mut node, 30);
     assert!(node.has_text("ann says 00300") && node.has_text("bob says 00301"));
 
-    let users = BTreeSet::from([team.people[1].user]);
+    let users = BTreeSet::from([team.users[1].user]);
     expect_event(team.room.propose_as_node(
         team.node,
         SHARD,
@@ -228,36 +228,36 @@ fn erased_and_expired_text_is_hidden_at_once_and_leaves_an_idle_disk_within_a_da
     ));
     team.room.now_ms += HOUR_MS;
     team.room.settings(team.node, &settings(2, 1_000));
-    team.said.drain(..301);
-    team.said.retain(|said| said.3.starts_with("ann"));
-    assert_eq!(team.all(&node), Ok(team.expected()), "a higher limit brings nothing back");
+    team.sent.drain(..301);
+    team.sent.retain(|said| said.3.starts_with("ann"));
+    assert_eq!(team.read_all(&node), Ok(team.expected()), "a higher limit brings nothing back");
 
     for _ in 0..23 {
         team.room.now_ms += HOUR_MS;
-        team.sweep(&mut node, 1_000);
-        while !node.writer.waiting_shards().is_empty() {
-            team.sweep(&mut node, 1_000);
+        team.snapshot_and_compact(&mut node, 1_000);
+        while !node.writer.shards_needing_snapshot().is_empty() {
+            team.snapshot_and_compact(&mut node, 1_000);
         }
     }
     assert!(
         !node.has_text("bob says") && !node.has_text("ann says 00300") && node.has_text("ann says 00302")
     );
-    assert_eq!(team.all(&node), Ok(team.expected()));
+    assert_eq!(team.read_all(&node), Ok(team.expected()));
 }
 
 #[test]
 fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
     const KEPT: usize = 50;
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     let settings = Settings { revision: 1, history_max_messages: KEPT as u32, ..Settings::default() };
     team.room.settings(team.node, &settings);
     for round in 0..20 {
         // Vary the offset of the oldest retained message within its block.
-        team.talk(61 + round);
-        assert!(team.sweep(&mut node, 1_000));
+        team.send_messages(61 + round);
+        assert!(team.snapshot_and_compact(&mut node, 1_000));
         for channel in team.channels {
             let said: Vec<_> =
-                team.said.iter().filter(|said| said.0 == channel).map(|said| said.3.clone()).collect();
+                team.sent.iter().filter(|said| said.0 == channel).map(|said| said.3.clone()).collect();
             let newest = said[said.len().saturating_sub(KEPT)..].to_vec();
             assert_eq!(
                 team.page(&node, channel, Page::Latest(None), usize::MAX),
@@ -272,12 +272,12 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
 #[test]
 fn damage_is_an_error_until_another_node_has_repaired_it() {
     for (is_removed, is_suspected) in [(false, false), (true, false), (false, true)] {
-        let (mut team, mut other) = (Team::new(), Node::new());
-        let mut node = Node::on(&MemoryDisk::new(), Some(&other));
+        let (mut team, mut other) = (TestRoom::new(), Node::new());
+        let mut node = Node::on_disk(&MemoryDisk::new(), Some(&other));
         for n in 0..30 {
-            team.talk(20);
+            team.send_messages(20);
             assert!(other.save(&team.room));
-            assert!(n % 4 != 1 || team.sweep(&mut node, 5));
+            assert!(n % 4 != 1 || team.snapshot_and_compact(&mut node, 5));
         }
         team.room.shards[0].drop_stored_messages(node.store.catalog(SHARD).through);
         let listed = node.store.catalog(SHARD).files()[0];
@@ -291,29 +291,32 @@ fn damage_is_an_error_until_another_node_has_repaired_it() {
 
         if is_suspected {
             // Simulates a failure to send the chunk to another node.
-            node.snapshots.suspect(SHARD, listed);
+            node.snapshots.mark_for_repair(SHARD, listed);
             Verifier::verify_suspects(&node.store);
         } else {
             let mut verifier = Verifier::default();
             while verifier.step(&node.store).is_some() {}
         }
-        assert_eq!(node.store.damaged(SHARD), BTreeSet::from([listed]));
-        let error = team.all(&node).expect_err("no page is short").to_string();
+        assert_eq!(node.store.damaged_chunks(SHARD), BTreeSet::from([listed]));
+        let error = team.read_all(&node).expect_err("no page is short").to_string();
         assert!(error.contains(&listed.name()), "{error}");
 
-        team.talk(1);
+        team.send_messages(1);
         assert!(other.save(&team.room));
         for _ in 0..4 {
-            team.sweep(&mut node, 1_000);
+            team.snapshot_and_compact(&mut node, 1_000);
         }
-        assert_eq!((team.all(&node), node.store.damaged(SHARD)), (Ok(team.expected()), BTreeSet::new()));
+        assert_eq!(
+            (team.read_all(&node), node.store.damaged_chunks(SHARD)),
+            (Ok(team.expected()), BTreeSet::new())
+        );
     }
 }
 
 /// A chunk store whose reads fail as unavailable whenever the predicate returns `true`.
-struct Flaky(SnapshotStore, Box<dyn Fn(&ChunkRef) -> bool + Send + Sync>);
+struct FlakyStore(SnapshotStore, Box<dyn Fn(&ChunkRef) -> bool + Send + Sync>);
 
-impl Chunks for Flaky {
+impl Chunks for FlakyStore {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         self.0.catalog(shard)
     }
@@ -332,25 +335,25 @@ impl Chunks for Flaky {
 
 #[test]
 fn the_latest_messages_of_every_channel_stay_readable_during_a_store_outage() {
-    let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
+    let (mut team, mut node, is_away) = (TestRoom::new(), Node::new(), Arc::new(AtomicBool::new(false)));
     let away = Arc::clone(&is_away);
-    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
+    let flaky = FlakyStore(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
     let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 12_000 };
     node.store = Arc::new(SegmentStore::new(Arc::new(flaky), 1, limits));
     node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), OPTIONS);
     for round in 0..100 {
-        team.talk(45);
-        assert!(team.sweep(&mut node, 1_000));
-        if node.writer.has_result(SHARD) {
-            assert!(team.sweep(&mut node, 0));
+        team.send_messages(45);
+        assert!(team.snapshot_and_compact(&mut node, 1_000));
+        if node.writer.is_waiting_for_snapshot(SHARD) {
+            assert!(team.snapshot_and_compact(&mut node, 0));
         }
-        node.store.keep_recent();
+        node.store.cache_recent_chunks();
         is_away.store(true, Ordering::Relaxed);
         for channel in team.channels {
-            let last = team.said.iter().rfind(|said| said.0 == channel).expect("a message").3.clone();
+            let last = team.sent.iter().rfind(|said| said.0 == channel).expect("a message").3.clone();
             assert_eq!(team.page(&node, channel, Page::Latest(None), 1), Ok(vec![last]), "in round {round}");
         }
-        assert!(round < 50 || matches!(team.all(&node), Err(HistoryError::Unavailable(_))));
+        assert!(round < 50 || matches!(team.read_all(&node), Err(HistoryError::Unavailable(_))));
         is_away.store(false, Ordering::Relaxed);
     }
     assert!(node.store.catalog(SHARD).segment_count() < 30, "older segments are still merged");
@@ -358,15 +361,15 @@ fn the_latest_messages_of_every_channel_stay_readable_during_a_store_outage() {
 
 #[test]
 fn the_newer_messages_of_an_oversized_segment_are_cached() {
-    let (mut team, mut node, is_away) = (Team::new(), Node::new(), Arc::new(AtomicBool::new(false)));
-    team.talk(3_000);
-    assert!(team.sweep(&mut node, 0));
+    let (mut team, mut node, is_away) = (TestRoom::new(), Node::new(), Arc::new(AtomicBool::new(false)));
+    team.send_messages(3_000);
+    assert!(team.snapshot_and_compact(&mut node, 0));
     let away = Arc::clone(&is_away);
-    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
+    let flaky = FlakyStore(node.snapshots.clone(), Box::new(move |_| away.load(Ordering::Relaxed)));
     let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 3_000 };
     node.store = Arc::new(SegmentStore::new(Arc::new(flaky), 1, limits));
     node.store.reload(SHARD).expect("a catalog");
-    node.store.keep_recent();
+    node.store.cache_recent_chunks();
     is_away.store(true, Ordering::Relaxed);
     assert!(
         team.channels.into_iter().any(|channel| team.page(&node, channel, Page::Latest(None), 1).is_ok())
@@ -375,85 +378,88 @@ fn the_newer_messages_of_an_oversized_segment_are_cached() {
 
 #[test]
 fn the_verifier_skips_no_chunk_during_a_store_outage() {
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     team.fill(&mut node, 10);
     node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
     let limits = MemoryLimits { cache_bytes: 0, recent_bytes: 0 };
     let is_away = AtomicBool::new(false);
-    let flaky = Flaky(node.snapshots.clone(), Box::new(move |_| is_away.fetch_not(Ordering::Relaxed)));
+    let flaky = FlakyStore(node.snapshots.clone(), Box::new(move |_| is_away.fetch_not(Ordering::Relaxed)));
     let store = SegmentStore::new(Arc::new(flaky), 1, limits);
     let files = store.reload(SHARD).expect("the first read is answered").files();
     let mut verifier = Verifier::default();
     while verifier.step(&store).is_some() {}
     assert!(files.len() > 1);
-    assert_eq!(Vec::from_iter(store.damaged(SHARD)), files);
+    assert_eq!(Vec::from_iter(store.damaged_chunks(SHARD)), files);
 }
 
 #[test]
 fn the_verifier_marks_an_unreadable_chunk_as_damaged_and_continues() {
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     team.fill(&mut node, 10);
     node.chunk_files().iter().for_each(|file| node.disk.flip_bit(file, 100));
     let files = node.store.catalog(SHARD).files();
     let (first, limits) = (files[0], MemoryLimits { cache_bytes: 0, recent_bytes: 0 });
-    let flaky = Flaky(node.snapshots.clone(), Box::new(move |chunk| *chunk == first));
+    let flaky = FlakyStore(node.snapshots.clone(), Box::new(move |chunk| *chunk == first));
     let store = SegmentStore::new(Arc::new(flaky), 1, limits);
     store.reload(SHARD).expect("read");
     let mut verifier = Verifier::default();
     assert!((0..100).any(|_| verifier.step(&store).is_none()), "it never gets to the end");
-    assert_eq!(Vec::from_iter(store.damaged(SHARD)), files);
+    assert_eq!(Vec::from_iter(store.damaged_chunks(SHARD)), files);
 }
 
 #[test]
 fn staged_segments_survive_rejected_snapshots() {
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     for _ in 0..5 {
-        team.talk(7);
-        node.writer.prepare(&PendingSnapshot::of_channels(team.room.one())).expect("the disk works");
-        node.writer.saved(SHARD, &Err(SnapshotError::Busy));
-        while node.writer.compact() {}
+        team.send_messages(7);
+        node.writer.prepare(&PendingSnapshot::from_channels(team.room.one())).expect("the disk works");
+        node.writer.finish_save(SHARD, &Err(SnapshotError::Busy));
+        while node.writer.step_compaction() {}
     }
     assert_eq!(node.chunk_files(), [""; 0], "a store would keep them for an hour");
-    assert!(team.sweep(&mut node, 0));
-    assert_eq!(team.all(&node), Ok(team.expected()));
+    assert!(team.snapshot_and_compact(&mut node, 0));
+    assert_eq!(team.read_all(&node), Ok(team.expected()));
 }
 
 #[test]
 fn a_node_with_an_old_catalog_reads_and_writes_without_harm() {
-    let (mut team, disk) = (Team::new(), MemoryDisk::new());
-    let (mut one, mut two) = (Node::on(&disk, None), Node::on(&disk, None));
+    let (mut team, disk) = (TestRoom::new(), MemoryDisk::new());
+    let (mut one, mut two) = (Node::on_disk(&disk, None), Node::on_disk(&disk, None));
     team.fill(&mut one, 10);
     let old = Query::new([team.room.one().history(team.channels[0])], Page::Latest(None), 1_000, u32::MAX);
-    let answer = one.store.answer(&old);
-    team.talk(1);
+    let answer = one.store.execute_query(&old);
+    team.send_messages(1);
     let late =
-        one.writer.prepare(&PendingSnapshot::of_channels(team.room.one())).expect("written").expect("new");
+        one.writer.prepare(&PendingSnapshot::from_channels(team.room.one())).expect("written").expect("new");
     team.fill(&mut two, 30);
     let refused = one.snapshots.save(&late);
     assert!(refused.is_err());
-    one.writer.saved(SHARD, &refused);
-    assert_eq!(one.store.answer(&old), answer, "its chunks have successors");
+    one.writer.finish_save(SHARD, &refused);
+    assert_eq!(one.store.execute_query(&old), answer, "its chunks have successors");
     team.fill(&mut one, 3);
-    assert_eq!((team.all(&one), one.store.damaged(SHARD)), (Ok(team.expected()), BTreeSet::new()));
+    assert_eq!(
+        (team.read_all(&one), one.store.damaged_chunks(SHARD)),
+        (Ok(team.expected()), BTreeSet::new())
+    );
 }
 
 #[test]
 fn a_snapshot_with_a_hole_is_never_written() {
-    let (mut team, mut node) = (Team::new(), Node::new());
+    let (mut team, mut node) = (TestRoom::new(), Node::new());
     team.fill(&mut node, 3);
-    let mut restored = Node::on(&node.disk.copy(), None);
+    let mut restored = Node::on_disk(&node.disk.copy(), None);
     team.fill(&mut node, 1);
-    team.talk(1);
-    let prepared = restored.writer.prepare(&PendingSnapshot::of_channels(team.room.one()));
+    team.send_messages(1);
+    let prepared = restored.writer.prepare(&PendingSnapshot::from_channels(team.room.one()));
     assert!(matches!(prepared, Err(HistoryError::Lost { .. })));
-    assert!(matches!(team.all(&restored), Err(HistoryError::Lost { .. })));
+    assert!(matches!(team.read_all(&restored), Err(HistoryError::Lost { .. })));
 }
 
 #[test]
 fn an_export_is_consistent_despite_concurrent_compaction() {
-    let (mut team, mut node, copy) = (Team::new(), Node::new(), Node::new());
+    let (mut team, mut node, copy) = (TestRoom::new(), Node::new(), Node::new());
     team.fill(&mut node, 20);
-    team.talk(7);
+    team.send_messages(7);
     let (shard, expected, store) = (team.room.one().clone(), team.expected(), Arc::clone(&node.store));
     let (snapshot, mut rounds) = (shard.snapshot(), 0);
     let out = |chunk: &chat_log::snapshot::NewChunk| {
@@ -464,8 +470,10 @@ fn an_export_is_consistent_despite_concurrent_compaction() {
     let retention = snapshot.retention().expect("it has segments");
     let catalog =
         chat_history::export((&store, OPTIONS), SHARD, (&snapshot, &retention), out).expect("copied");
-    copy.snapshots.save(&PendingSnapshot::of_channels(&shard).restored(Some(catalog))).expect("saved");
+    copy.snapshots
+        .save(&PendingSnapshot::from_channels(&shard).to_restored_snapshot(Some(catalog)))
+        .expect("saved");
     copy.store.reload(SHARD).expect("read");
     team.room.shards[0] = room::history::restarted(&shard);
-    assert_eq!(team.all(&copy), Ok(expected));
+    assert_eq!(team.read_all(&copy), Ok(expected));
 }

@@ -7,25 +7,25 @@ use std::time::Duration;
 /// Bounds of a retry delay. Each method implements a different backoff strategy within these bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    pub first: Duration,
-    pub last: Duration,
+    pub min_delay: Duration,
+    pub max_delay: Duration,
 }
 
 impl Backoff {
     /// Returns the delay after `failures` consecutive failures. The delay doubles with each failure, up to
     /// `max_delay`.
-    pub fn doubling(self, failures: u32) -> Duration {
+    pub fn exponential(self, failures: u32) -> Duration {
         let factor = 1u32.checked_shl(failures.saturating_sub(1));
-        let doubled = factor.and_then(|factor| self.first.checked_mul(factor));
-        doubled.map_or(self.last, |delay| delay.min(self.last))
+        let doubled = factor.and_then(|factor| self.min_delay.checked_mul(factor));
+        doubled.map_or(self.max_delay, |delay| delay.min(self.max_delay))
     }
 
     /// Returns the exponential backoff delay, reduced by a pseudo-random jitter of up to 50 %.
     ///
     /// The jitter keeps nodes that lost the same peer from all retrying at the same time.
     pub fn jittered(self, failures: u32, jitter_seed: u64) -> Duration {
-        let half = self.doubling(failures) / 2;
-        half + half.mul_f64(fraction(jitter_seed ^ u64::from(failures)))
+        let half = self.exponential(failures) / 2;
+        half + half.mul_f64(random_fraction(jitter_seed ^ u64::from(failures)))
     }
 
     /// Returns a retry delay of one twentieth of `failing_for`, clamped to `min_delay..=max_delay`.
@@ -33,13 +33,13 @@ impl Backoff {
     /// Short outages are thus retried quickly, so that users do not notice them. The minimum delay keeps many
     /// nodes from overloading a store that is slow to recover.
     pub fn proportional(self, failing_for: Duration) -> Duration {
-        (failing_for / 20).clamp(self.first, self.last)
+        (failing_for / 20).clamp(self.min_delay, self.max_delay)
     }
 }
 
 /// Returns a pseudo-random number in `0.0..1.0`, computed with the SplitMix64 finalizer. The result depends
 /// only on the seed, which keeps simulations reproducible.
-fn fraction(jitter_seed: u64) -> f64 {
+fn random_fraction(jitter_seed: u64) -> f64 {
     let mut mixed = jitter_seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -51,13 +51,14 @@ fn fraction(jitter_seed: u64) -> f64 {
 mod tests {
     use super::*;
 
-    const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), last: Duration::from_secs(1) };
+    const BACKOFF: Backoff =
+        Backoff { min_delay: Duration::from_millis(50), max_delay: Duration::from_secs(1) };
 
     #[test]
     fn backoff_doubles_up_to_the_maximum() {
         for (failures, whole_ms) in [(1, 50), (2, 100), (3, 200), (5, 800), (6, 1000), (40, 1000)] {
             let whole = Duration::from_millis(whole_ms);
-            assert_eq!(BACKOFF.doubling(failures), whole, "after {failures} failures");
+            assert_eq!(BACKOFF.exponential(failures), whole, "after {failures} failures");
             for jitter_seed in 0..100 {
                 let actual = BACKOFF.jittered(failures, jitter_seed);
                 assert!(actual >= whole / 2 && actual <= whole, "{actual:?} after {failures} failures");

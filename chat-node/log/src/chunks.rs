@@ -50,7 +50,7 @@ pub trait Chunks: Send + Sync {
 
     /// Returns and clears the set of chunks that were marked for repair because they could not be sent to a
     /// peer.
-    fn take_suspects(&self) -> BTreeSet<(ShardId, ChunkRef)> {
+    fn take_chunks_to_repair(&self) -> BTreeSet<(ShardId, ChunkRef)> {
         BTreeSet::new()
     }
 
@@ -87,17 +87,17 @@ pub trait ChunkStore: Send + Sync + 'static {
 ///
 /// Calls run on the Tokio runtime that owns the store's connections. The adapter must not be used from that
 /// runtime's threads.
-pub struct OnRuntime<S> {
+pub struct BlockingChunks<S> {
     store: Arc<S>,
     runtime: Handle,
 }
 
-impl<S: ChunkStore> OnRuntime<S> {
+impl<S: ChunkStore> BlockingChunks<S> {
     pub fn new(store: Arc<S>, runtime: Handle) -> Self {
         Self { store, runtime }
     }
 
-    fn wait<T: Send + 'static>(
+    fn block_on<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T, ChunkError>> + Send + 'static,
     ) -> Result<T, ChunkError> {
@@ -106,23 +106,23 @@ impl<S: ChunkStore> OnRuntime<S> {
     }
 }
 
-impl<S: ChunkStore> Chunks for OnRuntime<S> {
+impl<S: ChunkStore> Chunks for BlockingChunks<S> {
     fn has_space_for(&self, bytes: u64) -> bool {
         self.store.has_space_for(bytes)
     }
 
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         let store = Arc::clone(&self.store);
-        self.wait(async move { store.catalog(shard).await })
+        self.block_on(async move { store.catalog(shard).await })
     }
 
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
         let (store, chunk) = (Arc::clone(&self.store), *chunk);
-        self.wait(async move { store.read_chunk(shard, chunk, range).await })
+        self.block_on(async move { store.read_chunk(shard, chunk, range).await })
     }
 
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
         let store = Arc::clone(&self.store);
-        self.wait(async move { store.write_chunk(shard, chunk).await })
+        self.block_on(async move { store.write_chunk(shard, chunk).await })
     }
 }

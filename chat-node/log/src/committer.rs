@@ -12,10 +12,10 @@ use chat_entry::{
 
 use crate::{
     local::{CommitError, LocalLog},
-    log::{CommittedBatch, Reason, Request},
+    log::{CommittedBatch, RejectReason, Request},
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
     subscriber::SubscriberId,
-    wal::{Space, WalError},
+    wal::{SpacePolicy, WalError},
 };
 
 /// Maximum size of a request. It is far larger than any IRC line needs, and far smaller than a WAL segment.
@@ -33,9 +33,9 @@ pub struct PendingRequest {
 #[derive(Debug, Default)]
 pub struct CommitResult {
     pub committed: Option<CommittedBatch>,
-    pub refused: Vec<(PendingRequest, Reason)>,
+    pub rejected: Vec<(PendingRequest, RejectReason)>,
     /// The log's new read-only state, or `None` if the state did not change.
-    pub read_only: Option<bool>,
+    pub new_read_only: Option<bool>,
 }
 
 pub struct Committer {
@@ -57,7 +57,7 @@ impl Committer {
         &mut self.log
     }
 
-    pub fn read_only(&self) -> bool {
+    pub fn is_read_only(&self) -> bool {
         self.read_only
     }
 
@@ -73,11 +73,12 @@ impl Committer {
         let mut result = CommitResult::default();
         let requests = self.reject_invalid(requests, &mut result);
         if !self.read_only {
-            let Some(uncommitted) = self.try_commit(requests, Space::Ordinary, now_ms, &mut result)? else {
+            let Some(uncommitted) = self.try_commit(requests, SpacePolicy::Ordinary, now_ms, &mut result)?
+            else {
                 return Ok(result);
             };
             self.read_only = true;
-            result.read_only = Some(true);
+            result.new_read_only = Some(true);
             return self.commit_essential(uncommitted, now_ms, result);
         }
         self.commit_essential(requests, now_ms, result)
@@ -87,7 +88,7 @@ impl Committer {
     ///
     /// Returns the new read-only state, `Some(false)`, if the log became writable, and `None` if nothing
     /// changed.
-    pub fn probe(&mut self) -> Result<Option<bool>, WalError> {
+    pub fn probe_space(&mut self) -> Result<Option<bool>, WalError> {
         if !self.read_only {
             return Ok(None);
         }
@@ -111,9 +112,9 @@ impl Committer {
         let mut valid = Vec::with_capacity(requests.len());
         for pending in requests {
             if pending.shard.0 > shards {
-                result.refused.push((pending, Reason::NoSuchShard));
-            } else if pending.request.weight() > MAX_REQUEST_BYTES {
-                result.refused.push((pending, Reason::TooLarge));
+                result.rejected.push((pending, RejectReason::NoSuchShard));
+            } else if pending.request.estimated_bytes() > MAX_REQUEST_BYTES {
+                result.rejected.push((pending, RejectReason::TooLarge));
             } else {
                 valid.push(pending);
             }
@@ -131,9 +132,11 @@ impl Committer {
     ) -> Result<CommitResult, WalError> {
         let (essential, others): (Vec<_>, Vec<_>) =
             requests.into_iter().partition(|pending| pending.request.command.is_essential());
-        result.refused.extend(others.into_iter().map(|pending| (pending, Reason::DiskFull)));
-        if let Some(uncommitted) = self.try_commit(essential, Space::Reserved, now_ms, &mut result)? {
-            result.refused.extend(uncommitted.into_iter().map(|pending| (pending, Reason::DiskFull)));
+        result.rejected.extend(others.into_iter().map(|pending| (pending, RejectReason::DiskFull)));
+        if let Some(uncommitted) =
+            self.try_commit(essential, SpacePolicy::AllowReserved, now_ms, &mut result)?
+        {
+            result.rejected.extend(uncommitted.into_iter().map(|pending| (pending, RejectReason::DiskFull)));
         }
         Ok(result)
     }
@@ -143,7 +146,7 @@ impl Committer {
     fn try_commit(
         &mut self,
         requests: Vec<PendingRequest>,
-        space: Space,
+        space: SpacePolicy,
         now_ms: u64,
         result: &mut CommitResult,
     ) -> Result<Option<Vec<PendingRequest>>, WalError> {
@@ -156,14 +159,16 @@ impl Committer {
                         registrations.push(PendingRequest {
                             from,
                             shard,
-                            request: request_of(proposal.clone()),
+                            request: into_request(proposal.clone()),
                         });
                     }
                     batches.entry(shard).or_default().push(proposal);
                 }
                 Err(NotRegistered(request)) => {
                     let request = *request;
-                    result.refused.push((PendingRequest { from, shard, request }, Reason::NotRegistered));
+                    result
+                        .rejected
+                        .push((PendingRequest { from, shard, request }, RejectReason::NotRegistered));
                 }
             }
         }
@@ -187,7 +192,7 @@ impl Committer {
                 let mut uncommitted = registrations;
                 for shard in shards {
                     uncommitted.extend(self.producer.roll_back(shard, 1).into_iter().map(|open| {
-                        PendingRequest { from: open.from, shard, request: request_of(open.proposal) }
+                        PendingRequest { from: open.from, shard, request: into_request(open.proposal) }
                     }));
                 }
                 Ok(Some(uncommitted))
@@ -197,7 +202,7 @@ impl Committer {
     }
 }
 
-pub(crate) fn request_of(proposal: Proposal) -> Request {
+pub(crate) fn into_request(proposal: Proposal) -> Request {
     let Proposal { origin, directory_position, command, .. } = proposal;
     Request { origin, directory_position, command }
 }

@@ -16,7 +16,7 @@ use chat_entry::{
 };
 
 use crate::{
-    log::{CommittedBatch, Delivery, Log, Reason, Request, SubscribeError, Subscriber, SubscriberId},
+    log::{CommittedBatch, Delivery, Log, RejectReason, Request, SubscribeError, Subscriber, SubscriberId},
     snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotMeta},
 };
 
@@ -38,10 +38,10 @@ pub trait Factory {
 
     /// Simulates full storage, so that the log rejects client requests. Returns `false` if the factory does
     /// not support this.
-    fn fill(&mut self) -> bool;
+    fn fill_storage(&mut self) -> bool;
 
     /// Frees the storage that [`Self::fill_storage`] filled.
-    fn drain(&mut self);
+    fn free_storage(&mut self);
 }
 
 pub struct Opened<L> {
@@ -52,18 +52,18 @@ pub struct Opened<L> {
 
 /// Runs all tests, each with its own factory.
 pub fn run_all<F: Factory>(mut factory: impl FnMut() -> F) {
-    entries_come_back_in_order(&mut factory());
+    entries_are_delivered_in_order(&mut factory());
     many_producers_keep_their_order(&mut factory());
     delivered_entries_survive_a_restart(&mut factory());
     subscriptions_start_at_any_index(&mut factory());
     slow_subscribers_miss_nothing(&mut factory());
-    requests_before_registration_are_refused(&mut factory());
-    requests_to_unknown_shards_are_refused(&mut factory());
+    requests_before_registration_are_rejected(&mut factory());
+    requests_to_unknown_shards_are_rejected(&mut factory());
     a_snapshot_survives_a_restart(&mut factory());
-    a_full_log_refuses_definitely_and_recovers(&mut factory());
+    a_full_log_rejects_requests_and_recovers(&mut factory());
 }
 
-fn registered<L: Log>(log: &L) {
+fn register<L: Log>(log: &L) {
     log.set_incarnation(Incarnation(1));
 }
 
@@ -128,29 +128,29 @@ pub fn read_until<T>(
 /// Saves a snapshot and waits for the result.
 #[track_caller]
 pub fn save(log: &impl Log, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
-    in_time("the snapshot is saved or refused", log.save_snapshot(snapshot)).expect("an answer")
+    block_on_with_timeout("the snapshot is saved or refused", log.save_snapshot(snapshot)).expect("an answer")
 }
 
 /// Runs a future to completion. Panics with `description` on timeout.
 #[track_caller]
-pub(crate) fn in_time<T>(description: &str, future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on_with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     let value = runtime.block_on(async { tokio::time::timeout(TIMEOUT, future).await });
     value.unwrap_or_else(|_| panic!("timed out waiting until {description}"))
 }
 
 /// The entries that a subscriber has received, and the number of client requests in them.
-struct Seen {
+struct ReceivedEntries {
     entries: BTreeMap<ShardId, Vec<Arc<Entry>>>,
     requests: usize,
 }
 
-impl Seen {
+impl ReceivedEntries {
     fn new() -> Self {
         Self { entries: BTreeMap::new(), requests: 0 }
     }
 
-    fn take(&mut self, batch: &CommittedBatch) {
+    fn record(&mut self, batch: &CommittedBatch) {
         for (shard, entry) in batch.iter() {
             let entries = self.entries.entry(*shard).or_default();
             if let Some(last) = entries.last() {
@@ -162,25 +162,20 @@ impl Seen {
         }
     }
 
-    fn until(&mut self, requests: usize, subscriber: &mut Subscriber) {
-        self.until_complete(&format!("{requests} requests are committed"), subscriber, |seen| {
+    fn wait_for_requests(&mut self, requests: usize, subscriber: &mut Subscriber) {
+        self.wait_until(&format!("{requests} requests are committed"), subscriber, |seen| {
             seen.requests >= requests
         });
     }
 
-    fn until_complete(
-        &mut self,
-        what: &str,
-        subscriber: &mut Subscriber,
-        is_complete: impl Fn(&Self) -> bool,
-    ) {
+    fn wait_until(&mut self, what: &str, subscriber: &mut Subscriber, is_complete: impl Fn(&Self) -> bool) {
         if is_complete(self) {
             return;
         }
         read_until(subscriber, what, |delivery| {
             match delivery {
-                Delivery::Committed(batch) => self.take(batch),
-                Delivery::SnapshotWanted { .. } | Delivery::FoundByTimer | Delivery::ReadOnly(_) => {}
+                Delivery::Committed(batch) => self.record(batch),
+                Delivery::SnapshotWanted { .. } | Delivery::FoundByPolling | Delivery::ReadOnly(_) => {}
                 other => panic!("expected entries, got {other:?}"),
             }
             is_complete(self).then_some(())
@@ -188,7 +183,7 @@ impl Seen {
     }
 
     /// Returns the producer and counter of each request received for `shard`, in log order.
-    fn order(&self, shard: ShardId) -> Vec<(u64, u32)> {
+    fn request_order(&self, shard: ShardId) -> Vec<(u64, u32)> {
         let entries = self.entries.get(&shard).into_iter().flatten();
         entries
             .flat_map(|entry| &entry.proposals)
@@ -207,28 +202,28 @@ fn append_and_wait<L: Log>(
     subscriber: &mut Subscriber,
     shard: ShardId,
     numbers: std::ops::Range<u32>,
-) -> Seen {
-    let mut seen = Seen::new();
+) -> ReceivedEntries {
+    let mut seen = ReceivedEntries::new();
     for n in numbers {
         log.append(subscriber.id(), shard, vec![request(1, n, "hello")]).expect("space in the queue");
         let so_far = seen.requests;
-        seen.until(so_far + 1, subscriber);
+        seen.wait_for_requests(so_far + 1, subscriber);
     }
     seen
 }
 
-pub fn entries_come_back_in_order<F: Factory>(factory: &mut F) {
+pub fn entries_are_delivered_in_order<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut subscriber = subscribe_to_all(&log);
     for n in 0..500 {
         let shard = ShardId(1 + (n % 2) as u16);
         log.append(subscriber.id(), shard, vec![request(1, n, "hello")]).expect("space in the queue");
     }
-    let mut seen = Seen::new();
-    seen.until(500, &mut subscriber);
+    let mut seen = ReceivedEntries::new();
+    seen.wait_for_requests(500, &mut subscriber);
     for shard in [1, 2] {
-        let numbers: Vec<_> = seen.order(ShardId(shard)).into_iter().map(|(_, n)| n).collect();
+        let numbers: Vec<_> = seen.request_order(ShardId(shard)).into_iter().map(|(_, n)| n).collect();
         let expected: Vec<_> = (0..500).filter(|n| n % 2 == u32::from(shard) - 1).collect();
         assert_eq!(numbers, expected);
         let stamps: Vec<_> = seen.entries[&ShardId(shard)]
@@ -246,7 +241,7 @@ pub fn many_producers_keep_their_order<F: Factory>(factory: &mut F) {
     const PRODUCERS: u64 = 8;
     const EACH: u32 = 300;
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let log = Arc::new(log);
     let threads: Vec<_> = (1..=PRODUCERS)
         .map(|producer| {
@@ -258,9 +253,9 @@ pub fn many_producers_keep_their_order<F: Factory>(factory: &mut F) {
                     log.append(subscriber.id(), shard, vec![request(producer, n, "hi")])
                         .expect("space in the queue");
                 }
-                let mut seen = Seen::new();
-                seen.until(PRODUCERS as usize * EACH as usize, &mut subscriber);
-                [1, 2].map(|shard| seen.order(ShardId(shard)))
+                let mut seen = ReceivedEntries::new();
+                seen.wait_for_requests(PRODUCERS as usize * EACH as usize, &mut subscriber);
+                [1, 2].map(|shard| seen.request_order(ShardId(shard)))
             })
         })
         .collect();
@@ -279,15 +274,15 @@ pub fn many_producers_keep_their_order<F: Factory>(factory: &mut F) {
 
 pub fn delivered_entries_survive_a_restart<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut subscriber = subscribe_to_all(&log);
     let before = append_and_wait(&log, &mut subscriber, ShardId(1), 0..20);
     drop(subscriber);
     factory.close(log);
     let Opened { log, .. } = factory.open();
     let mut subscriber = subscribe_to_all(&log);
-    let mut after = Seen::new();
-    after.until(20, &mut subscriber);
+    let mut after = ReceivedEntries::new();
+    after.wait_for_requests(20, &mut subscriber);
     assert_eq!(after.entries, before.entries);
     // The log continues at the next index, with a new incarnation.
     log.set_incarnation(Incarnation(2));
@@ -301,7 +296,7 @@ pub fn delivered_entries_survive_a_restart<F: Factory>(factory: &mut F) {
 
 pub fn subscriptions_start_at_any_index<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut first = subscribe_to_all(&log);
     let seen = append_and_wait(&log, &mut first, ShardId(1), 0..30);
     let last = seen.last(ShardId(1));
@@ -310,8 +305,8 @@ pub fn subscriptions_start_at_any_index<F: Factory>(factory: &mut F) {
         let mut subscriber = log.subscribe([(ShardId(1), from)].into()).expect("kept");
         // One more append, so that a subscription at the end gets a delivery too.
         log.append(first.id(), ShardId(2), vec![request(2, 0, "x")]).expect("space in the queue");
-        let mut got = Seen::new();
-        got.until_complete("both shards have their entries", &mut subscriber, |got| {
+        let mut got = ReceivedEntries::new();
+        got.wait_until("both shards have their entries", &mut subscriber, |got| {
             got.entries.get(&ShardId(1)).map_or(0, Vec::len) >= (last.0 + 1 - from.0) as usize
                 && got.entries.contains_key(&ShardId(2))
         });
@@ -328,16 +323,16 @@ pub fn subscriptions_start_at_any_index<F: Factory>(factory: &mut F) {
 pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
     const REQUESTS: u32 = 4000;
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut slow = subscribe_to_all(&log);
     let mut quick = subscribe_to_all(&log);
     let text = "x".repeat(2000);
-    let mut seen = Seen::new();
+    let mut seen = ReceivedEntries::new();
     for n in 0..REQUESTS {
         log.append(quick.id(), ShardId(1), vec![request(1, n, &text)]).expect("space in the queue");
         if n % 100 == 99 {
             // The log does not wait for the subscriber that is not reading.
-            seen.until(n as usize + 1, &mut quick);
+            seen.wait_for_requests(n as usize + 1, &mut quick);
         }
     }
     // A snapshot does not remove entries that a subscriber has not received yet.
@@ -345,28 +340,28 @@ pub fn slow_subscribers_miss_nothing<F: Factory>(factory: &mut F) {
     let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position: Position(1) };
     let new = NewSnapshot::new(meta, Vec::new());
     save(&log, new).expect("stored");
-    let mut late = Seen::new();
-    late.until(REQUESTS as usize, &mut slow);
+    let mut late = ReceivedEntries::new();
+    late.wait_for_requests(REQUESTS as usize, &mut slow);
     assert_eq!(late.entries, seen.entries);
     // The subscriber is live again.
     append_and_wait(&log, &mut slow, ShardId(2), 0..5);
     factory.close(log);
 }
 
-fn refusal(subscriber: &mut Subscriber) -> (ShardId, Request, Reason) {
+fn wait_for_rejection(subscriber: &mut Subscriber) -> (ShardId, Request, RejectReason) {
     read_until(subscriber, "a request is refused", |delivery| match delivery {
-        Delivery::Refused { shard, request, reason } => Some((*shard, request.clone(), *reason)),
+        Delivery::Rejected { shard, request, reason } => Some((*shard, request.clone(), *reason)),
         _ => None,
     })
 }
 
-pub fn requests_before_registration_are_refused<F: Factory>(factory: &mut F) {
+pub fn requests_before_registration_are_rejected<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
     let mut first = subscribe_to_all(&log);
     let mut other = subscribe_to_all(&log);
     log.append(first.id(), ShardId(1), vec![request(1, 7, "early")]).expect("space in the queue");
-    let expected = (ShardId(1), request(1, 7, "early"), Reason::NotRegistered);
-    assert_eq!(refusal(&mut first), expected);
+    let expected = (ShardId(1), request(1, 7, "early"), RejectReason::NotRegistered);
+    assert_eq!(wait_for_rejection(&mut first), expected);
     let command = Command::Directory(DirectoryCommand::RegisterNode {
         member: MemberId(1),
         nonce: 5,
@@ -386,13 +381,13 @@ pub fn requests_before_registration_are_refused<F: Factory>(factory: &mut F) {
     factory.close(log);
 }
 
-pub fn requests_to_unknown_shards_are_refused<F: Factory>(factory: &mut F) {
+pub fn requests_to_unknown_shards_are_rejected<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut subscriber = subscribe_to_all(&log);
     let nowhere = ShardId(SHARDS + 1);
     log.append(subscriber.id(), nowhere, vec![request(1, 1, "x")]).expect("space in the queue");
-    assert_eq!(refusal(&mut subscriber), (nowhere, request(1, 1, "x"), Reason::NoSuchShard));
+    assert_eq!(wait_for_rejection(&mut subscriber), (nowhere, request(1, 1, "x"), RejectReason::NoSuchShard));
     // A request from an unknown subscriber does no harm.
     log.append(SubscriberId(u64::MAX), nowhere, vec![request(1, 2, "x")]).expect("space in the queue");
     append_and_wait(&log, &mut subscriber, ShardId(1), 0..1);
@@ -402,7 +397,7 @@ pub fn requests_to_unknown_shards_are_refused<F: Factory>(factory: &mut F) {
 pub fn a_snapshot_survives_a_restart<F: Factory>(factory: &mut F) {
     let Opened { log, snapshots } = factory.open();
     assert!(snapshots.is_empty());
-    registered(&log);
+    register(&log);
     let mut subscriber = subscribe_to_all(&log);
     let seen = append_and_wait(&log, &mut subscriber, ShardId(1), 0..10);
     let at = Index(seen.last(ShardId(1)).0 - 2);
@@ -413,7 +408,7 @@ pub fn a_snapshot_survives_a_restart<F: Factory>(factory: &mut F) {
         state: b"state".to_vec(),
         kept_chunks: Vec::new(),
         new_chunks: vec![chunk],
-        place: Vec::new(),
+        log_metadata: Vec::new(),
     };
     let saved = save(&log, new.clone()).expect("stored");
     assert_eq!((saved.meta, saved.chunks.len()), (meta, 1));
@@ -430,18 +425,18 @@ pub fn a_snapshot_survives_a_restart<F: Factory>(factory: &mut F) {
     assert_eq!(snapshot.chunks, saved.chunks);
     let mut subscriber =
         log.subscribe([(ShardId(1), Index(at.0 + 1))].into()).expect("later entries are kept");
-    let mut rest = Seen::new();
-    rest.until(2, &mut subscriber);
+    let mut rest = ReceivedEntries::new();
+    rest.wait_for_requests(2, &mut subscriber);
     assert_eq!(rest.entries[&ShardId(1)], seen.entries[&ShardId(1)][at.0 as usize..]);
     factory.close(log);
 }
 
-pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
+pub fn a_full_log_rejects_requests_and_recovers<F: Factory>(factory: &mut F) {
     let Opened { log, .. } = factory.open();
-    registered(&log);
+    register(&log);
     let mut subscriber = subscribe_to_all(&log);
     append_and_wait(&log, &mut subscriber, ShardId(1), 0..1);
-    if !factory.fill() {
+    if !factory.fill_storage() {
         factory.close(log);
         return;
     }
@@ -459,8 +454,8 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
                 Delivery::Committed(batch) => {
                     kept.extend(batch.iter().flat_map(|(_, entry)| entry.proposals.iter().map(|p| p.origin)));
                 }
-                Delivery::Refused { request, reason, .. } => {
-                    assert!(matches!(reason, Reason::DiskFull | Reason::StoreFull), "{reason}");
+                Delivery::Rejected { request, reason, .. } => {
+                    assert!(matches!(reason, RejectReason::DiskFull | RejectReason::StoreFull), "{reason}");
                     refused.push(request.origin);
                 }
                 Delivery::ReadOnly(now) => read_only = now.is_some(),
@@ -470,15 +465,15 @@ pub fn a_full_log_refuses_definitely_and_recovers<F: Factory>(factory: &mut F) {
         });
     }
     assert!(read_only && log.status().read_only.is_some(), "the subscribers were notified");
-    factory.drain();
+    factory.free_storage();
     read_until(&mut subscriber, "the log is writable", |delivery| {
         matches!(delivery, Delivery::ReadOnly(None)).then_some(())
     });
     append_and_wait(&log, &mut subscriber, ShardId(1), 100_000..100_001);
     // No rejected request is in the log, and the stream has no gap.
     let mut again = subscribe_to_all(&log);
-    let mut seen = Seen::new();
-    seen.until(kept.len() + 2, &mut again);
+    let mut seen = ReceivedEntries::new();
+    seen.wait_for_requests(kept.len() + 2, &mut again);
     let origins: Vec<_> = seen.entries[&ShardId(1)]
         .iter()
         .flat_map(|entry| entry.proposals.iter().map(|proposal| proposal.origin))

@@ -9,7 +9,7 @@ const MIN_DIGITS: usize = 16;
 
 /// Returns whether `file_name` is that of a WAL segment, snapshot, history chunk or history import. Temporary
 /// files of these kinds also match.
-pub fn is_data(file_name: &str) -> bool {
+pub fn is_data_file(file_name: &str) -> bool {
     let file_name = file_name.strip_suffix(TEMPORARY).unwrap_or(file_name);
     PREFIXES.iter().filter_map(|prefix| file_name.strip_prefix(prefix)).any(|numbers| {
         numbers.len() >= MIN_DIGITS && numbers.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')

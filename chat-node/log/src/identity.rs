@@ -39,7 +39,7 @@ pub struct ClusterId(pub u64);
 
 impl ClusterId {
     /// Returns the ID for a newly bootstrapped cluster.
-    pub fn first(random: u64) -> Self {
+    pub fn for_bootstrap(random: u64) -> Self {
         Self(random & u64::from(u32::MAX))
     }
 
@@ -78,16 +78,16 @@ pub enum IdentityError {
         "{location} belongs to the room {found:?}, but this node is configured for {wanted:?}: keep the name \
          {found:?}, or start with an empty data directory. To continue under another name, restore a backup of the room"
     )]
-    OtherRoom { location: String, found: String, wanted: String },
+    RoomMismatch { location: String, found: String, wanted: String },
     #[error(
         "{location} has {found} shards, but {wanted} are configured. The number of shards is fixed: configure \
          {found}, or start with an empty data directory"
     )]
-    OtherShards { location: String, found: u16, wanted: u16 },
+    ShardCountMismatch { location: String, found: u16, wanted: u16 },
     #[error("{location} belongs to a Raft cluster: configure log.raft, or another data directory")]
-    OfCluster { location: String },
+    BelongsToCluster { location: String },
     #[error("a room name must have 1 to {MAX_ROOM_BYTES} bytes and no line break")]
-    RoomName,
+    InvalidRoomName,
     #[error("a room must have at least one shard")]
     NoShards,
 }
@@ -132,9 +132,9 @@ impl Identity {
     }
 
     /// Returns an error if the room name or the number of shards is invalid.
-    pub fn check(&self) -> Result<(), IdentityError> {
+    pub fn validate(&self) -> Result<(), IdentityError> {
         if self.room.is_empty() || self.room.len() > MAX_ROOM_BYTES || self.room.contains(['\n', '\r']) {
-            return Err(IdentityError::RoomName);
+            return Err(IdentityError::InvalidRoomName);
         }
         if self.shards == 0 {
             return Err(IdentityError::NoShards);
@@ -148,11 +148,11 @@ impl Identity {
     pub fn check_against(&self, configured: &Self, disk: &dyn Disk) -> Result<(), IdentityError> {
         if self.room != configured.room {
             let (found, wanted) = (self.room.clone(), configured.room.clone());
-            return Err(IdentityError::OtherRoom { location: disk.location(), found, wanted });
+            return Err(IdentityError::RoomMismatch { location: disk.location(), found, wanted });
         }
         if self.shards != configured.shards {
             let (found, wanted) = (self.shards, configured.shards);
-            return Err(IdentityError::OtherShards { location: disk.location(), found, wanted });
+            return Err(IdentityError::ShardCountMismatch { location: disk.location(), found, wanted });
         }
         Ok(())
     }

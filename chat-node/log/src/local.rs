@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use chat_entry::{
-    entry::{DecodeError, Entry, MAX_LINEAGE_BYTES, Proposal, lineage_begun},
+    entry::{DecodeError, Entry, MAX_LINEAGE_ENTRY_BYTES, Proposal, find_new_lineage},
     ids::{Index, Lineage, ShardId},
 };
 
@@ -13,15 +13,15 @@ use crate::{
     disk::{DirectoryLock, Disk},
     identity::{Identity, IdentityError},
     log::{ShardLogStatus, SubscribeError},
-    snapshot::{Loaded, NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
+    snapshot::{LoadedSnapshot, NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
     wal::{
-        AppendError, Batch, Cursor, Expect, Kind, OwnedRecord, Reader, RecoveryReport, Space, Wal, WalError,
-        WalOptions,
+        AppendError, Batch, Cursor, OpenMode, OwnedRecord, Reader, RecordKind, RecoveryReport, SpacePolicy,
+        Wal, WalError, WalOptions,
     },
 };
 
 /// The Raft term recorded for all entries of a single-node log. A Raft log starts at a higher term.
-const TERM: u64 = 0;
+const LOCAL_TERM: u64 = 0;
 
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
@@ -40,7 +40,7 @@ impl LocalOptions {
         Self { identity, segment_bytes, disk_reserve_bytes, essential_reserve_bytes }
     }
 
-    fn wal(&self, log_id: u64) -> WalOptions {
+    fn wal_options(&self, log_id: u64) -> WalOptions {
         WalOptions {
             log_id,
             segment_bytes: self.segment_bytes,
@@ -60,7 +60,7 @@ pub struct LocalLog {
     /// may have been lost.
     lineages: BTreeMap<ShardId, Lineage>,
     /// Size of the last batch that was rejected because the disk was full.
-    refused_bytes: u64,
+    rejected_batch_bytes: u64,
     _lock: Box<dyn DirectoryLock>,
 }
 
@@ -106,7 +106,7 @@ pub enum OpenError {
         "the snapshot of shard {shard} covers entries up to {snapshot}, but the log ends at {last}: its end was lost. \
          Restore the data directory from a backup, or remove it and let the node join as a new member"
     )]
-    LostEnd { shard: ShardId, snapshot: Index, last: Index },
+    LogEndsBeforeSnapshot { shard: ShardId, snapshot: Index, last: Index },
     #[error("the log holds entries of shard {shard}, but the room has only {shards} shards")]
     UnknownShard { shard: ShardId, shards: u16 },
 }
@@ -139,27 +139,27 @@ impl LocalLog {
             io::ErrorKind::WouldBlock => OpenError::InUse { location: location.clone() },
             _ => OpenError::Lock { location: location.clone(), source },
         })?;
-        options.identity.check()?;
+        options.identity.validate()?;
         let (identity, expect) = match Identity::read(&*disk)? {
             Some(found) => {
                 found.check_against(&options.identity, &*disk)?;
                 if found.cluster.is_some() {
-                    return Err(IdentityError::OfCluster { location }.into());
+                    return Err(IdentityError::BelongsToCluster { location }.into());
                 }
-                (found, Expect::Log)
+                (found, OpenMode::Existing)
             }
-            None => (options.identity.clone(), Expect::Nothing),
+            None => (options.identity.clone(), OpenMode::Create),
         };
         let snapshots = SnapshotStore::new(Arc::clone(&disk));
-        if expect == Expect::Nothing {
-            snapshots.reject_foreign_snapshots()?;
+        if expect == OpenMode::Create {
+            snapshots.ensure_no_snapshots()?;
         }
-        let (wal, report) = Wal::open(Arc::clone(&disk), options.wal(identity.member.0), expect)?;
-        if expect == Expect::Nothing {
+        let (wal, report) = Wal::open(Arc::clone(&disk), options.wal_options(identity.member.0), expect)?;
+        if expect == OpenMode::Create {
             // The identity is written last, so that a data directory with an identity always has a log.
             identity.write(&*disk)?;
         }
-        snapshots.remove_leftovers()?;
+        snapshots.remove_temporary_files()?;
         let mut log = Self {
             disk,
             identity,
@@ -167,7 +167,7 @@ impl LocalLog {
             batch: Batch::default(),
             snapshots,
             lineages: BTreeMap::new(),
-            refused_bytes: 0,
+            rejected_batch_bytes: 0,
             _lock: lock,
         };
         let recovered = log.recover(report)?;
@@ -183,8 +183,8 @@ impl LocalLog {
         let mut skipped_snapshots = Vec::new();
         for shard in self.shards() {
             let loaded = self.snapshots.load(shard)?;
-            self.check_covered(shard, loaded.as_ref())?;
-            if let Some(Loaded { snapshot, skipped_snapshots: damaged }) = &loaded
+            self.check_no_gap(shard, loaded.as_ref())?;
+            if let Some(LoadedSnapshot { snapshot, skipped_snapshots: damaged }) = &loaded
                 && !damaged.is_empty()
             {
                 self.snapshots.remove_newer(shard, snapshot.meta.index)?;
@@ -199,7 +199,7 @@ impl LocalLog {
         }
         // The mark record proves where the log ends, so that later corruption is not mistaken for a torn
         // write.
-        match self.wal.mark() {
+        match self.wal.write_mark() {
             Ok(()) | Err(AppendError::Full) => {}
             Err(AppendError::Fatal(error)) => return Err(error.into()),
         }
@@ -217,7 +217,7 @@ impl LocalLog {
     }
 
     /// Checks that there is no gap between a shard's snapshot and its log.
-    fn check_covered(&self, shard: ShardId, loaded: Option<&Loaded>) -> Result<(), OpenError> {
+    fn check_no_gap(&self, shard: ShardId, loaded: Option<&LoadedSnapshot>) -> Result<(), OpenError> {
         let snapshot = loaded.map_or(Index(0), |loaded| loaded.snapshot.meta.index);
         let Some((oldest, last)) =
             self.wal.group(shard.0).and_then(|group| Some((Index(group.first?), Index(group.last))))
@@ -239,7 +239,7 @@ impl LocalLog {
             return Err(OpenError::Gap { shard, oldest, snapshot, damaged });
         }
         if last < snapshot {
-            return Err(OpenError::LostEnd { shard, snapshot, last });
+            return Err(OpenError::LogEndsBeforeSnapshot { shard, snapshot, last });
         }
         Ok(())
     }
@@ -251,7 +251,7 @@ impl LocalLog {
     pub fn commit(
         &mut self,
         batches: Vec<(ShardId, Vec<Proposal>)>,
-        space: Space,
+        space: SpacePolicy,
         now_ms: u64,
     ) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         #[cfg(feature = "mutations")]
@@ -263,10 +263,10 @@ impl LocalLog {
         let mut entries = Vec::with_capacity(batches.len());
         for (shard, proposals) in batches {
             assert!(shard.0 <= self.identity.shards, "shard {shard} must be checked by the caller");
-            let index = next.entry(shard).or_insert_with(|| self.last(shard).0);
+            let index = next.entry(shard).or_insert_with(|| self.last_index(shard).0);
             *index += 1;
             let entry = Entry { index: Index(*index), time_ms: now_ms, proposals };
-            self.batch.push(shard.0, Kind::Entry, TERM, *index, |out| entry.encode(out));
+            self.batch.push(shard.0, RecordKind::Entry, LOCAL_TERM, *index, |out| entry.encode(out));
             entries.push((shard, Arc::new(entry)));
         }
         #[cfg(feature = "mutations")]
@@ -275,7 +275,7 @@ impl LocalLog {
         }
         let result = self.wal.append(&mut self.batch, space);
         if matches!(result, Err(AppendError::Full)) {
-            self.refused_bytes = self.batch.len() as u64;
+            self.rejected_batch_bytes = self.batch.len() as u64;
         }
         result?;
         Ok(entries)
@@ -285,12 +285,12 @@ impl LocalLog {
     ///
     /// Call this once after opening the log. The disk may have been restored from a backup, which cannot be
     /// detected. The new lineage keeps new events from being mistaken for the lost ones.
-    pub fn begin_lineages(&mut self, now_ms: u64) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
+    pub fn start_new_lineages(&mut self, now_ms: u64) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         self.read_lineages().map_err(CommitError::Fatal)?;
-        let used = self.lineages.iter().filter(|(shard, _)| self.last(**shard) > Index(0));
-        let begun = |lineage: &Lineage| vec![Proposal::begins_lineage(lineage.next(now_ms))];
+        let used = self.lineages.iter().filter(|(shard, _)| self.last_index(**shard) > Index(0));
+        let begun = |lineage: &Lineage| vec![Proposal::begin_lineage(lineage.next(now_ms))];
         let batches = used.map(|(shard, lineage)| (*shard, begun(lineage))).collect();
-        self.commit(batches, Space::Reserved, now_ms)
+        self.commit(batches, SpacePolicy::AllowReserved, now_ms)
     }
 
     /// Scans the WAL for entries that start a lineage (epoch), and records the latest lineage of each shard.
@@ -298,10 +298,10 @@ impl LocalLog {
         for record in self.wal.reader(self.wal.start()) {
             let record = record?;
             // An entry that starts a lineage is small, so larger entries need not be decoded.
-            if record.kind == Kind::Entry
-                && record.payload.len() <= MAX_LINEAGE_BYTES
+            if record.kind == RecordKind::Entry
+                && record.payload.len() <= MAX_LINEAGE_ENTRY_BYTES
                 && let Some(begun) =
-                    Entry::decode(&record.payload).ok().and_then(|entry| lineage_begun(&entry.proposals))
+                    Entry::decode(&record.payload).ok().and_then(|entry| find_new_lineage(&entry.proposals))
             {
                 let last = self.lineages.entry(ShardId(record.group)).or_default();
                 *last = begun.max(*last);
@@ -312,14 +312,14 @@ impl LocalLog {
 
     /// Checks whether the disk has space again for the most recently rejected batch.
     pub fn probe_space(&mut self) -> Result<(), CommitError> {
-        Ok(self.wal.probe_space(self.refused_bytes)?)
+        Ok(self.wal.probe_space(self.rejected_batch_bytes)?)
     }
 
     /// Appends a mark record, which proves to recovery that all earlier records were fsynced.
     ///
     /// Called when the log is idle and at graceful shutdown. A full disk is not an error.
-    pub fn mark(&mut self) -> Result<(), CommitError> {
-        match self.wal.mark() {
+    pub fn write_mark(&mut self) -> Result<(), CommitError> {
+        match self.wal.write_mark() {
             Err(AppendError::Full) | Ok(()) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -336,7 +336,7 @@ impl LocalLog {
     /// Checks that a snapshot does not go beyond the end of this log.
     pub fn check_snapshot(&self, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
         let (shard, given) = (snapshot.meta.shard, snapshot.meta.index);
-        let last = self.last(shard);
+        let last = self.last_index(shard);
         if given > last {
             return Err(SnapshotError::BeyondEnd { shard, given, last });
         }
@@ -383,7 +383,7 @@ impl LocalLog {
                 return Err(SubscribeError::BeyondEnd { shard, wanted, last: status.last });
             }
             if wanted <= status.last {
-                cursor = cursor.min(self.wal.cursor_of(shard.0, wanted.0));
+                cursor = cursor.min(self.wal.cursor_for_entry(shard.0, wanted.0));
             }
             after.insert(shard, Index(wanted.0 - 1));
         }
@@ -405,8 +405,8 @@ impl LocalLog {
         self.wal.start().sequence
     }
 
-    pub fn segments(&self) -> usize {
-        self.wal.segments()
+    pub fn segment_count(&self) -> usize {
+        self.wal.segment_count()
     }
 
     pub fn bytes(&self) -> u64 {
@@ -414,7 +414,7 @@ impl LocalLog {
     }
 
     /// Returns the encoded size of the most recent batch, in bytes.
-    pub fn batch_bytes(&self) -> usize {
+    pub fn last_batch_bytes(&self) -> usize {
         self.batch.len()
     }
 
@@ -431,7 +431,7 @@ impl LocalLog {
     }
 
     /// Returns the index of the shard's last entry, or 0 if the shard is empty.
-    pub fn last(&self, shard: ShardId) -> Index {
+    pub fn last_index(&self, shard: ShardId) -> Index {
         Index(self.wal.group(shard.0).map_or(0, |group| group.last))
     }
 
@@ -487,7 +487,7 @@ impl Iterator for Entries {
             };
             let shard = ShardId(record.group);
             let after = self.after.entry(shard).or_default();
-            if record.kind == Kind::Entry && record.index > after.0 {
+            if record.kind == RecordKind::Entry && record.index > after.0 {
                 *after = Index(record.index);
                 return Some(decode(shard, &record));
             }

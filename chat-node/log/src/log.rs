@@ -57,8 +57,8 @@ pub trait Log: Send + Sync {
     ///
     /// Unlike [`Self::status`], this includes entries that this node has not been notified of, provided that
     /// the store responds.
-    fn ends(&self) -> BoxFuture<'_, Vec<Index>> {
-        Box::pin(async { self.status().ends() })
+    fn last_indexes(&self) -> BoxFuture<'_, Vec<Index>> {
+        Box::pin(async { self.status().last_indexes() })
     }
 
     /// Sets the node's incarnation, the ID that this run of the process received when it registered.
@@ -88,12 +88,12 @@ pub trait Log: Send + Sync {
 
     /// Returns whether this node is currently responsible for writing snapshots. Other nodes are still
     /// allowed to save snapshots.
-    fn writes_snapshots(&self) -> bool {
+    fn is_snapshot_writer(&self) -> bool {
         true
     }
 
     /// Returns whether the node should snapshot all shards before it shuts down, to speed up its next start.
-    fn wants_last_snapshots(&self) -> bool {
+    fn should_snapshot_on_shutdown(&self) -> bool {
         true
     }
 }
@@ -108,9 +108,9 @@ pub enum Delivery {
     Committed(CommittedBatch),
     /// The entries in the next delivery were found by periodic polling, without a notification from the
     /// writer.
-    FoundByTimer,
+    FoundByPolling,
     /// The request was rejected and will never be committed. Sent only to the subscriber that appended it.
-    Refused { shard: ShardId, request: Request, reason: Reason },
+    Rejected { shard: ShardId, request: Request, reason: RejectReason },
     /// The outcome of the request is unknown, and may stay unknown for a long time.
     ///
     /// The log keeps resending the request, which is eventually delivered in an entry. Sent once, and only to
@@ -118,7 +118,7 @@ pub enum Delivery {
     InDoubt { shard: ShardId, request: Request },
     /// The log became read-only for the given reason, or writable again (`None`). A log is initially
     /// writable.
-    ReadOnly(Option<Reason>),
+    ReadOnly(Option<RejectReason>),
     /// The log needs a snapshot of this shard to free space.
     ///
     /// Sent to every subscriber. The subscriber that owns the shard's state responds by calling
@@ -130,7 +130,7 @@ pub enum Delivery {
 
 /// The reason why the log rejected a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Reason {
+pub enum RejectReason {
     #[error("the disk is full: free some space, or give the node a larger volume")]
     DiskFull,
     #[error("the store of this room is full: give it more memory, or keep less history")]
@@ -156,8 +156,8 @@ pub enum Reason {
     Stopping,
 }
 
-impl Reason {
-    pub fn is_lack_of_space(self) -> bool {
+impl RejectReason {
+    pub fn is_out_of_space(self) -> bool {
         matches!(self, Self::DiskFull | Self::StoreFull)
     }
 }
@@ -195,7 +195,7 @@ pub struct LogStatus {
     pub bytes: u64,
     /// The shard that needs a snapshot before the oldest log file can be removed, if any.
     pub compaction_blocked_by: Option<ShardId>,
-    pub read_only: Option<Reason>,
+    pub read_only: Option<RejectReason>,
     /// Whether the disk is nearly full. Set only by logs that cannot accept any write once the disk is full.
     pub is_short_of_space: bool,
     pub leadership: Leadership,
@@ -206,12 +206,12 @@ pub struct LogStatus {
     /// Number of committed proposals.
     pub proposals: u64,
     /// Number of requests waiting in the append queue.
-    pub waiting: usize,
+    pub queued_requests: usize,
     pub fatal: Option<Arc<str>>,
 }
 
 impl LogStatus {
-    pub(crate) fn ends(&self) -> Vec<Index> {
+    pub(crate) fn last_indexes(&self) -> Vec<Index> {
         self.shards.values().map(|shard| shard.last).collect()
     }
 }

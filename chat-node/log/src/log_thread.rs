@@ -24,7 +24,7 @@ use crate::{
     local::LocalLog,
     log::{AppendError, Durability, Leadership, Log, LogStatus, Request, SubscribeError},
     log_thread::{
-        queue::{Item, Queue},
+        queue::{Queue, QueueItem},
         storage::Storage,
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
@@ -35,35 +35,35 @@ mod queue;
 mod storage;
 
 /// Maximum number of snapshots waiting to be written.
-const SNAPSHOT_QUEUE: usize = 8;
+const MAX_QUEUED_SNAPSHOTS: usize = 8;
 
 /// Limits and intervals of a [`LocalLogHandle`].
 #[derive(Clone, Debug)]
 pub struct HandleOptions {
     /// Maximum number of requests in the append queue.
-    pub queue_requests: usize,
-    pub queue_bytes: usize,
+    pub max_queued_requests: usize,
+    pub max_queued_bytes: usize,
     /// Maximum total size of the requests in one batch, in bytes.
-    pub batch_bytes: usize,
+    pub max_batch_bytes: usize,
     /// Maximum size of the entries buffered for a subscriber, in bytes. A subscriber that lags further
     /// catches up from disk.
     pub subscriber_buffer_bytes: usize,
     /// Idle time after which a mark record is appended. The record proves to recovery that all earlier
     /// records were fsynced.
-    pub mark_after: Duration,
+    pub idle_mark_delay: Duration,
     /// Interval between checks for free space while the disk is full.
-    pub probe_every: Duration,
+    pub space_probe_interval: Duration,
 }
 
 impl Default for HandleOptions {
     fn default() -> Self {
         Self {
-            queue_requests: 64 << 10,
-            queue_bytes: 16 << 20,
-            batch_bytes: 4 << 20,
+            max_queued_requests: 64 << 10,
+            max_queued_bytes: 16 << 20,
+            max_batch_bytes: 4 << 20,
             subscriber_buffer_bytes: 8 << 20,
-            mark_after: Duration::from_millis(200),
-            probe_every: Duration::from_secs(1),
+            idle_mark_delay: Duration::from_millis(200),
+            space_probe_interval: Duration::from_secs(1),
         }
     }
 }
@@ -116,13 +116,13 @@ impl LocalLogHandle {
         };
         let store = log.snapshots().clone();
         let shared = Arc::new(Shared {
-            queue: Queue::new(options.queue_requests, options.queue_bytes),
+            queue: Queue::new(options.max_queued_requests, options.max_queued_bytes),
             status: Mutex::new(status),
         });
         let storage =
             Storage::new(Arc::clone(&shared), Committer::new(log), clock, options.clone(), on_fatal);
         let storage = std::thread::Builder::new().name("storage".to_owned()).spawn(move || storage.run())?;
-        let (jobs, receiver) = mpsc::sync_channel(SNAPSHOT_QUEUE);
+        let (jobs, receiver) = mpsc::sync_channel(MAX_QUEUED_SNAPSHOTS);
         let (writer_store, writer_shared) = (store.clone(), Arc::clone(&shared));
         let writer = std::thread::Builder::new()
             .name("snapshots".to_owned())
@@ -161,20 +161,20 @@ impl Log for LocalLogHandle {
     /// On a healthy disk this takes at most one fsync. Call it before the workers start.
     fn subscribe(&self, from: BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError> {
         let (answer, result) = mpsc::sync_channel(1);
-        if !self.shared.queue.push(Item::Subscribe { from, answer }) {
+        if !self.shared.queue.push(QueueItem::Subscribe { from, reply: answer }) {
             return Err(SubscribeError::Stopped);
         }
         result.recv().unwrap_or(Err(SubscribeError::Stopped))
     }
 
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError> {
-        let bytes = requests.iter().map(Request::weight).sum();
+        let bytes = requests.iter().map(Request::estimated_bytes).sum();
         self.shared.queue.enqueue(from, shard, requests, bytes)
     }
 
     fn set_incarnation(&self, incarnation: Incarnation) {
         // If the log has stopped, no request will need the incarnation.
-        self.shared.queue.push(Item::SetIncarnation(incarnation));
+        self.shared.queue.push(QueueItem::SetIncarnation(incarnation));
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
@@ -201,7 +201,7 @@ impl Log for LocalLogHandle {
 
     fn status(&self) -> LogStatus {
         let mut status = self.shared.status().clone();
-        status.waiting = self.shared.queue.waiting();
+        status.queued_requests = self.shared.queue.request_count();
         status
     }
 
@@ -236,7 +236,7 @@ fn write_snapshots(store: &SnapshotStore, shared: &Shared, jobs: &mpsc::Receiver
             Ok(saved) => {
                 // If the log has stopped, the reply channel is dropped with the item, which notifies the
                 // caller.
-                shared.queue.push(Item::Compact { saved, answer });
+                shared.queue.push(QueueItem::Compact { saved, reply: answer });
             }
             Err(error) => {
                 let _ = answer.send(Err(error));

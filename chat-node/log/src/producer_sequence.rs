@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use chat_entry::{
-    entry::{Proposal, Stamp},
+    entry::{ProducerStamp, Proposal},
     ids::{Incarnation, ShardId},
 };
 
@@ -22,7 +22,7 @@ pub struct Producer {
 
 #[derive(Debug)]
 struct Stream {
-    next: u64,
+    next_sequence: u64,
     /// Uncommitted proposals, oldest first. Their sequence numbers are consecutive and end at
     /// `next_sequence - 1`.
     in_flight: VecDeque<InFlight>,
@@ -30,7 +30,7 @@ struct Stream {
 
 impl Default for Stream {
     fn default() -> Self {
-        Self { next: 1, in_flight: VecDeque::new() }
+        Self { next_sequence: 1, in_flight: VecDeque::new() }
     }
 }
 
@@ -48,7 +48,7 @@ pub struct NotRegistered(pub Box<Request>);
 
 /// Placeholder producer ID and sequence number for a node's registration, which is proposed before the node
 /// has an ID. The registration is identified by its nonce instead.
-pub const NO_STAMP: Stamp = Stamp { incarnation: Incarnation(0), sequence: 0 };
+pub const NO_STAMP: ProducerStamp = ProducerStamp { incarnation: Incarnation(0), sequence: 0 };
 
 impl Producer {
     pub fn new() -> Self {
@@ -94,9 +94,9 @@ impl Producer {
             return Err(NotRegistered(Box::new(Request { origin, directory_position, command })));
         };
         let stream = self.streams.entry(shard).or_default();
-        let producer = Stamp { incarnation, sequence: stream.next };
+        let producer = ProducerStamp { incarnation, sequence: stream.next_sequence };
         let proposal = Proposal { producer, origin, directory_position, command };
-        stream.next += 1;
+        stream.next_sequence += 1;
         stream.in_flight.push_back(InFlight { from, proposal: proposal.clone() });
         Ok(proposal)
     }
@@ -105,7 +105,7 @@ impl Producer {
     ///
     /// The earlier proposals are committed because the log accepts sequence numbers only in order. Proposals
     /// of other nodes and of earlier runs of this node are ignored.
-    pub fn mark_committed(&mut self, shard: ShardId, stamp: Stamp) {
+    pub fn mark_committed(&mut self, shard: ShardId, stamp: ProducerStamp) {
         if Some(stamp.incarnation) != self.incarnation {
             return;
         }
@@ -125,7 +125,7 @@ impl Producer {
         let keep = stream.in_flight.partition_point(|open| open.proposal.producer.sequence < sequence);
         let removed: Vec<_> = stream.in_flight.split_off(keep).into();
         if let Some(first) = removed.first() {
-            stream.next = first.proposal.producer.sequence;
+            stream.next_sequence = first.proposal.producer.sequence;
         }
         removed
     }
@@ -134,11 +134,11 @@ impl Producer {
     ///
     /// All of them must be resent after an append with an unknown outcome, or after the shard reported a
     /// sequence gap. Duplicates are harmless, but gaps are not.
-    pub fn resend(&self, shard: ShardId) -> impl Iterator<Item = &InFlight> {
+    pub fn proposals_to_resend(&self, shard: ShardId) -> impl Iterator<Item = &InFlight> {
         self.streams.get(&shard).into_iter().flat_map(|stream| &stream.in_flight)
     }
 
-    pub fn in_flight(&self, shard: ShardId) -> usize {
+    pub fn in_flight_count(&self, shard: ShardId) -> usize {
         self.streams.get(&shard).map_or(0, |stream| stream.in_flight.len())
     }
 }
@@ -194,7 +194,7 @@ mod tests {
         let registration = Request { origin: None, directory_position: Position(0), command };
         let proposal = producer.stamp(ShardId(0), SUBSCRIBER, registration).expect("needs no incarnation");
         assert_eq!(proposal.producer, NO_STAMP);
-        assert_eq!(producer.in_flight(ShardId(0)), 0);
+        assert_eq!(producer.in_flight_count(ShardId(0)), 0);
     }
 
     #[test]
@@ -203,10 +203,11 @@ mod tests {
         for n in 0..4 {
             stamp(&mut producer, SHARD, n);
         }
-        producer.mark_committed(SHARD, Stamp { incarnation: Incarnation(4), sequence: 4 });
-        assert_eq!(producer.in_flight(SHARD), 4, "the stamp of another incarnation settles nothing");
-        producer.mark_committed(SHARD, Stamp { incarnation: Incarnation(5), sequence: 3 });
-        let open: Vec<_> = producer.resend(SHARD).map(|open| open.proposal.producer.sequence).collect();
+        producer.mark_committed(SHARD, ProducerStamp { incarnation: Incarnation(4), sequence: 4 });
+        assert_eq!(producer.in_flight_count(SHARD), 4, "the stamp of another incarnation settles nothing");
+        producer.mark_committed(SHARD, ProducerStamp { incarnation: Incarnation(5), sequence: 3 });
+        let open: Vec<_> =
+            producer.proposals_to_resend(SHARD).map(|open| open.proposal.producer.sequence).collect();
         assert_eq!(open, [4]);
     }
 
@@ -216,9 +217,9 @@ mod tests {
         for n in 0..3 {
             stamp(&mut producer, SHARD, n);
         }
-        producer.mark_committed(SHARD, Stamp { incarnation: Incarnation(5), sequence: 1 });
+        producer.mark_committed(SHARD, ProducerStamp { incarnation: Incarnation(5), sequence: 1 });
         let again: Vec<_> = producer
-            .resend(SHARD)
+            .proposals_to_resend(SHARD)
             .map(|open| (open.proposal.producer.sequence, open.proposal.directory_position.0))
             .collect();
         assert_eq!(again, [(2, 1), (3, 2)]);
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn sequences_of_refused_requests_are_reused() {
+    fn sequences_of_rejected_requests_are_reused() {
         let mut producer = registered();
         for n in 0..3 {
             stamp(&mut producer, SHARD, n);
@@ -244,10 +245,10 @@ mod tests {
         let mut producer = registered();
         stamp(&mut producer, SHARD, 0);
         assert!(producer.set_incarnation(Incarnation(5)).is_empty(), "the same incarnation continues");
-        assert_eq!(producer.in_flight(SHARD), 1);
+        assert_eq!(producer.in_flight_count(SHARD), 1);
         let open = producer.set_incarnation(Incarnation(8));
         assert_eq!(open.len(), 1);
-        assert_eq!(open[0].1.proposal.producer, Stamp { incarnation: Incarnation(5), sequence: 1 });
+        assert_eq!(open[0].1.proposal.producer, ProducerStamp { incarnation: Incarnation(5), sequence: 1 });
         assert_eq!(stamp(&mut producer, SHARD, 0), 1);
     }
 }

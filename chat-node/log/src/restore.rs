@@ -6,43 +6,43 @@
 use std::{io, sync::Arc, time::Duration};
 
 use chat_entry::{
-    entry::{Entry, Proposal, lineage_begun},
+    entry::{Entry, Proposal, find_new_lineage},
     ids::{Index, Lineage, ShardId},
 };
 use tokio::{sync::mpsc, time};
 
 use crate::{
     chunks::{ChunkError, ChunkStore, Chunks},
-    data_files::is_data,
+    data_files::is_data_file,
     disk::Disk,
     identity::{Identity, IdentityError},
     shared::{
-        opening::Opened,
+        opening::OpenedStore,
         store::{Reader, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
-    wal::{AppendError, Batch, Expect, Group, Kind, Space, Wal, WalError, WalOptions},
+    wal::{AppendError, Batch, Group, OpenMode, RecordKind, SpacePolicy, Wal, WalError, WalOptions},
 };
 
 /// Log index of the snapshots that a restore writes.
 pub const RESTORED_INDEX: Index = Index(1);
 
 /// Name of the marker file that exists while a data directory is being restored.
-const RESTORING: &str = "restoring";
+const RESTORE_MARKER_FILE: &str = "restoring";
 
 /// Number of bytes of entries to read per request when checking whether a store contains a room.
 const PROBE_BYTES: usize = 64 << 10;
 /// How long operations on an unavailable store are retried.
-const PATIENCE: Duration = Duration::from_secs(30);
-const RETRY_EVERY: Duration = Duration::from_millis(50);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The kind of data that a data directory or shared store contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum StorageContent {
     Nothing,
     /// A fully or partially restored backup that no node has used yet. The restore may have been interrupted
     /// at any point.
-    Backup,
+    UnusedBackup,
     Room,
 }
 
@@ -65,7 +65,7 @@ pub enum RestoreError {
 }
 
 /// The snapshots and history chunks from which a log is restored.
-pub struct Restored<'a> {
+pub struct RestoreData<'a> {
     /// The snapshot of each shard, starting with the directory shard.
     pub snapshots: &'a [NewSnapshot],
     /// The history chunks that the snapshots reference. They are streamed, because they may not all fit in
@@ -74,40 +74,40 @@ pub struct Restored<'a> {
 }
 
 /// Returns what kind of data a data directory contains. The caller must hold the directory lock.
-pub fn content_of_disk(disk: &Arc<dyn Disk>) -> Result<Content, RestoreError> {
+pub fn inspect_disk(disk: &Arc<dyn Disk>) -> Result<StorageContent, RestoreError> {
     let files = disk.list().map_err(io_error(&**disk))?;
     Ok(match Identity::read(&**disk)? {
-        Some(identity) if is_unused(disk, &identity) => Content::Backup,
-        Some(_) => Content::Room,
-        None if files.iter().any(|file| file.name == RESTORING) => Content::Backup,
-        None if files.iter().any(|file| is_data(&file.name)) => Content::Room,
-        None => Content::Nothing,
+        Some(identity) if is_freshly_restored(disk, &identity) => StorageContent::UnusedBackup,
+        Some(_) => StorageContent::Room,
+        None if files.iter().any(|file| file.name == RESTORE_MARKER_FILE) => StorageContent::UnusedBackup,
+        None if files.iter().any(|file| is_data_file(&file.name)) => StorageContent::Room,
+        None => StorageContent::Nothing,
     })
 }
 
 /// Returns whether the log contains only what [`restore_to_disk`] writes, which means that no node has used
 /// it.
-fn is_unused(disk: &Arc<dyn Disk>, identity: &Identity) -> bool {
+fn is_freshly_restored(disk: &Arc<dyn Disk>, identity: &Identity) -> bool {
     let is_as_restored =
         |group: &Group| group.first.is_none() && group.purged.is_some() && group.last == RESTORED_INDEX.0;
     if identity.cluster.is_some() {
         return false;
     }
     let options = WalOptions::new(identity.member.0);
-    let Ok((wal, _)) = Wal::open(Arc::clone(disk), options, Expect::Log) else { return false };
+    let Ok((wal, _)) = Wal::open(Arc::clone(disk), options, OpenMode::Existing) else { return false };
     (0..=identity.shards).all(|shard| wal.group(shard).is_some_and(is_as_restored))
 }
 
 /// Restores a backup into the data directory of a single node, which can later bootstrap a Raft cluster.
 ///
 /// The caller must hold the directory lock, and must have checked that the directory contains no room.
-pub fn write_disk(
+pub fn restore_to_disk(
     disk: &Arc<dyn Disk>,
     identity: &Identity,
-    Restored { snapshots, mut chunks }: Restored<'_>,
+    RestoreData { snapshots, mut chunks }: RestoreData<'_>,
 ) -> Result<(), RestoreError> {
-    identity.check()?;
-    begin(&**disk).map_err(io_error(&**disk))?;
+    identity.validate()?;
+    prepare_directory(&**disk).map_err(io_error(&**disk))?;
     let full = || RestoreError::Full { location: disk.location() };
     let store = SnapshotStore::new(Arc::clone(disk));
     while let Some((shard, chunk)) = chunks.blocking_recv() {
@@ -122,25 +122,25 @@ pub fn write_disk(
             SnapshotError::Full { .. } => full(),
             error => error.into(),
         })?;
-        purges.push(snapshot.meta.shard.0, Kind::Purge, 0, RESTORED_INDEX.0, |_| {});
+        purges.push(snapshot.meta.shard.0, RecordKind::Purge, 0, RESTORED_INDEX.0, |_| {});
     }
-    let (mut wal, _) = Wal::open(Arc::clone(disk), WalOptions::new(identity.member.0), Expect::Nothing)?;
-    wal.append(&mut purges, Space::Ordinary).map_err(|error| match error {
+    let (mut wal, _) = Wal::open(Arc::clone(disk), WalOptions::new(identity.member.0), OpenMode::Create)?;
+    wal.append(&mut purges, SpacePolicy::Ordinary).map_err(|error| match error {
         AppendError::Full => full(),
         AppendError::Fatal(error) => error.into(),
     })?;
     identity.write(&**disk)?;
-    disk.remove(RESTORING).and_then(|()| disk.sync_dir()).map_err(io_error(&**disk))
+    disk.remove(RESTORE_MARKER_FILE).and_then(|()| disk.sync_dir()).map_err(io_error(&**disk))
 }
 
 /// Creates the restore marker file, and removes the files that an earlier restore attempt left behind.
-fn begin(disk: &dyn Disk) -> io::Result<()> {
-    match disk.create(RESTORING) {
+fn prepare_directory(disk: &dyn Disk) -> io::Result<()> {
+    match disk.create(RESTORE_MARKER_FILE) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => disk.sync_dir()?,
     }
     Identity::remove(disk)?;
-    for file in disk.list()?.iter().filter(|file| is_data(&file.name)) {
+    for file in disk.list()?.iter().filter(|file| is_data_file(&file.name)) {
         disk.remove(&file.name)?;
     }
     disk.sync_dir()
@@ -155,57 +155,58 @@ fn io_error(disk: &dyn Disk) -> impl FnOnce(io::Error) -> RestoreError {
 /// in use.
 ///
 /// If so, the caller must check the store with [`inspect_store`] before a node uses it.
-pub fn may_be_part_of_backup(snapshots: &Snapshots) -> bool {
+pub fn may_be_partial_restore(snapshots: &Snapshots) -> bool {
     let is_restored = |(shard, (snapshot, _)): (&ShardId, &(Snapshot, _))| {
         !shard.is_directory() && snapshot.meta.index == RESTORED_INDEX
     };
-    !snapshots.of.is_empty() && snapshots.of.iter().all(is_restored)
+    !snapshots.by_shard.is_empty() && snapshots.by_shard.iter().all(is_restored)
 }
 
 /// Returns what kind of data a shared store contains.
 ///
 /// This runs the store's reader, so the store must be reopened before any other use.
-pub async fn content_of_store<S: Store>(opened: &Opened<S>) -> Result<Content, StoreError> {
-    let Opened { store, extents, snapshots } = opened;
-    if snapshots.of.values().any(|(snapshot, _)| snapshot.meta.index != RESTORED_INDEX) {
-        return Ok(Content::Room);
+pub async fn inspect_store<S: Store>(opened: &OpenedStore<S>) -> Result<StorageContent, StoreError> {
+    let OpenedStore { store, extents, snapshots } = opened;
+    if snapshots.by_shard.values().any(|(snapshot, _)| snapshot.meta.index != RESTORED_INDEX) {
+        return Ok(StorageContent::Room);
     }
     // A room's log starts with the registration of a node. Only entries that start a lineage can precede it.
     let probing = async {
         let mut read = extents[0].snapshot;
         while read < extents[0].last {
-            let entries = patiently(|| store.range(ShardId::DIRECTORY, read, PROBE_BYTES)).await?;
+            let entries =
+                retry_while_unavailable(|| store.read_range(ShardId::DIRECTORY, read, PROBE_BYTES)).await?;
             let Some(last) = entries.last().filter(|_| entries.iter().all(only_begins_lineage)) else {
-                return Ok(Content::Room);
+                return Ok(StorageContent::Room);
             };
             read = last.index;
         }
-        Ok(if snapshots.of.is_empty() { Content::Nothing } else { Content::Backup })
+        Ok(if snapshots.by_shard.is_empty() { StorageContent::Nothing } else { StorageContent::UnusedBackup })
     };
-    while_reading(opened, probing).await
+    run_with_reader(opened, probing).await
 }
 
 fn only_begins_lineage(entry: &StoredEntry) -> bool {
     let decoded = Entry::decode_proposals(entry.index, entry.time_ms, &entry.payload);
-    decoded.is_ok_and(|entry| entry.proposals.len() == 1 && lineage_begun(&entry.proposals).is_some())
+    decoded.is_ok_and(|entry| entry.proposals.len() == 1 && find_new_lineage(&entry.proposals).is_some())
 }
 
 /// Restores a backup into a shared store that contains no room.
 ///
 /// Shards that already have a snapshot are skipped. The snapshot of the directory shard is written last.
-pub async fn write_store<S: Store + ChunkStore>(
-    opened: &Opened<S>,
-    Restored { snapshots, mut chunks }: Restored<'_>,
+pub async fn restore_to_store<S: Store + ChunkStore>(
+    opened: &OpenedStore<S>,
+    RestoreData { snapshots, mut chunks }: RestoreData<'_>,
 ) -> Result<(), RestoreError> {
-    let Opened { store, extents: _, snapshots: present } = opened;
+    let OpenedStore { store, extents: _, snapshots: present } = opened;
     let writing = async {
         // A snapshot cannot cover more entries than exist, so append a no-op entry. Appending it repeatedly
         // is harmless.
-        let no_op: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(0))]).into();
+        let no_op: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(0))]).into();
         let missing =
-            || snapshots.iter().rev().filter(|snapshot| !present.of.contains_key(&snapshot.meta.shard));
+            || snapshots.iter().rev().filter(|snapshot| !present.by_shard.contains_key(&snapshot.meta.shard));
         for snapshot in missing() {
-            patiently(|| store.append(snapshot.meta.shard, Arc::clone(&no_op))).await?;
+            retry_while_unavailable(|| store.append(snapshot.meta.shard, Arc::clone(&no_op))).await?;
         }
         let mut unsaved = Vec::from_iter(missing());
         let mut previous_shard = None;
@@ -214,24 +215,24 @@ pub async fn write_store<S: Store + ChunkStore>(
             // stores, and a repeated restore can then skip the shard.
             let complete = previous_shard.replace(shard).filter(|previous| *previous != shard);
             if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
-                save(store, unsaved.remove(at)).await?;
+                save_snapshot(store, unsaved.remove(at)).await?;
             }
-            if !present.of.contains_key(&shard) {
+            if !present.by_shard.contains_key(&shard) {
                 let is_transient = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
                 retry(is_transient, || store.write_chunk(shard, chunk.clone())).await?;
             }
         }
         for snapshot in unsaved {
-            save(store, snapshot).await?;
+            save_snapshot(store, snapshot).await?;
         }
         Ok(())
     };
-    while_reading(opened, writing).await
+    run_with_reader(opened, writing).await
 }
 
-async fn save(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
+async fn save_snapshot(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
     let is_transient = |error: &SnapshotError| matches!(error, SnapshotError::Store { .. });
-    match retry(is_transient, || store.save(snapshot.clone())).await {
+    match retry(is_transient, || store.save_snapshot(snapshot.clone())).await {
         // An earlier attempt succeeded, but its response was lost.
         Err(SnapshotError::NotNewer { given, present, .. }) if given == present => Ok(()),
         saved => saved.map(drop),
@@ -241,8 +242,8 @@ async fn save(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), Snapshot
 /// Runs `work` while polling the store's reader concurrently.
 ///
 /// Some stores respond only after their reader has verified the log and read each new entry.
-async fn while_reading<S: Store, T, E: From<StoreError>>(
-    opened: &Opened<S>,
+async fn run_with_reader<S: Store, T, E: From<StoreError>>(
+    opened: &OpenedStore<S>,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
     let mut reader = opened.store.reader(opened.extents.iter().map(|extent| extent.last).collect());
@@ -250,7 +251,7 @@ async fn while_reading<S: Store, T, E: From<StoreError>>(
         loop {
             match reader.next().await {
                 Ok(_) => {}
-                Err(StoreError::Unavailable(_)) => time::sleep(RETRY_EVERY).await,
+                Err(StoreError::Unavailable(_)) => time::sleep(RETRY_INTERVAL).await,
                 Err(error) => return error,
             }
         }
@@ -261,7 +262,7 @@ async fn while_reading<S: Store, T, E: From<StoreError>>(
     }
 }
 
-async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
+async fn retry_while_unavailable<T, F: Future<Output = Result<T, StoreError>>>(
     operation: impl Fn() -> F,
 ) -> Result<T, StoreError> {
     retry(|error| matches!(error, StoreError::Unavailable(_)), operation).await
@@ -271,11 +272,11 @@ async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     is_transient: impl Fn(&E) -> bool,
     operation: impl Fn() -> F,
 ) -> Result<T, E> {
-    let deadline = time::Instant::now() + PATIENCE;
+    let deadline = time::Instant::now() + RETRY_TIMEOUT;
     loop {
         match operation().await {
             Err(error) if is_transient(&error) && time::Instant::now() < deadline => {
-                time::sleep(RETRY_EVERY).await;
+                time::sleep(RETRY_INTERVAL).await;
             }
             result => return result,
         }

@@ -16,7 +16,7 @@ use std::{
 use chat_entry::ids::{Index, Lineage, Position, ShardId};
 
 use crate::{
-    disk::{Disk, is_full},
+    disk::{Disk, is_out_of_space},
     wal::REMEDY,
 };
 
@@ -25,14 +25,15 @@ mod format;
 mod imports;
 
 pub use format::{
-    START_BYTES as SNAPSHOT_START_BYTES, catalog_of, decode as decode_snapshot, encode as encode_snapshot,
+    START_BYTES as SNAPSHOT_START_BYTES, decode as decode_snapshot, decode_catalog_ref,
+    encode as encode_snapshot,
 };
 
 /// Number of snapshots kept per shard.
 pub const SNAPSHOTS_PER_SHARD: usize = 2;
 
 /// Number of bytes written to a file between two fsyncs. The limit keeps concurrent fsyncs of the WAL short.
-const PIECE_BYTES: usize = 1 << 20;
+const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 
 /// Maximum size of a snapshot's state when decoding. The limit keeps a corrupt length from exhausting memory.
 pub const MAX_STATE_BYTES: u64 = 4 << 30;
@@ -58,7 +59,7 @@ pub struct NewChunk {
 }
 
 impl NewChunk {
-    pub fn reference(&self) -> ChunkRef {
+    pub fn to_ref(&self) -> ChunkRef {
         let (bytes, crc) = (self.bytes.len() as u64, crc32c::crc32c(&self.bytes));
         ChunkRef { first: self.first, last: self.last, bytes, crc }
     }
@@ -90,7 +91,7 @@ impl ChunkRef {
 
 /// Returns the chunks that a node needs to start from a snapshot: only the catalog if there is one, otherwise
 /// all chunks.
-pub fn chunks_for_start(chunks: &[ChunkRef]) -> &[ChunkRef] {
+pub fn chunks_needed_at_startup(chunks: &[ChunkRef]) -> &[ChunkRef] {
     if chunks.first().is_some_and(ChunkRef::is_catalog) { &chunks[..1] } else { chunks }
 }
 
@@ -104,13 +105,13 @@ pub struct NewSnapshot {
     pub new_chunks: Vec<NewChunk>,
     /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
     /// index is sufficient.
-    pub place: Vec<u8>,
+    pub log_metadata: Vec<u8>,
 }
 
 impl NewSnapshot {
     /// Creates a snapshot without chunks or log metadata.
     pub fn new(meta: SnapshotMeta, state: Vec<u8>) -> Self {
-        Self { meta, state, kept_chunks: Vec::new(), new_chunks: Vec::new(), place: Vec::new() }
+        Self { meta, state, kept_chunks: Vec::new(), new_chunks: Vec::new(), log_metadata: Vec::new() }
     }
 }
 
@@ -124,7 +125,7 @@ pub struct Snapshot {
     pub chunks: Vec<ChunkRef>,
     /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
     /// index is sufficient.
-    pub place: Vec<u8>,
+    pub log_metadata: Vec<u8>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -167,8 +168,8 @@ pub enum SnapshotError {
 #[derive(Clone)]
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
-    shards: Arc<Mutex<BTreeMap<ShardId, Arc<Mutex<Expected>>>>>,
-    suspects: Arc<Mutex<BTreeSet<(ShardId, ChunkRef)>>>,
+    incoming_snapshots: Arc<Mutex<BTreeMap<ShardId, Arc<Mutex<IncomingSnapshot>>>>>,
+    chunks_to_repair: Arc<Mutex<BTreeSet<(ShardId, ChunkRef)>>>,
 }
 
 /// A snapshot that a peer is sending. Its chunk files are retained although no local snapshot references them
@@ -177,14 +178,14 @@ pub struct SnapshotStore {
 /// The mutex around this value also serializes the shard's snapshot saves. Otherwise one save could remove
 /// chunks that a concurrent save references.
 #[derive(Default)]
-struct Expected {
+struct IncomingSnapshot {
     index: Index,
-    files: BTreeSet<String>,
+    chunk_files: BTreeSet<String>,
 }
 
 /// The result of loading a shard's latest undamaged snapshot.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedSnapshot {
     pub snapshot: Snapshot,
     /// Errors of the newer snapshots that were skipped because they are damaged.
     pub skipped_snapshots: Vec<SnapshotError>,
@@ -192,39 +193,41 @@ pub struct Loaded {
 
 impl SnapshotStore {
     pub fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, shards: Arc::default(), suspects: Arc::default() }
+        Self { disk, incoming_snapshots: Arc::default(), chunks_to_repair: Arc::default() }
     }
 
-    fn expected(&self, shard: ShardId) -> Arc<Mutex<Expected>> {
+    fn incoming_snapshot(&self, shard: ShardId) -> Arc<Mutex<IncomingSnapshot>> {
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
             return Arc::default();
         }
-        let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.incoming_snapshots.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(shards.entry(shard).or_default())
     }
 
-    fn lock<'a>(&self, expected: &'a Mutex<Expected>) -> MutexGuard<'a, Expected> {
-        while matches!(expected.try_lock(), Err(TryLockError::WouldBlock)) && self.disk.yield_turn() {}
+    fn lock<'a>(&self, expected: &'a Mutex<IncomingSnapshot>) -> MutexGuard<'a, IncomingSnapshot> {
+        while matches!(expected.try_lock(), Err(TryLockError::WouldBlock)) && self.disk.yield_now() {}
         expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores a snapshot durably, then removes files that are no longer needed.
     pub fn save(&self, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        let expected = self.expected(new.meta.shard);
+        let expected = self.incoming_snapshot(new.meta.shard);
         let mut expected = self.lock(&expected);
         if new.meta.index >= expected.index {
             // The transfer was abandoned, or this snapshot makes it obsolete.
-            expected.files.clear();
+            expected.chunk_files.clear();
         }
-        self.save_next_to(new, &expected)
+        self.save_locked(new, &expected)
     }
 
-    fn save_next_to(&self, new: &NewSnapshot, expected: &Expected) -> Result<Snapshot, SnapshotError> {
+    fn save_locked(&self, new: &NewSnapshot, expected: &IncomingSnapshot) -> Result<Snapshot, SnapshotError> {
         let shard = new.meta.shard;
         // List the files only once, because a long history has thousands of them.
         let files = self.files()?;
-        if let Some(present) = indexes(&files, shard).first().filter(|present| **present >= new.meta.index) {
+        if let Some(present) =
+            snapshot_indexes(&files, shard).first().filter(|present| **present >= new.meta.index)
+        {
             return Err(SnapshotError::NotNewer { shard, given: new.meta.index, present: *present });
         }
         let mut chunks = new.kept_chunks.clone();
@@ -233,8 +236,8 @@ impl SnapshotStore {
             chunks.push(self.write_chunk(shard, chunk)?);
         }
         chunks.sort();
-        let start = format::encode_start(&new.meta, &chunks, &new.place, &new.state);
-        self.write(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
+        let start = format::encode_header(&new.meta, &chunks, &new.log_metadata, &new.state);
+        self.write_atomically(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
             // Also remove the chunks that have arrived meanwhile.
@@ -247,20 +250,24 @@ impl SnapshotStore {
             )?;
         }
         self.remove_unneeded(shard, &files, &chunks, expected)?;
-        Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
+        Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, log_metadata: new.log_metadata.clone() })
     }
 
     /// Registers a snapshot that a peer is about to send, and protects its chunks from removal.
     ///
     /// The protection lasts until the snapshot is received or another snapshot is registered.
-    pub fn expect(&self, shard: ShardId, index: Index, chunks: impl Iterator<Item = ChunkRef>) {
-        let expected = self.expected(shard);
+    pub fn register_incoming(&self, shard: ShardId, index: Index, chunks: impl Iterator<Item = ChunkRef>) {
+        let expected = self.incoming_snapshot(shard);
         let files = chunks.map(|chunk| format::chunk_name(shard, &chunk)).collect();
-        *self.lock(&expected) = Expected { index, files };
+        *self.lock(&expected) = IncomingSnapshot { index, chunk_files: files };
     }
 
     /// Returns those of `chunks` whose file is missing or has the wrong length.
-    pub fn absent(&self, shard: ShardId, chunks: &[ChunkRef]) -> Result<Vec<ChunkRef>, SnapshotError> {
+    pub fn missing_chunks(
+        &self,
+        shard: ShardId,
+        chunks: &[ChunkRef],
+    ) -> Result<Vec<ChunkRef>, SnapshotError> {
         let files = self.files()?;
         let is_absent =
             |chunk: &&ChunkRef| files.get(&format::chunk_name(shard, chunk)) != Some(&chunk.bytes);
@@ -279,32 +286,32 @@ impl SnapshotStore {
             return Err(SnapshotError::Damaged { file, what: "its checksum does not match" });
         }
         // A snapshot of this node may have the same chunk, and would write it to the same temporary file.
-        let expected = self.expected(shard);
+        let expected = self.incoming_snapshot(shard);
         let _saving = self.lock(&expected);
         self.write_chunk(shard, &NewChunk { first: chunk.first, last: chunk.last, bytes }).map(drop)
     }
 
     /// Stores a snapshot received from a peer. Its chunks must already be stored.
-    pub fn receive(&self, snapshot: Snapshot) -> Result<(), SnapshotError> {
+    pub fn receive_snapshot(&self, snapshot: Snapshot) -> Result<(), SnapshotError> {
         let new = NewSnapshot {
             meta: snapshot.meta,
             state: snapshot.state,
             kept_chunks: snapshot.chunks,
             new_chunks: Vec::new(),
-            place: snapshot.place,
+            log_metadata: snapshot.log_metadata,
         };
-        let expected = self.expected(new.meta.shard);
+        let expected = self.incoming_snapshot(new.meta.shard);
         let mut expected = self.lock(&expected);
-        expected.files.clear();
-        self.save_next_to(&new, &expected).map(drop)
+        expected.chunk_files.clear();
+        self.save_locked(&new, &expected).map(drop)
     }
 
     /// Loads the latest undamaged snapshot of a shard. Returns `None` if the shard has no snapshots.
-    pub fn load(&self, shard: ShardId) -> Result<Option<Loaded>, SnapshotError> {
+    pub fn load(&self, shard: ShardId) -> Result<Option<LoadedSnapshot>, SnapshotError> {
         let mut skipped_snapshots = Vec::new();
-        for index in indexes(&self.files()?, shard) {
+        for index in snapshot_indexes(&self.files()?, shard) {
             match self.load_at(shard, index) {
-                Ok(snapshot) => return Ok(Some(Loaded { snapshot, skipped_snapshots })),
+                Ok(snapshot) => return Ok(Some(LoadedSnapshot { snapshot, skipped_snapshots })),
                 Err(error @ SnapshotError::Io { .. }) => return Err(error),
                 Err(error) => skipped_snapshots.push(error),
             }
@@ -320,7 +327,8 @@ impl SnapshotStore {
     /// Called after recovery skipped these snapshots as damaged. The log still contains the entries that they
     /// covered.
     pub fn remove_newer(&self, shard: ShardId, loaded_index: Index) -> Result<(), SnapshotError> {
-        for index in indexes(&self.files()?, shard).into_iter().filter(|index| *index > loaded_index) {
+        for index in snapshot_indexes(&self.files()?, shard).into_iter().filter(|index| *index > loaded_index)
+        {
             self.remove(&format::snapshot_name(shard, index))?;
         }
         Ok(())
@@ -338,7 +346,7 @@ impl SnapshotStore {
 
     /// Returns an error if the data directory contains any snapshot. Used for a directory without an identity
     /// file, which must not have snapshots.
-    pub fn reject_foreign_snapshots(&self) -> Result<(), SnapshotError> {
+    pub fn ensure_no_snapshots(&self) -> Result<(), SnapshotError> {
         match self.files()?.into_keys().find(|name| format::parse_snapshot_name(name).is_some()) {
             None => Ok(()),
             Some(file) => Err(SnapshotError::MissingIdentity { file }),
@@ -346,7 +354,7 @@ impl SnapshotStore {
     }
 
     /// Removes the temporary files of an interrupted save.
-    pub fn remove_leftovers(&self) -> Result<(), SnapshotError> {
+    pub fn remove_temporary_files(&self) -> Result<(), SnapshotError> {
         for name in self.files()?.keys().filter(|name| format::is_temporary(name)) {
             self.remove(name)?;
         }
@@ -374,21 +382,21 @@ impl SnapshotStore {
     }
 
     fn write_chunk(&self, shard: ShardId, chunk: &NewChunk) -> Result<ChunkRef, SnapshotError> {
-        let written = chunk.reference();
+        let written = chunk.to_ref();
         // The name identifies the contents. An existing file was left by an interrupted save; it
         // was complete when it got its name, but may have been corrupted since.
         if self.read_chunk(shard, &written).is_err() {
-            self.write(shard, &format::chunk_name(shard, &written), &[&chunk.bytes])?;
+            self.write_atomically(shard, &format::chunk_name(shard, &written), &[&chunk.bytes])?;
         }
         Ok(written)
     }
 
     /// Writes a file atomically: it exists completely or not at all.
-    fn write(&self, shard: ShardId, name: &str, parts: &[&[u8]]) -> Result<(), SnapshotError> {
-        self.write_as(shard, &format::temporary_name(name), name, parts)
+    fn write_atomically(&self, shard: ShardId, name: &str, parts: &[&[u8]]) -> Result<(), SnapshotError> {
+        self.write_via_temporary(shard, &format::temporary_name(name), name, parts)
     }
 
-    fn write_as(
+    fn write_via_temporary(
         &self,
         shard: ShardId,
         temporary: &str,
@@ -400,7 +408,7 @@ impl SnapshotStore {
             Err(source) => {
                 // Best effort: a leftover is removed at the next start or before the next attempt.
                 let _ = self.disk.remove(temporary);
-                if is_full(&source) {
+                if is_out_of_space(&source) {
                     return Err(SnapshotError::Full { shard });
                 }
                 Err(io_error("write", name, source))
@@ -415,8 +423,8 @@ impl SnapshotStore {
         }
         let mut file = self.disk.create(temporary)?;
         let (mut offset, mut synced) = (0, 0);
-        for piece in parts.iter().flat_map(|part| part.chunks(PIECE_BYTES)) {
-            if offset - synced >= PIECE_BYTES {
+        for piece in parts.iter().flat_map(|part| part.chunks(SYNC_INTERVAL_BYTES)) {
+            if offset - synced >= SYNC_INTERVAL_BYTES {
                 file.sync_data()?;
                 synced = offset;
             }
@@ -435,11 +443,11 @@ impl SnapshotStore {
     fn remove_unneeded(
         &self,
         shard: ShardId,
-        files: &Files,
+        files: &FileLengths,
         chunks: &[ChunkRef],
-        expected: &Expected,
+        expected: &IncomingSnapshot,
     ) -> Result<(), SnapshotError> {
-        let indexes = indexes(files, shard);
+        let indexes = snapshot_indexes(files, shard);
         let (kept, old) = indexes.split_at(indexes.len().min(SNAPSHOTS_PER_SHARD - 1));
         for index in old {
             self.remove(&format::snapshot_name(shard, *index))?;
@@ -449,12 +457,12 @@ impl SnapshotStore {
         for file in kept.iter().map(|index| format::snapshot_name(shard, *index)).chain(import) {
             let read = |bytes: u64| self.read_range(&file, 0..bytes.min(files[&file])).ok();
             // A snapshot that cannot be decoded might refer to any chunk, so none is removed.
-            let Some(listed) = format::chunks_of(read) else { return Ok(()) };
+            let Some(listed) = format::read_chunk_refs(read) else { return Ok(()) };
             referenced.extend(listed);
         }
         let referenced: BTreeSet<_> =
             referenced.iter().map(|chunk| format::chunk_name(shard, chunk)).collect();
-        let is_needed = |name: &String| referenced.contains(name) || expected.files.contains(name);
+        let is_needed = |name: &String| referenced.contains(name) || expected.chunk_files.contains(name);
         for name in files.keys().filter(|name| format::is_chunk_of(name, shard) && !is_needed(name)) {
             self.remove(name)?;
         }
@@ -469,24 +477,24 @@ impl SnapshotStore {
         }
     }
 
-    fn files(&self) -> Result<Files, SnapshotError> {
+    fn files(&self) -> Result<FileLengths, SnapshotError> {
         let files = self.disk.list().map_err(|source| io_error("list", "the data directory", source))?;
         Ok(files.into_iter().map(|file| (file.name, file.length)).collect())
     }
 }
 
 /// The length of each file in the data directory, by file name.
-type Files = BTreeMap<String, u64>;
+type FileLengths = BTreeMap<String, u64>;
 
 /// Returns the log indexes of a shard's snapshots, in descending order.
-fn indexes(files: &Files, shard: ShardId) -> Vec<Index> {
+fn snapshot_indexes(files: &FileLengths, shard: ShardId) -> Vec<Index> {
     let snapshots = files.keys().rev().filter_map(|name| format::parse_snapshot_name(name));
     snapshots.filter(|(of, _)| *of == shard).map(|(_, index)| index).collect()
 }
 
 /// Checks that each chunk's file exists and has the expected length. Checksums are verified only when a chunk
 /// is read.
-fn check_chunks(files: &Files, shard: ShardId, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
+fn check_chunks(files: &FileLengths, shard: ShardId, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
     chunks.iter().try_for_each(|chunk| {
         let file = format::chunk_name(shard, chunk);
         match files.get(&file) {

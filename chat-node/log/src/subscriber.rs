@@ -26,7 +26,7 @@ pub struct SubscriberId(pub u64);
 #[derive(Debug)]
 pub struct Subscriber {
     id: SubscriberId,
-    deliveries: mpsc::UnboundedReceiver<Queued>,
+    deliveries: mpsc::UnboundedReceiver<QueuedDelivery>,
     backlog: Arc<Backlog>,
 }
 
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Backlog {
 }
 
 #[derive(Debug)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedDelivery {
     delivery: Delivery,
     weight: usize,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Queued {
 /// The sending end of a log subscription.
 #[derive(Debug)]
 pub(crate) struct Sender {
-    deliveries: mpsc::UnboundedSender<Queued>,
+    deliveries: mpsc::UnboundedSender<QueuedDelivery>,
     backlog: Arc<Backlog>,
 }
 
@@ -107,8 +107,8 @@ impl Subscriber {
         self.deliveries.is_empty()
     }
 
-    fn record_dequeued(&self, queued: Option<Queued>) -> Option<Delivery> {
-        let Queued { delivery, weight } = queued?;
+    fn record_dequeued(&self, queued: Option<QueuedDelivery>) -> Option<Delivery> {
+        let QueuedDelivery { delivery, weight } = queued?;
         let before = self.backlog.bytes.fetch_sub(weight, Ordering::SeqCst);
         // Notify only when the buffer is empty. That is cheaper than notifying at every delivery, and early
         // enough to keep the worker busy.
@@ -122,7 +122,7 @@ impl Subscriber {
 impl Sender {
     pub(crate) fn send(&self, delivery: Delivery, weight: usize) -> Result<(), Closed> {
         self.backlog.bytes.fetch_add(weight, Ordering::SeqCst);
-        self.deliveries.send(Queued { delivery, weight }).map_err(|_| Closed)
+        self.deliveries.send(QueuedDelivery { delivery, weight }).map_err(|_| Closed)
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -130,7 +130,7 @@ impl Sender {
     }
 
     /// Returns the number of bytes that the subscriber has not read yet.
-    pub(crate) fn backlog(&self) -> usize {
+    pub(crate) fn backlog_bytes(&self) -> usize {
         self.backlog.bytes.load(Ordering::SeqCst)
     }
 
@@ -138,7 +138,7 @@ impl Sender {
     /// the request, if the buffer is already empty.
     pub(crate) fn notify_when_drained(&self) -> bool {
         self.backlog.notify_drained.store(true, Ordering::SeqCst);
-        if self.backlog() == 0 {
+        if self.backlog_bytes() == 0 {
             self.backlog.notify_drained.store(false, Ordering::SeqCst);
             return false;
         }

@@ -82,7 +82,7 @@ impl Capability {
     ///
     /// Clients may request capabilities in any order, so a request without the dependencies is still
     /// accepted. See [`Capabilities::effective`].
-    pub const fn requires(self) -> Capabilities {
+    pub const fn dependencies(self) -> Capabilities {
         match self {
             Self::LabeledResponse | Self::Multiline | Self::Preferences => {
                 Capabilities::EMPTY.with(Self::Batch)
@@ -164,7 +164,7 @@ impl Capabilities {
     /// server sends.
     #[must_use]
     pub fn effective(self) -> Self {
-        self.iter().filter(|capability| self.contains_all(capability.requires())).collect()
+        self.iter().filter(|capability| self.contains_all(capability.dependencies())).collect()
     }
 }
 
@@ -210,7 +210,7 @@ pub struct Nak;
 ///
 /// The request is atomic. It fails if it contains a capability that is not in `offered`, or if it disables
 /// `cap-notify` with version 302. On success, the server replies with `ACK` and the requested list.
-pub fn request(
+pub fn apply_request(
     list: &str,
     current: Capabilities,
     offered: Capabilities,
@@ -234,7 +234,7 @@ pub fn request(
 ///
 /// Each item is a capability name. With version 302, it also includes the result of `value`, as in
 /// `name=value`.
-pub fn words(
+pub fn list_items(
     set: Capabilities,
     version: CapVersion,
     value: impl Fn(Capability) -> Option<String>,
@@ -257,7 +257,7 @@ pub struct CapLine {
 ///
 /// Always returns at least one line, which may be empty. Clients below version 302 do not support
 /// continuation lines, so they get only the items that fit in the first line.
-pub fn lines(
+pub fn pack_lines(
     words: impl IntoIterator<Item: AsRef<str>>,
     version: CapVersion,
     capacity: usize,
@@ -294,9 +294,9 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_granted_whole_or_not() {
+    fn a_request_is_atomic() {
         let current = set(&[Capability::Batch]);
-        let ask = |list| request(list, current, ALL, CapVersion::V302);
+        let ask = |list| apply_request(list, current, ALL, CapVersion::V302);
         assert_eq!(ask("server-time -batch "), Ok(set(&[Capability::ServerTime])));
         assert_eq!(ask("batch -setname"), Ok(current));
         assert_eq!(ask("-batch batch"), Ok(current));
@@ -304,14 +304,14 @@ mod tests {
         assert_eq!(ask("-"), Err(Nak));
         assert_eq!(ask("batch=1"), Err(Nak));
         assert_eq!(ask(""), Ok(current));
-        assert_eq!(request("resume", current, current, CapVersion::V302), Err(Nak));
+        assert_eq!(apply_request("resume", current, current, CapVersion::V302), Err(Nak));
     }
 
     #[test]
     fn cap_notify_stays_on_for_302() {
         let current = set(&[Capability::CapNotify]);
-        assert_eq!(request("-cap-notify", current, ALL, CapVersion::V302), Err(Nak));
-        assert_eq!(request("-cap-notify", current, ALL, CapVersion::V301), Ok(Capabilities::EMPTY));
+        assert_eq!(apply_request("-cap-notify", current, ALL, CapVersion::V302), Err(Nak));
+        assert_eq!(apply_request("-cap-notify", current, ALL, CapVersion::V301), Ok(Capabilities::EMPTY));
     }
 
     #[test]
@@ -337,18 +337,21 @@ mod tests {
     #[test]
     fn lists_are_split_with_continuation_for_302_alone() {
         let value = |capability| (capability == Capability::ChatHistory).then(|| "x=1".to_owned());
-        let listed = |version, capacity| lines(words(ALL, version, value), version, capacity);
+        let listed = |version, capacity| pack_lines(list_items(ALL, version, value), version, capacity);
         let many = listed(CapVersion::V302, 60);
         assert!(many.len() > 2);
         assert!(many.iter().all(|line| line.text.len() <= 60));
         assert!(many[..many.len() - 1].iter().all(|line| line.continued) && !many[many.len() - 1].continued);
         let joined = many.iter().map(|line| line.text.as_str()).collect::<Vec<_>>().join(" ");
-        assert_eq!(joined, words(ALL, CapVersion::V302, value).collect::<Vec<_>>().join(" "));
+        assert_eq!(joined, list_items(ALL, CapVersion::V302, value).collect::<Vec<_>>().join(" "));
         assert!(joined.contains("draft/chathistory=x=1"));
 
         let one = listed(CapVersion::V301, 480);
         assert_eq!(one.len(), 1);
         assert!(!one[0].continued && !one[0].text.contains('='));
-        assert_eq!(lines([""; 0], CapVersion::V302, 60), [CapLine { continued: false, text: String::new() }]);
+        assert_eq!(
+            pack_lines([""; 0], CapVersion::V302, 60),
+            [CapLine { continued: false, text: String::new() }]
+        );
     }
 }

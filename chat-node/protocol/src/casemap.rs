@@ -31,7 +31,7 @@ pub fn fold(name: &str) -> Cow<'_, str> {
 }
 
 /// Returns whether two names are equal, ignoring ASCII case.
-pub fn same(a: &str, b: &str) -> bool {
+pub fn eq_ignore_case(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b)
 }
 
@@ -81,6 +81,6 @@ mod tests {
         assert_eq!(Folded::new("#RuSt[]\\É").as_str(), "#rust[]\\É");
         assert_eq!(Folded::from("A".to_owned()), Folded::new("a"));
         assert_ne!(Folded::new("a{"), Folded::new("A["));
-        assert!(same("Nick", "nICK") && !same("é", "É"));
+        assert!(eq_ignore_case("Nick", "nICK") && !eq_ignore_case("é", "É"));
     }
 }

@@ -36,12 +36,12 @@ pub struct LineFramer {
     partial: Vec<u8>,
     limit: usize,
     state: State,
-    ending: Ending,
+    ending: LineEnding,
 }
 
 /// The line terminator to look for in the current chunk of input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum LineEnding {
     /// Earlier chunks contained no LF, and the current chunk has not been searched yet.
     Unknown,
     /// The current chunk contains no LF, so CR ends a line. Remembering this avoids a quadratic search for
@@ -56,24 +56,24 @@ enum State {
     /// Reading a line, whose start is buffered in `partial`.
     Reading,
     /// The buffered line was returned to the caller, so `partial` must be cleared on the next call.
-    Given,
+    Returned,
     /// Discarding the rest of a line that was reported as too long.
     Skipping,
 }
 
 /// Maximum buffer capacity to retain between lines. A buffer that grew larger for a tagged line is freed, so
 /// that idle connections use little memory.
-const KEPT_CAPACITY_BYTES: usize = wire_sizes::BODY_BYTES;
+const MAX_RETAINED_CAPACITY_BYTES: usize = wire_sizes::MAX_BODY_BYTES;
 
 impl LineFramer {
     /// Creates a framer with the length limit for client lines, [`wire_sizes::MAX_CLIENT_LINE_BYTES`].
     pub fn new() -> Self {
-        Self::with_limit(wire_sizes::CLIENT_LINE_BYTES)
+        Self::with_limit(wire_sizes::MAX_CLIENT_LINE_BYTES)
     }
 
     /// Creates a framer for lines of up to `limit` bytes, not counting the line ending.
     pub fn with_limit(limit: usize) -> Self {
-        Self { partial: Vec::new(), limit, state: State::Reading, ending: Ending::Unknown }
+        Self { partial: Vec::new(), limit, state: State::Reading, ending: LineEnding::Unknown }
     }
 
     /// Consumes bytes from the front of `input` and returns the next line.
@@ -81,12 +81,12 @@ impl LineFramer {
     /// Returns `None` when `input` is exhausted; call it again with the next chunk. A line that lies entirely
     /// within `input` is not copied.
     pub fn next_line<'f, 'i: 'f>(&'f mut self, input: &mut &'i [u8]) -> Option<Framed<'f>> {
-        if self.state == State::Given {
-            self.forget_partial();
+        if self.state == State::Returned {
+            self.clear_partial();
         }
         loop {
             let Some(line) = self.take_line(input) else {
-                return self.keep(std::mem::take(input));
+                return self.buffer_partial(std::mem::take(input));
             };
             if self.state == State::Skipping {
                 self.state = State::Reading;
@@ -103,7 +103,7 @@ impl LineFramer {
                 continue;
             }
             if self.partial.len() + line.len() > self.limit + 1 {
-                self.forget_partial();
+                self.clear_partial();
                 return Some(Framed::TooLong);
             }
             self.partial.extend_from_slice(line);
@@ -111,43 +111,43 @@ impl LineFramer {
                 self.partial.pop();
             }
             if self.partial.len() > self.limit {
-                self.forget_partial();
+                self.clear_partial();
                 return Some(Framed::TooLong);
             }
             if !self.partial.is_empty() {
-                self.state = State::Given;
+                self.state = State::Returned;
                 return Some(Framed::Line(&self.partial));
             }
         }
     }
 
     /// Returns the number of buffered bytes of an incomplete line.
-    pub fn pending(&self) -> usize {
+    pub fn pending_bytes(&self) -> usize {
         if self.state == State::Reading { self.partial.len() } else { 0 }
     }
 
     /// Consumes and returns the bytes before the next line ending. Returns `None` if `input` contains no line
     /// ending.
     fn take_line<'i>(&mut self, input: &mut &'i [u8]) -> Option<&'i [u8]> {
-        if self.ending == Ending::Unknown {
-            self.ending = if input.contains(&b'\n') { Ending::Lf } else { Ending::Cr };
+        if self.ending == LineEnding::Unknown {
+            self.ending = if input.contains(&b'\n') { LineEnding::Lf } else { LineEnding::Cr };
         }
-        let terminator = if self.ending == Ending::Lf { b'\n' } else { b'\r' };
+        let terminator = if self.ending == LineEnding::Lf { b'\n' } else { b'\r' };
         let end = memchr::memchr(terminator, input);
-        if self.ending == Ending::Cr && end.is_none_or(|end| end + 1 == input.len()) {
-            self.ending = Ending::Unknown;
+        if self.ending == LineEnding::Cr && end.is_none_or(|end| end + 1 == input.len()) {
+            self.ending = LineEnding::Unknown;
         }
         let (line, rest) = input.split_at(end?);
         *input = &rest[1..];
         Some(line)
     }
 
-    fn keep(&mut self, chunk: &[u8]) -> Option<Framed<'static>> {
+    fn buffer_partial(&mut self, chunk: &[u8]) -> Option<Framed<'static>> {
         if self.state == State::Skipping {
             return None;
         }
         if self.partial.len() + chunk.len() > self.limit + 1 {
-            self.forget_partial();
+            self.clear_partial();
             self.state = State::Skipping;
             return Some(Framed::TooLong);
         }
@@ -155,9 +155,9 @@ impl LineFramer {
         None
     }
 
-    fn forget_partial(&mut self) {
+    fn clear_partial(&mut self) {
         self.state = State::Reading;
-        if self.partial.capacity() > KEPT_CAPACITY_BYTES {
+        if self.partial.capacity() > MAX_RETAINED_CAPACITY_BYTES {
             self.partial = Vec::new();
         } else {
             self.partial.clear();
@@ -190,11 +190,11 @@ mod tests {
     fn lines_may_come_in_pieces() {
         let mut framer = LineFramer::new();
         assert_eq!(frames(&mut framer, b"\nPI"), []);
-        assert_eq!(framer.pending(), 2);
+        assert_eq!(framer.pending_bytes(), 2);
         assert_eq!(frames(&mut framer, b"NG a\r"), []);
         assert_eq!(frames(&mut framer, b"\n\r\n\nPONG\nQ"), [Some("PING a".into()), Some("PONG".into())]);
         assert_eq!(frames(&mut framer, b"UIT\n"), [Some("QUIT".into())]);
-        assert_eq!(framer.pending(), 0);
+        assert_eq!(framer.pending_bytes(), 0);
     }
 
     #[test]
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn cr_ends_no_line_beside_lf() {
+    fn cr_does_not_end_a_line_once_lf_was_seen() {
         let mut framer = LineFramer::new();
         assert_eq!(frames(&mut framer, b"a\rQUIT\r\n"), [Some("a\rQUIT".into())]);
         assert_eq!(frames(&mut framer, b"b\rQUIT\r"), []);
@@ -230,6 +230,6 @@ mod tests {
         assert_eq!(frames(&mut framer, b"abcdefgh"), [None]);
         assert_eq!(frames(&mut framer, b"ijkl"), []);
         assert_eq!(frames(&mut framer, b"mno\nok\n"), [Some("ok".into())]);
-        assert_eq!(framer.pending(), 0);
+        assert_eq!(framer.pending_bytes(), 0);
     }
 }

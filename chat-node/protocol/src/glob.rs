@@ -13,7 +13,7 @@ use std::cell::OnceCell;
 pub struct Glob<'a> {
     pattern: &'a str,
     /// Minimum number of characters in a matching text. Shorter texts are rejected without being scanned.
-    least: usize,
+    min_chars: usize,
     automaton: OnceCell<Automaton>,
 }
 
@@ -34,23 +34,26 @@ impl<'a> Glob<'a> {
     /// contain backslashes (RFC 2812 section 2.5).
     pub fn new(pattern: &'a str) -> Self {
         let least = tokens(pattern).filter(|token| !matches!(token, Token::Any)).count();
-        Self { pattern, least, automaton: OnceCell::new() }
+        Self { pattern, min_chars: least, automaton: OnceCell::new() }
     }
 
     /// Returns whether the pattern matches the whole of `text`.
     pub fn matches(&self, text: &str) -> bool {
         // A text has at least as many bytes as characters.
-        if text.len() < self.least {
+        if text.len() < self.min_chars {
             return false;
         }
         // Once a pattern has needed the automaton, skip backtracking for all further texts.
-        let walked =
-            if self.automaton.get().is_none() { walk(self.pattern, text, self.steps(text)) } else { None };
+        let walked = if self.automaton.get().is_none() {
+            match_by_backtracking(self.pattern, text, self.step_limit(text))
+        } else {
+            None
+        };
         walked.unwrap_or_else(|| self.automaton.get_or_init(|| Automaton::new(self.pattern)).matches(text))
     }
 
     /// Returns the step limit for backtracking, which is enough to scan the pattern and `text` about twice.
-    fn steps(&self, text: &str) -> usize {
+    fn step_limit(&self, text: &str) -> usize {
         2 * (self.pattern.len() + text.len()) + 16
     }
 }
@@ -88,7 +91,7 @@ fn tokens(mut pattern: &str) -> impl Iterator<Item = Token> {
 }
 
 /// Matches `text` by backtracking to the last `*`. Returns `None` if that takes more than `steps` steps.
-fn walk(pattern: &str, text: &str, steps: usize) -> Option<bool> {
+fn match_by_backtracking(pattern: &str, text: &str, steps: usize) -> Option<bool> {
     let (mut pattern, mut text) = (pattern, text);
     // Where to continue if the current attempt fails: after the last `*`, one character further in
     // the text.
@@ -140,12 +143,12 @@ struct Automaton {
     /// Transition table: for each character class, the bit set of states whose next token matches the class.
     ///
     /// Class 0 covers the characters that do not occur in the pattern.
-    rows: Vec<Word>,
-    ascii: [u8; 128],
-    others: Vec<(char, usize)>,
+    transitions: Vec<Word>,
+    ascii_classes: [u8; 128],
+    non_ascii_classes: Vec<(char, usize)>,
     /// Bit set of the states at a `*`, which stay active on any character.
-    stays: Vec<Word>,
-    last: usize,
+    star_states: Vec<Word>,
+    accepting_state: usize,
 }
 
 impl Automaton {
@@ -154,11 +157,11 @@ impl Automaton {
         let words = states.div_ceil(BITS);
         let mut automaton = Self {
             words,
-            rows: vec![0; words],
-            ascii: [0; 128],
-            others: Vec::new(),
-            stays: vec![0; words],
-            last: states - 1,
+            transitions: vec![0; words],
+            ascii_classes: [0; 128],
+            non_ascii_classes: Vec::new(),
+            star_states: vec![0; words],
+            accepting_state: states - 1,
         };
         let literals = tokens(pattern).filter_map(|token| match token {
             Token::Char(char) => Some(char.to_ascii_lowercase()),
@@ -166,11 +169,11 @@ impl Automaton {
         });
         for char in literals {
             if automaton.class(char) == 0 {
-                let class = automaton.rows.len() / words;
-                automaton.rows.resize((class + 1) * words, 0);
-                match automaton.ascii.get_mut(char as usize) {
+                let class = automaton.transitions.len() / words;
+                automaton.transitions.resize((class + 1) * words, 0);
+                match automaton.ascii_classes.get_mut(char as usize) {
                     Some(slot) => *slot = u8::try_from(class).unwrap_or_default(),
-                    None => automaton.others.push((char, class)),
+                    None => automaton.non_ascii_classes.push((char, class)),
                 }
             }
         }
@@ -179,13 +182,15 @@ impl Automaton {
             let (word, bit) = (state / BITS, 1 << (state % BITS));
             match token {
                 Token::Any => {
-                    automaton.stays[word] |= bit;
+                    automaton.star_states[word] |= bit;
                     continue;
                 }
-                Token::One => automaton.rows.iter_mut().skip(word).step_by(words).for_each(|row| *row |= bit),
+                Token::One => {
+                    automaton.transitions.iter_mut().skip(word).step_by(words).for_each(|row| *row |= bit)
+                }
                 Token::Char(char) => {
                     let class = automaton.class(char.to_ascii_lowercase());
-                    automaton.rows[class * words + word] |= bit;
+                    automaton.transitions[class * words + word] |= bit;
                 }
             }
             state += 1;
@@ -194,9 +199,11 @@ impl Automaton {
     }
 
     fn class(&self, lower: char) -> usize {
-        match self.ascii.get(lower as usize) {
+        match self.ascii_classes.get(lower as usize) {
             Some(class) => usize::from(*class),
-            None => self.others.iter().find(|(char, _)| *char == lower).map_or(0, |(_, class)| *class),
+            None => {
+                self.non_ascii_classes.iter().find(|(char, _)| *char == lower).map_or(0, |(_, class)| *class)
+            }
         }
     }
 
@@ -205,11 +212,11 @@ impl Automaton {
         active[0] = 1;
         for char in text.chars() {
             let class = self.class(char.to_ascii_lowercase());
-            let matching = &self.rows[class * self.words..][..self.words];
+            let matching = &self.transitions[class * self.words..][..self.words];
             let (mut carry, mut any_active) = (0, 0);
             for (word, bits) in active.iter_mut().enumerate() {
                 let advancing = *bits & matching[word];
-                *bits = (advancing << 1) | carry | (*bits & self.stays[word]);
+                *bits = (advancing << 1) | carry | (*bits & self.star_states[word]);
                 carry = advancing >> (BITS - 1);
                 any_active |= *bits;
             }
@@ -217,7 +224,7 @@ impl Automaton {
                 return false;
             }
         }
-        active[self.last / BITS] & (1 << (self.last % BITS)) != 0
+        active[self.accepting_state / BITS] & (1 << (self.accepting_state % BITS)) != 0
     }
 }
 
@@ -228,8 +235,8 @@ mod tests {
     use super::*;
 
     /// Matches with both algorithms, asserts that they agree, and returns the result.
-    fn both(pattern: &str, text: &str) -> bool {
-        let walked = walk(pattern, text, usize::MAX).expect("the steps are not limited");
+    fn match_with_both_algorithms(pattern: &str, text: &str) -> bool {
+        let walked = match_by_backtracking(pattern, text, usize::MAX).expect("the steps are not limited");
         assert_eq!(Automaton::new(pattern).matches(text), walked, "{pattern} {text}");
         assert_eq!(glob(pattern, text), walked, "{pattern} {text}");
         walked
@@ -252,7 +259,7 @@ mod tests {
             (r"foo\bar", r"foo\bar"),
             (r"a\", r"a\"),
         ] {
-            assert!(both(pattern, text), "{pattern} {text}");
+            assert!(match_with_both_algorithms(pattern, text), "{pattern} {text}");
         }
         for (pattern, text) in [
             ("", "a"),
@@ -264,15 +271,15 @@ mod tests {
             ("é", "É"),
             ("*a", "ab"),
         ] {
-            assert!(!both(pattern, text), "{pattern} {text}");
+            assert!(!match_with_both_algorithms(pattern, text), "{pattern} {text}");
         }
     }
 
     proptest! {
         #[test]
         fn both_algorithms_agree(pattern in r"[aB*?\\é]{0,90}", text in r"[abB*?\\é]{0,90}") {
-            both(&pattern, &text);
-            both(&format!("*{pattern}*"), &format!("{text}{}{text}", pattern.replace('*', "ab")));
+            match_with_both_algorithms(&pattern, &text);
+            match_with_both_algorithms(&format!("*{pattern}*"), &format!("{text}{}{text}", pattern.replace('*', "ab")));
         }
     }
 
@@ -280,19 +287,19 @@ mod tests {
     fn patterns_longer_than_a_word_of_bits() {
         for length in [1, 62, 63, 64, 65, 127, 128, 129, 200] {
             let text: String = ('a'..='z').cycle().take(length).collect();
-            assert!(both(&text, &text));
-            assert!(both(&format!("*{text}*"), &format!("z{text}z")));
-            assert!(both(&"?".repeat(length), &text));
-            assert!(!both(&format!("{text}?"), &text));
-            assert!(!both(&format!("*{text}"), &text[1..]));
+            assert!(match_with_both_algorithms(&text, &text));
+            assert!(match_with_both_algorithms(&format!("*{text}*"), &format!("z{text}z")));
+            assert!(match_with_both_algorithms(&"?".repeat(length), &text));
+            assert!(!match_with_both_algorithms(&format!("{text}?"), &text));
+            assert!(!match_with_both_algorithms(&format!("*{text}"), &text[1..]));
         }
     }
 
     #[test]
-    fn the_worst_pattern_is_not_walked_to_its_end() {
+    fn backtracking_gives_up_on_the_worst_case_pattern() {
         let (pattern, text) = (format!("*{}b*", "a".repeat(74)), "a".repeat(150));
         let glob = Glob::new(&pattern);
-        assert_eq!(walk(&pattern, &text, glob.steps(&text)), None);
+        assert_eq!(match_by_backtracking(&pattern, &text, glob.step_limit(&text)), None);
         assert!(!glob.matches(&text));
         assert!(glob.matches(&format!("{text}b")) && !glob.matches("b"));
     }

@@ -47,12 +47,12 @@ impl Isupport {
     /// tokens each. Tokens are never truncated.
     pub fn write(&self, out: &mut Vec<u8>, server: &str, client: &str) {
         let fixed = ":  005  :".len() + server.len() + client.len() + NUMERIC.text().len();
-        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(fixed);
+        let capacity = wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(fixed);
         let mut rest = &self.tokens[..];
         while !rest.is_empty() {
             let mut bytes = 0;
             let mut fits = 0;
-            for token in rest.iter().take(wire_sizes::ISUPPORT_TOKENS_PER_LINE) {
+            for token in rest.iter().take(wire_sizes::MAX_ISUPPORT_TOKENS_PER_LINE) {
                 bytes += token.len() + 1;
                 if bytes > capacity {
                     break;
@@ -91,7 +91,7 @@ mod tests {
             assert_eq!(text.lines().count(), lines);
             let mut seen = Vec::new();
             for line in text.split_inclusive("\r\n") {
-                assert!(line.len() <= wire_sizes::BODY_BYTES);
+                assert!(line.len() <= wire_sizes::MAX_BODY_BYTES);
                 let head = line.strip_suffix(" :are supported by this server\r\n").expect(line);
                 let words: Vec<_> = head.split(' ').skip(3).collect();
                 assert!(words.len() <= 13);

@@ -32,8 +32,8 @@ pub enum LineError {
     /// `ERR_INPUTTOOLONG` (417).
     #[error(
         "the line is longer than {} bytes (tags: {})",
-        wire_sizes::BODY_BYTES,
-        wire_sizes::CLIENT_TAG_DATA_BYTES
+        wire_sizes::MAX_BODY_BYTES,
+        wire_sizes::MAX_CLIENT_TAG_DATA_BYTES
     )]
     TooLong,
     /// The line is not valid UTF-8. The server replies with `FAIL * INVALID_UTF8`.
@@ -56,7 +56,7 @@ impl<'a> Line<'a> {
     /// Consecutive spaces count as one separator, as on other servers. The 15th parameter extends to the end
     /// of the line, with or without a colon.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, LineError> {
-        if bytes.len() > wire_sizes::CLIENT_LINE_BYTES {
+        if bytes.len() > wire_sizes::MAX_CLIENT_LINE_BYTES {
             return Err(LineError::TooLong);
         }
         if memchr::memchr3(0, b'\r', b'\n', bytes).is_some() {
@@ -68,7 +68,8 @@ impl<'a> Line<'a> {
             Some(rest) => rest.split_once(' ').ok_or(LineError::NoCommand)?,
             None => ("", text),
         };
-        if tags.len() > wire_sizes::CLIENT_TAG_DATA_BYTES || body.len() > wire_sizes::BODY_TEXT_BYTES {
+        if tags.len() > wire_sizes::MAX_CLIENT_TAG_DATA_BYTES || body.len() > wire_sizes::MAX_BODY_TEXT_BYTES
+        {
             return Err(LineError::TooLong);
         }
 
@@ -92,7 +93,7 @@ impl<'a> Line<'a> {
     }
 
     /// Returns whether the line's command is `verb`, ignoring case.
-    pub fn is(&self, verb: &str) -> bool {
+    pub fn is_command(&self, verb: &str) -> bool {
         self.verb.eq_ignore_ascii_case(verb)
     }
 
@@ -107,26 +108,26 @@ impl<'a> Line<'a> {
 
     /// Returns the unescaped value of the `label` tag, or `None` if it is missing or not 1 to 64 bytes long.
     pub fn label(&self) -> Option<Cow<'a, str>> {
-        self.tags.get("label").filter(|label| !label.is_empty() && label.len() <= wire_sizes::LABEL_BYTES)
+        self.tags.get("label").filter(|label| !label.is_empty() && label.len() <= wire_sizes::MAX_LABEL_BYTES)
     }
 }
 
 /// The parameters of a line, at most [`wire_sizes::MAX_PARAMS`]. Dereferences to a slice.
 #[derive(Clone, Copy)]
 pub struct Params<'a> {
-    items: [&'a str; wire_sizes::PARAMS],
+    items: [&'a str; wire_sizes::MAX_PARAMS],
     count: usize,
 }
 
 impl<'a> Params<'a> {
     fn parse(mut rest: &'a str) -> Self {
-        let mut params = Self { items: [""; wire_sizes::PARAMS], count: 0 };
+        let mut params = Self { items: [""; wire_sizes::MAX_PARAMS], count: 0 };
         loop {
             rest = rest.trim_start_matches(' ');
             if rest.is_empty() {
                 return params;
             }
-            let last = params.count + 1 == wire_sizes::PARAMS;
+            let last = params.count + 1 == wire_sizes::MAX_PARAMS;
             let (param, after) = match rest.strip_prefix(':') {
                 Some(trailing) => (trailing, ""),
                 None if last => (rest, ""),
@@ -148,12 +149,12 @@ impl<'a> Params<'a> {
     }
 
     /// Returns the parameter at `index`, or `None` if it is missing or empty.
-    pub fn filled(&self, index: usize) -> Option<&'a str> {
+    pub fn non_empty(&self, index: usize) -> Option<&'a str> {
         self.at(index).filter(|param| !param.is_empty())
     }
 
     /// Returns the parameter at `index`, or an empty string if it is missing.
-    pub fn text(&self, index: usize) -> &'a str {
+    pub fn get_or_empty(&self, index: usize) -> &'a str {
         self.at(index).unwrap_or_default()
     }
 
@@ -189,7 +190,7 @@ mod tests {
     fn a_message_with_every_part() {
         let line = parse("@label=7;+typing=active :me!u@h privmsg  #a,#b   :hello  there :)");
         assert_eq!(line.source, Some("me!u@h"));
-        assert!(line.is("PRIVMSG"));
+        assert!(line.is_command("PRIVMSG"));
         assert_eq!(line.verb_upper(), "PRIVMSG");
         assert_eq!(*line.params, ["#a,#b", "hello  there :)"]);
         assert_eq!(line.label().as_deref(), Some("7"));
@@ -207,7 +208,7 @@ mod tests {
         assert_eq!(*parse("TOPIC #a :").params, ["#a", ""]);
         assert_eq!(*parse("TOPIC #a   ").params, ["#a"]);
         assert_eq!(parse("TOPIC #a :").params.at(1), Some(""));
-        assert_eq!(parse("TOPIC #a :").params.filled(1), None);
+        assert_eq!(parse("TOPIC #a :").params.non_empty(1), None);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub enum ListCondition<'a> {
 
 /// The channel properties that LIST conditions are evaluated against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listed<'a> {
+pub struct ChannelSummary<'a> {
     pub name: &'a str,
     pub members: u32,
     pub created_minutes_ago: u64,
@@ -51,7 +51,7 @@ impl<'a> ListRequest<'a> {
         for word in param.unwrap_or("").split(',').filter(|word| !word.is_empty()) {
             match word.as_bytes() {
                 [b'<' | b'>', ..] => {
-                    request.conditions.extend(compared(
+                    request.conditions.extend(parse_comparison(
                         word,
                         Condition::MoreMembers,
                         Condition::FewerMembers,
@@ -59,7 +59,7 @@ impl<'a> ListRequest<'a> {
                 }
                 [b'C' | b'c', b'<' | b'>', ..] => {
                     let age = &word[1..];
-                    request.conditions.extend(compared(
+                    request.conditions.extend(parse_comparison(
                         age,
                         Condition::CreatedBefore,
                         Condition::CreatedWithin,
@@ -67,7 +67,11 @@ impl<'a> ListRequest<'a> {
                 }
                 [b'T' | b't', b'<' | b'>', ..] => {
                     let age = &word[1..];
-                    request.conditions.extend(compared(age, Condition::TopicBefore, Condition::TopicWithin));
+                    request.conditions.extend(parse_comparison(
+                        age,
+                        Condition::TopicBefore,
+                        Condition::TopicWithin,
+                    ));
                 }
                 [b'!', _, ..] => request.conditions.push(Condition::NotNamed(&word[1..])),
                 [b'!'] => {}
@@ -78,7 +82,7 @@ impl<'a> ListRequest<'a> {
     }
 
     /// Estimates how many characters must be compared to filter one channel whose name is `name_bytes` long.
-    pub fn cost(&self, name_bytes: usize) -> usize {
+    pub fn matching_cost(&self, name_bytes: usize) -> usize {
         let unwanted = self.conditions.iter().filter_map(|condition| match condition {
             ListCondition::NotNamed(pattern) => Some(*pattern),
             _ => None,
@@ -88,18 +92,18 @@ impl<'a> ListRequest<'a> {
     }
 
     /// Returns whether `channel` matches the request and should be listed.
-    pub fn accepts(&self, channel: &Listed<'_>) -> bool {
-        let named = self.names.is_empty() || self.names.iter().any(|name| names(name, channel.name));
+    pub fn accepts(&self, channel: &ChannelSummary<'_>) -> bool {
+        let named = self.names.is_empty() || self.names.iter().any(|name| matches_name(name, channel.name));
         named && self.conditions.iter().all(|condition| condition.accepts(channel))
     }
 }
 
 impl ListCondition<'_> {
-    fn accepts(&self, channel: &Listed<'_>) -> bool {
+    fn accepts(&self, channel: &ChannelSummary<'_>) -> bool {
         match *self {
             Self::MoreMembers(members) => channel.members > members,
             Self::FewerMembers(members) => channel.members < members,
-            Self::NotNamed(pattern) => !names(pattern, channel.name),
+            Self::NotNamed(pattern) => !matches_name(pattern, channel.name),
             Self::CreatedBefore(minutes) => channel.created_minutes_ago > u64::from(minutes),
             Self::CreatedWithin(minutes) => channel.created_minutes_ago < u64::from(minutes),
             Self::TopicBefore(minutes) => {
@@ -112,12 +116,16 @@ impl ListCondition<'_> {
     }
 }
 
-fn names(pattern: &str, channel: &str) -> bool {
-    if mask::has_wildcard(pattern) { mask::glob(pattern, channel) } else { casemap::same(pattern, channel) }
+fn matches_name(pattern: &str, channel: &str) -> bool {
+    if mask::has_wildcard(pattern) {
+        mask::glob(pattern, channel)
+    } else {
+        casemap::eq_ignore_case(pattern, channel)
+    }
 }
 
 /// Parses `>n` into `more(n)` and `<n` into `fewer(n)`. Returns `None` if `n` is not a number.
-fn compared<'a>(
+fn parse_comparison<'a>(
     word: &str,
     more: fn(u32) -> ListCondition<'a>,
     fewer: fn(u32) -> ListCondition<'a>,
@@ -130,10 +138,10 @@ fn compared<'a>(
 mod tests {
     use super::*;
 
-    const RUST: Listed<'_> =
-        Listed { name: "#Rust", members: 5, created_minutes_ago: 60, topic_minutes_ago: None };
-    const TALK: Listed<'_> =
-        Listed { name: "#talk", members: 50, created_minutes_ago: 6000, topic_minutes_ago: Some(10) };
+    const RUST: ChannelSummary<'_> =
+        ChannelSummary { name: "#Rust", members: 5, created_minutes_ago: 60, topic_minutes_ago: None };
+    const TALK: ChannelSummary<'_> =
+        ChannelSummary { name: "#talk", members: 50, created_minutes_ago: 6000, topic_minutes_ago: Some(10) };
 
     fn accepted(param: &str) -> Vec<&'static str> {
         let request = ListRequest::parse(Some(param));

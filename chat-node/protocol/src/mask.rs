@@ -12,10 +12,10 @@ use crate::{
 pub use crate::glob::{Glob, glob, has_wildcard};
 
 /// Prefix of a quiet ban, which lets matching users join a channel but not send messages.
-pub const QUIET: &str = "~q:";
+pub const QUIET_PREFIX: &str = "~q:";
 
 /// Prefix of a mask that matches users by account name, as in `~a:mallory`. The name may contain wildcards.
-pub const ACCOUNT: &str = "~a:";
+pub const ACCOUNT_PREFIX: &str = "~a:";
 
 /// A mask in a ban, exception or invite list, normalized to the full form `nick!user@host`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,10 +23,10 @@ pub struct Mask(String);
 
 /// An error from parsing a mask. It is sent as `ERR_INVALIDMODEPARAM` (696).
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum BadMask {
+pub enum MaskError {
     #[error("a mask cannot be empty")]
     Empty,
-    #[error("a mask has at most {} bytes", wire_sizes::MASK_BYTES)]
+    #[error("a mask has at most {} bytes", wire_sizes::MAX_MASK_BYTES)]
     TooLong,
     #[error("a mask cannot contain spaces or control characters, nor begin with a colon")]
     Forbidden,
@@ -42,25 +42,29 @@ impl Mask {
     ///
     /// Case is preserved, so compare masks with [`Mask::eq_ignore_case`]. Normalizing the result again does
     /// not change it.
-    pub fn complete(typed: &str) -> Result<Self, BadMask> {
+    pub fn normalize(typed: &str) -> Result<Self, MaskError> {
         // `~q:` directly followed by `!` is not a quiet ban. Earlier versions stored such masks, and they
         // must not change.
-        if let Some(quiet) = typed.strip_prefix(QUIET).filter(|quiet| !quiet.starts_with('!'))
-            && let Ok(mask) = Self::complete(quiet)
+        if let Some(quiet) = typed.strip_prefix(QUIET_PREFIX).filter(|quiet| !quiet.starts_with('!'))
+            && let Ok(mask) = Self::normalize(quiet)
         {
-            let full = format!("{QUIET}{mask}");
-            return if full.len() > wire_sizes::MASK_BYTES { Err(BadMask::TooLong) } else { Ok(Self(full)) };
+            let full = format!("{QUIET_PREFIX}{mask}");
+            return if full.len() > wire_sizes::MAX_MASK_BYTES {
+                Err(MaskError::TooLong)
+            } else {
+                Ok(Self(full))
+            };
         }
         if typed.is_empty() {
-            return Err(BadMask::Empty);
+            return Err(MaskError::Empty);
         }
-        if typed.len() > wire_sizes::MASK_BYTES {
-            return Err(BadMask::TooLong);
+        if typed.len() > wire_sizes::MAX_MASK_BYTES {
+            return Err(MaskError::TooLong);
         }
         if typed.starts_with(':') || typed.chars().any(|char| char.is_control() || char.is_whitespace()) {
-            return Err(BadMask::Forbidden);
+            return Err(MaskError::Forbidden);
         }
-        if account_in(typed).is_some() {
+        if account_pattern(typed).is_some() {
             return Ok(Self(typed.to_owned()));
         }
         let (nick, user, host) = match (typed.split_once('!'), typed.split_once('@')) {
@@ -72,10 +76,10 @@ impl Mask {
             (None, None) if is_address(typed) => ("", "", typed),
             (None, None) => (typed, "", ""),
         };
-        let part = |text: &str| if text.is_empty() { "*".to_owned() } else { squeeze(text) };
+        let part = |text: &str| if text.is_empty() { "*".to_owned() } else { collapse_stars(text) };
         let full = format!("{}!{}@{}", part(nick), part(user), part(host));
-        if full.len() > wire_sizes::MASK_BYTES {
-            return Err(BadMask::TooLong);
+        if full.len() > wire_sizes::MAX_MASK_BYTES {
+            return Err(MaskError::TooLong);
         }
         Ok(Self(full))
     }
@@ -90,7 +94,7 @@ impl Mask {
     }
 
     /// Returns whether two masks are equal ignoring ASCII case, and thus denote the same list entry.
-    pub fn same(&self, other: &Self) -> bool {
+    pub fn eq_ignore_case(&self, other: &Self) -> bool {
         self.0.eq_ignore_ascii_case(&other.0)
     }
 }
@@ -111,8 +115,8 @@ impl fmt::Debug for Mask {
 ///
 /// A mask that contains `!` is an ordinary nick mask. Earlier versions stored such masks even with this
 /// prefix.
-pub fn account_in(mask: &str) -> Option<&str> {
-    mask.strip_prefix(ACCOUNT).filter(|name| !name.is_empty() && !name.contains('!'))
+pub fn account_pattern(mask: &str) -> Option<&str> {
+    mask.strip_prefix(ACCOUNT_PREFIX).filter(|name| !name.is_empty() && !name.contains('!'))
 }
 
 /// Returns whether `text` is an IP address, or a CIDR network such as `192.0.2.0/24`.
@@ -125,8 +129,12 @@ pub fn is_address(text: &str) -> bool {
 ///
 /// An account mask is matched against `account`. Any other mask is matched against each `nick!user@host` in
 /// `prefixes`.
-pub fn names<'a>(mask: &str, prefixes: impl IntoIterator<Item = &'a str>, account: Option<&str>) -> bool {
-    match account_in(mask) {
+pub fn matches_user<'a>(
+    mask: &str,
+    prefixes: impl IntoIterator<Item = &'a str>,
+    account: Option<&str>,
+) -> bool {
+    match account_pattern(mask) {
         Some(named) => account.is_some_and(|account| glob(named, account)),
         None => prefixes.into_iter().any(|prefix| matches_network(mask, prefix)),
     }
@@ -137,13 +145,13 @@ pub fn names<'a>(mask: &str, prefixes: impl IntoIterator<Item = &'a str>, accoun
 pub fn matches_network(mask: &str, prefix: &str) -> bool {
     let in_network = || {
         let ((names, network), (who, host)) = (mask.rsplit_once('@')?, prefix.rsplit_once('@')?);
-        Some(glob(names, who) && contains(network, host.parse().ok()?)?)
+        Some(glob(names, who) && network_contains(network, host.parse().ok()?)?)
     };
     in_network().unwrap_or_else(|| glob(mask, prefix))
 }
 
 /// Returns whether the CIDR `network` contains `address`, or `None` if `network` is not a valid network.
-fn contains(network: &str, address: IpAddr) -> Option<bool> {
+fn network_contains(network: &str, address: IpAddr) -> Option<bool> {
     let (first, length) = network.split_once('/')?;
     let (first, length): (IpAddr, u32) = (first.parse().ok()?, length.parse().ok()?);
     let same = |one: u128, other: u128, bits: u32| {
@@ -160,7 +168,7 @@ fn contains(network: &str, address: IpAddr) -> Option<bool> {
 }
 
 /// Collapses consecutive `*` wildcards into one. An escaped `\*` is a literal and is not collapsed.
-fn squeeze(text: &str) -> String {
+fn collapse_stars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     let mut after_any = false;
@@ -193,19 +201,19 @@ mod tests {
             (r"a\**", r"a\**!*@*"),
             ("a!b@c@d!e", "a!b@c@d!e"),
         ] {
-            assert_eq!(Mask::complete(typed).expect(typed).as_str(), full);
-            assert_eq!(Mask::complete(full).expect(full).as_str(), full);
+            assert_eq!(Mask::normalize(typed).expect(typed).as_str(), full);
+            assert_eq!(Mask::normalize(full).expect(full).as_str(), full);
         }
     }
 
     #[test]
     fn invalid_masks_are_rejected() {
-        assert_eq!(Mask::complete(""), Err(BadMask::Empty));
-        assert_eq!(Mask::complete("a b"), Err(BadMask::Forbidden));
-        assert_eq!(Mask::complete(":a"), Err(BadMask::Forbidden));
-        assert_eq!(Mask::complete("a\u{1}"), Err(BadMask::Forbidden));
-        assert_eq!(Mask::complete(&"a".repeat(wire_sizes::MASK_BYTES)), Err(BadMask::TooLong));
-        assert!(Mask::complete(&"a".repeat(wire_sizes::MASK_BYTES - 4)).is_ok());
+        assert_eq!(Mask::normalize(""), Err(MaskError::Empty));
+        assert_eq!(Mask::normalize("a b"), Err(MaskError::Forbidden));
+        assert_eq!(Mask::normalize(":a"), Err(MaskError::Forbidden));
+        assert_eq!(Mask::normalize("a\u{1}"), Err(MaskError::Forbidden));
+        assert_eq!(Mask::normalize(&"a".repeat(wire_sizes::MAX_MASK_BYTES)), Err(MaskError::TooLong));
+        assert!(Mask::normalize(&"a".repeat(wire_sizes::MAX_MASK_BYTES - 4)).is_ok());
     }
 
     #[test]
@@ -224,9 +232,9 @@ mod tests {
             ("2001:db8::/32", "*!*@2001:db8::/32"),
             ("192.0.2", "192.0.2!*@*"),
         ] {
-            let mask = Mask::complete(typed).expect(typed);
+            let mask = Mask::normalize(typed).expect(typed);
             assert_eq!(mask.as_str(), complete, "{typed}");
-            assert_eq!(Mask::complete(complete).as_ref(), Ok(&mask), "a complete mask does not change");
+            assert_eq!(Mask::normalize(complete).as_ref(), Ok(&mask), "a complete mask does not change");
         }
     }
 
@@ -250,8 +258,12 @@ mod tests {
 
     #[test]
     fn masks_match_prefixes() {
-        let mask = Mask::complete("*!*@192.0.2.*").expect("mask");
+        let mask = Mask::normalize("*!*@192.0.2.*").expect("mask");
         assert!(mask.matches("a!~b@192.0.2.7") && !mask.matches("a!~b@198.51.100.7"));
-        assert!(Mask::complete("TROLL").expect("mask").same(&Mask::complete("troll!*@*").expect("mask")));
+        assert!(
+            Mask::normalize("TROLL")
+                .expect("mask")
+                .eq_ignore_case(&Mask::normalize("troll!*@*").expect("mask"))
+        );
     }
 }

@@ -230,9 +230,9 @@ pub fn parse_channel_modes<'a>(
             '+' => sign = Sign::Add,
             '-' => sign = Sign::Remove,
             _ => {
-                let requirement = param_of(letter, sign);
-                let param = if requirement == Takes::None { None } else { params.next() };
-                if param.is_some() || requirement == Takes::Required {
+                let requirement = param_requirement(letter, sign);
+                let param = if requirement == ParamRequirement::None { None } else { params.next() };
+                if param.is_some() || requirement == ParamRequirement::Required {
                     taken += 1;
                     if taken > max_with_param {
                         continue;
@@ -251,23 +251,23 @@ pub fn parse_channel_modes<'a>(
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Takes {
+enum ParamRequirement {
     None,
     Optional,
     Required,
 }
 
-fn param_of(letter: char, sign: Sign) -> Takes {
+fn param_requirement(letter: char, sign: Sign) -> ParamRequirement {
     if Rank::from_letter(letter).is_some() {
-        return Takes::Required;
+        return ParamRequirement::Required;
     }
     if ListMode::from_letter(letter).is_some() {
-        return Takes::Optional;
+        return ParamRequirement::Optional;
     }
     match (letter, sign) {
-        (KEY_LETTER | LIMIT_LETTER | FLOOD_LETTER, Sign::Add) => Takes::Required,
-        (KEY_LETTER, Sign::Remove) => Takes::Optional,
-        _ => Takes::None,
+        (KEY_LETTER | LIMIT_LETTER | FLOOD_LETTER, Sign::Add) => ParamRequirement::Required,
+        (KEY_LETTER, Sign::Remove) => ParamRequirement::Optional,
+        _ => ParamRequirement::None,
     }
 }
 
@@ -305,7 +305,7 @@ fn channel_mode_item<'a>(
             None => Item::BadFlood(given),
         },
         (KEY_LETTER | LIMIT_LETTER | FLOOD_LETTER, Sign::Add, None) => Item::MissingParam(letter),
-        (KEY_LETTER, Sign::Add, Some(key)) if name::is_key(key, max_key_bytes) => {
+        (KEY_LETTER, Sign::Add, Some(key)) if name::is_valid_key(key, max_key_bytes) => {
             Item::Change(Change::SetKey(key))
         }
         (KEY_LETTER, Sign::Add, Some(key)) => Item::BadKey(key),
@@ -347,7 +347,7 @@ pub fn parse_user_modes(modes: &str) -> Vec<UserModeItem> {
 
 /// An applied mode change, in the form in which it is shown to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown<'a> {
+pub struct AppliedModeChange<'a> {
     pub sign: Sign,
     pub letter: char,
     pub param: Option<&'a str>,
@@ -372,7 +372,7 @@ impl ModeString {
 /// Each string has at most `max_changes` letters and `max_bytes` bytes. `max_bytes` is the space left after
 /// `:source MODE #channel `. Returns an empty vector if there are no changes.
 pub fn format_modes<'a>(
-    changes: impl IntoIterator<Item = Shown<'a>>,
+    changes: impl IntoIterator<Item = AppliedModeChange<'a>>,
     max_changes: usize,
     max_bytes: usize,
 ) -> Vec<ModeString> {
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_and_errors_come_once() {
+    fn list_queries_and_errors_are_returned_once() {
         assert_eq!(
             parse("bb+b-eIzzä", &[]),
             [
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_letters_take_a_parameter() {
+    fn modes_with_a_parameter_are_limited() {
         let items = parse("+vvvvvvn", &["a", "b", "c", "d", "e", "f"]);
         assert_eq!(items.len(), 5);
         assert_eq!(items[4], Item::Change(Change::Flag { sign: Sign::Add, flag: Flag::NoExternal }));
@@ -483,7 +483,7 @@ mod tests {
 
     #[test]
     fn changes_are_written_compactly_and_split() {
-        let shown = |sign, letter, param| Shown { sign, letter, param };
+        let shown = |sign, letter, param| AppliedModeChange { sign, letter, param };
         let changes = [
             shown(Sign::Add, 'o', Some("alice")),
             shown(Sign::Add, 'n', None),

@@ -24,7 +24,7 @@ pub struct MsgId {
 /// The error returned when a string is not a valid message ID of this server.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("not a message id of the form <shard>.<lineage>-<position>")]
-pub struct BadMsgId;
+pub struct ParseMsgIdError;
 
 impl fmt::Display for StreamId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -39,27 +39,27 @@ impl fmt::Display for MsgId {
 }
 
 impl FromStr for StreamId {
-    type Err = BadMsgId;
+    type Err = ParseMsgIdError;
 
-    fn from_str(text: &str) -> Result<Self, BadMsgId> {
-        let (shard, lineage) = text.split_once('.').ok_or(BadMsgId)?;
-        Ok(Self { shard: number(shard)?, lineage: number(lineage)? })
+    fn from_str(text: &str) -> Result<Self, ParseMsgIdError> {
+        let (shard, lineage) = text.split_once('.').ok_or(ParseMsgIdError)?;
+        Ok(Self { shard: parse_canonical_number(shard)?, lineage: parse_canonical_number(lineage)? })
     }
 }
 
 impl FromStr for MsgId {
-    type Err = BadMsgId;
+    type Err = ParseMsgIdError;
 
-    fn from_str(text: &str) -> Result<Self, BadMsgId> {
-        let (stream, position) = text.rsplit_once('-').ok_or(BadMsgId)?;
-        Ok(Self { stream: stream.parse()?, position: number(position)? })
+    fn from_str(text: &str) -> Result<Self, ParseMsgIdError> {
+        let (stream, position) = text.rsplit_once('-').ok_or(ParseMsgIdError)?;
+        Ok(Self { stream: stream.parse()?, position: parse_canonical_number(position)? })
     }
 }
 
 /// Parses a decimal number without leading zeros, so that each ID has exactly one text form.
-fn number<N: FromStr>(text: &str) -> Result<N, BadMsgId> {
+fn parse_canonical_number<N: FromStr>(text: &str) -> Result<N, ParseMsgIdError> {
     let canonical = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
-    if canonical { text.parse().map_err(|_| BadMsgId) } else { Err(BadMsgId) }
+    if canonical { text.parse().map_err(|_| ParseMsgIdError) } else { Err(ParseMsgIdError) }
 }
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
             "4294967296.0-1",
             "3.0-18446744073709551616",
         ] {
-            assert_eq!(bad.parse::<MsgId>(), Err(BadMsgId), "{bad}");
+            assert_eq!(bad.parse::<MsgId>(), Err(ParseMsgIdError), "{bad}");
         }
     }
 }

@@ -27,7 +27,7 @@ pub struct Piece<'a> {
 
 /// Splits a stored multiline text into the pieces to send as IRC lines. Pieces longer than `capacity` bytes
 /// are split further.
-pub fn pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'_>> {
+pub fn split_pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'_>> {
     let capacity = capacity.max(char::MAX.len_utf8());
     text.split('\n').flat_map(move |line| {
         let mut rest = Some(line);
@@ -77,14 +77,14 @@ impl MultilineError {
 
 /// Assembles a multiline message from the lines of a client's batch.
 #[derive(Clone, Debug, Default)]
-pub struct Composition {
+pub struct MultilineBuilder {
     text: String,
     pieces: usize,
     /// Size of the message so far, as counted against [`MAX_BYTES`].
     bytes: usize,
 }
 
-impl Composition {
+impl MultilineBuilder {
     pub fn push(&mut self, Piece { text, continues_line }: Piece<'_>) -> Result<(), MultilineError> {
         if continues_line && (text.is_empty() || self.pieces == 0) {
             return Err(MultilineError::Invalid(
@@ -135,23 +135,23 @@ mod tests {
             let sent = sent.iter().enumerate().map(|(nth, (text, continues))| {
                 Piece { text, continues_line: *continues && nth > 0 && !text.is_empty() }
             });
-            let mut composition = Composition::default();
+            let mut composition = MultilineBuilder::default();
             sent.clone().try_for_each(|piece| composition.push(piece)).unwrap();
             let Ok(text) = composition.text() else {
                 prop_assert!(sent.clone().all(|piece| piece.text.is_empty()));
                 return Ok(());
             };
             prop_assert!(is_multiline(&text));
-            prop_assert_eq!(joined(pieces(&text, capacity)), joined(sent.clone()));
-            prop_assert!(pieces(&text, capacity).all(|piece| piece.text.len() <= capacity));
-            prop_assert!(pieces(&text, 100).eq(sent));
+            prop_assert_eq!(joined(split_pieces(&text, capacity)), joined(sent.clone()));
+            prop_assert!(split_pieces(&text, capacity).all(|piece| piece.text.len() <= capacity));
+            prop_assert!(split_pieces(&text, 100).eq(sent));
         }
     }
 
     #[test]
     fn a_message_may_reach_its_limits() {
         let fill = |pieces: usize, bytes: usize| {
-            let (mut composition, text) = (Composition::default(), "x".repeat(bytes));
+            let (mut composition, text) = (MultilineBuilder::default(), "x".repeat(bytes));
             (0..pieces).try_for_each(|_| composition.push(Piece { text: &text, continues_line: false }))
         };
         assert_eq!(fill(MAX_LINES, 1), Ok(()));

@@ -48,7 +48,7 @@ pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
             "after" => request.after = Some(time()?),
             "before" => request.before = Some(time()?),
             "text" => {
-                request.phrases = phrases(&value);
+                request.phrases = split_phrases(&value);
                 if value.len() > MAX_TEXT_BYTES || !(1..=MAX_PHRASES).contains(&request.phrases.len()) {
                     let limits = format!(
                         "Search for 1 to {MAX_PHRASES} words, of up to {MAX_TEXT_BYTES} bytes together"
@@ -75,7 +75,7 @@ pub fn parse(attributes: &str) -> Result<SearchRequest, SearchError> {
 ///
 /// Curly quotes are accepted because phone keyboards insert them. An unclosed quote extends to the end of the
 /// text.
-fn phrases(text: &str) -> Vec<String> {
+fn split_phrases(text: &str) -> Vec<String> {
     let parts = text.split(['"', '“', '”', '„']).zip([false, true].into_iter().cycle());
     let phrases =
         parts.flat_map(|(part, is_quoted)| part.split(move |char: char| !is_quoted && char.is_whitespace()));

@@ -33,7 +33,7 @@ impl<'a> Tags<'a> {
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Tag<'a>> + use<'a> {
         self.raw.split(';').filter_map(|tag| {
             let (key, value) = tag.split_once('=').unwrap_or((tag, ""));
-            is_key(key).then_some(Tag { key, value })
+            is_valid_key(key).then_some(Tag { key, value })
         })
     }
 
@@ -70,7 +70,7 @@ impl<'a> Tags<'a> {
 /// Returns whether `key` is a valid tag key of the form `[+][vendor/]name`.
 ///
 /// The name consists of letters, digits, `-` and `_`. The vendor is a host name.
-pub(crate) fn is_key(key: &str) -> bool {
+pub(crate) fn is_valid_key(key: &str) -> bool {
     let key = key.strip_prefix('+').unwrap_or(key);
     let (vendor, name) = match key.rsplit_once('/') {
         Some((vendor, name)) => (Some(vendor), name),

@@ -16,12 +16,12 @@ pub struct UnixMillis(pub u64);
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Latest time that can be formatted with a four-digit year: 9999-12-31T23:59:59.999Z.
-const LAST_MS: u64 = 253_402_300_799_999;
+const MAX_TIME_MS: u64 = 253_402_300_799_999;
 
 /// The error returned when a string is not a valid `server-time` timestamp.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("not a time of the form YYYY-MM-DDThh:mm:ss.sssZ")]
-pub struct BadTime;
+pub struct ParseTimeError;
 
 impl UnixMillis {
     /// Returns the Unix time in whole seconds, as used in the numerics 317, 329 and 333.
@@ -33,7 +33,7 @@ impl UnixMillis {
 /// Formats the time as a `server-time` timestamp. Later times are clamped to the end of the year 9999.
 impl fmt::Display for UnixMillis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ms = self.0.min(LAST_MS);
+        let ms = self.0.min(MAX_TIME_MS);
         // Add whole seconds, for which jiff needs no 128-bit arithmetic.
         let time = EPOCH + SignedDuration::from_secs((ms / 1000).cast_signed());
         write!(f, "{time}.{:03}Z", ms % 1000)
@@ -45,30 +45,31 @@ impl fmt::Display for UnixMillis {
 /// The fraction of a second is optional, may have any length, and is truncated to milliseconds. A leap second
 /// (`:60`) is parsed as the following second.
 impl FromStr for UnixMillis {
-    type Err = BadTime;
+    type Err = ParseTimeError;
 
-    fn from_str(text: &str) -> Result<Self, BadTime> {
-        let (head, zone) = text.as_bytes().split_at_checked(19).ok_or(BadTime)?;
+    fn from_str(text: &str) -> Result<Self, ParseTimeError> {
+        let (head, zone) = text.as_bytes().split_at_checked(19).ok_or(ParseTimeError)?;
         let pattern = b"dddd-dd-ddTdd:dd:dd";
         let shaped =
             |(byte, want): (&u8, &u8)| if *want == b'd' { byte.is_ascii_digit() } else { byte == want };
         if !head.iter().zip(pattern).all(shaped) {
-            return Err(BadTime);
+            return Err(ParseTimeError);
         }
-        let fraction = match zone.strip_suffix(b"Z").ok_or(BadTime)? {
+        let fraction = match zone.strip_suffix(b"Z").ok_or(ParseTimeError)? {
             [] => &[][..],
             [b'.', digits @ ..] if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit) => digits,
-            _ => return Err(BadTime),
+            _ => return Err(ParseTimeError),
         };
         let milli = (0..3).fold(0, |value, place| {
             value * 10 + u64::from(fraction.get(place).map_or(0, |digit| digit - b'0'))
         });
-        let date: Date = text[..10].parse().map_err(|_| BadTime)?;
-        let midnight = u64::try_from(date.duration_since(EPOCH.date()).as_secs()).map_err(|_| BadTime)?;
+        let date: Date = text[..10].parse().map_err(|_| ParseTimeError)?;
+        let midnight =
+            u64::try_from(date.duration_since(EPOCH.date()).as_secs()).map_err(|_| ParseTimeError)?;
         let number = |at: usize| u64::from(head[at] - b'0') * 10 + u64::from(head[at + 1] - b'0');
         let (hour, minute, second) = (number(11), number(14), number(17));
         if hour > 23 || minute > 59 || second > 60 {
-            return Err(BadTime);
+            return Err(ParseTimeError);
         }
         Ok(Self((midnight + hour * 3600 + minute * 60 + second) * 1000 + milli))
     }
@@ -87,7 +88,7 @@ mod tests {
             (1_234_567_890_123, "2009-02-13T23:31:30.123Z"),
             (4_107_542_399_999, "2100-02-28T23:59:59.999Z"),
             (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
-            (LAST_MS, "9999-12-31T23:59:59.999Z"),
+            (MAX_TIME_MS, "9999-12-31T23:59:59.999Z"),
         ] {
             assert_eq!(UnixMillis(ms).to_string(), text);
             assert_eq!(text.parse(), Ok(UnixMillis(ms)));
@@ -124,7 +125,7 @@ mod tests {
             "+026-01-01T00:00:00.000Z",
             "2026-01-01T00:00:00.000é",
         ] {
-            assert_eq!(text.parse::<UnixMillis>(), Err(BadTime), "{text}");
+            assert_eq!(text.parse::<UnixMillis>(), Err(ParseTimeError), "{text}");
         }
     }
 }

@@ -6,7 +6,7 @@ pub struct WhoRequest<'a> {
     /// The channel, nick or mask to look up. It is `*` (all users) if the client sent `0` or no mask.
     pub mask: &'a str,
     /// Whether to list all matching users, or only server operators (flag `o`).
-    pub who: Who,
+    pub filter: WhoFilter,
     /// The WHOX options, if the client sent any. They select `RPL_WHOSPCRPL` (354) instead of `RPL_WHOREPLY`
     /// (352).
     pub whox: Option<Whox<'a>>,
@@ -14,7 +14,7 @@ pub struct WhoRequest<'a> {
 
 /// Which of the matching users a WHO command lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum WhoFilter {
     Everyone,
     Operators,
 }
@@ -108,8 +108,8 @@ impl<'a> WhoRequest<'a> {
             Some((flags, extended)) => (flags, Some(extended)),
             None => (options, None),
         };
-        let who = if flags.contains(['o', 'O']) { Who::Operators } else { Who::Everyone };
-        Self { mask, who, whox: extended.map(Whox::parse) }
+        let who = if flags.contains(['o', 'O']) { WhoFilter::Operators } else { WhoFilter::Everyone };
+        Self { mask, filter: who, whox: extended.map(Whox::parse) }
     }
 }
 
@@ -135,11 +135,11 @@ mod tests {
 
     #[test]
     fn plain_who() {
-        let plain = |mask, who| WhoRequest { mask, who, whox: None };
-        assert_eq!(WhoRequest::parse(&["#a"]), plain("#a", Who::Everyone));
-        assert_eq!(WhoRequest::parse(&["*", "o"]), plain("*", Who::Operators));
-        assert_eq!(WhoRequest::parse(&["0"]), plain("*", Who::Everyone));
-        assert_eq!(WhoRequest::parse(&[]), plain("*", Who::Everyone));
+        let plain = |mask, who| WhoRequest { mask, filter: who, whox: None };
+        assert_eq!(WhoRequest::parse(&["#a"]), plain("#a", WhoFilter::Everyone));
+        assert_eq!(WhoRequest::parse(&["*", "o"]), plain("*", WhoFilter::Operators));
+        assert_eq!(WhoRequest::parse(&["0"]), plain("*", WhoFilter::Everyone));
+        assert_eq!(WhoRequest::parse(&[]), plain("*", WhoFilter::Everyone));
     }
 
     #[test]
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!((letters(whox).as_str(), whox.token), ("tnfa", "42"));
         // The request that WeeChat sends.
         let request = WhoRequest::parse(&["#a", "o%cuhsnfdarzz"]);
-        assert_eq!(request.who, Who::Operators);
+        assert_eq!(request.filter, WhoFilter::Operators);
         assert_eq!(letters(request.whox.expect("extended")), "cuhsnfdar");
     }
 

@@ -63,10 +63,13 @@ impl<'b> LineWriter<'b> {
         let value_bytes = if value.is_empty() { 0 } else { 1 + tags::escaped_len(value) };
         let separator = usize::from(self.server_tag_bytes > 0);
         let bytes = self.server_tag_bytes + separator + key.len() + value_bytes;
-        if bytes > wire_sizes::SERVER_TAG_DATA_BYTES || !tags::is_key(key) || self.client_tag_bytes > 0 {
+        if bytes > wire_sizes::MAX_SERVER_TAG_DATA_BYTES
+            || !tags::is_valid_key(key)
+            || self.client_tag_bytes > 0
+        {
             return self;
         }
-        self.tag_separator();
+        self.push_tag_separator();
         self.server_tag_bytes = bytes;
         self.out.extend_from_slice(key.as_bytes());
         if !value.is_empty() {
@@ -91,12 +94,12 @@ impl<'b> LineWriter<'b> {
     /// entirely.
     pub fn client_tags(mut self, raw: &str) -> Self {
         let has_forbidden_byte = raw.bytes().any(|byte| matches!(byte, 0 | b'\r' | b'\n' | b' '));
-        let is_too_long = raw.len() > wire_sizes::CLIENT_TAG_DATA_BYTES;
+        let is_too_long = raw.len() > wire_sizes::MAX_CLIENT_TAG_DATA_BYTES;
         let has_client_tags = self.client_tag_bytes > 0;
         if raw.is_empty() || is_too_long || has_forbidden_byte || has_client_tags {
             return self;
         }
-        self.tag_separator();
+        self.push_tag_separator();
         self.client_tag_bytes = raw.len();
         self.out.extend_from_slice(raw.as_bytes());
         self
@@ -104,19 +107,19 @@ impl<'b> LineWriter<'b> {
 
     /// Ends the tag section, and writes the source and the command.
     pub fn command(self, source: Source<'_>, verb: &str) -> BodyWriter<'b> {
-        let mut body = self.body();
+        let mut body = self.start_body();
         body.out.push(b':');
         let (Source::Server(name) | Source::User(name)) = source;
-        body.middle(name);
+        body.push_word(name);
         body.out.push(b' ');
-        body.middle(verb);
+        body.push_word(verb);
         body
     }
 
     /// Ends the tag section, and writes a command without a source, such as `PING` or `ERROR`.
     pub fn bare_command(self, verb: &str) -> BodyWriter<'b> {
-        let mut body = self.body();
-        body.middle(verb);
+        let mut body = self.start_body();
+        body.push_word(verb);
         body
     }
 
@@ -126,12 +129,12 @@ impl<'b> LineWriter<'b> {
         self.command(Source::Server(server), numeric.digits().as_str()).param(client)
     }
 
-    fn tag_separator(&mut self) {
+    fn push_tag_separator(&mut self) {
         let first = self.server_tag_bytes == 0 && self.client_tag_bytes == 0;
         self.out.push(if first { b'@' } else { b';' });
     }
 
-    fn body(self) -> BodyWriter<'b> {
+    fn start_body(self) -> BodyWriter<'b> {
         if self.server_tag_bytes + self.client_tag_bytes > 0 {
             self.out.push(b' ');
         }
@@ -146,7 +149,7 @@ impl BodyWriter<'_> {
     /// An empty parameter is written as `*`. Spaces and a leading colon would break parsing, so they are
     /// replaced with `_`. Parameters beyond [`wire_sizes::MAX_PARAMS`] are omitted.
     pub fn param(mut self, text: &str) -> Self {
-        if self.params == wire_sizes::PARAMS || self.capacity() < 2 {
+        if self.params == wire_sizes::MAX_PARAMS || self.remaining_bytes() < 2 {
             return self;
         }
         self.params += 1;
@@ -155,9 +158,9 @@ impl BodyWriter<'_> {
             self.out.push(b'*');
         } else if let Some(rest) = text.strip_prefix(':') {
             self.out.push(b'_');
-            self.middle(rest);
+            self.push_word(rest);
         } else {
-            self.middle(text);
+            self.push_word(text);
         }
         self
     }
@@ -174,9 +177,9 @@ impl BodyWriter<'_> {
 
     /// Adds the trailing parameter, which may be empty or contain spaces, and ends the line.
     pub fn trailing(self, text: &str) {
-        if self.params < wire_sizes::PARAMS && self.capacity() >= 2 {
+        if self.params < wire_sizes::MAX_PARAMS && self.remaining_bytes() >= 2 {
             self.out.extend_from_slice(b" :");
-            let text = &text[..text.floor_char_boundary(self.capacity())];
+            let text = &text[..text.floor_char_boundary(self.remaining_bytes())];
             push_replacing(self.out, text, |byte| matches!(byte, 0 | b'\r' | b'\n'), b' ');
         }
         self.finish();
@@ -187,12 +190,12 @@ impl BodyWriter<'_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn capacity(&self) -> usize {
-        wire_sizes::BODY_TEXT_BYTES.saturating_sub(self.out.len() - self.start)
+    fn remaining_bytes(&self) -> usize {
+        wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(self.out.len() - self.start)
     }
 
-    fn middle(&mut self, text: &str) {
-        let text = &text[..text.floor_char_boundary(self.capacity())];
+    fn push_word(&mut self, text: &str) {
+        let text = &text[..text.floor_char_boundary(self.remaining_bytes())];
         push_replacing(self.out, text, |byte| matches!(byte, 0 | b'\r' | b'\n' | b' '), b'_');
     }
 }
@@ -227,13 +230,13 @@ pub fn pack_words(words: impl IntoIterator<Item: AsRef<str>>, capacity: usize) -
 
 /// The type of an IRCv3 standard reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reply {
+pub enum ReplyKind {
     Fail,
     Warn,
     Note,
 }
 
-impl Reply {
+impl ReplyKind {
     pub const fn verb(self) -> &'static str {
         match self {
             Self::Fail => "FAIL",
@@ -251,7 +254,7 @@ impl<'b> LineWriter<'b> {
     pub fn standard_reply<'c>(
         self,
         server: &str,
-        reply: Reply,
+        reply: ReplyKind,
         command: &str,
         code: &str,
         context: impl IntoIterator<Item = &'c str>,
@@ -335,7 +338,14 @@ mod tests {
     #[test]
     fn standard_replies() {
         let text = line(|line| {
-            line.standard_reply("irc.example", Reply::Fail, "*", "INVALID_UTF8", [], "Message was not UTF-8");
+            line.standard_reply(
+                "irc.example",
+                ReplyKind::Fail,
+                "*",
+                "INVALID_UTF8",
+                [],
+                "Message was not UTF-8",
+            );
         });
         assert_eq!(text, ":irc.example FAIL * INVALID_UTF8 :Message was not UTF-8\r\n");
     }

@@ -1,7 +1,7 @@
 //! Properties that hold for every input: nothing panics, and what is written can be parsed back.
 
 use chat_protocol::capability::{self, CapVersion};
-use chat_protocol::mode::{self, Shown, Sign};
+use chat_protocol::mode::{self, AppliedModeChange, Sign};
 use chat_protocol::{
     Capabilities, Framed, Line, LineFramer, LineWriter, Mask, MsgId, Source, Tags, UnixMillis, chathistory,
     list, mask, tags, who, wire_sizes,
@@ -53,18 +53,18 @@ proptest! {
     fn no_bytes_make_parsing_panic(bytes in line_bytes()) {
         if let Ok(line) = Line::parse(&bytes) {
             prop_assert!(!line.verb.is_empty());
-            prop_assert!(line.params.len() <= wire_sizes::PARAMS);
+            prop_assert!(line.params.len() <= wire_sizes::MAX_PARAMS);
             let _ = (line.label(), line.tags.client_only_raw(), line.verb_upper());
             let _ = (chathistory::parse(&line.params, 100), who::WhoRequest::parse(&line.params));
             let _ = list::ListRequest::parse(line.params.at(0));
             let _ = mode::parse_channel_modes(line.verb, &line.params, 4, 23);
         }
         let text = String::from_utf8_lossy(&bytes);
-        let _ = (Mask::complete(&text), text.parse::<UnixMillis>(), text.parse::<MsgId>());
+        let _ = (Mask::normalize(&text), text.parse::<UnixMillis>(), text.parse::<MsgId>());
         let params: Vec<&str> = text.split(' ').collect();
         let _ = (chathistory::parse(&params, 0), who::WhoRequest::parse(&params));
         let _ = (mode::parse_channel_modes(&text, &params, 4, 23), mode::parse_user_modes(&text));
-        let _ = capability::request(&text, Capabilities::all(), Capabilities::all(), CapVersion::V302);
+        let _ = capability::apply_request(&text, Capabilities::all(), Capabilities::all(), CapVersion::V302);
         prop_assert!(list::ListRequest::parse(Some(&text)).names.len() <= bytes.len() + 1);
     }
 
@@ -122,12 +122,12 @@ proptest! {
         prop_assert!(std::str::from_utf8(line).is_ok());
         let body_from = if line.starts_with(b"@") {
             let space = line.iter().position(|byte| *byte == b' ').expect("tags end");
-            prop_assert!(space < wire_sizes::TAGS_BYTES);
+            prop_assert!(space < wire_sizes::MAX_TAGS_BYTES);
             space + 1
         } else {
             0
         };
-        prop_assert!(line.len() - body_from <= wire_sizes::BODY_TEXT_BYTES);
+        prop_assert!(line.len() - body_from <= wire_sizes::MAX_BODY_TEXT_BYTES);
     }
 
     #[test]
@@ -170,7 +170,7 @@ proptest! {
                 });
             }
             prop_assert!(input.is_empty());
-            prop_assert!(framer.pending() <= limit + 1);
+            prop_assert!(framer.pending_bytes() <= limit + 1);
         }
         // At the end of the line it no longer matters whether an overlong line was reported early.
         let mut end = &b"\n"[..];
@@ -192,9 +192,9 @@ proptest! {
     }
 
     #[test]
-    fn a_complete_mask_is_complete(typed in small_text("ab*?\\!@")) {
-        if let Ok(full) = Mask::complete(&typed) {
-            prop_assert_eq!(&Mask::complete(full.as_str()).expect("complete"), &full);
+    fn normalizing_a_mask_is_idempotent(typed in small_text("ab*?\\!@")) {
+        if let Ok(full) = Mask::normalize(&typed) {
+            prop_assert_eq!(&Mask::normalize(full.as_str()).expect("complete"), &full);
             prop_assert!(full.as_str().contains('!') && full.as_str().contains('@'));
             prop_assert!(!full.as_str().contains("**") || typed.contains('\\'));
         }
@@ -213,15 +213,15 @@ proptest! {
     #[test]
     fn capability_lines_fit_their_capacity(bits in any::<u64>(), capacity in 40_usize..500, value in "[a-z]{0,8}") {
         let set = Capabilities::from_bits(bits);
-        let words = || capability::words(set, CapVersion::V302, |_| Some(value.clone()));
-        let lines = capability::lines(words(), CapVersion::V302, capacity);
+        let words = || capability::list_items(set, CapVersion::V302, |_| Some(value.clone()));
+        let lines = capability::pack_lines(words(), CapVersion::V302, capacity);
         prop_assert!(lines.iter().all(|line| line.text.len() <= capacity));
         let texts: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
         prop_assert_eq!(texts.join(" "), words().collect::<Vec<_>>().join(" "));
         // Requesting all names from one reply gives the same set.
         let names = set.names().collect::<Vec<_>>().join(" ");
         prop_assert_eq!(
-            capability::request(&names, Capabilities::EMPTY, Capabilities::all(), CapVersion::V302),
+            capability::apply_request(&names, Capabilities::EMPTY, Capabilities::all(), CapVersion::V302),
             Ok(set)
         );
     }
@@ -232,9 +232,9 @@ proptest! {
         max_changes in 1_usize..7,
         max_bytes in 20_usize..60,
     ) {
-        let shown: Vec<Shown<'_>> = changes
+        let shown: Vec<AppliedModeChange<'_>> = changes
             .iter()
-            .map(|(add, letter, nick)| Shown {
+            .map(|(add, letter, nick)| AppliedModeChange {
                 sign: if *add { Sign::Add } else { Sign::Remove },
                 letter: *letter,
                 param: matches!(letter, 'o' | 'v').then_some(nick.as_str()),

@@ -27,7 +27,7 @@ use tokio::{sync::watch, time};
 
 use crate::{
     group::Group,
-    messages::{Answer, LogEnd, Request},
+    messages::{LogEnd, Request, Response},
     node::Node,
     record::term,
     types::{LogId, Vote},
@@ -37,19 +37,19 @@ use crate::{
 ///
 /// It allows five round trips between distant nodes, since the TCP, TLS and protocol handshakes come first.
 /// If a peer is unresponsive, voting is delayed by this long after startup.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time without a leader after which a member that is missing acknowledged entries logs a warning.
-const WARN_AFTER: Duration = Duration::from_secs(10);
+const NO_LEADER_WARNING_DELAY: Duration = Duration::from_secs(10);
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tracks how much of each shard's log the members have acknowledged, to detect a disk that was rolled back.
-pub(crate) struct Acknowledged {
+pub(crate) struct AckTracker {
     /// The log ends that members have acknowledged to this node as their leader, by member ID and then by
     /// shard.
-    by_others: Mutex<BTreeMap<u64, Vec<LogEnd>>>,
+    acked_by_member: Mutex<BTreeMap<u64, Vec<LogEnd>>>,
     /// For each shard, the highest log end that this member may have acknowledged before it started. `None`
     /// until the peers have been asked.
-    before: watch::Sender<Option<Vec<LogEnd>>>,
+    acked_before_start: watch::Sender<Option<Vec<LogEnd>>>,
     /// Whether the node started with an empty log. Such a node does not know its peers until a leader
     /// contacts it.
     is_new: bool,
@@ -57,19 +57,19 @@ pub(crate) struct Acknowledged {
 
 /// The peers' combined reports of what this member did before it started. Each vector has one element per
 /// shard.
-struct Answers {
+struct PeerReports {
     /// The log ends that this member is known to have acknowledged.
-    certain: Vec<LogEnd>,
+    known_acked: Vec<LogEnd>,
     /// The highest log ends that this member may have acknowledged.
-    possible: Vec<LogEnd>,
+    possibly_acked: Vec<LogEnd>,
     /// The latest term of each shard in which this member may have voted.
     terms: Vec<u64>,
 }
 
-impl Acknowledged {
+impl AckTracker {
     pub(crate) fn new(directory: &Group) -> Self {
         let is_new = directory.log.inspect(|log| log.last().is_none());
-        Self { by_others: Mutex::default(), before: watch::Sender::new(None), is_new }
+        Self { acked_by_member: Mutex::default(), acked_before_start: watch::Sender::new(None), is_new }
     }
 
     /// Waits until this member has advanced to the latest terms of its peers, so that it can safely respond
@@ -77,82 +77,91 @@ impl Acknowledged {
     pub(crate) async fn wait_for_terms(&self) {
         if !self.is_new {
             // Cannot fail, because `self` owns the sender.
-            let _ = self.before.subscribe().wait_for(Option::is_some).await;
+            let _ = self.acked_before_start.subscribe().wait_for(Option::is_some).await;
         }
     }
 }
 
 impl LogEnd {
     /// Returns the end of a log whose last entry is `last`.
-    pub(crate) fn behind(last: &LogId) -> Self {
+    pub(crate) fn from_last_log_id(last: &LogId) -> Self {
         Self { term: term(last), length: last.index + 1 }
     }
 }
 
 impl Node {
     fn record_acknowledged(&self) {
-        let mut by_others = self.acknowledged.by_others.lock().expect("no thread panics while it holds them");
+        let mut by_others =
+            self.acknowledged.acked_by_member.lock().expect("no thread panics while it holds them");
         for (shard, group) in self.groups.iter().enumerate() {
             for (member, matched) in group.metrics().replication.into_iter().flatten() {
                 let ends =
                     by_others.entry(member).or_insert_with(|| vec![LogEnd::default(); self.groups.len()]);
-                ends[shard] = ends[shard].max(matched.as_ref().map_or_else(LogEnd::default, LogEnd::behind));
+                ends[shard] =
+                    ends[shard].max(matched.as_ref().map_or_else(LogEnd::default, LogEnd::from_last_log_id));
             }
         }
     }
 
     /// Builds the response to a member that asks which entries it has acknowledged to this node.
-    pub(crate) fn acknowledged_by(&self, member: MemberId) -> Answer {
+    pub(crate) fn handle_acknowledged_request(&self, member: MemberId) -> Response {
         self.record_acknowledged();
-        let by_others = self.acknowledged.by_others.lock().expect("no thread panics while it holds them");
+        let by_others =
+            self.acknowledged.acked_by_member.lock().expect("no thread panics while it holds them");
         let committed = |group: &Group| {
-            group.log.inspect(|log| log.committed.as_ref().map_or_else(LogEnd::default, LogEnd::behind))
+            group
+                .log
+                .inspect(|log| log.committed.as_ref().map_or_else(LogEnd::default, LogEnd::from_last_log_id))
         };
-        Answer::Acknowledged {
+        Response::Acknowledged {
             by_member: by_others.get(&member.0).cloned().unwrap_or_default(),
             committed: self.groups.iter().map(committed).collect(),
             terms: self.groups.iter().map(|group| group.metrics().current_term).collect(),
         }
     }
 
-    async fn ask_for_acknowledged(&self) -> Answers {
+    async fn query_acknowledged(&self) -> PeerReports {
         let others = self.members().into_keys().filter(|id| *id != self.me.0);
-        let ask = async |id| match self.ask(MemberId(id), &Request::Acknowledged, ANSWER_TIMEOUT).await {
-            Answer::Acknowledged { by_member, committed, terms } => Some((by_member, committed, terms)),
+        let ask = async |id| match self
+            .call_peer(MemberId(id), &Request::GetAcknowledged, RESPONSE_TIMEOUT)
+            .await
+        {
+            Response::Acknowledged { by_member, committed, terms } => Some((by_member, committed, terms)),
             _ => None,
         };
         let none = vec![LogEnd::default(); self.groups.len()];
-        let mut all = Answers { terms: vec![0; none.len()], certain: none.clone(), possible: none };
+        let mut all =
+            PeerReports { terms: vec![0; none.len()], known_acked: none.clone(), possibly_acked: none };
         for (by_member, committed, terms) in join_all(others.map(ask)).await.into_iter().flatten() {
-            raise(&mut all.certain, &by_member);
-            raise(&mut all.possible, &by_member);
-            raise(&mut all.possible, &committed);
-            raise(&mut all.terms, &terms);
+            merge_max(&mut all.known_acked, &by_member);
+            merge_max(&mut all.possibly_acked, &by_member);
+            merge_max(&mut all.possibly_acked, &committed);
+            merge_max(&mut all.terms, &terms);
         }
         all
     }
 
     /// Returns whether this member has asked its peers which entries it acknowledged before it started. The
     /// member does not vote until then.
-    pub fn knows_acknowledged(&self) -> bool {
-        self.acknowledged.before.borrow().is_some()
+    pub fn has_queried_acknowledged(&self) -> bool {
+        self.acknowledged.acked_before_start.borrow().is_some()
     }
 
     /// Returns whether the shard's log may be missing entries that this member acknowledged before it
     /// started.
-    pub(crate) fn lacks_acknowledged(&self, shard: ShardId) -> bool {
-        let before = self.acknowledged.before.borrow();
+    pub(crate) fn is_missing_acknowledged(&self, shard: ShardId) -> bool {
+        let before = self.acknowledged.acked_before_start.borrow();
         let before = before.as_ref().and_then(|before| before.get(usize::from(shard.0)));
         self.log_ends().get(usize::from(shard.0)) < before
     }
 
     /// Returns the reason to deny a vote to a candidate whose last log entry is `last`, or `None` if Raft may
     /// decide.
-    pub(crate) async fn reason_not_to_vote(&self, shard: ShardId, last: Option<&LogId>) -> Option<String> {
-        let mut before = self.acknowledged.before.subscribe();
+    pub(crate) async fn reason_to_deny_vote(&self, shard: ShardId, last: Option<&LogId>) -> Option<String> {
+        let mut before = self.acknowledged.acked_before_start.subscribe();
         let before = before.wait_for(Option::is_some).await.ok()?;
         let before = *before.as_ref()?.get(usize::from(shard.0))?;
-        let is_behind = last.map_or_else(LogEnd::default, LogEnd::behind) < before;
+        let is_behind = last.map_or_else(LogEnd::default, LogEnd::from_last_log_id) < before;
         is_behind.then(|| format!("the candidate is missing acknowledged entries of shard {shard}"))
     }
 }
@@ -174,7 +183,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
         }
     }
     node.update_peer_addresses();
-    let Answers { certain, possible: before, terms } = node.ask_for_acknowledged().await;
+    let PeerReports { known_acked: certain, possibly_acked: before, terms } = node.query_acknowledged().await;
     #[cfg(feature = "mutations")]
     let (before, terms) = {
         use chat_entry::known_bugs::{Mutation, is_active};
@@ -182,7 +191,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
         (before, if is_active(Mutation::OldDiskForgetsTerm) { Vec::new() } else { terms })
     };
     join_all(node.groups.iter().zip(terms).map(|(group, term)| advance_to_term(group, term))).await;
-    node.acknowledged.before.send_replace(Some(before));
+    node.acknowledged.acked_before_start.send_replace(Some(before));
     let lacking = node.log_ends().into_iter().zip(certain).filter(|(end, certain)| end < certain).count();
     if lacking > 0 {
         tracing::warn!(
@@ -195,11 +204,15 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     let recording = async {
         loop {
             node.record_acknowledged();
-            node.timer.every(RECORD_INTERVAL).await;
+            node.timer.sleep_aligned(RECORD_INTERVAL).await;
         }
     };
     let groups = node.shards().zip(&node.groups);
-    join(join_all(groups.map(|(shard, group)| allow_elections(&node, shard, group))), recording).await;
+    join(
+        join_all(groups.map(|(shard, group)| enable_elections_when_caught_up(&node, shard, group))),
+        recording,
+    )
+    .await;
 }
 
 /// Advances the group to `term` by voting for an unused member ID.
@@ -218,19 +231,19 @@ async fn advance_to_term(group: &Group, term: u64) {
 }
 
 /// Enables elections for the shard once this member has all entries that it may have acknowledged.
-async fn allow_elections(node: &Node, shard: ShardId, group: &Group) {
+async fn enable_elections_when_caught_up(node: &Node, shard: ShardId, group: &Group) {
     let mut metrics = group.raft.metrics();
     let mut complete = pin!(async {
         // A sole voter has no leader that could send it the missing entries.
-        while node.lacks_acknowledged(shard) && !group.membership().voter_ids().eq([node.me.0]) {
+        while node.is_missing_acknowledged(shard) && !group.membership().voter_ids().eq([node.me.0]) {
             if metrics.changed().await.is_err() {
                 return;
             }
         }
         group.raft.runtime_config().elect(!node.is_shutting_down());
     });
-    while time::timeout(WARN_AFTER, &mut complete).await.is_err() {
-        if !group.timer.has_heard_leader(WARN_AFTER) {
+    while time::timeout(NO_LEADER_WARNING_DELAY, &mut complete).await.is_err() {
+        if !group.timer.has_heard_leader(NO_LEADER_WARNING_DELAY) {
             tracing::warn!(
                 %shard,
                 "this member is missing acknowledged entries and has no leader. It does not vote for candidates that \
@@ -243,7 +256,7 @@ async fn allow_elections(node: &Node, shard: ShardId, group: &Group) {
 }
 
 /// Replaces each element of `values` with the maximum of itself and the corresponding element of `others`.
-fn raise<T: Copy + Ord>(values: &mut [T], others: &[T]) {
+fn merge_max<T: Copy + Ord>(values: &mut [T], others: &[T]) {
     for (value, other) in values.iter_mut().zip(others) {
         *value = (*value).max(*other);
     }

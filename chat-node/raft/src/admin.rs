@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 pub struct BootstrapRequest {
     /// The member ID that this node is expected to have. The request is rejected if the ID differs.
     pub member: MemberId,
-    pub answer: oneshot::Sender<Result<(), String>>,
+    pub reply_tx: oneshot::Sender<Result<(), String>>,
 }
 
 /// The outcome of a successful admin request.
@@ -23,7 +23,7 @@ pub enum AdminOutcome {
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// No member has the given ID.
     #[error("{0}")]
     NoSuchMember(String),
@@ -33,6 +33,6 @@ pub enum AdminError {
 }
 
 /// Formats a member ID as 16 hexadecimal digits, as the admin API shows it.
-pub(crate) fn hex(id: u64) -> String {
+pub(crate) fn format_member_id(id: u64) -> String {
     format!("{id:016x}")
 }

@@ -13,7 +13,7 @@ use contract::status::{self, Cluster, Membership};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    admin::{AdminError, AdminOutcome, BootstrapRequest, hex},
+    admin::{AdminError, AdminOutcome, BootstrapRequest, format_member_id},
     leader_client,
     node::Node,
     split_history::SplitOptions,
@@ -80,7 +80,7 @@ impl Control {
 
     /// Returns this node's member ID, or `None` if the data directory is not open yet or the member was
     /// removed.
-    pub fn member(&self) -> Option<MemberId> {
+    pub fn member_id(&self) -> Option<MemberId> {
         match &*self.stage() {
             Stage::Running(node) => Some(node.me),
             Stage::Waiting(member, _) => Some(*member),
@@ -96,13 +96,15 @@ impl Control {
             return if alone && node.me == member {
                 Ok(AdminOutcome::AlreadyDone)
             } else {
-                Err(AdminError::Refused("this node is already part of a room".to_owned()))
+                Err(AdminError::Rejected("this node is already part of a room".to_owned()))
             };
         }
         let (answer, done) = oneshot::channel();
         let not_ready = || AdminError::Failed("this node is not ready to bootstrap a room".to_owned());
-        self.bootstrap_requests.try_send(BootstrapRequest { member, answer }).map_err(|_| not_ready())?;
-        done.await.map_err(|_| not_ready())?.map_err(AdminError::Refused)?;
+        self.bootstrap_requests
+            .try_send(BootstrapRequest { member, reply_tx: answer })
+            .map_err(|_| not_ready())?;
+        done.await.map_err(|_| not_ready())?.map_err(AdminError::Rejected)?;
         Ok(AdminOutcome::Accepted)
     }
 
@@ -184,7 +186,7 @@ impl Control {
     }
 
     /// Returns the cluster section of the node's status report.
-    pub fn cluster(&self) -> Cluster {
+    pub fn cluster_status(&self) -> Cluster {
         let node = match &*self.stage() {
             Stage::Running(node) => Arc::clone(node),
             Stage::Removed => return Cluster { membership: Membership::Removed, ..Cluster::default() },
@@ -206,7 +208,7 @@ impl Control {
             members: members
                 .iter()
                 .map(|(id, member)| status::Member {
-                    id: hex(*id),
+                    id: format_member_id(*id),
                     name: member.name.clone(),
                     address: member.address.clone(),
                     host: member.host.clone(),
@@ -221,29 +223,29 @@ impl Control {
                 .map(|(shard, group)| group_status(&node, shard.0, group))
                 .collect(),
             tolerate: node.tolerated_failures(),
-            loss: node.loss().map(Box::new),
+            loss: node.quorum_loss().map(Box::new),
             history: node.stored_history().map(Box::new),
         }
     }
 }
 
-fn group_status(node: &Node, shard: u16, group: &crate::group::Group) -> status::Group {
+fn group_status(node: &Node, shard: u16, group: &crate::group::Group) -> status::RaftGroup {
     let metrics = group.metrics();
     let membership = metrics.membership_config.membership();
-    let leads = group.leads(node.me.0);
-    let caught_up = if leads { group.caught_up(node.me.0) } else { BTreeSet::new() };
+    let leads = group.is_confirmed_leader(node.me.0);
+    let caught_up = if leads { group.caught_up_members(node.me.0) } else { BTreeSet::new() };
     // During a membership change, the old voters still need their own quorum. New voters cannot replace them
     // yet, so they are reported as learners.
     let earlier = metrics.committed_membership_config.membership().get_joint_config().first();
     let (voters, becoming): (Vec<_>, Vec<_>) =
         membership.voter_ids().partition(|id| earlier.is_none_or(|earlier| earlier.contains(id)));
-    status::Group {
+    status::RaftGroup {
         shard,
-        leader: metrics.current_leader.map(hex).unwrap_or_default(),
+        leader: metrics.current_leader.map(format_member_id).unwrap_or_default(),
         term: metrics.current_term,
-        voters: voters.into_iter().map(hex).collect(),
-        learners: membership.non_write_voter_ids().chain(becoming).map(hex).collect(),
-        current: caught_up.into_iter().map(hex).collect(),
+        voters: voters.into_iter().map(format_member_id).collect(),
+        learners: membership.non_write_voter_ids().chain(becoming).map(format_member_id).collect(),
+        caught_up: caught_up.into_iter().map(format_member_id).collect(),
         failover: if leads { group.leader_history.failover() } else { None },
     }
 }

@@ -8,11 +8,11 @@ use std::{
 
 use chat_entry::ids::ShardId;
 use chat_log::{
-    data_files::is_data,
+    data_files::is_data_file,
     disk::{DirectoryLock, Disk},
     identity::{ClusterId, Identity, IdentityError},
     snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore},
-    wal::{AppendError, Batch, Expect, Kind, RecoveryReport, Space, Wal, WalError, WalOptions},
+    wal::{AppendError, Batch, OpenMode, RecordKind, RecoveryReport, SpacePolicy, Wal, WalError, WalOptions},
 };
 use openraft::EntryPayload;
 
@@ -93,20 +93,20 @@ pub enum DataDirError {
 
 /// Name of the marker file that exists while the data directory is being cleared. If the file is found at
 /// startup, clearing resumes.
-const CLEARING: &str = "clearing";
+const CLEARING_MARKER_FILE: &str = "clearing";
 
 /// Deletes the identity and all data files except imported history, if the clearing marker file exists.
 fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let files = disk.list()?;
-    if !files.iter().any(|file| file.name == CLEARING) {
+    if !files.iter().any(|file| file.name == CLEARING_MARKER_FILE) {
         return Ok(());
     }
     let imported = SnapshotStore::new(Arc::clone(disk)).imported_files().map_err(io::Error::other)?;
-    for file in files.iter().filter(|file| is_data(&file.name) && !imported.contains(&file.name)) {
+    for file in files.iter().filter(|file| is_data_file(&file.name) && !imported.contains(&file.name)) {
         disk.remove(&file.name)?;
     }
     Identity::remove(&**disk)?;
-    disk.remove(CLEARING)?;
+    disk.remove(CLEARING_MARKER_FILE)?;
     disk.sync_dir()
 }
 
@@ -121,26 +121,26 @@ impl DataDir {
             io::ErrorKind::WouldBlock => DataDirError::InUse { path: path.clone() },
             _ => DataDirError::Lock { path: path.clone(), source },
         })?;
-        expected.check()?;
+        expected.validate()?;
         finish_clearing(&disk).map_err(|source| DataDirError::Clear { path: path.clone(), source })?;
         let (identity, expect) = match Identity::read(&*disk)? {
             Some(found) => {
                 found.check_against(expected, &*disk)?;
-                (found, Expect::Log)
+                (found, OpenMode::Existing)
             }
-            None => (expected.clone(), Expect::Nothing),
+            None => (expected.clone(), OpenMode::Create),
         };
         let store = SnapshotStore::new(Arc::clone(&disk));
-        if expect == Expect::Nothing {
-            store.reject_foreign_snapshots()?;
+        if expect == OpenMode::Create {
+            store.ensure_no_snapshots()?;
         }
         let (wal, report) =
             Wal::open(Arc::clone(&disk), WalOptions { log_id: identity.member.0, ..wal.clone() }, expect)?;
-        if expect == Expect::Nothing {
+        if expect == OpenMode::Create {
             // Written last, so that a data directory with an identity always has a log.
             identity.write(&*disk)?;
         }
-        store.remove_leftovers()?;
+        store.remove_temporary_files()?;
         let mut data_dir = Self {
             identity,
             logs: Vec::new(),
@@ -180,7 +180,7 @@ impl DataDir {
             Record::Entry(entry.clone()).write(group, &mut batch);
             membership_entries.push((group, entry));
         }
-        self.write(&mut batch, Space::Ordinary)?;
+        self.write(&mut batch, SpacePolicy::Ordinary)?;
         for (group, entry) in membership_entries {
             self.logs[usize::from(group)].push(entry);
         }
@@ -202,7 +202,7 @@ impl DataDir {
     /// Returns an error if the data directory belongs to a node with a different name.
     ///
     /// Two nodes that vote as the same member would break Raft's safety guarantees.
-    pub fn check_name(&self, name: &str) -> Result<(), DataDirError> {
+    pub fn check_node_name(&self, name: &str) -> Result<(), DataDirError> {
         let present = self.memberships(0).find_map(|membership| {
             membership.get_node(&self.identity.member.0).map(|node| node.name.clone())
         });
@@ -230,9 +230,9 @@ impl DataDir {
         for damaged in &self.skipped_snapshots {
             tracing::warn!(error = %damaged, "skipped a damaged snapshot and used an older one");
         }
-        if self.report.cut_bytes > 0 {
+        if self.report.truncated_bytes > 0 {
             tracing::warn!(
-                bytes = self.report.cut_bytes,
+                bytes = self.report.truncated_bytes,
                 "the last batch of the log was incomplete, as after a crash during a write, and was removed. \
                  None of it had been acknowledged, provided that the disk keeps what it reports as flushed"
             );
@@ -258,7 +258,7 @@ impl DataDir {
         let Self { identity, disk, lock, .. } = self;
         let path = disk.location();
         let clear = || {
-            disk.create(CLEARING)?;
+            disk.create(CLEARING_MARKER_FILE)?;
             disk.sync_dir()?;
             finish_clearing(&disk)
         };
@@ -273,21 +273,22 @@ impl DataDir {
     /// After an unsafe recovery, this disk may have the only copy of that history.
     pub fn clear_except_history(self) -> Result<(), DataDirError> {
         for (Snapshot { meta, chunks, .. }, _) in self.snapshots.iter().flatten() {
-            let earlier = self.store.import(meta.shard).unwrap_or_default();
+            let earlier = self.store.imported_chunks(meta.shard).unwrap_or_default();
             // A complete import that is still pending has older history than the snapshot, so it is not
             // replaced.
-            let has_import = !earlier.is_empty() && self.store.absent(meta.shard, &earlier)?.is_empty();
+            let has_import =
+                !earlier.is_empty() && self.store.missing_chunks(meta.shard, &earlier)?.is_empty();
             if chunks.first().is_some_and(ChunkRef::is_catalog) && !has_import {
-                let absent = self.store.absent(meta.shard, chunks)?;
+                let absent = self.store.missing_chunks(meta.shard, chunks)?;
                 let present: Vec<_> =
                     chunks.iter().copied().filter(|chunk| !absent.contains(chunk)).collect();
-                self.store.begin_import(meta, &present)?;
+                self.store.start_import(meta, &present)?;
             }
         }
         self.clear()
     }
 
-    fn write(&mut self, batch: &mut Batch, space: Space) -> Result<(), DataDirError> {
+    fn write(&mut self, batch: &mut Batch, space: SpacePolicy) -> Result<(), DataDirError> {
         match self.wal.append(batch, space) {
             Ok(()) => Ok(()),
             Err(AppendError::Full) => Err(DataDirError::Full),
@@ -319,7 +320,7 @@ impl DataDir {
             let log = &mut self.logs[usize::from(record.group)];
             let index = raft_index(record.index);
             match record.kind {
-                Kind::Entry => {
+                RecordKind::Entry => {
                     let shard = ShardId(record.group);
                     if log.purged.is_some_and(|purged| index <= purged.index) {
                         continue;
@@ -338,11 +339,11 @@ impl DataDir {
                     }
                     log.push(entry);
                 }
-                Kind::Truncate => {
+                RecordKind::Truncate => {
                     log.truncate(record.index.checked_sub(1).map(|index| log_id(record.term, index)));
                 }
                 // Only the latest record of these kinds matters, and it was read above.
-                Kind::Purge | Kind::Vote | Kind::Committed | Kind::Mark => {}
+                RecordKind::Purge | RecordKind::Vote | RecordKind::Committed | RecordKind::Mark => {}
             }
         }
         Ok(())
@@ -361,7 +362,7 @@ impl DataDir {
                         self.store.remove_newer(shard, loaded.snapshot.meta.index)?;
                     }
                     self.skipped_snapshots.extend(loaded.skipped_snapshots);
-                    let last_included = LastIncluded::of(&loaded.snapshot)
+                    let last_included = LastIncluded::from_snapshot(&loaded.snapshot)
                         .map_err(|source| DataDirError::LastIncluded { shard, source })?;
                     Some((loaded.snapshot, last_included))
                 }
@@ -404,7 +405,7 @@ impl DataDir {
             Record::Truncate(None).write(group, &mut batch);
             Record::Purge(snapshot).write(group, &mut batch);
             // Use reserved space: on a full disk, this purge is what frees files.
-            self.write(&mut batch, Space::Reserved)?;
+            self.write(&mut batch, SpacePolicy::AllowReserved)?;
             let log = &mut self.logs[usize::from(group)];
             log.entries = VecDeque::new();
             log.purged = Some(snapshot);

@@ -20,22 +20,24 @@ use tokio::{sync::broadcast::error::RecvError, time};
 use crate::{group::Group, node::Node, runtime::Instant, types::TypeConfig};
 
 /// Delay before the first fast election, which gives the other voters time to notice that the leader is gone.
-const NOTICE_DELAY: Duration = Duration::from_millis(5);
+const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(5);
 /// Delay between the candidacies of successive voters after the leader's process has died. It is long enough
 /// for one election.
-const ELECTION_TURN: Duration = Duration::from_millis(20);
+const DEAD_LEADER_STAGGER: Duration = Duration::from_millis(20);
 /// Delay between the candidacies of successive voters after the leader has stopped sending heartbeats.
 ///
 /// It is long enough to avoid split votes between distant voters, and adds little to the 500 ms that have
 /// already passed.
-const PATIENT_TURN: Duration = Duration::from_millis(100);
+const SILENT_LEADER_STAGGER: Duration = Duration::from_millis(100);
 /// Maximum number of fast elections that a voter starts before it falls back to the regular election timeout.
-const MAX_ATTEMPTS: u32 = 5;
+const MAX_ELECTION_ATTEMPTS: u32 = 5;
 
 /// Starts an election whenever the process of a group's leader is found to have died. Runs until the node is
 /// dropped.
 pub async fn run_fast_elections(node: Weak<Node>) {
-    let Some(mut lost_members) = node.upgrade().map(|node| node.peers.lost_members()) else { return };
+    let Some(mut lost_members) = node.upgrade().map(|node| node.peers.subscribe_to_lost_members()) else {
+        return;
+    };
     loop {
         let lost = match lost_members.recv().await {
             Ok(lost) => lost,
@@ -48,7 +50,7 @@ pub async fn run_fast_elections(node: Weak<Node>) {
         if node.groups.iter().any(led) && node.peers.is_process_gone(lost).await {
             tracing::info!(member = %lost, "a leader's process is gone");
             for (shard, _) in node.shards().zip(&node.groups).filter(|(_, group)| led(group)) {
-                tokio::spawn(stand_for_election(Arc::clone(&node), shard, Absence::Dead(lost)));
+                tokio::spawn(stand_for_election(Arc::clone(&node), shard, LeaderFailure::Dead(lost)));
             }
         }
     }
@@ -56,20 +58,20 @@ pub async fn run_fast_elections(node: Weak<Node>) {
 
 /// The way in which a leader has failed.
 #[derive(Clone, Copy)]
-pub(crate) enum Absence {
+pub(crate) enum LeaderFailure {
     Dead(MemberId),
     SilentSince(Instant),
 }
 
-impl Absence {
-    fn turn(self) -> Duration {
+impl LeaderFailure {
+    fn election_stagger(self) -> Duration {
         match self {
-            Self::Dead(_) => ELECTION_TURN,
-            Self::SilentSince(_) => PATIENT_TURN,
+            Self::Dead(_) => DEAD_LEADER_STAGGER,
+            Self::SilentSince(_) => SILENT_LEADER_STAGGER,
         }
     }
 
-    fn lasts(self, metrics: &RaftMetrics<TypeConfig>) -> bool {
+    fn is_ongoing(self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         match self {
             Self::Dead(lost) => metrics.current_leader == Some(lost.0),
             Self::SilentSince(since) => metrics.last_leader_contact.is_some_and(|at| *at == since),
@@ -78,21 +80,21 @@ impl Absence {
 }
 
 /// Returns how many voters become candidates before this node does, or `None` if this node is not a voter.
-fn turn(me: MemberId, failed_leader: u64, group: &Group) -> Option<u32> {
+fn candidate_rank(me: MemberId, failed_leader: u64, group: &Group) -> Option<u32> {
     let candidates: BTreeSet<_> = group.membership().voter_ids().filter(|id| *id != failed_leader).collect();
     let rank = candidates.iter().position(|id| *id == me.0)?;
     u32::try_from(rank).ok()
 }
 
-pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, failure: Absence) {
+pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, failure: LeaderFailure) {
     let Some(group) = node.group(shard) else { return };
-    let Some(rank) = group.leader().and_then(|lost| turn(node.me, lost, group)) else { return };
+    let Some(rank) = group.leader().and_then(|lost| candidate_rank(node.me, lost, group)) else { return };
     let vote = group.raft.metrics().borrow_watched().vote;
     let is_absent = || {
         let metrics = group.metrics();
-        metrics.vote == vote && failure.lasts(&metrics)
+        metrics.vote == vote && failure.is_ongoing(&metrics)
     };
-    if let Absence::Dead(lost) = failure {
+    if let LeaderFailure::Dead(lost) = failure {
         // Acts as if the leader had resigned, so that this node is free to vote for another candidate.
         let release = TransferLeaderRequest::new(vote, lost.0, None);
         if !is_absent() || group.raft.handle_transfer_leader(release).await.is_err() {
@@ -100,13 +102,14 @@ pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, failure:
         }
         node.expect_election(group);
     }
-    time::sleep(NOTICE_DELAY + failure.turn() * rank).await;
-    for _ in 0..MAX_ATTEMPTS {
-        let may_lead =
-            !node.is_shutting_down() && node.knows_acknowledged() && !node.lacks_acknowledged(shard);
+    time::sleep(FIRST_ELECTION_DELAY + failure.election_stagger() * rank).await;
+    for _ in 0..MAX_ELECTION_ATTEMPTS {
+        let may_lead = !node.is_shutting_down()
+            && node.has_queried_acknowledged()
+            && !node.is_missing_acknowledged(shard);
         if !is_absent() || !may_lead || group.raft.trigger().elect(true).await.is_err() {
             return;
         }
-        time::sleep(failure.turn() * 3).await;
+        time::sleep(failure.election_stagger() * 3).await;
     }
 }

@@ -39,7 +39,7 @@ const LEADER_LEASE: Duration = Duration::from_millis(1_500);
 /// Maximum number of entries by which a learner may lag and still be promoted to voter.
 const MAX_LEARNER_LAG: u64 = 256;
 /// How long a member counts as reachable after its last response to the leader.
-const REACHABLE_WITHIN: Duration = Duration::from_secs(1);
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The Raft group of one shard.
 pub struct Group {
@@ -71,7 +71,7 @@ impl Group {
     ///
     /// This keeps retries from filling the leader's memory when voters with full disks respond to heartbeats
     /// but commit nothing.
-    pub(crate) async fn wait_for_earlier_attempt(&self, me: u64, payload: &[u8]) {
+    pub(crate) async fn wait_for_uncommitted_duplicate(&self, me: u64, payload: &[u8]) {
         let mut metrics = self.raft.metrics();
         while metrics.borrow_and_update().current_leader == Some(me)
             && self.log.inspect(|log| log.has_uncommitted(payload))
@@ -87,7 +87,7 @@ impl Group {
     }
 
     /// Returns whether this node is the group's leader, and a quorum has confirmed that recently.
-    pub fn leads(&self, me: u64) -> bool {
+    pub fn is_confirmed_leader(&self, me: u64) -> bool {
         let Ok(leader) = self.raft.as_leader() else { return false };
         let alone = || {
             let metrics = self.raft.metrics();
@@ -112,12 +112,12 @@ impl Group {
 
     /// Returns the members that responded recently and have replicated nearly all of the log, including `me`.
     /// Only the leader has this information.
-    pub fn caught_up(&self, me: u64) -> BTreeSet<u64> {
+    pub fn caught_up_members(&self, me: u64) -> BTreeSet<u64> {
         let metrics = self.metrics();
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
         let is_responsive = |id: &u64| {
             let at = metrics.heartbeat.as_ref().and_then(|of| of.get(id).copied().flatten());
-            at.is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
+            at.is_some_and(|at| at.elapsed() < REACHABILITY_TIMEOUT)
         };
         let mut caught_up: BTreeSet<_> = metrics
             .replication

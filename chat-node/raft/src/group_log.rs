@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 
 use crate::{
     journal::{Journal, WriteRequest},
-    pacing::{Pacing, Urgency},
+    pacing::{AppendPacer, Urgency},
     record::Record,
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
 /// Maximum total size of the entries in one append RPC, unless a single entry is larger.
-const SEND_BYTES: usize = 1 << 20;
+const MAX_APPEND_BYTES: usize = 1 << 20;
 
 /// The in-memory state of a Raft group's log: its vote, its commit position and all unpurged entries.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,7 @@ pub struct GroupLog {
     group: u16,
     log: Arc<Mutex<InMemoryLog>>,
     journal: Arc<dyn Journal>,
-    pub(crate) pacing: Pacing,
+    pub(crate) pacing: AppendPacer,
     /// The last entries that the leader has sent with each urgency. They determine whether a flush may be
     /// deferred.
     last_received: Arc<Mutex<LastReceived>>,
@@ -137,7 +137,7 @@ impl GroupLog {
             group,
             log: Arc::new(Mutex::new(log)),
             journal,
-            pacing: Pacing::default(),
+            pacing: AppendPacer::default(),
             last_received: Arc::default(),
         }
     }
@@ -152,7 +152,7 @@ impl GroupLog {
 
     /// Records whether an incoming append that ends at `last` must be flushed immediately. Call this before
     /// passing the append to Raft.
-    pub(crate) fn announce(&self, last: Option<LogId>, urgency: Urgency) {
+    pub(crate) fn record_incoming_append(&self, last: Option<LogId>, urgency: Urgency) {
         let LastReceived { lazy, prompt } =
             &mut *self.last_received.lock().unwrap_or_else(PoisonError::into_inner);
         match urgency {
@@ -175,7 +175,7 @@ impl GroupLog {
         self.journal.submit(WriteRequest {
             group: self.group,
             records: vec![Record::Purge(upto)],
-            done: None,
+            on_written: None,
         });
     }
 
@@ -186,7 +186,7 @@ impl GroupLog {
             group: self.group,
             records: vec![record],
             // The caller may have stopped waiting.
-            done: Some(Box::new(move |result| drop(reply_tx.send(result)))),
+            on_written: Some(Box::new(move |result| drop(reply_tx.send(result)))),
         });
         written
             .await
@@ -221,7 +221,7 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         let fits = |entry: &&Entry| {
             let first = bytes == 0;
             bytes += approximate_bytes(entry);
-            first || bytes <= SEND_BYTES
+            first || bytes <= MAX_APPEND_BYTES
         };
         let log = self.log();
         if start < log.first_index() {
@@ -260,7 +260,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         self.log().committed = committed;
         if let Some(committed) = committed {
             let records = vec![Record::Committed(committed)];
-            self.journal.defer(WriteRequest { group: self.group, records, done: None });
+            self.journal.defer(WriteRequest { group: self.group, records, on_written: None });
         }
         Ok(())
     }
@@ -278,7 +278,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let LastReceived { lazy, prompt } =
             *self.last_received.lock().unwrap_or_else(PoisonError::into_inner);
         let is_lazy = entries.iter().all(|entry| prompt < Some(entry.log_id) && Some(entry.log_id) <= lazy);
-        self.pacing.appended(&entries);
+        self.pacing.record_appended(&entries);
         let mut log = self.log();
         for entry in &entries {
             log.push(entry.clone());
@@ -296,7 +296,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         self.journal.defer(WriteRequest {
             group: self.group,
             records: records.collect(),
-            done: Some(Box::new(move |result| callback.io_completed(result))),
+            on_written: Some(Box::new(move |result| callback.io_completed(result))),
         });
         if !is_lazy {
             self.journal.submit_deferred();

@@ -16,118 +16,125 @@ use openraft::RaftMetrics;
 use crate::{runtime::Instant, types::TypeConfig};
 
 /// Interval between the heartbeats of a busy group.
-pub(crate) const BEAT: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between the heartbeats of an idle group. It is one `HEARTBEAT_INTERVAL` shorter than the leader's
 /// lease.
 ///
 /// A group never becomes idle if responses take longer than `HEARTBEAT_INTERVAL`.
-pub(crate) const QUIET_BEAT: Duration = Duration::from_millis(400);
+pub(crate) const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 /// How long a group must have no new entries and no missed responses before it counts as idle.
-pub(crate) const QUIET_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of heartbeats without a response from a quorum after which a leader pauses its heartbeats.
 ///
 /// This is a count and not a duration, because a leader whose process was stalled has not sent any
 /// heartbeats.
-const UNCONFIRMED_LIMIT: u32 = 4;
+const MAX_UNCONFIRMED_HEARTBEATS: u32 = 4;
 /// Number of heartbeats that a leader without a quorum skips. The pause covers a follower's longest wait
 /// before an election.
-const SILENT_BEATS: u32 = 10;
+const HEARTBEATS_PER_PAUSE: u32 = 10;
 
 /// A leader's view of replication in its group. Each timestamp is the time at which the acknowledged request
 /// was sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
+pub(crate) struct ReplicationProgress {
     term: u64,
     last_index: Option<u64>,
     is_sole_voter: bool,
-    majority_answered: Option<Instant>,
+    quorum_acked_at: Option<Instant>,
     /// The send time of the last request that the slowest follower acknowledged.
     ///
     /// `None` if there are no followers, and `Some(None)` if a follower has never responded.
-    slowest_answered: Option<Option<Instant>>,
+    slowest_acked_at: Option<Option<Instant>>,
 }
 
-impl From<&RaftMetrics<TypeConfig>> for Progress {
+impl From<&RaftMetrics<TypeConfig>> for ReplicationProgress {
     fn from(metrics: &RaftMetrics<TypeConfig>) -> Self {
         let others = metrics.heartbeat.iter().flatten().filter(|(id, _)| **id != metrics.id);
         Self {
             term: metrics.current_term,
             last_index: metrics.last_log_index,
             is_sole_voter: metrics.membership_config.voter_ids().eq([metrics.id]),
-            majority_answered: metrics.last_quorum_acked.map(|at| *at),
-            slowest_answered: others.map(|(_, at)| at.map(|at| *at)).min(),
+            quorum_acked_at: metrics.last_quorum_acked.map(|at| *at),
+            slowest_acked_at: others.map(|(_, at)| at.map(|at| *at)).min(),
         }
     }
 }
 
 /// The next heartbeat times for busy and for idle groups. All groups of a node share these times.
 #[derive(Clone, Copy)]
-pub(crate) struct NextBeats {
-    pub(crate) beat: Instant,
-    pub(crate) quiet_beat: Instant,
+pub(crate) struct NextHeartbeats {
+    pub(crate) busy: Instant,
+    pub(crate) idle: Instant,
 }
 
-pub(crate) struct Heartbeats {
-    before: Option<Progress>,
-    next_beat: Instant,
+pub(crate) struct HeartbeatScheduler {
+    previous_progress: Option<ReplicationProgress>,
+    next_check_at: Instant,
     sent_at: Option<Instant>,
     /// When the next heartbeat is due if the group is idle.
-    due_at: Instant,
-    busy_at: Instant,
-    is_quiet: bool,
+    idle_heartbeat_due_at: Instant,
+    last_busy_at: Instant,
+    is_idle: bool,
     /// Number of heartbeat intervals since a quorum last responded.
-    unconfirmed: u32,
+    unconfirmed_intervals: u32,
 }
 
-impl Heartbeats {
+impl HeartbeatScheduler {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            before: None,
-            next_beat: now,
+            previous_progress: None,
+            next_check_at: now,
             sent_at: None,
-            due_at: now,
-            busy_at: now,
-            is_quiet: false,
-            unconfirmed: 0,
+            idle_heartbeat_due_at: now,
+            last_busy_at: now,
+            is_idle: false,
+            unconfirmed_intervals: 0,
         }
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.is_quiet
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_idle
     }
 
-    pub(crate) fn is_silent(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::LeaderBlocksElection) {
             return false;
         }
-        let beyond = self.unconfirmed.checked_sub(UNCONFIRMED_LIMIT);
-        beyond.is_some_and(|beats| (beats / SILENT_BEATS).is_multiple_of(2))
+        let beyond = self.unconfirmed_intervals.checked_sub(MAX_UNCONFIRMED_HEARTBEATS);
+        beyond.is_some_and(|beats| (beats / HEARTBEATS_PER_PAUSE).is_multiple_of(2))
     }
 
     /// Updates the schedule with the group's progress, and returns whether a heartbeat should be sent now.
-    pub(crate) fn beat(&mut self, progress: Progress, now: Instant, next: NextBeats) -> bool {
+    pub(crate) fn poll_heartbeat(
+        &mut self,
+        progress: ReplicationProgress,
+        now: Instant,
+        next: NextHeartbeats,
+    ) -> bool {
         // The timer may also fire between two heartbeats, on behalf of other groups.
-        if now < self.next_beat {
+        if now < self.next_check_at {
             return false;
         }
-        self.next_beat = next.beat;
-        let before = self.before.replace(progress).filter(|before| before.term == progress.term);
+        self.next_check_at = next.busy;
+        let before = self.previous_progress.replace(progress).filter(|before| before.term == progress.term);
         let is_confirmed = progress.is_sole_voter
-            || progress.majority_answered >= self.sent_at
-            || before.is_none_or(|before| progress.majority_answered > before.majority_answered);
-        self.unconfirmed = if is_confirmed { 0 } else { self.unconfirmed.wrapping_add(1) };
+            || progress.quorum_acked_at >= self.sent_at
+            || before.is_none_or(|before| progress.quorum_acked_at > before.quorum_acked_at);
+        self.unconfirmed_intervals =
+            if is_confirmed { 0 } else { self.unconfirmed_intervals.wrapping_add(1) };
         let has_written = before.is_none_or(|before| before.last_index != progress.last_index);
-        if has_written || progress.slowest_answered.is_some_and(|answered| answered < self.sent_at) {
-            self.busy_at = now;
+        if has_written || progress.slowest_acked_at.is_some_and(|answered| answered < self.sent_at) {
+            self.last_busy_at = now;
         }
-        self.is_quiet = now >= self.busy_at + QUIET_AFTER;
-        let is_due = progress.slowest_answered.is_some() && (!self.is_quiet || now >= self.due_at);
-        if !is_due || self.is_silent() {
+        self.is_idle = now >= self.last_busy_at + IDLE_TIMEOUT;
+        let is_due =
+            progress.slowest_acked_at.is_some() && (!self.is_idle || now >= self.idle_heartbeat_due_at);
+        if !is_due || self.is_paused() {
             return false;
         }
         self.sent_at = Some(now);
-        self.due_at = next.quiet_beat;
+        self.idle_heartbeat_due_at = next.idle;
         true
     }
 }
@@ -146,35 +153,42 @@ mod tests {
     /// - `-`: no majority responds.
     /// - `w`: an entry is written, and all members respond.
     /// - `z`: the leader's process is stalled.
-    fn heartbeats_of_quiet_group(beats: &str) -> String {
-        const BEFORE: usize = 40;
+    fn simulate_idle_group(beats: &str) -> String {
+        const WARM_UP_INTERVALS: usize = 40;
         let origin = Instant::now();
-        let mut heartbeats = Heartbeats::new(origin);
-        let mut progress = Progress {
+        let mut heartbeats = HeartbeatScheduler::new(origin);
+        let mut progress = ReplicationProgress {
             term: 1,
             last_index: None,
             is_sole_voter: false,
-            majority_answered: None,
-            slowest_answered: Some(None),
+            quorum_acked_at: None,
+            slowest_acked_at: Some(None),
         };
         let play = |(n, beat): (u32, char)| {
-            let now = origin + BEAT * n;
-            let next = NextBeats { beat: now + BEAT, quiet_beat: origin + QUIET_BEAT * (n / 4 + 1) };
+            let now = origin + HEARTBEAT_INTERVAL * n;
+            let next = NextHeartbeats {
+                busy: now + HEARTBEAT_INTERVAL,
+                idle: origin + IDLE_HEARTBEAT_INTERVAL * (n / 4 + 1),
+            };
             if beat == 'w' {
                 progress.last_index = Some(n.into());
             }
-            if beat == 'z' || !heartbeats.beat(progress, now, next) {
+            if beat == 'z' || !heartbeats.poll_heartbeat(progress, now, next) {
                 return '.';
             }
             if beat != '-' {
-                progress.majority_answered = Some(now);
+                progress.quorum_acked_at = Some(now);
             }
             if matches!(beat, 'a' | 'w') {
-                progress.slowest_answered = Some(Some(now));
+                progress.slowest_acked_at = Some(Some(now));
             }
             '!'
         };
-        (0..).zip(("a".repeat(BEFORE) + beats).chars()).map(play).collect::<String>().split_off(BEFORE)
+        (0..)
+            .zip(("a".repeat(WARM_UP_INTERVALS) + beats).chars())
+            .map(play)
+            .collect::<String>()
+            .split_off(WARM_UP_INTERVALS)
     }
 
     #[test]
@@ -187,7 +201,7 @@ mod tests {
             ["a majority that returns", "--------aaaaaaaaaaaaaaaaaaaaa", "!!!!..........!!!!!!!!!!!!!!!"],
             ["a stalled leader", "azzzzzzaaaaa", "!......!!..."],
         ] {
-            assert_eq!(heartbeats_of_quiet_group(beats), expected, "{what}");
+            assert_eq!(simulate_idle_group(beats), expected, "{what}");
         }
     }
 }

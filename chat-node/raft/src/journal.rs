@@ -20,7 +20,7 @@ use chat_log::{
     clock::Clock,
     disk::DirectoryLock,
     log_thread::OnFatal,
-    wal::{AppendError, Batch, Space, Wal, WalError},
+    wal::{AppendError, Batch, SpacePolicy, Wal, WalError},
 };
 use futures::FutureExt;
 use tokio::{
@@ -35,16 +35,16 @@ use crate::{
 };
 
 /// Batch size at which the writer stops adding queued requests to the batch.
-const BATCH_BYTES: usize = 4 << 20;
+const TARGET_BATCH_BYTES: usize = 4 << 20;
 
 /// Interval between checks for free space while the disk is full.
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Minimum interval between checks for low disk space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Idle time after which the writer flushes pending commit positions and writes an end-of-log marker.
-const MARK_AFTER_IDLE: Duration = Duration::from_millis(200);
+const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// A request to write records of one Raft group to the write-ahead log.
 pub struct WriteRequest {
@@ -52,7 +52,7 @@ pub struct WriteRequest {
     pub records: Vec<Record>,
     /// Callback that is invoked when all records have been flushed, or the write has failed. `None` if no
     /// caller waits for the write.
-    pub done: Option<OnWritten>,
+    pub on_written: Option<OnWritten>,
 }
 
 pub type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -73,7 +73,7 @@ pub trait Journal: Send + Sync {
 pub struct DiskHealth {
     /// Start time of the write in progress, in monotonic milliseconds plus 1. Zero if no write is in
     /// progress.
-    busy_since: AtomicU64,
+    busy_since_ms: AtomicU64,
     full: AtomicBool,
     short_of_space: AtomicBool,
     bytes: AtomicU64,
@@ -82,9 +82,9 @@ pub struct DiskHealth {
 }
 
 impl DiskHealth {
-    fn of(wal: &Wal) -> Self {
+    fn from_wal(wal: &Wal) -> Self {
         let disk_health = Self {
-            busy_since: AtomicU64::new(0),
+            busy_since_ms: AtomicU64::new(0),
             full: AtomicBool::new(false),
             short_of_space: AtomicBool::new(false),
             bytes: AtomicU64::new(0),
@@ -105,7 +105,7 @@ impl DiskHealth {
     /// Returns the start time of the write in progress, in monotonic milliseconds, or `None` if there is
     /// none.
     pub fn busy_since_ms(&self) -> Option<u64> {
-        self.busy_since.load(Ordering::Relaxed).checked_sub(1)
+        self.busy_since_ms.load(Ordering::Relaxed).checked_sub(1)
     }
 
     /// Returns whether writes are blocked because the disk is full.
@@ -119,7 +119,7 @@ impl DiskHealth {
     }
 
     /// Returns the total size of the write-ahead log's files, in bytes.
-    pub fn bytes(&self) -> u64 {
+    pub fn wal_bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
@@ -145,7 +145,7 @@ pub struct JournalWriter {
     deferred: Mutex<Vec<WriteRequest>>,
     disk_health: Arc<DiskHealth>,
     /// A guard that joins the writer thread when it is dropped.
-    writer: Option<Box<dyn Send + Sync>>,
+    thread_guard: Option<Box<dyn Send + Sync>>,
 }
 
 impl JournalWriter {
@@ -157,15 +157,15 @@ impl JournalWriter {
     ) -> io::Result<Self> {
         let (queue, receiver) = mpsc::unbounded_channel();
         let LockedWal { wal, lock } = opened;
-        let disk_health = Arc::new(DiskHealth::of(&wal));
+        let disk_health = Arc::new(DiskHealth::from_wal(&wal));
         let writer = Writer {
             wal,
             queue: WriteQueue { receiver, peeked: VecDeque::new() },
             clock,
             disk_health: Arc::clone(&disk_health),
             batch: Batch::default(),
-            committed: BTreeMap::new(),
-            needs_mark: false,
+            pending_commits: BTreeMap::new(),
+            needs_end_marker: false,
             next_space_check: Duration::ZERO,
         };
         let writing = async move {
@@ -175,8 +175,8 @@ impl JournalWriter {
             // Hold the lock on the data directory until the last write has finished.
             drop(lock);
         };
-        let writer = threads.run_writer(writing.boxed())?;
-        Ok(Self { queue: Some(queue), deferred: Mutex::default(), disk_health, writer: Some(writer) })
+        let writer = threads.spawn_writer(writing.boxed())?;
+        Ok(Self { queue: Some(queue), deferred: Mutex::default(), disk_health, thread_guard: Some(writer) })
     }
 
     pub fn disk_health(&self) -> Arc<DiskHealth> {
@@ -205,7 +205,7 @@ impl Journal for JournalWriter {
         if !deferred.is_empty()
             && let Err(mpsc::error::SendError(requests)) = queue.send(std::mem::take(&mut *deferred))
         {
-            for done in requests.into_iter().filter_map(|request| request.done) {
+            for done in requests.into_iter().filter_map(|request| request.on_written) {
                 done(Err(io::Error::other("the writer of the write-ahead log has stopped")));
             }
         }
@@ -217,7 +217,7 @@ impl Drop for JournalWriter {
         self.submit_deferred();
         // Closes the queue first, then waits for the writer.
         self.queue = None;
-        self.writer = None;
+        self.thread_guard = None;
     }
 }
 
@@ -256,9 +256,9 @@ struct Writer {
     batch: Batch,
     /// Each group's commit position that has not been written yet. Commit positions only speed up restarts,
     /// so writing them can wait.
-    committed: BTreeMap<u16, LogId>,
+    pending_commits: BTreeMap<u16, LogId>,
     /// Whether records have been written since the last end-of-log marker.
-    needs_mark: bool,
+    needs_end_marker: bool,
     /// When free disk space is checked next, on the monotonic clock.
     next_space_check: Duration,
 }
@@ -270,11 +270,12 @@ impl Writer {
             self.check_space();
             // Keep polling while space is low, because a snapshot can free space without a write by this
             // thread.
-            let is_idle =
-                !self.needs_mark && self.committed.is_empty() && !self.disk_health.is_short_of_space();
+            let is_idle = !self.needs_end_marker
+                && self.pending_commits.is_empty()
+                && !self.disk_health.is_short_of_space();
             let first = if is_idle {
                 self.queue.next().await
-            } else if let Ok(next) = time::timeout(MARK_AFTER_IDLE, self.queue.next()).await {
+            } else if let Ok(next) = time::timeout(IDLE_FLUSH_DELAY, self.queue.next()).await {
                 next
             } else {
                 self.flush_idle()?;
@@ -313,14 +314,14 @@ impl Writer {
         let mut truncated = BTreeSet::new();
         let mut next = Some(first);
         let mut only_votes_and_purges = true;
-        while let Some(WriteRequest { group, records, done: on_done }) = next {
+        while let Some(WriteRequest { group, records, on_written: on_done }) = next {
             for record in &records {
                 match record {
                     Record::Committed(log_id) => {
-                        self.committed.insert(group, *log_id);
+                        self.pending_commits.insert(group, *log_id);
                         continue;
                     }
-                    Record::Purge(upto) => note_purge(&mut purged, group, *upto),
+                    Record::Purge(upto) => merge_purge(&mut purged, group, *upto),
                     Record::Truncate(_) => {
                         truncated.insert(group);
                     }
@@ -330,20 +331,21 @@ impl Writer {
                 record.write(group, &mut self.batch);
             }
             done.extend(on_done);
-            next = if self.batch.len() < BATCH_BYTES { self.queue.try_next() } else { None };
+            next = if self.batch.len() < TARGET_BATCH_BYTES { self.queue.try_next() } else { None };
         }
         if self.batch.is_empty() {
             // The requests contained only commit positions, which need not be flushed.
             done.into_iter().for_each(|done| done(Ok(())));
             return Ok(());
         }
-        for (group, log_id) in std::mem::take(&mut self.committed) {
+        for (group, log_id) in std::mem::take(&mut self.pending_commits) {
             Record::Committed(log_id).write(group, &mut self.batch);
         }
-        let space = if only_votes_and_purges { Space::Reserved } else { Space::Ordinary };
-        match self.write(space, &truncated, &purged).await.and_then(|()| self.release(&purged)) {
+        let space = if only_votes_and_purges { SpacePolicy::AllowReserved } else { SpacePolicy::Ordinary };
+        match self.append_batch(space, &truncated, &purged).await.and_then(|()| self.compact_purged(&purged))
+        {
             Ok(()) => {
-                self.needs_mark = true;
+                self.needs_end_marker = true;
                 self.disk_health.update(&self.wal);
                 done.into_iter().for_each(|done| done(Ok(())));
                 Ok(())
@@ -359,14 +361,14 @@ impl Writer {
     /// Appends the current batch to the write-ahead log, retrying for as long as the disk is full.
     ///
     /// `truncated` and `purged` list the groups whose logs the batch truncates or purges.
-    async fn write(
+    async fn append_batch(
         &mut self,
-        space: Space,
+        space: SpacePolicy,
         truncated: &BTreeSet<u16>,
         purged: &BTreeMap<u16, LogId>,
     ) -> Result<(), WalError> {
         let started = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
-        self.disk_health.busy_since.store(started.saturating_add(1), Ordering::Relaxed);
+        self.disk_health.busy_since_ms.store(started.saturating_add(1), Ordering::Relaxed);
         let written = loop {
             match self.wal.append(&mut self.batch, space) {
                 Ok(()) => break Ok(()),
@@ -378,8 +380,8 @@ impl Writer {
                              space, or give the node a larger volume"
                         );
                     }
-                    time::sleep(PROBE_INTERVAL).await;
-                    if let Err(error) = self.purge_early(truncated.clone(), purged.clone()) {
+                    time::sleep(FULL_DISK_RETRY_INTERVAL).await;
+                    if let Err(error) = self.purge_out_of_order(truncated.clone(), purged.clone()) {
                         break Err(error);
                     }
                     match self.wal.probe_space(self.batch.len() as u64) {
@@ -392,7 +394,7 @@ impl Writer {
         if self.disk_health.full.swap(false, Ordering::Relaxed) && written.is_ok() {
             tracing::info!("the disk has free space again");
         }
-        self.disk_health.busy_since.store(0, Ordering::Relaxed);
+        self.disk_health.busy_since_ms.store(0, Ordering::Relaxed);
         written
     }
 
@@ -400,7 +402,7 @@ impl Writer {
     ///
     /// If the log itself filled the disk, nothing else frees space. Only entries that are already on disk are
     /// purged. Groups with a pending truncation are skipped, because their entries may still change.
-    fn purge_early(
+    fn purge_out_of_order(
         &mut self,
         mut truncated: BTreeSet<u16>,
         mut purges: BTreeMap<u16, LogId>,
@@ -413,7 +415,7 @@ impl Writer {
                         truncated.insert(*group);
                     }
                     Record::Purge(upto) if !truncated.contains(group) => {
-                        note_purge(&mut purges, *group, *upto);
+                        merge_purge(&mut purges, *group, *upto);
                     }
                     _ => {}
                 }
@@ -428,7 +430,7 @@ impl Writer {
             let upto = if index < known.last { upto } else { log_id(known.last_term, raft_index(index)) };
             let mut batch = Batch::default();
             Record::Purge(upto).write(group, &mut batch);
-            match self.wal.append(&mut batch, Space::Reserved) {
+            match self.wal.append(&mut batch, SpacePolicy::AllowReserved) {
                 Ok(()) => self.wal.compact(group, index)?,
                 Err(AppendError::Full) => {}
                 Err(AppendError::Fatal(error)) => return Err(error),
@@ -439,7 +441,7 @@ impl Writer {
         Ok(())
     }
 
-    fn release(&mut self, purged: &BTreeMap<u16, LogId>) -> Result<(), WalError> {
+    fn compact_purged(&mut self, purged: &BTreeMap<u16, LogId>) -> Result<(), WalError> {
         purged.iter().try_for_each(|(group, upto)| self.wal.compact(*group, wal_index(upto.index)))
     }
 
@@ -447,12 +449,12 @@ impl Writer {
     /// a while.
     fn flush_idle(&mut self) -> Result<(), String> {
         self.batch.clear();
-        for (group, log_id) in std::mem::take(&mut self.committed) {
+        for (group, log_id) in std::mem::take(&mut self.pending_commits) {
             Record::Committed(log_id).write(group, &mut self.batch);
         }
-        self.needs_mark = false;
+        self.needs_end_marker = false;
         // Both writes are optional, so they are skipped if the disk is full.
-        for result in [self.wal.append(&mut self.batch, Space::Ordinary), self.wal.mark()] {
+        for result in [self.wal.append(&mut self.batch, SpacePolicy::Ordinary), self.wal.write_mark()] {
             if let Err(AppendError::Fatal(error)) = result {
                 return Err(error.to_string());
             }
@@ -463,7 +465,7 @@ impl Writer {
 }
 
 /// Adds a purge to `purges`, keeping only the highest log ID for each group.
-fn note_purge(purges: &mut BTreeMap<u16, LogId>, group: u16, upto: LogId) {
+fn merge_purge(purges: &mut BTreeMap<u16, LogId>, group: u16, upto: LogId) {
     let newest = purges.entry(group).or_insert(upto);
     *newest = (*newest).max(upto);
 }

@@ -9,10 +9,10 @@ use crate::{group::Group, node::Node};
 
 /// Records each election that this node wins. Runs until the node's Raft groups stop.
 pub(crate) async fn record_leader_changes(node: Arc<Node>) {
-    join_all(node.groups.iter().map(|group| record_changes_in(&node, group))).await;
+    join_all(node.groups.iter().map(|group| record_group_elections(&node, group))).await;
 }
 
-async fn record_changes_in(node: &Node, group: &Group) {
+async fn record_group_elections(node: &Node, group: &Group) {
     let mut metrics = group.raft.server_metrics();
     let mut was_leader = false;
     loop {

@@ -8,7 +8,7 @@ use tokio::time::{self, Instant};
 
 use crate::{
     admin::{AdminError, AdminOutcome},
-    messages::{Answer, Refusal, Request, decode, encode},
+    messages::{RejectReason, Request, Response, decode, encode},
     node::Node,
 };
 
@@ -17,26 +17,26 @@ use crate::{
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial backoff before a request to the same leader is retried. A new leader rejects requests until a
 /// quorum has acknowledged it.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(10);
 /// Timeout for one request to a remote leader. It is longer than the leader's own timeout for reaching a
 /// quorum.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_200);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Sends a request to the shard's leader, which may be this node, and retries until `timeout` expires.
 ///
 /// A `DiskFull` rejection is returned only if no other member takes over and no earlier attempt can have
 /// succeeded.
-pub(crate) async fn ask_leader(
+pub(crate) async fn call_leader(
     node: &Node,
     shard: ShardId,
     request: impl Fn() -> Request + Send,
     timeout: Duration,
-) -> Result<Answer, String> {
+) -> Result<Response, String> {
     let group = node.group(shard).ok_or_else(|| format!("there is no shard {shard} in this room"))?;
     let deadline = Instant::now() + timeout;
     let mut redirect = None;
-    let mut backoff = FIRST_PAUSE;
+    let mut backoff = INITIAL_BACKOFF;
     let mut in_doubt = false;
     let mut last_error = format!("shard {shard} has no leader: a majority of its voters is unreachable");
     loop {
@@ -46,7 +46,7 @@ pub(crate) async fn ask_leader(
             None => None,
             Some(leader) if leader == node.me.0 => Some(node.handle_request(node.me, request()).await),
             Some(leader) => {
-                let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_TIMEOUT);
+                let left = deadline.saturating_duration_since(Instant::now()).min(RESPONSE_TIMEOUT);
                 let call = node.peers.call(MemberId(leader), encode(&request()), left);
                 tokio::select! {
                     biased;
@@ -63,12 +63,12 @@ pub(crate) async fn ask_leader(
             }
         };
         match answer {
-            Some(Answer::NotLeader(other)) => redirect = other.filter(|other| Some(*other) != leader),
-            Some(Answer::Failed(reason)) => {
+            Some(Response::NotLeader(other)) => redirect = other.filter(|other| Some(*other) != leader),
+            Some(Response::Failed(reason)) => {
                 in_doubt = true;
                 last_error = reason;
             }
-            Some(Answer::Refused(Refusal::DiskFull)) => {
+            Some(Response::Rejected(RejectReason::DiskFull)) => {
                 let voters = group.metrics().membership_config.membership().voter_ids().count();
                 let another = group.wait_for_other_leader(leader);
                 let has_new_leader = voters > 1 && time::timeout_at(deadline, another).await.is_ok();
@@ -76,7 +76,7 @@ pub(crate) async fn ask_leader(
                 match (has_new_leader, in_doubt) {
                     (true, _) => {}
                     (false, true) => return Err(last_error),
-                    (false, false) => return Ok(Answer::Refused(Refusal::DiskFull)),
+                    (false, false) => return Ok(Response::Rejected(RejectReason::DiskFull)),
                 }
             }
             Some(answer) => return Ok(answer),
@@ -86,15 +86,16 @@ pub(crate) async fn ask_leader(
             return Err(last_error);
         }
         let has_changed = time::timeout(backoff, group.wait_for_other_leader(known)).await.is_ok();
-        backoff = if has_changed { FIRST_PAUSE } else { LONGEST_PAUSE.min(2 * backoff) };
+        backoff = if has_changed { INITIAL_BACKOFF } else { MAX_BACKOFF.min(2 * backoff) };
     }
 }
 
 /// Waits until this node has applied all entries that each group has committed so far.
 pub(crate) async fn catch_up(node: &Node) -> Result<(), String> {
     for (shard, group) in node.shards().zip(&node.groups) {
-        let next = match ask_leader(node, shard, || Request::Committed(shard.0), APPEND_TIMEOUT).await? {
-            Answer::Committed(next) => next,
+        let next = match call_leader(node, shard, || Request::GetCommitIndex(shard.0), APPEND_TIMEOUT).await?
+        {
+            Response::CommitIndex(next) => next,
             other => return Err(format!("unexpected response: {other:?}")),
         };
         let mut metrics = group.raft.metrics();
@@ -115,11 +116,11 @@ pub(crate) async fn catch_up(node: &Node) -> Result<(), String> {
 
 /// Asks the leader of the directory shard to remove a member from the room.
 pub(crate) async fn remove_member(node: &Node, member: u64) -> Result<AdminOutcome, AdminError> {
-    match ask_leader(node, ShardId::DIRECTORY, || Request::RemoveMember(member), APPEND_TIMEOUT).await {
-        Ok(Answer::Done) => Ok(AdminOutcome::Accepted),
-        Ok(Answer::AlreadyDone) => Ok(AdminOutcome::AlreadyDone),
-        Ok(Answer::Refused(Refusal::Other(reason))) => Err(AdminError::Refused(reason)),
-        Ok(Answer::Refused(Refusal::NoSuchMember)) => {
+    match call_leader(node, ShardId::DIRECTORY, || Request::RemoveMember(member), APPEND_TIMEOUT).await {
+        Ok(Response::Done) => Ok(AdminOutcome::Accepted),
+        Ok(Response::AlreadyDone) => Ok(AdminOutcome::AlreadyDone),
+        Ok(Response::Rejected(RejectReason::Other(reason))) => Err(AdminError::Rejected(reason)),
+        Ok(Response::Rejected(RejectReason::NoSuchMember)) => {
             Err(AdminError::NoSuchMember(format!("there is no member {member:016x} in this room")))
         }
         Ok(other) => Err(AdminError::Failed(format!("unexpected response: {other:?}"))),

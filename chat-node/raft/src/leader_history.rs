@@ -7,7 +7,7 @@ use std::{
 
 use contract::status::Failover;
 
-use crate::admin::hex;
+use crate::admin::format_member_id;
 
 /// Maximum time between a leadership transfer request and an election for the election to count as that
 /// transfer.
@@ -22,7 +22,7 @@ struct State {
     /// The member ID of the last known leader, and the monotonic time of its last message.
     last_leader: Option<(u64, Duration)>,
     /// The monotonic time at which a leader last asked this node to take over the leadership.
-    transfer_requested: Option<Duration>,
+    transfer_requested_at: Option<Duration>,
     /// The failover that made this node the leader. `None` if the leadership was transferred, or there was no
     /// previous leader.
     failover: Option<Failover>,
@@ -38,14 +38,14 @@ impl LeaderHistory {
     }
 
     pub(crate) fn record_transfer_request(&self, now: Duration) {
-        self.state().transfer_requested = Some(now);
+        self.state().transfer_requested_at = Some(now);
     }
 
     /// Returns whether this node was recently asked to take over the leadership, and so may be about to
     /// become leader.
     pub(crate) fn is_taking_over(&self, now: Duration) -> bool {
         self.state()
-            .transfer_requested
+            .transfer_requested_at
             .is_some_and(|transfer_requested| now.saturating_sub(transfer_requested) < TRANSFER_TIMEOUT)
     }
 
@@ -54,11 +54,11 @@ impl LeaderHistory {
     pub(crate) fn record_election(&self, now: Duration, now_ms: u64) {
         let is_taking_over = self.is_taking_over(now);
         let mut state = self.state();
-        state.transfer_requested = None;
+        state.transfer_requested_at = None;
         // No failover if the shard had no leader before.
         state.failover =
             state.last_leader.take().filter(|_| !is_taking_over).map(|(leader, last_leader)| Failover {
-                from: hex(leader),
+                from: format_member_id(leader),
                 at_ms: now_ms,
                 leaderless_ms: u64::try_from(now.saturating_sub(last_leader).as_millis()).unwrap_or(u64::MAX),
             });
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(leader_history.failover(), None, "there was no leader before");
         leader_history.record_leader(7, ms(100));
         leader_history.record_election(ms(350), 2_000);
-        let lost = Failover { from: hex(7), at_ms: 2_000, leaderless_ms: 250 };
+        let lost = Failover { from: format_member_id(7), at_ms: 2_000, leaderless_ms: 250 };
         assert_eq!(leader_history.failover(), Some(lost));
         leader_history.record_leader(7, ms(400));
         leader_history.record_transfer_request(ms(400));

@@ -13,25 +13,25 @@ use crate::messages;
 
 #[derive(Debug, Default)]
 pub struct MemberFailureDetector {
-    leads: bool,
+    is_leader: bool,
     heartbeats: BTreeMap<Incarnation, u64>,
     /// The current incarnation (process run) of each member, by member ID.
     incarnations: BTreeMap<u64, Incarnation>,
     last_heard: BTreeMap<u64, Duration>,
     failure_detector: FailureDetector,
     /// The latest known set of live members, computed by this node or received from the leader.
-    known: messages::LiveMembers,
+    live_members: messages::LiveMembers,
 }
 
 impl MemberFailureDetector {
     /// Stores the live members that the leader reported, and marks this node as a follower.
-    pub fn follow_leader(&mut self, live_members: messages::LiveMembers) {
-        self.known = live_members;
-        self.leads = false;
+    pub fn update_from_leader(&mut self, live_members: messages::LiveMembers) {
+        self.live_members = live_members;
+        self.is_leader = false;
     }
 
     pub fn live_members(&self) -> &messages::LiveMembers {
-        &self.known
+        &self.live_members
     }
 
     /// Records that a heartbeat or another request arrived from `member`. Only called on the leader.
@@ -60,12 +60,12 @@ impl MemberFailureDetector {
     pub fn evaluate(&mut self, now: Duration) -> messages::LiveMembers {
         self.start_leading(now);
         let alive = self.failure_detector.observe(&self.heartbeats, now);
-        for gone in self.failure_detector.expired(now) {
+        for gone in self.failure_detector.expired_peers(now) {
             self.heartbeats.remove(&gone);
         }
         let is_recent = |at: &Duration| now.saturating_sub(*at) < FAILURE_TIMEOUT;
         self.last_heard.retain(|_, at| is_recent(at));
-        self.known = messages::LiveMembers {
+        self.live_members = messages::LiveMembers {
             incarnations: self
                 .incarnations
                 .iter()
@@ -74,26 +74,26 @@ impl MemberFailureDetector {
                 .collect(),
             members: self.last_heard.keys().copied().collect(),
         };
-        self.known.clone()
+        self.live_members.clone()
     }
 
     /// Resets all failure timeouts if this node has just become the leader, as if every live member had just
     /// sent a heartbeat.
     fn start_leading(&mut self, now: Duration) {
-        if self.leads {
+        if self.is_leader {
             return;
         }
-        self.leads = true;
+        self.is_leader = true;
         self.failure_detector = FailureDetector::default();
-        self.incarnations = self.known.incarnations.clone();
+        self.incarnations = self.live_members.incarnations.clone();
         self.heartbeats = self.incarnations.values().map(|incarnation| (*incarnation, 0)).collect();
-        self.last_heard = self.known.members.iter().map(|member| (*member, now)).collect();
+        self.last_heard = self.live_members.members.iter().map(|member| (*member, now)).collect();
         self.failure_detector.observe(&self.heartbeats, now);
     }
 }
 
 /// Returns the incarnation (process run) of each live member.
-pub fn alive(live_members: &messages::LiveMembers) -> BTreeSet<Incarnation> {
+pub fn live_incarnations(live_members: &messages::LiveMembers) -> BTreeSet<Incarnation> {
     live_members.incarnations.values().copied().collect()
 }
 
@@ -106,7 +106,7 @@ mod tests {
     }
 
     fn incarnations(live_members: &messages::LiveMembers) -> Vec<u64> {
-        alive(live_members).iter().map(|incarnation| incarnation.0).collect()
+        live_incarnations(live_members).iter().map(|incarnation| incarnation.0).collect()
     }
 
     #[test]
@@ -138,7 +138,7 @@ mod tests {
     fn a_new_leader_restarts_all_failure_timeouts() {
         let mut detector = MemberFailureDetector::default();
         let known = [(1, Incarnation(11)), (2, Incarnation(12))].into();
-        detector.follow_leader(messages::LiveMembers { incarnations: known, members: [1, 2].into() });
+        detector.update_from_leader(messages::LiveMembers { incarnations: known, members: [1, 2].into() });
         for second in 100..105 {
             detector.record_heartbeat(1, Some(Incarnation(11)), secs(second));
             assert_eq!(incarnations(&detector.evaluate(secs(second))), [11, 12], "at {second} s");

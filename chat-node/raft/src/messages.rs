@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     types::PeerNode,
-    wire::{Append, AppendAnswer, Transfer, Vote, VoteAnswer, VoteRequest},
+    wire::{AppendRequest, AppendResponse, TransferLeaderRequest, Vote, VoteRequest, VoteResponse},
 };
 
 /// A request from one chat node to another. A leading `u16` field is the shard ID.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    Append(u16, Append),
+    Append(u16, AppendRequest),
     Vote(u16, VoteRequest),
     PreVote(u16, VoteRequest),
-    TransferLeader(u16, Transfer),
+    TransferLeader(u16, TransferLeaderRequest),
     /// Asks the shard's leader to append a batch of proposals to the log.
     Propose(u16, Bytes),
     /// A liveness heartbeat, sent to the leader of the directory shard about once a second.
@@ -36,7 +36,7 @@ pub enum Request {
     /// Asks the leader of the directory shard to remove the member with this ID from the room.
     RemoveMember(u64),
     /// Asks the shard's leader for its commit index.
-    Committed(u16),
+    GetCommitIndex(u16),
     /// Starts a snapshot transfer by describing the snapshot.
     ///
     /// The sender then transmits the missing chunks and the state with `SnapshotPiece`, and finishes with
@@ -50,15 +50,15 @@ pub enum Request {
     /// the target declines.
     CanLead(u16),
     /// Asks for the last term and the length of each of the receiver's Raft logs.
-    LogEnds,
+    GetLogEnds,
     /// Asks the shard's leader to make the sender the only voter.
     MakeSoleVoter(u16),
     /// Asks for the receiver's wall-clock time.
-    Clock,
+    GetTime,
     /// Asks how much of each shard's log the sender has acknowledged to the receiver.
-    Acknowledged,
+    GetAcknowledged,
     /// Asks for the catalog (the list of history segments) of the receiver's latest snapshot of the shard.
-    Catalog(u16),
+    GetCatalog(u16),
     /// Reads a byte range of a snapshot chunk. The fields are the shard, the chunk, the start offset and the
     /// exclusive end offset.
     ReadChunk(u16, ChunkRef, u64, u64),
@@ -66,29 +66,29 @@ pub enum Request {
     ///
     /// The receiver first applies `directives`, which tell it what history to keep for the shards that the
     /// sender leads.
-    Holdings {
+    GetHistoryInventory {
         is_split: bool,
-        directives: Vec<Directive>,
+        directives: Vec<HistoryDirective>,
     },
     /// Like [`Self::Propose`], but also lists the members whose clients are waiting for the batch.
     ProposeWithHint(u16, Bytes, Vec<u64>),
     /// Like [`Self::Append`], but the receiver may delay the flush and the response until a later append.
-    LazyAppend(u16, Append),
+    LazyAppend(u16, AppendRequest),
 }
 
 /// The response to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Answer {
-    Append(AppendAnswer),
-    Vote(VoteAnswer),
+pub enum Response {
+    Append(AppendResponse),
+    Vote(VoteResponse),
     TransferLeader(Result<(), String>),
     /// The proposed batch was committed as the entry with this index.
     Appended(Index),
     Heartbeat(LiveMembers),
     Done,
-    Welcome(Welcome),
+    Welcome(JoinResponse),
     /// The Raft index of the last committed entry plus one, or 0 if nothing is committed.
-    Committed(u64),
+    CommitIndex(u64),
     /// The chunks of an offered snapshot that the responding node still needs.
     MissingChunks(Vec<ChunkRef>),
     SnapshotInstalled(Vote),
@@ -97,7 +97,7 @@ pub enum Answer {
     /// The request should be sent to the leader, which has this address.
     Redirect(String),
     /// The request was rejected and had no effect.
-    Refused(Refusal),
+    Rejected(RejectReason),
     /// The request failed temporarily, or its outcome is unknown.
     Failed(String),
     /// The end of each of the responding node's Raft logs, indexed by shard ID.
@@ -109,7 +109,7 @@ pub enum Answer {
     /// Sent once the disk has been full for a while and no member with a healthy disk has taken over.
     HeartbeatDiskFull(LiveMembers),
     /// The responding node's wall-clock time, in Unix milliseconds.
-    Clock(u64),
+    Time(u64),
     /// The responding node's view of each shard: the log end that the requester has acknowledged, the
     /// committed log end, and the current term.
     Acknowledged {
@@ -119,26 +119,26 @@ pub enum Answer {
     },
     Catalog(Option<ChunkRef>),
     ChunkBytes(Bytes),
-    Holdings(Holdings),
+    HistoryInventory(HistoryInventory),
 }
 
 /// An instruction from a shard's leader that tells one member whether to keep or delete the shard's message
 /// history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Directive {
+pub struct HistoryDirective {
     pub shard: u16,
     /// The directive's version, as `(leader term, sequence number)`. The sequence number increases whenever a
     /// different set of members must keep the history.
     pub version: (u64, u64),
-    pub role: Role,
+    pub action: HistoryAction,
     /// The position up to which the voters have stored the history on disk. A learner may delete its own copy
     /// up to this position.
-    pub mark: Cutoff,
+    pub replicated_up_to: Cutoff,
 }
 
 /// What a member must do with its copy of a shard's message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
+pub enum HistoryAction {
     /// Store the complete history, because the member is or will become a voter.
     Keep,
     /// Do not delete any stored history yet, because the room may still need this copy.
@@ -149,22 +149,22 @@ pub enum Role {
 
 /// A member's report of the message history that it stores, and of its free disk space.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct HistoryInventory {
     pub free_bytes: u64,
     /// The stored history of each shard, indexed by shard ID.
-    pub shards: Vec<Holding>,
+    pub shards: Vec<ShardInventory>,
 }
 
 /// The range and size of the message history that one member has on disk for one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holding {
+pub struct ShardInventory {
     pub cutoff: Cutoff,
     /// The position at which the stored history ends. Other members may rely on this copy only up to this
     /// position.
     pub end: Cutoff,
     pub bytes: u64,
     /// The version of the latest history directive that the member has accepted from the shard's leader.
-    pub follows: (u64, u64),
+    pub directive_version: (u64, u64),
     /// Whether older history has been imported to the member's disk and will be included in its next
     /// snapshot.
     pub has_import: bool,
@@ -183,7 +183,7 @@ pub struct LogEnd {
 
 /// The reason why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum RejectReason {
     DiskFull,
     /// The sender was removed from the room, and cannot rejoin with the same member ID.
     Removed,
@@ -219,14 +219,14 @@ pub struct Announcement {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Welcome {
+pub struct JoinResponse {
     pub cluster: u64,
     /// The ID and description of every member of the room.
     pub members: Vec<(u64, PeerNode)>,
     pub live_members: LiveMembers,
 }
 
-impl Welcome {
+impl JoinResponse {
     pub fn cluster(&self) -> ClusterId {
         ClusterId(self.cluster)
     }
@@ -235,7 +235,7 @@ impl Welcome {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SnapshotOffer {
     pub meta: ShardMeta,
-    pub place: Vec<u8>,
+    pub last_included: Vec<u8>,
     pub chunks: Vec<ChunkRef>,
     pub state_bytes: u64,
 }

@@ -19,9 +19,9 @@ use openraft::{
 };
 
 use crate::{
-    heartbeats::BEAT,
-    messages::{Answer, Request, decode, encode},
-    pacing::{Pacing, Urgency},
+    heartbeats::HEARTBEAT_INTERVAL,
+    messages::{Request, Response, decode, encode},
+    pacing::{AppendPacer, Urgency},
     peers::{CallError, Peers},
     snapshot_transfer,
     state_machine::StoredSnapshot,
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Maximum number of in-flight append RPCs from one group to one peer.
-const APPEND_PIPELINE_LIMIT: usize = 64;
+const MAX_IN_FLIGHT_APPENDS: usize = 64;
 
 /// openraft's network factory for one Raft group. It creates a [`GroupClient`] for each peer.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub struct Network {
     peers: Peers,
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
-    pacing: Pacing,
+    pacing: AppendPacer,
 }
 
 impl Network {
@@ -50,7 +50,7 @@ impl Network {
         peers: Peers,
         store: SnapshotStore,
         threads: Arc<dyn Threads>,
-        pacing: Pacing,
+        pacing: AppendPacer,
     ) -> Self {
         Self { group, me: me.0, peers, store, threads, pacing }
     }
@@ -80,18 +80,18 @@ pub struct GroupClient {
     peers: Peers,
     store: SnapshotStore,
     threads: Arc<dyn Threads>,
-    pacing: Pacing,
+    pacing: AppendPacer,
 }
 
 impl GroupClient {
     /// Sends a request to the peer and returns a future for the response. The request is sent immediately,
     /// even if the future is not polled.
-    fn ask(
+    fn call(
         &self,
         request: &Request,
         rpc: RPCTypes,
         timeout: Duration,
-    ) -> impl Future<Output = Result<Answer, RPCError<TypeConfig>>> + Send + use<> {
+    ) -> impl Future<Output = Result<Response, RPCError<TypeConfig>>> + Send + use<> {
         let answer = self.peers.call(self.target, encode(request), timeout);
         let (id, target) = (self.me, self.target.0);
         async move {
@@ -111,14 +111,17 @@ impl GroupClient {
         let (request, timeout) = match urgency {
             Urgency::Prompt => (Request::Append(self.group, rpc.into()), timeout),
             // The next heartbeat triggers the flush, and the response is sent with the heartbeat after that.
-            Urgency::Lazy => (Request::LazyAppend(self.group, rpc.into()), timeout + 2 * BEAT),
+            Urgency::Lazy => (Request::LazyAppend(self.group, rpc.into()), timeout + 2 * HEARTBEAT_INTERVAL),
         };
-        let answer = self.ask(&request, RPCTypes::AppendEntries, timeout);
+        let answer = self.call(&request, RPCTypes::AppendEntries, timeout);
         async move {
             let answer = answer.await?;
-            let result =
-                if let Answer::Append(answer) = &answer { answer.result(previous, last) } else { None };
-            result.ok_or_else(|| unexpected(&answer))
+            let result = if let Response::Append(answer) = &answer {
+                answer.into_append_result(previous, last)
+            } else {
+                None
+            };
+            result.ok_or_else(|| unexpected_response_error(&answer))
         }
     }
 
@@ -127,9 +130,9 @@ impl GroupClient {
         request: &Request,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(request, RPCTypes::Vote, option.hard_ttl()).await? {
-            Answer::Vote(answer) => Ok(answer.into()),
-            other => Err(unexpected(&other)),
+        match self.call(request, RPCTypes::Vote, option.hard_ttl()).await? {
+            Response::Vote(answer) => Ok(answer.into()),
+            other => Err(unexpected_response_error(&other)),
         }
     }
 }
@@ -153,10 +156,10 @@ fn network_error(message: &str) -> RPCError<TypeConfig> {
     NetworkError::new(&AnyError::error(message)).into()
 }
 
-fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
+fn unexpected_response_error(answer: &Response) -> RPCError<TypeConfig> {
     match answer {
         // The group on the other node has not started, or has stopped.
-        Answer::Failed(what) => Unreachable::new(&AnyError::error(what)).into(),
+        Response::Failed(what) => Unreachable::new(&AnyError::error(what)).into(),
         other => network_error(&format!("unexpected response: {other:?}")),
     }
 }
@@ -193,7 +196,7 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
             .pacing
             .pace(client.target.0, input)
             .map(move |due| client.append(due, timeout))
-            .buffered(APPEND_PIPELINE_LIMIT);
+            .buffered(MAX_IN_FLIGHT_APPENDS);
         let until_failure = stream::unfold(Some(Box::pin(answers)), |answers| async move {
             let mut answers = answers?;
             let result = answers.next().await?;
@@ -233,7 +236,7 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
             let answer = peers.call(target, encode(request), timeout);
             async move {
                 let bytes: Bytes = answer.await.map_err(|error| error.to_string())?;
-                decode::<Answer>(&bytes)
+                decode::<Response>(&bytes)
             }
         };
         let sending = snapshot_transfer::send(&*self.threads, &self.store, ShardId(group), index, vote, call);
@@ -255,10 +258,10 @@ impl RaftNetworkV2<TypeConfig> for GroupClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(self.group, rpc.into());
-        match self.ask(&request, RPCTypes::TransferLeader, option.hard_ttl()).await? {
-            Answer::TransferLeader(Ok(())) => Ok(Ok(())),
-            Answer::TransferLeader(Err(reason)) => Err(network_error(&reason)),
-            other => Err(unexpected(&other)),
+        match self.call(&request, RPCTypes::TransferLeader, option.hard_ttl()).await? {
+            Response::TransferLeader(Ok(())) => Ok(Ok(())),
+            Response::TransferLeader(Err(reason)) => Err(network_error(&reason)),
+            other => Err(unexpected_response_error(&other)),
         }
     }
 }

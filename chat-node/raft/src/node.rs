@@ -22,25 +22,25 @@ use tokio::{
 };
 
 use crate::{
-    acknowledged::Acknowledged,
+    acknowledged::AckTracker,
     data_dir::{DataDir, RecoveredGroup},
     group::{Group, start_group},
     group_log::GroupLog,
     journal::{DiskHealth, Journal, JournalWriter},
     leader_history::LeaderHistory,
     live_members::MemberFailureDetector,
-    messages::{Answer, Request, decode, encode},
+    messages::{Request, Response, decode, encode},
     network::Network,
     peers::Peers,
-    purge::Purges,
-    room_clock::RoomClock,
+    purge::PendingPurges,
+    room_clock::ClockCorrection,
     snapshot_transfer::SnapshotReceiver,
     split_history::{self, SplitOptions},
     state_machine::{LastIncluded, StateMachine},
     threads::{self, Threads},
     timer::{GroupTimer, Timer},
     types::PeerNode,
-    unsafe_recovery_state::UnsafeRecovery,
+    unsafe_recovery_state::UnsafeRecoveryTracker,
 };
 
 /// Timeout for asking a member whether it would accept a leadership transfer. A member that does not respond
@@ -49,14 +49,14 @@ const CAN_LEAD_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long a node declines leadership transfers after it was asked to give up its own leadership.
 ///
 /// By then, the requester has either stopped the node or no longer intends to.
-const DECLINE_FOR: Duration = Duration::from_secs(30);
+const DECLINE_LEADERSHIP_PERIOD: Duration = Duration::from_secs(30);
 /// How long a write may take before the disk counts as stalled.
-const DISK_STALLED_AFTER: Duration = Duration::from_secs(2);
+const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// Maximum total size of the appends that are buffered in memory while the disk is full or stalled.
-const MAX_UNWRITABLE_BYTES: usize = 4 << 20;
+const MAX_BLOCKED_APPEND_BYTES: usize = 4 << 20;
 
 /// A node that has announced its name and address to the leader of the directory shard.
-pub(crate) struct Announced {
+pub(crate) struct AnnouncedNode {
     pub(crate) node: PeerNode,
     /// Whether the node has been a member since its announcement. This distinguishes a removed node from one
     /// that is waiting to be added.
@@ -64,7 +64,7 @@ pub(crate) struct Announced {
 }
 
 /// The settings for starting a [`Node`].
-pub struct Settings {
+pub struct NodeSettings {
     pub node: PeerNode,
     pub clock: Arc<dyn Clock>,
     pub threads: Arc<dyn Threads>,
@@ -77,7 +77,7 @@ pub struct Settings {
 pub struct Node {
     pub me: MemberId,
     pub cluster: ClusterId,
-    pub settings: Settings,
+    pub settings: NodeSettings,
     /// The Raft group of each shard, indexed by shard ID.
     pub groups: Vec<Group>,
     pub peers: Peers,
@@ -87,24 +87,24 @@ pub struct Node {
     pub applied_notify: Arc<Notify>,
     /// The nodes that have announced themselves to this node as the directory shard's leader, by member ID.
     /// New nodes stay here while they wait to be added to the membership.
-    announced: Mutex<BTreeMap<u64, Announced>>,
+    announced_nodes: Mutex<BTreeMap<u64, AnnouncedNode>>,
     /// The snapshot receiver of each shard. Each has its own lock, so that a large snapshot does not block
     /// other shards.
     snapshot_receivers: Vec<Arc<tokio::sync::Mutex<SnapshotReceiver>>>,
     failure_detector: Mutex<MemberFailureDetector>,
     tolerated_failures: Mutex<Option<u16>>,
-    pub(crate) history: Arc<Mutex<split_history::State>>,
-    pub(crate) unsafe_recovery: UnsafeRecovery,
-    pub(crate) room_clock: RoomClock,
-    pub(crate) acknowledged: Acknowledged,
+    pub(crate) history: Arc<Mutex<split_history::SplitHistoryState>>,
+    pub(crate) unsafe_recovery: UnsafeRecoveryTracker,
+    pub(crate) room_clock: ClockCorrection,
+    pub(crate) acknowledged: AckTracker,
     pub(crate) timer: Timer,
-    pub(crate) purges: Purges,
+    pub(crate) purges: PendingPurges,
     /// Whether the node is shutting down, and so must not become leader again.
     shutting_down: AtomicBool,
     /// The monotonic time, in milliseconds, until which the node declines leadership transfers.
-    declines_until: AtomicU64,
+    decline_leadership_until_ms: AtomicU64,
     /// Total size of the appends received since the disk became full or stalled.
-    unwritable_bytes: AtomicUsize,
+    blocked_append_bytes: AtomicUsize,
     /// The writer of the write-ahead log. Dropping the last reference stops its thread and unlocks the data
     /// directory.
     pub(crate) journal: Arc<JournalWriter>,
@@ -115,14 +115,20 @@ impl Node {
     pub async fn start(
         data_dir: DataDir,
         cluster: ClusterId,
-        settings: Settings,
+        settings: NodeSettings,
         peers: Peers,
         on_fatal: chat_log::log_thread::OnFatal,
     ) -> Result<Arc<Self>, String> {
         let (me, store) = (data_dir.identity.member, data_dir.store.clone());
-        let unsafe_recovery = UnsafeRecovery::new(data_dir.identity.clone(), Arc::clone(data_dir.disk()));
+        let unsafe_recovery =
+            UnsafeRecoveryTracker::new(data_dir.identity.clone(), Arc::clone(data_dir.disk()));
         let (opened, recovered) = data_dir.into_parts();
-        let history = split_history::State::read(&store, me, recovered.len(), settings.split.borrow().is_on)?;
+        let history = split_history::SplitHistoryState::load(
+            &store,
+            me,
+            recovered.len(),
+            settings.split.borrow().is_enabled,
+        )?;
         let journal = JournalWriter::start(opened, &*settings.threads, Arc::clone(&settings.clock), on_fatal)
             .map_err(|error| format!("cannot start the storage thread: {error}"))?;
         let journal = Arc::new(journal);
@@ -131,7 +137,7 @@ impl Node {
         let snapshot_receivers = (0..).map(ShardId).map(receiver).take(recovered.len()).collect();
         let mut groups = Vec::with_capacity(recovered.len());
         for (group, RecoveredGroup { log, snapshot }) in (0..).zip(recovered) {
-            let state_machine = state_machine(group, snapshot.as_ref(), &applied_notify);
+            let state_machine = restore_state_machine(group, snapshot.as_ref(), &applied_notify);
             let log = GroupLog::new(group, log, Arc::clone(&journal) as Arc<dyn Journal>);
             let network = Network::new(
                 group,
@@ -156,24 +162,24 @@ impl Node {
             me,
             cluster,
             settings,
-            acknowledged: Acknowledged::new(&groups[0]),
+            acknowledged: AckTracker::new(&groups[0]),
             groups,
             peers,
             snapshot_receivers,
             snapshots: store,
             disk_health: journal.disk_health(),
             applied_notify,
-            announced: Mutex::default(),
+            announced_nodes: Mutex::default(),
             failure_detector: Mutex::default(),
             tolerated_failures: Mutex::default(),
             history: Arc::new(Mutex::new(history)),
             unsafe_recovery,
-            room_clock: RoomClock::default(),
+            room_clock: ClockCorrection::default(),
             timer: Timer::new(),
-            purges: Purges::default(),
+            purges: PendingPurges::default(),
             shutting_down: AtomicBool::new(false),
-            declines_until: AtomicU64::new(0),
-            unwritable_bytes: AtomicUsize::new(0),
+            decline_leadership_until_ms: AtomicU64::new(0),
+            blocked_append_bytes: AtomicUsize::new(0),
             journal,
         }))
     }
@@ -204,14 +210,14 @@ impl Node {
         *self.tolerated_failures.lock().expect("no thread panics while it holds the number") = Some(failures);
     }
 
-    pub(crate) fn history(&self) -> MutexGuard<'_, split_history::State> {
+    pub(crate) fn history(&self) -> MutexGuard<'_, split_history::SplitHistoryState> {
         let mut state = self.history.lock().expect("no thread panics while it holds the holdings");
         state.now = self.now();
         state
     }
 
-    pub(crate) fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Announced>> {
-        self.announced.lock().expect("no thread panics while it holds the announcements")
+    pub(crate) fn announced_nodes(&self) -> MutexGuard<'_, BTreeMap<u64, AnnouncedNode>> {
+        self.announced_nodes.lock().expect("no thread panics while it holds the announcements")
     }
 
     /// Runs `work` with the shard's snapshot receiver on a background thread, so that disk I/O does not block
@@ -225,18 +231,18 @@ impl Node {
         let receiver = receiver.ok_or_else(|| format!("this node has no shard {shard}"))?;
         let mut receiver = receiver.lock_owned().await;
         let work = move || work(&mut receiver);
-        let done = threads::run(&*self.settings.threads, work).await;
+        let done = threads::run_blocking(&*self.settings.threads, work).await;
         done.unwrap_or_else(|| Err("writing the snapshot panicked".to_owned()))
     }
 
     /// Sends a request to another member and returns the response. Network and decoding errors are returned
     /// as [`Response::Failed`].
-    pub(crate) async fn ask(&self, member: MemberId, request: &Request, timeout: Duration) -> Answer {
+    pub(crate) async fn call_peer(&self, member: MemberId, request: &Request, timeout: Duration) -> Response {
         let answer = self.peers.call(member, encode(request), timeout).await;
         answer
             .map_err(|error| error.to_string())
             .and_then(|bytes| decode(&bytes))
-            .unwrap_or_else(Answer::Failed)
+            .unwrap_or_else(Response::Failed)
     }
 
     pub fn now(&self) -> Duration {
@@ -271,26 +277,26 @@ impl Node {
     /// is full or stalled.
     ///
     /// Leaders retry appends that time out, and without this limit Raft would queue every copy.
-    pub(crate) fn admits_append(&self, bytes: usize) -> bool {
+    pub(crate) fn try_admit_append(&self, bytes: usize) -> bool {
         if self.is_disk_healthy() {
-            self.unwritable_bytes.store(0, Ordering::Relaxed);
+            self.blocked_append_bytes.store(0, Ordering::Relaxed);
             return true;
         }
-        self.unwritable_bytes.fetch_add(bytes, Ordering::Relaxed) < MAX_UNWRITABLE_BYTES
+        self.blocked_append_bytes.fetch_add(bytes, Ordering::Relaxed) < MAX_BLOCKED_APPEND_BYTES
     }
 
     /// Returns whether the current disk write has taken at least [`DISK_STALL_THRESHOLD`].
     pub(crate) fn is_disk_stalled(&self) -> bool {
         let busy = self.disk_health.busy_since_ms().map(Duration::from_millis);
-        busy.is_some_and(|since| self.now().saturating_sub(since) >= DISK_STALLED_AFTER)
+        busy.is_some_and(|since| self.now().saturating_sub(since) >= DISK_STALL_THRESHOLD)
     }
 
     /// Returns the reason to decline a leadership transfer, or `None` if this node can accept one.
-    pub(crate) fn reason_to_decline(&self) -> Option<&'static str> {
+    pub(crate) fn reason_to_decline_leadership(&self) -> Option<&'static str> {
         if self.is_shutting_down() {
             return Some("this node is shutting down");
         }
-        if self.now() < Duration::from_millis(self.declines_until.load(Ordering::Relaxed)) {
+        if self.now() < Duration::from_millis(self.decline_leadership_until_ms.load(Ordering::Relaxed)) {
             return Some("this node was recently asked to transfer its leadership");
         }
         (!self.is_disk_healthy()).then_some("the disk of this node is full or stalled")
@@ -316,8 +322,8 @@ impl Node {
     /// The node then declines leadership transfers for a while. It can still be elected if no other member
     /// can lead.
     pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
-        let until = u64::try_from((self.now() + DECLINE_FOR).as_millis()).unwrap_or(u64::MAX);
-        self.declines_until.store(until, Ordering::Relaxed);
+        let until = u64::try_from((self.now() + DECLINE_LEADERSHIP_PERIOD).as_millis()).unwrap_or(u64::MAX);
+        self.decline_leadership_until_ms.store(until, Ordering::Relaxed);
         self.transfer_all_leadership(timeout).await
     }
 
@@ -328,7 +334,7 @@ impl Node {
             loop {
                 let mut remaining = 0;
                 for (shard, group) in self.shards().zip(&self.groups) {
-                    if !group.leads(self.me.0) {
+                    if !group.is_confirmed_leader(self.me.0) {
                         // If a transfer to this node is in progress, wait for it and then transfer that group
                         // too.
                         remaining += u32::from(group.leader_history.is_taking_over(self.now()));
@@ -383,9 +389,9 @@ impl Node {
         group: &Group,
         target: u64,
     ) -> Result<(), String> {
-        match self.ask(MemberId(target), &Request::CanLead(shard.0), CAN_LEAD_TIMEOUT).await {
-            Answer::Done => {}
-            Answer::Failed(reason) => return Err(reason),
+        match self.call_peer(MemberId(target), &Request::CanLead(shard.0), CAN_LEAD_TIMEOUT).await {
+            Response::Done => {}
+            Response::Failed(reason) => return Err(reason),
             other => return Err(format!("unexpected response: {other:?}")),
         }
         tracing::debug!(%shard, to = target, "transferring the leadership");
@@ -394,7 +400,7 @@ impl Node {
 
     /// Returns an error message if a Raft group has stopped unexpectedly. The node would otherwise appear
     /// healthy while unable to serve that shard.
-    pub fn failed_group(&self) -> Option<String> {
+    pub fn fatal_group_error(&self) -> Option<String> {
         let ended =
             |(shard, group): (ShardId, &Group)| match &group.raft.metrics().borrow_watched().running_state {
                 Ok(()) => None,
@@ -415,7 +421,7 @@ impl Node {
     }
 }
 
-fn state_machine(
+fn restore_state_machine(
     group: u16,
     snapshot: Option<&(Snapshot, LastIncluded)>,
     applied_notify: &Arc<Notify>,

@@ -30,16 +30,16 @@ use crate::{
     control::Control,
     data_dir::{
         DataDir, DataDirError,
-        unsafe_recovery::{ConsistentCut, load_snapshots},
+        unsafe_recovery::{FindConsistentCut, load_snapshots},
     },
     fast_election::run_fast_elections,
     leader_changes::record_leader_changes,
     leader_client,
-    messages::{Announcement, Answer, encode},
-    node::{Node, Settings},
+    messages::{Announcement, Response, encode},
+    node::{Node, NodeSettings},
     peers::{self, Listener, Net, PeerIdentity, PeerOptions, Peers, Tls},
     room_clock::compare_clocks,
-    split_history::exchange_holdings,
+    split_history::run_history_exchange,
     store::RaftStore,
     threads::{self, Threads},
     timer::run_timer,
@@ -85,13 +85,13 @@ pub struct Environment {
     pub random: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// A function that finds mutually consistent positions in the shards' logs. An unsafe recovery truncates
     /// the logs to these positions.
-    pub consistent_cut: Arc<ConsistentCut>,
+    pub consistent_cut: Arc<FindConsistentCut>,
     /// Callback that is invoked at most once, when a fatal error requires the node to stop.
     pub on_fatal: Arc<Mutex<Option<OnFatal>>>,
 }
 
 /// A running member that has caught up with the rest of the room, as returned by [`open`].
-pub struct Opened {
+pub struct OpenedMember {
     pub store: RaftStore,
     pub member: MemberId,
     pub lineage: Lineage,
@@ -108,7 +108,7 @@ pub enum OpenError {
 }
 
 /// The reason why a startup attempt ended before the member could serve clients.
-enum Interrupted {
+enum StartupInterruption {
     /// The member was removed from the room.
     Removed,
     /// An unsafe recovery was recorded on disk, and the next startup attempt carries it out.
@@ -119,7 +119,7 @@ enum Interrupted {
     Error(OpenError),
 }
 
-impl<E: Into<OpenError>> From<E> for Interrupted {
+impl<E: Into<OpenError>> From<E> for StartupInterruption {
     fn from(error: E) -> Self {
         Self::Error(error.into())
     }
@@ -143,7 +143,7 @@ pub fn open(
     control: Control,
     bootstrap_requests: mpsc::Receiver<BootstrapRequest>,
     on_wait: OnWait,
-) -> BoxFuture<'static, Result<Opened, OpenError>> {
+) -> BoxFuture<'static, Result<OpenedMember, OpenError>> {
     Box::pin(open_member(options, environment, control, bootstrap_requests, on_wait))
 }
 
@@ -178,28 +178,29 @@ async fn open_member(
     control: Control,
     mut bootstrap_requests: mpsc::Receiver<BootstrapRequest>,
     on_wait: OnWait,
-) -> Result<Opened, OpenError> {
+) -> Result<OpenedMember, OpenError> {
     loop {
         let startup =
             Startup { options: &options, environment: &environment, control: &control, on_wait: &on_wait };
         match startup.run(&mut bootstrap_requests).await {
             Ok(opened) => return Ok(opened),
-            Err(Interrupted::Error(error)) => return Err(error),
-            Err(Interrupted::UnsafeRecovery) => {}
-            Err(Interrupted::Superseded) => {
+            Err(StartupInterruption::Error(error)) => return Err(error),
+            Err(StartupInterruption::UnsafeRecovery) => {}
+            Err(StartupInterruption::Superseded) => {
                 tracing::warn!(
                     "another member has performed an unsafe recovery: this node joins the new cluster and keeps its history"
                 );
                 startup.open_data_dir().await?.clear_except_history()?;
             }
-            Err(Interrupted::Removed) => {
+            Err(StartupInterruption::Removed) => {
                 control.set_removed();
                 on_wait(format!(
                     "this member was removed from the room. The node joins as a new member in {} s",
                     REJOIN_DELAY.as_secs()
                 ));
                 time::sleep(REJOIN_DELAY).await;
-                DataDir::open(Arc::clone(&environment.disk), &startup.identity(), &options.wal)?.clear()?;
+                DataDir::open(Arc::clone(&environment.disk), &startup.new_identity(), &options.wal)?
+                    .clear()?;
             }
         }
     }
@@ -215,7 +216,7 @@ struct Startup<'a> {
 
 impl Startup<'_> {
     /// Generates the identity for a new data directory, with a random member ID.
-    fn identity(&self) -> Identity {
+    fn new_identity(&self) -> Identity {
         Identity {
             member: MemberId((self.environment.random)()),
             room: self.options.room.clone(),
@@ -230,7 +231,7 @@ impl Startup<'_> {
     async fn open_data_dir(&self) -> Result<DataDir, OpenError> {
         let deadline = time::Instant::now() + LOCK_TIMEOUT;
         loop {
-            match DataDir::open(Arc::clone(&self.environment.disk), &self.identity(), &self.options.wal) {
+            match DataDir::open(Arc::clone(&self.environment.disk), &self.new_identity(), &self.options.wal) {
                 Err(error @ DataDirError::InUse { .. }) if time::Instant::now() < deadline => {
                     (self.on_wait)(error.to_string());
                     time::sleep(RETRY_INTERVAL).await;
@@ -244,7 +245,7 @@ impl Startup<'_> {
     async fn run(
         &self,
         bootstrap_requests: &mut mpsc::Receiver<BootstrapRequest>,
-    ) -> Result<Opened, Interrupted> {
+    ) -> Result<OpenedMember, StartupInterruption> {
         let mut data_dir = self.open_data_dir().await?;
         let (member, lineage) = (data_dir.identity.member, data_dir.identity.lineage);
         self.prepare_data_dir(&mut data_dir)?;
@@ -272,17 +273,17 @@ impl Startup<'_> {
             return Err(interruption);
         }
 
-        let (extents, snapshots) = self.read(&node).await?;
+        let (extents, snapshots) = self.load_initial_state(&node).await?;
         self.spawn_announcer(announcer, server_task);
-        Ok(Opened { store: RaftStore::new(node), member, lineage, extents, snapshots })
+        Ok(OpenedMember { store: RaftStore::new(node), member, lineage, extents, snapshots })
     }
 
     /// Checks that the data directory belongs to this node, and completes a pending unsafe recovery.
     fn prepare_data_dir(&self, data_dir: &mut DataDir) -> Result<(), OpenError> {
         data_dir.log_recovery_report();
-        data_dir.check_name(&self.options.node.name)?;
+        data_dir.check_node_name(&self.options.node.name)?;
         data_dir.apply_unsafe_recovery(&self.options.node, &*self.environment.consistent_cut)?;
-        data_dir.begin_lineages(self.environment.clock.now_ms())?;
+        data_dir.start_new_lineages(self.environment.clock.now_ms())?;
         Ok(())
     }
 
@@ -292,7 +293,7 @@ impl Startup<'_> {
             room: self.options.room.clone(),
             member,
             name: self.options.node.name.clone(),
-            advertise: self.options.node.address.clone(),
+            advertised_address: self.options.node.address.clone(),
         };
         let Environment { net, tls, .. } = self.environment;
         Peers::with_net(Arc::clone(net), me, tls.clone(), self.options.peer_options.clone())
@@ -307,9 +308,9 @@ impl Startup<'_> {
             let node = control.node();
             async move {
                 match node {
-                    Some(node) => node.handle(from, body).await,
+                    Some(node) => node.handle_encoded_request(from, body).await,
                     None => {
-                        encode(&Answer::Failed("this node is not part of the room yet".to_owned())).into()
+                        encode(&Response::Failed("this node is not part of the room yet".to_owned())).into()
                     }
                 }
             }
@@ -324,7 +325,7 @@ impl Startup<'_> {
         cluster: ClusterId,
         peers: Peers,
     ) -> Result<Arc<Node>, OpenError> {
-        let settings = Settings {
+        let settings = NodeSettings {
             node: self.options.node.clone(),
             clock: Arc::clone(&self.environment.clock),
             threads: Arc::clone(&self.environment.threads),
@@ -354,7 +355,7 @@ impl Startup<'_> {
         data_dir: &mut DataDir,
         peers: &Peers,
         bootstrap_requests: &mut mpsc::Receiver<BootstrapRequest>,
-    ) -> Result<ClusterId, Interrupted> {
+    ) -> Result<ClusterId, StartupInterruption> {
         let member = data_dir.identity.member;
         let announcement = Announcement {
             node: self.options.node.clone(),
@@ -395,7 +396,7 @@ impl Startup<'_> {
                         tracing::info!(%member, %cluster, "the room admitted this node");
                         return Ok(cluster);
                     }
-                    Err(JoinError::Removed) => return Err(Interrupted::Removed),
+                    Err(JoinError::Removed) => return Err(StartupInterruption::Removed),
                     Err(JoinError::NotAdmitted(reason)) if reason.is_empty() => {
                         (self.on_wait)(format!("waiting for {waiting_for}"));
                     }
@@ -420,45 +421,45 @@ impl Startup<'_> {
         if request.member != member {
             // The IDs are formatted as in the node's status.
             let reason = format!("this node is the member {:016x}, not {:016x}", member.0, request.member.0);
-            let _ = request.answer.send(Err(reason));
+            let _ = request.reply_tx.send(Err(reason));
             return Ok(None);
         }
-        let cluster = ClusterId::first((self.environment.random)());
+        let cluster = ClusterId::for_bootstrap((self.environment.random)());
         data_dir.bootstrap(&self.options.node, cluster)?;
         tracing::info!(%member, %cluster, "bootstrapped the room on this node");
-        let _ = request.answer.send(Ok(()));
+        let _ = request.reply_tx.send(Ok(()));
         Ok(Some(cluster))
     }
 
     /// Starts the node's background tasks, and waits until the node is a member and has caught up.
     ///
     /// The tasks are aborted if this returns an error.
-    async fn catch_up(&self, announcer: &Announcer) -> Result<(), Interrupted> {
+    async fn catch_up(&self, announcer: &Announcer) -> Result<(), StartupInterruption> {
         let node = &announcer.node;
         elect_if_sole_voter(node).await;
         let mut tasks = spawn_background_tasks(node);
         loop {
             if node.unsafe_recovery.is_persisted() {
-                return Err(Interrupted::UnsafeRecovery);
+                return Err(StartupInterruption::UnsafeRecovery);
             }
             node.update_peer_addresses();
             let announced = announcer.announce().await;
             if matches!(announced, Err(JoinError::Removed)) {
-                return Err(Interrupted::Removed);
+                return Err(StartupInterruption::Removed);
             }
-            let wait_reason = if let Some(reason) = node.peers.superseded() {
+            let wait_reason = if let Some(reason) = node.peers.superseded_reason() {
                 if should_rejoin_with_history(announcer).await {
-                    return Err(Interrupted::Superseded);
+                    return Err(StartupInterruption::Superseded);
                 }
                 reason.to_owned()
             } else if let Err(reason) = try_catch_up(node, announced).await {
                 reason
             } else {
-                announcer.wait_until_recorded().await;
+                announcer.wait_until_address_recorded().await;
                 // This member and others that have come back may form a quorum of an abandoned cluster. If
                 // so, any member of the new cluster reports that when it is contacted.
                 announcer.contact_all_peers().await;
-                if node.peers.superseded().is_some() {
+                if node.peers.superseded_reason().is_some() {
                     continue;
                 }
                 tasks.detach_all();
@@ -471,10 +472,13 @@ impl Startup<'_> {
 
     /// Returns the index range and the latest snapshot of each shard's log, from which the workers restore
     /// their state.
-    async fn read(&self, node: &Arc<Node>) -> Result<(Vec<Extent>, Snapshots), Interrupted> {
+    async fn load_initial_state(
+        &self,
+        node: &Arc<Node>,
+    ) -> Result<(Vec<Extent>, Snapshots), StartupInterruption> {
         let (store, shards) = (node.snapshots.clone(), self.options.shards);
-        let read = threads::run(&*self.environment.threads, move || load_snapshots(&store, shards));
-        let failed = |reason: String| Interrupted::Error(OpenError::Failed(reason));
+        let read = threads::run_blocking(&*self.environment.threads, move || load_snapshots(&store, shards));
+        let failed = |reason: String| StartupInterruption::Error(OpenError::Failed(reason));
         let snapshots = read.await.ok_or_else(|| failed("reading the snapshots panicked".to_owned()))?;
         let snapshots = snapshots.map_err(|error| failed(error.to_string()))?;
         let extents = node.groups.iter().map(|group| group.state_machine.extent()).collect();
@@ -497,7 +501,7 @@ fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(run_timer(Arc::clone(node)));
     tasks.spawn(rebalance_voters(Arc::clone(node)));
-    tasks.spawn(exchange_holdings(Arc::clone(node)));
+    tasks.spawn(run_history_exchange(Arc::clone(node)));
     tasks.spawn(run_fast_elections(Arc::downgrade(node)));
     tasks.spawn(record_leader_changes(Arc::clone(node)));
     tasks.spawn(compare_clocks(Arc::clone(node)));
@@ -512,7 +516,7 @@ fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
 /// This requires that the history is split across members, and that a known member reports the replacement.
 async fn should_rejoin_with_history(announcer: &Announcer) -> bool {
     let node = &announcer.node;
-    if !node.history().is_in_use() {
+    if !node.history().may_have_partial_history() {
         return false;
     }
     announcer.contact_all_peers().await;

@@ -23,15 +23,15 @@ use crate::types::{Entry, TypeConfig};
 
 /// Number of proposals per heartbeat interval at which a shard counts as busy and starts to delay appends.
 /// Only proposals that list their recipients are counted.
-const BUSY_PROPOSALS: u32 = 2;
+const BUSY_PROPOSAL_THRESHOLD: u32 = 2;
 /// Maximum number of entries that are held back from a learner, so that it still counts as caught up.
 const MAX_HELD_ENTRIES: u64 = 64;
 /// Maximum number of consecutive lazy appends. Their responses are delayed, so more of them could fill the
 /// append pipeline.
-const MAX_LAZY: u32 = 24;
+const MAX_CONSECUTIVE_LAZY_APPENDS: u32 = 24;
 /// Number of appends at the start of each stream that are never delayed. This exempts heartbeats and probes,
 /// whose streams are shorter.
-const UNPACED_APPENDS: u64 = 2;
+const INITIAL_UNDELAYED_APPENDS: u64 = 2;
 
 /// Whether a follower must flush and acknowledge an append immediately, or may delay doing so.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,15 +44,15 @@ pub enum Urgency {
 
 /// Delays and batches the appends that a group's leader sends to its followers. Clones share the same state.
 #[derive(Clone, Default)]
-pub struct Pacing(Arc<Mutex<State>>);
+pub struct AppendPacer(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     /// The number of entries in the leader's log, including purged entries.
-    length: u64,
+    log_length: u64,
     learners: BTreeSet<u64>,
     hinted: HintedProposals,
-    members: BTreeMap<u64, Member>,
+    members: BTreeMap<u64, MemberState>,
 }
 
 /// Counts of committed proposals that had a hint, which is a list of the members that need them promptly.
@@ -65,44 +65,44 @@ struct HintedProposals {
 }
 
 #[derive(Default)]
-struct Member {
+struct MemberState {
     /// If set, the next append may be sent immediately, with this urgency.
-    release: Option<Urgency>,
+    send_permit: Option<Urgency>,
     waker: Option<Waker>,
 }
 
-impl Member {
+impl MemberState {
     fn wake(&mut self) {
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     fn release(&mut self, urgency: Urgency) {
-        self.release = Some(urgency);
+        self.send_permit = Some(urgency);
         self.wake();
     }
 }
 
-impl Pacing {
+impl AppendPacer {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn appended(&self, entries: &[Entry]) {
+    pub(crate) fn record_appended(&self, entries: &[Entry]) {
         let mut state = self.state();
         for entry in entries {
-            state.length = entry.log_id.index + 1;
+            state.log_length = entry.log_id.index + 1;
             // After a leader or membership change, any member may be a voter.
             if !matches!(entry.payload, EntryPayload::Normal(_)) {
                 state.learners = BTreeSet::new();
                 state.hinted = HintedProposals::default();
             }
         }
-        state.members.values_mut().for_each(Member::wake);
+        state.members.values_mut().for_each(MemberState::wake);
     }
 
     /// Lets the next append to each of `members` be sent immediately. Called after a proposal that their
     /// clients are waiting for is committed.
-    pub(crate) fn release(&self, members: &[u64]) {
+    pub(crate) fn release_for(&self, members: &[u64]) {
         let mut state = self.state();
         state.hinted.current = state.hinted.current.saturating_add(1);
         for (id, member) in &mut state.members {
@@ -117,14 +117,14 @@ impl Pacing {
     }
 
     /// Returns whether any appends may be delayed until the next heartbeat interval.
-    pub(crate) fn may_hold(&self) -> bool {
+    pub(crate) fn may_have_delayed_appends(&self) -> bool {
         self.state().hinted != HintedProposals::default()
     }
 
     /// Releases all delayed appends and starts a new heartbeat interval.
     ///
     /// `learners` returns the group's current learners, and is called only if the shard was active.
-    pub(crate) fn beat(&self, learners: impl FnOnce() -> BTreeSet<u64>) {
+    pub(crate) fn start_interval(&self, learners: impl FnOnce() -> BTreeSet<u64>) {
         self.release_all();
         let mut state = self.state();
         state.hinted = HintedProposals { previous: state.hinted.current, current: 0 };
@@ -142,8 +142,8 @@ impl Pacing {
         let mut is_behind = false;
         let mut consecutive_lazy = 0;
         stream::poll_fn(move |context| {
-            let is_paced = sent_appends >= UNPACED_APPENDS;
-            if is_paced && !is_behind && !self.state().is_due(id, sent_length, context.waker()) {
+            let is_paced = sent_appends >= INITIAL_UNDELAYED_APPENDS;
+            if is_paced && !is_behind && !self.state().poll_append_due(id, sent_length, context.waker()) {
                 return Poll::Pending;
             }
             let Some(append) = ready!(appends.poll_next_unpin(context)) else { return Poll::Ready(None) };
@@ -153,9 +153,12 @@ impl Pacing {
             // An append has a size limit, so it may end before the commit index.
             is_behind = sent_length < append.leader_commit.next_index();
             let release =
-                state.members.get_mut(&id).filter(|_| is_paced).and_then(|member| member.release.take());
+                state.members.get_mut(&id).filter(|_| is_paced).and_then(|member| member.send_permit.take());
             let is_awaited = !append.entries.is_empty() && !state.learners.contains(&id);
-            let may_be_lazy = state.is_busy() && !is_awaited && !is_behind && consecutive_lazy < MAX_LAZY;
+            let may_be_lazy = state.is_busy()
+                && !is_awaited
+                && !is_behind
+                && consecutive_lazy < MAX_CONSECUTIVE_LAZY_APPENDS;
             let urgency = release.filter(|_| may_be_lazy);
             consecutive_lazy = if urgency == Some(Urgency::Lazy) { consecutive_lazy + 1 } else { 0 };
             Poll::Ready(Some((append, urgency.unwrap_or_default())))
@@ -165,16 +168,16 @@ impl Pacing {
 
 impl State {
     fn is_busy(&self) -> bool {
-        self.hinted.previous >= BUSY_PROPOSALS || self.hinted.current >= BUSY_PROPOSALS
+        self.hinted.previous >= BUSY_PROPOSAL_THRESHOLD || self.hinted.current >= BUSY_PROPOSAL_THRESHOLD
     }
 
     /// Returns whether member `id` should be sent an append now, given that it has been sent `sent_length`
     /// entries. If not, registers `waker`.
-    fn is_due(&mut self, id: u64, sent_length: u64, waker: &Waker) -> bool {
+    fn poll_append_due(&mut self, id: u64, sent_length: u64, waker: &Waker) -> bool {
         let allowed_lag = if self.learners.contains(&id) { MAX_HELD_ENTRIES } else { 0 };
-        let is_due = !self.is_busy() || self.length > sent_length + allowed_lag;
+        let is_due = !self.is_busy() || self.log_length > sent_length + allowed_lag;
         let member = self.members.entry(id).or_default();
-        member.waker = (!is_due && member.release.is_none()).then(|| waker.clone());
+        member.waker = (!is_due && member.send_permit.is_none()).then(|| waker.clone());
         member.waker.is_none()
     }
 }
@@ -190,55 +193,55 @@ mod tests {
     const LEARNER: u64 = 3;
 
     /// Returns the pacer of a busy shard with one learner.
-    fn pacing() -> Pacing {
-        let pacing = Pacing::default();
-        pacing.state().length = 1;
-        (0..BUSY_PROPOSALS).for_each(|_| pacing.release(&[]));
-        pacing.beat(|| [LEARNER].into());
+    fn busy_pacer() -> AppendPacer {
+        let pacing = AppendPacer::default();
+        pacing.state().log_length = 1;
+        (0..BUSY_PROPOSAL_THRESHOLD).for_each(|_| pacing.release_for(&[]));
+        pacing.start_interval(|| [LEARNER].into());
         pacing
     }
 
     /// Returns a closure that polls the next append for member `id`, and returns its urgency if it is due.
     ///
     /// The simulated Raft always has an append ready, which extends to the end of the log.
-    fn sender(pacing: &Pacing, id: u64) -> impl FnMut() -> Option<Urgency> {
+    fn append_poller(pacing: &AppendPacer, id: u64) -> impl FnMut() -> Option<Urgency> {
         let appends = stream::repeat_with(|| AppendEntriesRequest {
             vote: Vote::new_committed(1, 1),
             prev_log_id: None,
             entries: vec![Entry {
-                log_id: log_id(1, pacing.state().length - 1),
+                log_id: log_id(1, pacing.state().log_length - 1),
                 payload: EntryPayload::Blank,
             }],
             leader_commit: None,
         });
         let mut paced = Box::pin(pacing.pace(id, appends));
         let mut next = move || paced.next().now_or_never().flatten().map(|(_, urgency)| urgency);
-        (0..UNPACED_APPENDS).for_each(|_| assert_eq!(next(), Some(Urgency::Prompt)));
+        (0..INITIAL_UNDELAYED_APPENDS).for_each(|_| assert_eq!(next(), Some(Urgency::Prompt)));
         next
     }
 
     #[test]
-    fn a_voter_gets_each_entry_at_once_and_a_learner_with_a_hint_or_a_beat() {
-        let pacing = pacing();
-        let (mut voter, mut learner) = (sender(&pacing, VOTER), sender(&pacing, LEARNER));
-        pacing.state().length += 1;
+    fn voters_get_entries_immediately_and_learners_on_a_hint_or_heartbeat() {
+        let pacing = busy_pacer();
+        let (mut voter, mut learner) = (append_poller(&pacing, VOTER), append_poller(&pacing, LEARNER));
+        pacing.state().log_length += 1;
         assert_eq!((voter(), voter(), learner()), (Some(Urgency::Prompt), None, None));
-        pacing.release(&[LEARNER]);
+        pacing.release_for(&[LEARNER]);
         assert_eq!((voter(), learner(), learner()), (None, Some(Urgency::Lazy), None));
-        pacing.release(&[VOTER]);
-        pacing.state().length += 1;
+        pacing.release_for(&[VOTER]);
+        pacing.state().log_length += 1;
         assert_eq!(voter(), Some(Urgency::Prompt), "a commit waits for this flush");
-        pacing.beat(|| [LEARNER].into());
+        pacing.start_interval(|| [LEARNER].into());
         assert_eq!((learner(), learner()), (Some(Urgency::Prompt), None));
     }
 
     #[test]
-    fn a_learner_waits_neither_in_a_flood_nor_in_a_quiet_shard() {
-        let pacing = pacing();
-        let mut learner = sender(&pacing, LEARNER);
-        pacing.state().length += MAX_HELD_ENTRIES + 1;
+    fn appends_to_a_learner_are_not_delayed_in_a_burst_or_an_idle_shard() {
+        let pacing = busy_pacer();
+        let mut learner = append_poller(&pacing, LEARNER);
+        pacing.state().log_length += MAX_HELD_ENTRIES + 1;
         assert_eq!((learner(), learner()), (Some(Urgency::Prompt), None));
-        pacing.beat(|| [LEARNER].into());
+        pacing.start_interval(|| [LEARNER].into());
         assert_eq!((learner(), learner()), (Some(Urgency::Prompt), Some(Urgency::Prompt)));
     }
 }

@@ -30,9 +30,9 @@ pub fn target_voter_count(tolerated_failures: u16, members: usize) -> usize {
 ///
 /// Members are ranked by rendezvous hashing, so few voters change when members join or leave. Voters are
 /// spread across hosts first, and then across zones.
-pub fn voters(group: u16, tolerated_failures: u16, members: &BTreeMap<u64, PeerNode>) -> Vec<u64> {
+pub fn choose_voters(group: u16, tolerated_failures: u16, members: &BTreeMap<u64, PeerNode>) -> Vec<u64> {
     let mut candidates: Vec<_> = members.iter().filter(|(_, node)| !node.leaving).collect();
-    candidates.sort_by_key(|(id, _)| std::cmp::Reverse(weight(group, **id)));
+    candidates.sort_by_key(|(id, _)| std::cmp::Reverse(rendezvous_weight(group, **id)));
     let target = target_voter_count(tolerated_failures, candidates.len());
     let mut chosen: Vec<(u64, &PeerNode)> = Vec::with_capacity(target);
     while chosen.len() < target {
@@ -61,7 +61,7 @@ pub fn preferred_leader(group: u16, voters: &BTreeSet<u64>) -> Option<u64> {
 }
 
 /// Returns a member's rendezvous hashing weight for a group, using the SplitMix64 finalizer as the hash.
-fn weight(group: u16, id: u64) -> u64 {
+fn rendezvous_weight(group: u16, id: u64) -> u64 {
     let mut z = id ^ (u64::from(group) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -92,7 +92,8 @@ mod tests {
     fn voters_are_spread_over_hosts() {
         let members = members(&[(1, "a", ""), (2, "a", ""), (3, "b", ""), (4, "c", ""), (5, "c", "")]);
         for group in 0..64 {
-            let hosts: BTreeSet<_> = voters(group, 1, &members).iter().map(|id| &members[id].host).collect();
+            let hosts: BTreeSet<_> =
+                choose_voters(group, 1, &members).iter().map(|id| &members[id].host).collect();
             assert_eq!(hosts.len(), 3, "group {group}");
         }
     }
@@ -108,7 +109,8 @@ mod tests {
             (6, "f", "z"),
         ]);
         for group in 0..64 {
-            let zones: BTreeSet<_> = voters(group, 1, &members).iter().map(|id| &members[id].zone).collect();
+            let zones: BTreeSet<_> =
+                choose_voters(group, 1, &members).iter().map(|id| &members[id].zone).collect();
             assert_eq!(zones.len(), 3, "group {group}");
         }
     }
@@ -116,11 +118,11 @@ mod tests {
     #[test]
     fn a_leaving_member_moves_only_its_own_votes() {
         let mut all: BTreeMap<_, _> = (1..=5).map(|id| (id * 7919, PeerNode::default())).collect();
-        let before: Vec<_> = (0..64).map(|group| voters(group, 1, &all)).collect();
+        let before: Vec<_> = (0..64).map(|group| choose_voters(group, 1, &all)).collect();
         all.get_mut(&7919).expect("a member").leaving = true;
         let mut moved = 0;
         for (group, before) in (0..).zip(&before) {
-            let after: BTreeSet<_> = voters(group, 1, &all).into_iter().collect();
+            let after: BTreeSet<_> = choose_voters(group, 1, &all).into_iter().collect();
             assert!(!after.contains(&7919));
             moved += before.iter().filter(|id| !after.contains(id)).count();
         }
@@ -133,7 +135,7 @@ mod tests {
         let all: BTreeMap<_, _> = (1..=5).map(|id| (id * 0x1234_5678_9abc, PeerNode::default())).collect();
         let mut votes: BTreeMap<u64, usize> = BTreeMap::new();
         for group in 0..65 {
-            for id in voters(group, 1, &all) {
+            for id in choose_voters(group, 1, &all) {
                 *votes.entry(id).or_default() += 1;
             }
         }

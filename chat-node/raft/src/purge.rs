@@ -18,16 +18,16 @@ use crate::{group::Group, messages::LogEnd, node::Node, types::LogId};
 /// How long a purge waits for a lagging member that makes no progress.
 ///
 /// The wait is limited because one retained entry prevents the deletion of all later write-ahead log files.
-const STANDSTILL_LIMIT: Duration = Duration::from_secs(30);
+const STALLED_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The log purges that have been requested but not completed, by shard.
 #[derive(Default)]
-pub(crate) struct Purges(Mutex<BTreeMap<ShardId, Purge>>);
+pub(crate) struct PendingPurges(Mutex<BTreeMap<ShardId, Purge>>);
 
 struct Purge {
     upto: LogId,
     /// The number of entries that have been purged so far.
-    done: u64,
+    purged_count: u64,
     advanced_at: Duration,
 }
 
@@ -35,22 +35,22 @@ impl Purge {
     /// Advances the purge and returns the total number of entries that may be purged. `received` is the log
     /// length of the slowest member.
     fn advance(&mut self, received: u64, now: Duration) -> u64 {
-        if received > self.done {
-            self.done = received;
+        if received > self.purged_count {
+            self.purged_count = received;
             self.advanced_at = now;
         }
-        if self.is_complete() || now >= self.advanced_at + STANDSTILL_LIMIT {
-            self.done = self.upto.index + 1;
+        if self.is_complete() || now >= self.advanced_at + STALLED_MEMBER_TIMEOUT {
+            self.purged_count = self.upto.index + 1;
         }
-        self.done
+        self.purged_count
     }
 
     fn is_complete(&self) -> bool {
-        self.done > self.upto.index
+        self.purged_count > self.upto.index
     }
 }
 
-impl Purges {
+impl PendingPurges {
     fn pending(&self) -> MutexGuard<'_, BTreeMap<ShardId, Purge>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -59,20 +59,20 @@ impl Purges {
     /// of a snapshot that covers these entries.
     pub(crate) fn request(&self, shard: ShardId, upto: LogId, now: Duration) {
         let mut pending = self.pending();
-        let purge = pending.entry(shard).or_insert(Purge { upto, done: 0, advanced_at: now });
+        let purge = pending.entry(shard).or_insert(Purge { upto, purged_count: 0, advanced_at: now });
         purge.upto = purge.upto.max(upto);
     }
 
     /// Returns whether the shard has a purge that is waiting for a lagging member. If so, another snapshot
     /// would not shorten the log.
-    pub(crate) fn is_waiting(&self, shard: ShardId) -> bool {
+    pub(crate) fn is_pending(&self, shard: ShardId) -> bool {
         self.pending().contains_key(&shard)
     }
 }
 
 impl Node {
     /// Carries out the requested log purges, except for entries that a lagging member still needs.
-    pub(crate) async fn purge(&self) {
+    pub(crate) async fn run_pending_purges(&self) {
         for (group, upto) in self.due_purges() {
             // Fails only if the group has stopped, and then the node stops as well.
             let _ = group.raft.trigger().purge_log(upto).await;
@@ -86,7 +86,7 @@ impl Node {
             return due;
         }
         let is_full = self.disk_health.is_full();
-        let members = if is_full { Vec::new() } else { self.members_to_wait_for() };
+        let members = if is_full { Vec::new() } else { self.member_log_lengths() };
         pending.retain(|shard, purge| {
             let shard = usize::from(shard.0);
             let group = &self.groups[shard];
@@ -103,9 +103,10 @@ impl Node {
 
     /// Returns the per-shard log lengths of each member that purges must wait for. These are the reachable
     /// members within the lag limit.
-    fn members_to_wait_for(&self) -> Vec<Vec<u64>> {
+    fn member_log_lengths(&self) -> Vec<Vec<u64>> {
         let lengths = |(member, ends): (u64, Vec<LogEnd>)| -> Vec<u64> {
-            let of_group = |(group, end): (&Group, LogEnd)| acknowledged(group, member).unwrap_or(end.length);
+            let of_group =
+                |(group, end): (&Group, LogEnd)| matched_length(group, member).unwrap_or(end.length);
             self.groups.iter().zip(ends).map(of_group).collect()
         };
         let can_catch_up = |lengths: &Vec<u64>| {
@@ -120,7 +121,7 @@ impl Node {
 
 /// Returns the number of entries that `member` has acknowledged, or `None` if this node is not replicating to
 /// it. Replication resumes after these entries.
-fn acknowledged(group: &Group, member: u64) -> Option<u64> {
+fn matched_length(group: &Group, member: u64) -> Option<u64> {
     Some(group.raft.metrics().borrow_watched().replication.as_ref()?.get(&member)?.next_index())
 }
 
@@ -130,8 +131,8 @@ mod tests {
     use crate::record::log_id;
 
     #[test]
-    fn a_purge_follows_a_slow_member_and_gives_up_one_that_stands_still() {
-        let mut purge = Purge { upto: log_id(1, 99), done: 0, advanced_at: Duration::ZERO };
+    fn a_purge_waits_for_a_slow_member_but_not_for_a_stalled_one() {
+        let mut purge = Purge { upto: log_id(1, 99), purged_count: 0, advanced_at: Duration::ZERO };
         for (second, received, purged) in [(0, 10, 10), (29, 20, 20), (58, 20, 20), (59, 20, 100)] {
             assert_eq!(purge.advance(received, Duration::from_secs(second)), purged, "at {second} s");
         }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use chat_entry::entry::{DecodeError, Entry as StandaloneEntry};
-use chat_log::wal::{Batch as WalBatch, Kind, OwnedRecord};
+use chat_log::wal::{Batch as WalBatch, OwnedRecord, RecordKind};
 use openraft::{EntryPayload, entry::RaftEntry};
 
 use crate::types::{Batch, CommittedLeaderId, Entry, LogId, Membership, Payload, Vote};
@@ -14,9 +14,9 @@ use crate::types::{Batch, CommittedLeaderId, Entry, LogId, Membership, Payload, 
 ///
 /// All tags are at least 0x80, which distinguishes them from the format number at the start of a standalone
 /// node's entries.
-const BLANK: u8 = 0x80;
-const NORMAL: u8 = 0x81;
-const MEMBERSHIP: u8 = 0x82;
+const TAG_BLANK: u8 = 0x80;
+const TAG_NORMAL: u8 = 0x81;
+const TAG_MEMBERSHIP: u8 = 0x82;
 
 /// A record that a Raft group writes to the write-ahead log.
 #[derive(Clone, Debug)]
@@ -65,20 +65,22 @@ impl Record {
         match self {
             Self::Entry(entry) => {
                 let log_id = entry.log_id();
-                out.push(group, Kind::Entry, term(&log_id), wal_index(log_id.index), |out| {
+                out.push(group, RecordKind::Entry, term(&log_id), wal_index(log_id.index), |out| {
                     encode(&entry.payload, out);
                 });
             }
             Self::Truncate(last) => {
                 let (term, index) = last.map_or((0, 0), |last| (term(&last), wal_index(last.index)));
-                out.push(group, Kind::Truncate, term, index, |_| {});
+                out.push(group, RecordKind::Truncate, term, index, |_| {});
             }
-            Self::Purge(upto) => out.push(group, Kind::Purge, term(upto), wal_index(upto.index), |_| {}),
+            Self::Purge(upto) => {
+                out.push(group, RecordKind::Purge, term(upto), wal_index(upto.index), |_| {})
+            }
             Self::Vote(vote) => {
-                out.push(group, Kind::Vote, vote.leader_id.term, 0, |out| encode_value(vote, out));
+                out.push(group, RecordKind::Vote, vote.leader_id.term, 0, |out| encode_value(vote, out));
             }
             Self::Committed(log_id) => {
-                out.push(group, Kind::Committed, term(log_id), wal_index(log_id.index), |_| {});
+                out.push(group, RecordKind::Committed, term(log_id), wal_index(log_id.index), |_| {});
             }
         }
     }
@@ -98,14 +100,14 @@ pub fn decode_entry(record: &OwnedRecord) -> Result<Entry, RecordError> {
 /// Appends the encoded payload of an entry to `out`. The log ID is stored separately, in the record header.
 pub fn encode(payload: &Payload, out: &mut Vec<u8>) {
     match payload {
-        EntryPayload::Blank => out.push(BLANK),
+        EntryPayload::Blank => out.push(TAG_BLANK),
         EntryPayload::Normal(batch) => {
-            out.push(NORMAL);
+            out.push(TAG_NORMAL);
             out.extend_from_slice(&batch.time_ms.to_le_bytes());
             out.extend_from_slice(&batch.payload);
         }
         EntryPayload::Membership(membership) => {
-            out.push(MEMBERSHIP);
+            out.push(TAG_MEMBERSHIP);
             encode_value(membership, out);
         }
     }
@@ -114,19 +116,19 @@ pub fn encode(payload: &Payload, out: &mut Vec<u8>) {
 pub fn decode(bytes: &[u8]) -> Result<Payload, RecordError> {
     match bytes.split_first() {
         None => Err(RecordError::Empty),
-        Some((&BLANK, _)) => Ok(EntryPayload::Blank),
-        Some((&NORMAL, rest)) => {
+        Some((&TAG_BLANK, _)) => Ok(EntryPayload::Blank),
+        Some((&TAG_NORMAL, rest)) => {
             let (time, payload) = rest.split_first_chunk().ok_or(RecordError::Empty)?;
             Ok(EntryPayload::Normal(Batch {
                 time_ms: u64::from_le_bytes(*time),
                 payload: Bytes::copy_from_slice(payload),
             }))
         }
-        Some((&MEMBERSHIP, rest)) => {
+        Some((&TAG_MEMBERSHIP, rest)) => {
             let membership: Membership = postcard::from_bytes(rest).map_err(RecordError::Unreadable)?;
             Ok(EntryPayload::Membership(membership))
         }
-        Some((&first, _)) if first >= BLANK => Err(RecordError::Unknown(first)),
+        Some((&first, _)) if first >= TAG_BLANK => Err(RecordError::Unknown(first)),
         Some(_) => {
             let entry = StandaloneEntry::decode(bytes)?;
             let payload = StandaloneEntry::encode_proposals(&entry.proposals).into();

@@ -17,17 +17,17 @@ use crate::{
     group::{Group, has_committed_in_term},
     group_log::InMemoryLog,
     messages::{
-        Announcement, Answer, Heartbeat, LogEnd, Refusal, Request, SnapshotOffer, SnapshotPiece, Welcome,
-        decode, encode,
+        Announcement, Heartbeat, JoinResponse, LogEnd, RejectReason, Request, Response, SnapshotOffer,
+        SnapshotPiece, decode, encode,
     },
-    node::{Announced, Node},
+    node::{AnnouncedNode, Node},
     pacing::Urgency,
     peers::Reply,
     runtime::Instant,
-    snapshot_transfer::catalog_of,
+    snapshot_transfer::offered_catalog,
     state_machine::{LastIncluded, StoredSnapshot},
     types::{Batch, SnapshotMeta, TypeConfig, Vote},
-    wire::{self, AppendAnswer},
+    wire::{self, AppendResponse},
 };
 
 /// How long to wait for a proposal to be committed. After this timeout, its outcome is reported as unknown.
@@ -40,7 +40,7 @@ impl Node {
     ///
     /// The request is submitted to Raft on the first poll of the future, which preserves the order of
     /// requests.
-    pub async fn handle(self: Arc<Self>, from: MemberId, body: Bytes) -> Reply {
+    pub async fn handle_encoded_request(self: Arc<Self>, from: MemberId, body: Bytes) -> Reply {
         let (request, bytes) = (decode(&body), body.len());
         // `body` keeps the connection's whole buffer from being reused, and the response may have to wait for
         // the disk.
@@ -48,32 +48,34 @@ impl Node {
         let is_lazy = matches!(request, Ok(Request::LazyAppend(..)));
         let answer = match request {
             Ok(Request::Append(_, append) | Request::LazyAppend(_, append))
-                if !append.entries.is_empty() && !self.admits_append(bytes) =>
+                if !append.entries.is_empty() && !self.try_admit_append(bytes) =>
             {
-                Answer::Failed("the disk of this node is full or stalled".to_owned())
+                Response::Failed("the disk of this node is full or stalled".to_owned())
             }
             Ok(request) => self.handle_request(from, request).await,
-            Err(reason) => Answer::Failed(reason),
+            Err(reason) => Response::Failed(reason),
         };
-        let may_wait = is_lazy && matches!(answer, Answer::Append(AppendAnswer::Success));
+        let may_wait = is_lazy && matches!(answer, Response::Append(AppendResponse::Success));
         Reply(encode(&answer), if may_wait { Urgency::Lazy } else { Urgency::Prompt })
     }
 
     /// Handles a decoded request, either from a peer or from this node itself.
-    pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Answer {
+    pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Response {
         if matches!(request, Request::Append(..) | Request::LazyAppend(..) | Request::InstallSnapshot(..)) {
             self.acknowledged.wait_for_terms().await;
         }
         match request {
-            Request::Append(group, append) => self.append(from, group, append, Urgency::Prompt).await,
-            Request::LazyAppend(group, append) => self.append(from, group, append, Urgency::Lazy).await,
-            Request::Vote(group, request) => match self.find_voter(group, request).await {
-                Ok((group, rpc)) => or_failed(group.raft.vote(rpc).await.map(Into::into).map(Answer::Vote)),
+            Request::Append(group, append) => self.handle_append(from, group, append, Urgency::Prompt).await,
+            Request::LazyAppend(group, append) => {
+                self.handle_append(from, group, append, Urgency::Lazy).await
+            }
+            Request::Vote(group, request) => match self.prepare_vote_request(group, request).await {
+                Ok((group, rpc)) => or_failed(group.raft.vote(rpc).await.map(Into::into).map(Response::Vote)),
                 Err(failed) => failed,
             },
-            Request::PreVote(group, request) => match self.find_voter(group, request).await {
+            Request::PreVote(group, request) => match self.prepare_vote_request(group, request).await {
                 Ok((group, rpc)) => {
-                    or_failed(group.raft.pre_vote(rpc).await.map(Into::into).map(Answer::Vote))
+                    or_failed(group.raft.pre_vote(rpc).await.map(Into::into).map(Response::Vote))
                 }
                 Err(failed) => failed,
             },
@@ -81,7 +83,7 @@ impl Node {
                 // All voters are notified of a transfer, so that they need not wait for the old leader's
                 // lease to expire.
                 Ok(_) if rpc.to == self.me.0 && self.is_shutting_down() => {
-                    Answer::TransferLeader(Err("this node is shutting down".to_owned()))
+                    Response::TransferLeader(Err("this node is shutting down".to_owned()))
                 }
                 Ok(group) => {
                     if rpc.to == self.me.0 {
@@ -90,7 +92,7 @@ impl Node {
                     let taken = group.raft.handle_transfer_leader(rpc.into()).await;
                     self.expect_election(group);
                     or_failed(
-                        taken.map(|taken| Answer::TransferLeader(taken.map_err(|error| error.to_string()))),
+                        taken.map(|taken| Response::TransferLeader(taken.map_err(|error| error.to_string()))),
                     )
                 }
                 Err(failed) => failed,
@@ -101,16 +103,16 @@ impl Node {
             }
             Request::Heartbeat(heartbeat) => self.handle_heartbeat(from, &heartbeat),
             Request::Leave(incarnation) => {
-                if self.directory().leads(self.me.0) {
+                if self.directory().is_confirmed_leader(self.me.0) {
                     self.failure_detector().remove_incarnation(incarnation, self.now());
-                    return Answer::Done;
+                    return Response::Done;
                 }
-                Answer::NotLeader(self.directory().leader())
+                Response::NotLeader(self.directory().leader())
             }
-            Request::Announce(announcement) => self.admit(from, announcement).await,
-            Request::RemoveMember(member) => self.remove_member_here(member).await,
-            Request::Committed(group) => match self.find_group(group) {
-                Ok(group) => committed(group).await,
+            Request::Announce(announcement) => self.handle_announcement(from, announcement).await,
+            Request::RemoveMember(member) => self.handle_remove_member(member).await,
+            Request::GetCommitIndex(group) => match self.find_group(group) {
+                Ok(group) => read_commit_index(group).await,
                 Err(failed) => failed,
             },
             Request::SnapshotOffer(group, offer) => {
@@ -123,17 +125,21 @@ impl Node {
                 self.handle_install_snapshot(from, ShardId(group), vote.into()).await
             }
             Request::CanLead(group) => match self.find_group(group) {
-                Ok(_) => self.reason_to_decline().map_or(Answer::Done, |why| Answer::Failed(why.to_owned())),
+                Ok(_) => self
+                    .reason_to_decline_leadership()
+                    .map_or(Response::Done, |why| Response::Failed(why.to_owned())),
                 Err(failed) => failed,
             },
-            Request::Catalog(shard) => self.catalog_for_member(ShardId(shard)).await,
+            Request::GetCatalog(shard) => self.handle_catalog_request(ShardId(shard)).await,
             Request::ReadChunk(shard, chunk, from, to) => {
-                self.read_for_member(ShardId(shard), chunk, from..to).await
+                self.handle_read_chunk_request(ShardId(shard), chunk, from..to).await
             }
-            Request::Holdings { is_split, directives } => self.answer_holdings(is_split, directives),
-            Request::Acknowledged => self.acknowledged_by(from),
-            Request::Clock => Answer::Clock(self.settings.clock.now_ms()),
-            Request::LogEnds => Answer::LogEnds(self.log_ends()),
+            Request::GetHistoryInventory { is_split, directives } => {
+                self.handle_holdings_request(is_split, directives)
+            }
+            Request::GetAcknowledged => self.handle_acknowledged_request(from),
+            Request::GetTime => Response::Time(self.settings.clock.now_ms()),
+            Request::GetLogEnds => Response::LogEnds(self.log_ends()),
             Request::MakeSoleVoter(shard) => match self.find_group(shard) {
                 Ok(group) => self.make_sole_voter(from, ShardId(shard), group).await,
                 Err(failed) => failed,
@@ -141,44 +147,50 @@ impl Node {
         }
     }
 
-    fn find_group(&self, group: u16) -> Result<&Group, Answer> {
+    fn find_group(&self, group: u16) -> Result<&Group, Response> {
         let found = self.group(ShardId(group));
-        found.ok_or_else(|| Answer::Failed(format!("this node has no shard {group}")))
+        found.ok_or_else(|| Response::Failed(format!("this node has no shard {group}")))
     }
 
-    async fn append(&self, from: MemberId, group: u16, append: wire::Append, urgency: Urgency) -> Answer {
+    async fn handle_append(
+        &self,
+        from: MemberId,
+        group: u16,
+        append: wire::AppendRequest,
+        urgency: Urgency,
+    ) -> Response {
         let (group, rpc) = match (self.find_group(group), AppendEntriesRequest::try_from(append)) {
             (Ok(group), Ok(rpc)) => (group, rpc),
             (Err(failed), _) => return failed,
-            (_, Err(reason)) => return Answer::Failed(reason),
+            (_, Err(reason)) => return Response::Failed(reason),
         };
         group.leader_history.record_leader(from.0, self.now());
         if urgency == Urgency::Prompt || !rpc.entries.is_empty() {
-            group.log.announce(rpc.last_log_id(), urgency);
+            group.log.record_incoming_append(rpc.last_log_id(), urgency);
         }
         let arrived = Instant::now();
         if !rpc.entries.is_empty() {
             group.timer.record_entries(arrived);
         }
-        let answer = group.raft.append_entries(rpc).await.map(AppendAnswer::from);
-        if !matches!(answer, Ok(AppendAnswer::HigherVote(_)) | Err(_)) {
-            group.timer.record_leader(arrived);
+        let answer = group.raft.append_entries(rpc).await.map(AppendResponse::from);
+        if !matches!(answer, Ok(AppendResponse::HigherVote(_)) | Err(_)) {
+            group.timer.record_leader_contact(arrived);
         }
-        or_failed(answer.map(Answer::Append))
+        or_failed(answer.map(Response::Append))
     }
 
     /// Returns the group and the openraft request for an incoming vote request, or an error response if this
     /// member must not vote.
-    async fn find_voter(
+    async fn prepare_vote_request(
         &self,
         group: u16,
         request: wire::VoteRequest,
-    ) -> Result<(&Group, VoteRequest<TypeConfig>), Answer> {
-        match self.reason_not_to_vote(ShardId(group), request.last.map(Into::into).as_ref()).await {
-            Some(reason) => Err(Answer::Failed(reason)),
+    ) -> Result<(&Group, VoteRequest<TypeConfig>), Response> {
+        match self.reason_to_deny_vote(ShardId(group), request.last.map(Into::into).as_ref()).await {
+            Some(reason) => Err(Response::Failed(reason)),
             None => self
                 .find_group(group)
-                .map(|group| (group, request.for_voter(group.log.inspect(|log| log.vote)))),
+                .map(|group| (group, request.into_raft_request(group.log.inspect(|log| log.vote)))),
         }
     }
 
@@ -186,23 +198,23 @@ impl Node {
     /// leader.
     ///
     /// `hint` lists the members whose clients are waiting for the batch. `None` means all members.
-    async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Answer {
+    async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Response {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
             Err(failed) => return failed,
         };
         if self.disk_health.is_full() {
-            return Answer::Refused(Refusal::DiskFull);
+            return Response::Rejected(RejectReason::DiskFull);
         }
-        let batch = Batch { time_ms: self.room_time_ms().await, payload };
+        let batch = Batch { time_ms: self.corrected_time_ms().await, payload };
         let writing = async {
-            group.wait_for_earlier_attempt(self.me.0, &batch.payload).await;
+            group.wait_for_uncommitted_duplicate(self.me.0, &batch.payload).await;
             group.raft.client_write(batch).await
         };
         let written = time::timeout(COMMIT_TIMEOUT, writing).await;
         match hint {
             Some(members) => {
-                group.log.pacing.release(members);
+                group.log.pacing.release_for(members);
                 // An idle timer would release the appends for the other members too late.
                 self.timer.wake();
             }
@@ -210,24 +222,24 @@ impl Node {
         }
         match written {
             Ok(Ok(written)) => match written.data.0 {
-                Some(index) => Answer::Appended(index),
-                None => Answer::Failed("Raft returned no entry for the batch".to_owned()),
+                Some(index) => Response::Appended(index),
+                None => Response::Failed("Raft returned no entry for the batch".to_owned()),
             },
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
                 // The lease may have expired because the last heartbeat of an idle group got no response.
                 self.timer.wake();
-                Answer::NotLeader(forward.leader_id)
+                Response::NotLeader(forward.leader_id)
             }
-            Ok(Err(error)) => Answer::Failed(error.to_string()),
+            Ok(Err(error)) => Response::Failed(error.to_string()),
             Err(_) => {
-                Answer::Failed(format!("a majority of the voters of shard {shard} did not respond in time"))
+                Response::Failed(format!("a majority of the voters of shard {shard} did not respond in time"))
             }
         }
     }
 
-    fn handle_heartbeat(&self, from: MemberId, heartbeat: &Heartbeat) -> Answer {
-        if !self.directory().leads(self.me.0) {
-            return Answer::NotLeader(self.directory().leader());
+    fn handle_heartbeat(&self, from: MemberId, heartbeat: &Heartbeat) -> Response {
+        if !self.directory().is_confirmed_leader(self.me.0) {
+            return Response::NotLeader(self.directory().leader());
         }
         let mut failure_detector = self.failure_detector();
         failure_detector.record_heartbeat(from.0, Some(heartbeat.incarnation), self.now());
@@ -238,20 +250,20 @@ impl Node {
             failure_detector.live_members().clone()
         };
         if self.disk_health.is_full() && self.is_disk_stalled() {
-            Answer::HeartbeatDiskFull(known)
+            Response::HeartbeatDiskFull(known)
         } else {
-            Answer::Heartbeat(known)
+            Response::Heartbeat(known)
         }
     }
 
     /// Handles the announcement of a new node that wants to join, or of a member whose address may have
     /// changed.
-    async fn admit(&self, from: MemberId, announcement: Announcement) -> Answer {
-        if !self.directory().leads(self.me.0) {
+    async fn handle_announcement(&self, from: MemberId, announcement: Announcement) -> Response {
+        if !self.directory().is_confirmed_leader(self.me.0) {
             return self.redirect_to_leader();
         }
         let Announcement { node, shards, cluster, has_log } = announcement;
-        let reject = |reason: String| Answer::Refused(Refusal::Other(reason));
+        let reject = |reason: String| Response::Rejected(RejectReason::Other(reason));
         let room_shards = self.groups.len() - 1;
         if usize::from(shards) != room_shards {
             return reject(format!(
@@ -264,7 +276,7 @@ impl Node {
         let members = self.members();
         let known = members.get(&from.0);
         if known.is_none() && has_log {
-            return self.answer_unknown_member(from).await;
+            return self.handle_unknown_member(from).await;
         }
         if known.is_none()
             && let Some((other, _)) = members.iter().find(|(_, other)| other.name == node.name)
@@ -275,11 +287,11 @@ impl Node {
             ));
         }
         // The directory shard's voter rebalancing adds the node, or updates its description.
-        self.announced().insert(from.0, Announced { node, was_member: known.is_some() });
+        self.announced_nodes().insert(from.0, AnnouncedNode { node, was_member: known.is_some() });
         let mut failure_detector = self.failure_detector();
         failure_detector.record_heartbeat(from.0, None, self.now());
         let live_members = failure_detector.live_members().clone();
-        Answer::Welcome(Welcome {
+        Response::Welcome(JoinResponse {
             cluster: self.cluster.0,
             members: members.into_iter().collect(),
             live_members,
@@ -291,85 +303,85 @@ impl Node {
     ///
     /// A removed member deletes its data. Removal is therefore reported only by a leader that a quorum has
     /// confirmed, and only from a committed membership.
-    async fn answer_unknown_member(&self, member: MemberId) -> Answer {
-        let committed = match committed(self.directory()).await {
-            Answer::Committed(committed) => committed,
-            Answer::NotLeader(_) => return self.redirect_to_leader(),
+    async fn handle_unknown_member(&self, member: MemberId) -> Response {
+        let committed = match read_commit_index(self.directory()).await {
+            Response::CommitIndex(committed) => committed,
+            Response::NotLeader(_) => return self.redirect_to_leader(),
             other => return other,
         };
         let metrics = self.directory().metrics();
         let stored = &metrics.membership_config;
         let is_committed = stored.log_id().is_some_and(|at| at.index < committed);
         if is_committed && stored.nodes().all(|(id, _)| *id != member.0) {
-            return Answer::Refused(Refusal::Removed);
+            return Response::Rejected(RejectReason::Removed);
         }
-        Answer::Failed("the room's membership is changing at the moment".to_owned())
+        Response::Failed("the room's membership is changing at the moment".to_owned())
     }
 
-    fn redirect_to_leader(&self) -> Answer {
+    fn redirect_to_leader(&self) -> Response {
         let leader = self.directory().leader().filter(|leader| *leader != self.me.0);
         match leader.and_then(|leader| self.members().remove(&leader)) {
-            Some(node) => Answer::Redirect(node.address),
-            None => Answer::Failed("the directory shard has no leader at the moment".to_owned()),
+            Some(node) => Response::Redirect(node.address),
+            None => Response::Failed("the directory shard has no leader at the moment".to_owned()),
         }
     }
 
     /// Marks a member as leaving, after which the leaders of all groups replace it as a voter.
-    async fn remove_member_here(&self, member: u64) -> Answer {
-        if !self.directory().leads(self.me.0) {
-            return Answer::NotLeader(self.directory().leader());
+    async fn handle_remove_member(&self, member: u64) -> Response {
+        if !self.directory().is_confirmed_leader(self.me.0) {
+            return Response::NotLeader(self.directory().leader());
         }
         let mut others = self.members();
         let Some(mut node) = others.remove(&member) else {
-            return Answer::Refused(Refusal::NoSuchMember);
+            return Response::Rejected(RejectReason::NoSuchMember);
         };
         if node.leaving {
-            return Answer::AlreadyDone;
+            return Response::AlreadyDone;
         }
         if others.values().all(|other| other.leaving) {
-            return Answer::Refused(Refusal::Other(
+            return Response::Rejected(RejectReason::Other(
                 "it is the last remaining member, and removing it would destroy the room: add another member first"
                     .to_owned(),
             ));
         }
-        if let Some(reason) = self.reason_to_keep(member) {
-            return Answer::Refused(Refusal::Other(reason));
+        if let Some(reason) = self.reason_to_reject_removal(member) {
+            return Response::Rejected(RejectReason::Other(reason));
         }
         node.leaving = true;
-        self.announced().remove(&member);
+        self.announced_nodes().remove(&member);
         let described = ChangeMembers::SetNodes([(member, node)].into());
         match time::timeout(COMMIT_TIMEOUT, self.directory().raft.change_membership(described, true)).await {
-            Ok(Ok(_)) => Answer::Done,
-            Ok(Err(error)) => Answer::Failed(error.to_string()),
-            Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
+            Ok(Ok(_)) => Response::Done,
+            Ok(Err(error)) => Response::Failed(error.to_string()),
+            Err(_) => Response::Failed("a majority of the voters did not respond in time".to_owned()),
         }
     }
 
     /// Returns the end of each of this node's Raft logs, indexed by shard ID.
     pub(crate) fn log_ends(&self) -> Vec<LogEnd> {
-        self.groups.iter().map(|group| group.log.inspect(end)).collect()
+        self.groups.iter().map(|group| group.log.inspect(log_end)).collect()
     }
 
     /// Makes the member `from` the only voter and the leader of a group that this node leads.
-    async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Answer {
-        if !group.leads(self.me.0) || !has_committed_in_term(&group.metrics()) {
-            return Answer::NotLeader(group.leader());
+    async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Response {
+        if !group.is_confirmed_leader(self.me.0) || !has_committed_in_term(&group.metrics()) {
+            return Response::NotLeader(group.leader());
         }
         let voters = ChangeMembers::ReplaceAllVoters(BTreeSet::from([from.0]));
         match time::timeout(SOLE_VOTER_TIMEOUT, group.raft.change_membership(voters, true)).await {
-            Ok(Ok(_)) if from == self.me => Answer::Done,
+            Ok(Ok(_)) if from == self.me => Response::Done,
             // Without a transfer, this node would remain the leader although it is no longer a voter.
             Ok(Ok(_)) => {
-                or_failed(self.transfer_leadership_to(shard, group, from.0).await.map(|()| Answer::Done))
+                or_failed(self.transfer_leadership_to(shard, group, from.0).await.map(|()| Response::Done))
             }
-            Ok(Err(error)) => Answer::Failed(error.to_string()),
-            Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
+            Ok(Err(error)) => Response::Failed(error.to_string()),
+            Err(_) => Response::Failed("a majority of the voters did not respond in time".to_owned()),
         }
     }
 
-    async fn handle_snapshot_offer(&self, from: MemberId, shard: ShardId, offer: SnapshotOffer) -> Answer {
+    async fn handle_snapshot_offer(&self, from: MemberId, shard: ShardId, offer: SnapshotOffer) -> Response {
         let receiving = async {
-            let skip = if catalog_of(&offer).is_some() {
+            let skip = if offered_catalog(&offer).is_some() {
                 self.history_to_skip(shard).await?
             } else {
                 Cutoff::default()
@@ -377,32 +389,32 @@ impl Node {
             self.with_snapshot_receiver(shard, move |receiver| receiver.receive_offer(from, offer, skip))
                 .await
         };
-        or_failed(receiving.await.map(Answer::MissingChunks))
+        or_failed(receiving.await.map(Response::MissingChunks))
     }
 
-    async fn handle_snapshot_piece(&self, from: MemberId, shard: ShardId, piece: SnapshotPiece) -> Answer {
+    async fn handle_snapshot_piece(&self, from: MemberId, shard: ShardId, piece: SnapshotPiece) -> Response {
         match self.with_snapshot_receiver(shard, move |receiver| receiver.receive_piece(from, piece)).await {
-            Ok(()) => Answer::Done,
-            Err(reason) => Answer::Failed(reason),
+            Ok(()) => Response::Done,
+            Err(reason) => Response::Failed(reason),
         }
     }
 
-    async fn handle_install_snapshot(&self, from: MemberId, shard: ShardId, vote: Vote) -> Answer {
+    async fn handle_install_snapshot(&self, from: MemberId, shard: ShardId, vote: Vote) -> Response {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
             Err(failed) => return failed,
         };
-        let arrived = self.save_received(from, shard).await;
+        let arrived = self.save_received_snapshot(from, shard).await;
         let (index, last_included) = match arrived {
             Ok(arrived) => arrived,
-            Err(reason) => return Answer::Failed(reason),
+            Err(reason) => return Response::Failed(reason),
         };
-        let installed = group.raft.install_full_snapshot(vote, snapshot(index, last_included)).await;
-        or_failed(installed.map(|SnapshotResponse { vote, .. }| Answer::SnapshotInstalled(vote.into())))
+        let installed = group.raft.install_full_snapshot(vote, to_raft_snapshot(index, last_included)).await;
+        or_failed(installed.map(|SnapshotResponse { vote, .. }| Response::SnapshotInstalled(vote.into())))
     }
 }
 
-fn snapshot(index: Index, last_included: LastIncluded) -> SnapshotOf<TypeConfig, StoredSnapshot> {
+fn to_raft_snapshot(index: Index, last_included: LastIncluded) -> SnapshotOf<TypeConfig, StoredSnapshot> {
     let LastIncluded { last, membership } = last_included;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: membership };
     SnapshotOf::<TypeConfig, StoredSnapshot> { meta, snapshot: StoredSnapshot(index) }
@@ -410,25 +422,25 @@ fn snapshot(index: Index, last_included: LastIncluded) -> SnapshotOf<TypeConfig,
 
 /// Returns a response with the group's commit index, after confirming the leadership with a quorum
 /// (ReadIndex).
-async fn committed(group: &Group) -> Answer {
+async fn read_commit_index(group: &Group) -> Response {
     // The requester will wait for the committed entries, so stop delaying them.
     group.log.pacing.release_all();
     // ReadIndex would send a heartbeat, but this leader has paused its heartbeats.
-    if group.timer.is_silent() {
-        return Answer::NotLeader(None);
+    if group.timer.are_heartbeats_paused() {
+        return Response::NotLeader(None);
     }
     match time::timeout(COMMIT_TIMEOUT, group.raft.get_read_linearizer(ReadPolicy::ReadIndex)).await {
-        Ok(Ok(linearizer)) => Answer::Committed(linearizer.read_log_id().index() + 1),
-        Ok(Err(RaftError::APIError(_))) => Answer::NotLeader(group.leader()),
-        Ok(Err(error)) => Answer::Failed(error.to_string()),
-        Err(_) => Answer::Failed("a majority of the voters did not respond in time".to_owned()),
+        Ok(Ok(linearizer)) => Response::CommitIndex(linearizer.read_log_id().index() + 1),
+        Ok(Err(RaftError::APIError(_))) => Response::NotLeader(group.leader()),
+        Ok(Err(error)) => Response::Failed(error.to_string()),
+        Err(_) => Response::Failed("a majority of the voters did not respond in time".to_owned()),
     }
 }
 
-fn end(log: &InMemoryLog) -> LogEnd {
-    log.last().as_ref().map_or_else(LogEnd::default, LogEnd::behind)
+fn log_end(log: &InMemoryLog) -> LogEnd {
+    log.last().as_ref().map_or_else(LogEnd::default, LogEnd::from_last_log_id)
 }
 
-fn or_failed<E: std::fmt::Display>(answer: Result<Answer, E>) -> Answer {
-    answer.unwrap_or_else(|error| Answer::Failed(error.to_string()))
+fn or_failed<E: std::fmt::Display>(answer: Result<Response, E>) -> Response {
+    answer.unwrap_or_else(|error| Response::Failed(error.to_string()))
 }

@@ -10,28 +10,28 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{sync::watch, time};
 
 use crate::{
-    messages::{Answer, Request},
+    messages::{Request, Response},
     node::Node,
 };
 
 /// Maximum clock skew that is left uncorrected, in milliseconds. It allows for network delays.
-const TOLERATED_MS: u64 = 30_000;
+const MAX_CLOCK_SKEW_MS: u64 = 30_000;
 /// Minimum number of clocks, including this node's, that are needed to take a median.
-const NEEDED: usize = 3;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const MIN_CLOCK_COUNT: usize = 3;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 /// Initial retry interval while too few peers have reported their time. It doubles with each retry, since the
 /// room may simply have too few members.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a proposal waits for the first clock comparison. After that, the peers are assumed to be
 /// unreachable or to run an older version.
-const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
+const FIRST_COMPARISON_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The offset in milliseconds that is added to this node's clock to match its peers. Holds `None` until the
 /// clocks have been compared.
-pub(crate) struct RoomClock(watch::Sender<Option<i64>>);
+pub(crate) struct ClockCorrection(watch::Sender<Option<i64>>);
 
-impl Default for RoomClock {
+impl Default for ClockCorrection {
     fn default() -> Self {
         Self(watch::Sender::new(None))
     }
@@ -39,21 +39,21 @@ impl Default for RoomClock {
 
 impl Node {
     /// Returns the timestamp for a new entry in Unix milliseconds, corrected for this node's clock skew.
-    pub(crate) async fn room_time_ms(&self) -> u64 {
+    pub(crate) async fn corrected_time_ms(&self) -> u64 {
         let known = *self.room_clock.0.borrow();
         let correction_ms = match known {
             Some(correction_ms) => correction_ms,
-            None => self.first_correction().await,
+            None => self.wait_for_first_correction().await,
         };
         self.settings.clock.now_ms().saturating_add_signed(correction_ms)
     }
 
-    async fn first_correction(&self) -> i64 {
-        if self.members().len() < NEEDED {
+    async fn wait_for_first_correction(&self) -> i64 {
+        if self.members().len() < MIN_CLOCK_COUNT {
             return 0;
         }
         let mut corrections = self.room_clock.0.subscribe();
-        let first = time::timeout(FIRST_TIMEOUT, corrections.wait_for(Option::is_some)).await;
+        let first = time::timeout(FIRST_COMPARISON_TIMEOUT, corrections.wait_for(Option::is_some)).await;
         let first = first.ok().and_then(Result::ok).and_then(|correction| *correction);
         first.unwrap_or_else(|| {
             self.room_clock.0.send_if_modified(|correction| correction.replace(0).is_none());
@@ -64,13 +64,13 @@ impl Node {
     /// Returns how many milliseconds each responding peer's clock is ahead of this node's clock.
     ///
     /// Stops waiting once enough peers have responded to form a majority.
-    async fn clock_differences(&self) -> Vec<i64> {
+    async fn measure_clock_offsets(&self) -> Vec<i64> {
         let others: Vec<_> = self.members().into_keys().filter(|id| *id != self.me.0).collect();
-        let needed = others.len().div_ceil(2).max(NEEDED - 1);
+        let needed = others.len().div_ceil(2).max(MIN_CLOCK_COUNT - 1);
         let ask = async |id| {
             let (asked_at, own_ms) = (self.now(), self.settings.clock.now_ms());
-            let answer = self.ask(MemberId(id), &Request::Clock, ANSWER_TIMEOUT).await;
-            let Answer::Clock(their_ms) = answer else { return None };
+            let answer = self.call_peer(MemberId(id), &Request::GetTime, RESPONSE_TIMEOUT).await;
+            let Response::Time(their_ms) = answer else { return None };
             let half_round_trip_ms = (self.now().saturating_sub(asked_at) / 2).as_millis();
             Some(
                 their_ms.cast_signed()
@@ -86,18 +86,18 @@ impl Node {
 /// Periodically compares this node's clock with its peers' clocks and updates the correction. Runs until it
 /// is dropped.
 pub(crate) async fn compare_clocks(node: Arc<Node>) {
-    let mut interval = RETRY_INTERVAL;
+    let mut interval = INITIAL_RETRY_INTERVAL;
     loop {
-        let mut differences = node.clock_differences().await;
+        let mut differences = node.measure_clock_offsets().await;
         // The offset of this node's own clock.
         differences.push(0);
-        if differences.len() >= NEEDED {
+        if differences.len() >= MIN_CLOCK_COUNT {
             interval = COMPARE_INTERVAL;
-            let correction_ms = correction(differences);
+            let correction_ms = compute_correction(differences);
             let before_ms = node.room_clock.0.send_replace(Some(correction_ms)).unwrap_or(0);
             // Compare only the signs, because the correction varies slightly between measurements.
             if before_ms.signum() != correction_ms.signum() {
-                report(correction_ms);
+                log_correction(correction_ms);
             }
         }
         time::sleep(interval).await;
@@ -108,14 +108,14 @@ pub(crate) async fn compare_clocks(node: Arc<Node>) {
 /// Returns the median of the clock offsets in milliseconds, or 0 if the median is within the tolerated skew.
 ///
 /// With an even number of offsets, the value closest to 0 between the two middle offsets is used.
-fn correction(mut offsets_ms: Vec<i64>) -> i64 {
+fn compute_correction(mut offsets_ms: Vec<i64>) -> i64 {
     offsets_ms.sort_unstable();
     let (low, high) = (offsets_ms[(offsets_ms.len() - 1) / 2], offsets_ms[offsets_ms.len() / 2]);
     let middle = 0.clamp(low, high);
-    if middle.unsigned_abs() > TOLERATED_MS { middle } else { 0 }
+    if middle.unsigned_abs() > MAX_CLOCK_SKEW_MS { middle } else { 0 }
 }
 
-fn report(correction_ms: i64) {
+fn log_correction(correction_ms: i64) {
     let seconds = correction_ms.unsigned_abs() / 1000;
     match correction_ms {
         0 => tracing::info!("this node's clock agrees with the other members again"),
@@ -132,19 +132,19 @@ fn report(correction_ms: i64) {
 
 #[cfg(test)]
 mod tests {
-    use super::correction;
+    use super::compute_correction;
 
     #[test]
-    fn the_middle_clock_is_right() {
+    fn the_correction_follows_the_median_clock() {
         const WEEK: i64 = 7 * 86_400_000;
         // One peer's clock is wrong.
-        assert_eq!(correction(vec![0, WEEK, 20]), 0);
+        assert_eq!(compute_correction(vec![0, WEEK, 20]), 0);
         // This node's clock is wrong.
-        assert_eq!(correction(vec![0, -WEEK, -WEEK - 400]), -WEEK);
-        assert_eq!(correction(vec![WEEK, WEEK + 5, 0, 3 * WEEK, WEEK + 1]), WEEK + 1);
+        assert_eq!(compute_correction(vec![0, -WEEK, -WEEK - 400]), -WEEK);
+        assert_eq!(compute_correction(vec![WEEK, WEEK + 5, 0, 3 * WEEK, WEEK + 1]), WEEK + 1);
         // Two against two.
-        assert_eq!(correction(vec![0, 100, WEEK, WEEK]), 0);
+        assert_eq!(compute_correction(vec![0, 100, WEEK, WEEK]), 0);
         // The skew is within the tolerance.
-        assert_eq!(correction(vec![0, 20_000, 21_000]), 0);
+        assert_eq!(compute_correction(vec![0, 20_000, 21_000]), 0);
     }
 }

@@ -12,7 +12,7 @@ use chat_entry::ids::{Index, MAX_COUNTER, MemberId, ShardId};
 use chat_log::snapshot::{ChunkRef, Snapshot, SnapshotError, SnapshotStore};
 
 use crate::{
-    messages::{Answer, Request, SnapshotOffer, SnapshotPiece},
+    messages::{Request, Response, SnapshotOffer, SnapshotPiece},
     state_machine::LastIncluded,
     threads::{self, Threads},
     types::Vote,
@@ -20,13 +20,13 @@ use crate::{
 
 /// Maximum number of snapshot bytes in one request. Splitting a snapshot lets other messages be sent in
 /// between.
-const PIECE_BYTES: usize = 256 << 10;
+const MAX_PIECE_BYTES: usize = 256 << 10;
 
 /// Maximum accepted size of a snapshot's state, and of each of its chunks.
-const MAX_SNAPSHOT_BYTES: u64 = 4 << 30;
+const MAX_SNAPSHOT_PART_BYTES: u64 = 4 << 30;
 
 /// Base timeout of each snapshot request. Time for the receiver's disk I/O is added to it.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const BASE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lowest disk throughput that request timeouts allow for. A slower receiver may never finish, since each
 /// retry starts from the beginning.
 const MIN_DISK_BYTES_PER_SECOND: u64 = 1 << 20;
@@ -43,28 +43,28 @@ pub async fn send<F>(
     call: impl Fn(&Request, Duration) -> F,
 ) -> Result<Vote, String>
 where
-    F: Future<Output = Result<Answer, String>>,
+    F: Future<Output = Result<Response, String>>,
 {
-    let loaded = read(threads, store, move |store| store.load(shard)).await?;
+    let loaded = read_in_background(threads, store, move |store| store.load(shard)).await?;
     let snapshot = loaded.map(|loaded| loaded.snapshot).ok_or("there is no snapshot to send")?;
     if snapshot.meta.index < index {
         return Err(format!("cannot read the snapshot at entry {index}, and the previous one is too old"));
     }
-    let place = LastIncluded::of(&snapshot).map_err(|error| error.to_string())?.encode();
+    let place = LastIncluded::from_snapshot(&snapshot).map_err(|error| error.to_string())?.encode();
     let Snapshot { meta, state, chunks, .. } = snapshot;
-    let offer = SnapshotOffer { meta, place, chunks, state_bytes: state.len() as u64 };
+    let offer = SnapshotOffer { meta, last_included: place, chunks, state_bytes: state.len() as u64 };
     // The receiver reads the chunks that it already has, which takes time.
-    let timeout = disk_timeout(offer.chunks.iter().map(|chunk| chunk.bytes).sum());
+    let timeout = request_timeout(offer.chunks.iter().map(|chunk| chunk.bytes).sum());
     // With a catalog, the first round transfers the catalog, and the second round the missing segments.
-    let rounds = 1 + usize::from(catalog_of(&offer).is_some());
+    let rounds = 1 + usize::from(offered_catalog(&offer).is_some());
     let offer = Request::SnapshotOffer(shard.0, offer);
     let send_pieces = async |chunk: Option<ChunkRef>, bytes: &[u8]| {
-        for (piece, offset) in bytes.chunks(PIECE_BYTES).zip((0..).step_by(PIECE_BYTES)) {
+        for (piece, offset) in bytes.chunks(MAX_PIECE_BYTES).zip((0..).step_by(MAX_PIECE_BYTES)) {
             let piece = SnapshotPiece { chunk, offset, bytes: piece.to_vec().into() };
             // The receiver responds to a chunk's last piece only after it has written the whole chunk.
-            let timeout = disk_timeout(bytes.len() as u64);
+            let timeout = request_timeout(bytes.len() as u64);
             match call(&Request::SnapshotPiece(shard.0, piece), timeout).await? {
-                Answer::Done => {}
+                Response::Done => {}
                 other => return Err(describe_unexpected(&other)),
             }
         }
@@ -72,47 +72,48 @@ where
     };
     for _ in 0..rounds {
         let mut wanted = match call(&offer, timeout).await? {
-            Answer::MissingChunks(wanted) => wanted,
+            Response::MissingChunks(wanted) => wanted,
             other => return Err(describe_unexpected(&other)),
         };
         // Send the latest chunks first, because compaction replaces them soonest.
         wanted.sort_by_key(|chunk| std::cmp::Reverse(chunk.last));
         for chunk in wanted {
-            let bytes = read(threads, store, move |store| store.read_chunk(shard, &chunk)).await;
-            let bytes = bytes.inspect_err(|_| store.suspect(shard, chunk))?;
+            let bytes =
+                read_in_background(threads, store, move |store| store.read_chunk(shard, &chunk)).await;
+            let bytes = bytes.inspect_err(|_| store.mark_for_repair(shard, chunk))?;
             send_pieces(Some(chunk), &bytes).await?;
         }
     }
     send_pieces(None, &state).await?;
-    match call(&Request::InstallSnapshot(shard.0, vote.into()), disk_timeout(state.len() as u64)).await? {
-        Answer::SnapshotInstalled(vote) => Ok(vote.into()),
+    match call(&Request::InstallSnapshot(shard.0, vote.into()), request_timeout(state.len() as u64)).await? {
+        Response::SnapshotInstalled(vote) => Ok(vote.into()),
         other => Err(describe_unexpected(&other)),
     }
 }
 
-pub(crate) fn catalog_of(offer: &SnapshotOffer) -> Option<ChunkRef> {
+pub(crate) fn offered_catalog(offer: &SnapshotOffer) -> Option<ChunkRef> {
     offer.chunks.first().copied().filter(ChunkRef::is_catalog)
 }
 
 /// Returns the timeout for a request that makes the receiver read or write `bytes` bytes.
-fn disk_timeout(bytes: u64) -> Duration {
-    ANSWER_TIMEOUT + Duration::from_secs(bytes / MIN_DISK_BYTES_PER_SECOND)
+fn request_timeout(bytes: u64) -> Duration {
+    BASE_REQUEST_TIMEOUT + Duration::from_secs(bytes / MIN_DISK_BYTES_PER_SECOND)
 }
 
 /// Runs a read of the snapshot store on a background thread, so that it does not block Raft.
-async fn read<T: Send + 'static>(
+async fn read_in_background<T: Send + 'static>(
     threads: &dyn Threads,
     store: &SnapshotStore,
     read: impl FnOnce(&SnapshotStore) -> Result<T, SnapshotError> + Send + 'static,
 ) -> Result<T, String> {
     let store = store.clone();
-    let read = threads::run(threads, move || read(&store)).await;
+    let read = threads::run_blocking(threads, move || read(&store)).await;
     read.unwrap_or(Err(SnapshotError::Stopped)).map_err(|error| error.to_string())
 }
 
-fn describe_unexpected(answer: &Answer) -> String {
+fn describe_unexpected(answer: &Response) -> String {
     match answer {
-        Answer::Failed(reason) => reason.clone(),
+        Response::Failed(reason) => reason.clone(),
         other => format!("unexpected response: {other:?}"),
     }
 }
@@ -132,7 +133,7 @@ struct IncomingSnapshot {
     catalog: Option<Catalog>,
     /// The position up to which this node chose not to download the history. The default value if nothing is
     /// skipped.
-    skipped: Cutoff,
+    skipped_up_to: Cutoff,
     /// The chunk that is being received, and the bytes received so far.
     chunk: Option<(ChunkRef, Vec<u8>)>,
     state: Vec<u8>,
@@ -159,18 +160,19 @@ impl SnapshotReceiver {
             ));
         }
         let mut parts = offer.chunks.iter().map(|chunk| chunk.bytes).chain([offer.state_bytes]);
-        if let Some(bytes) = parts.find(|bytes| *bytes > MAX_SNAPSHOT_BYTES) {
+        if let Some(bytes) = parts.find(|bytes| *bytes > MAX_SNAPSHOT_PART_BYTES) {
             return Err(format!(
-                "a part of the snapshot has {bytes} bytes, the limit is {MAX_SNAPSHOT_BYTES}"
+                "a part of the snapshot has {bytes} bytes, the limit is {MAX_SNAPSHOT_PART_BYTES}"
             ));
         }
         let (store, shard) = (&self.store, self.shard);
-        let own = catalog_of(&offer).and_then(|_| Catalog::newest(store, shard).ok());
+        let own = offered_catalog(&offer).and_then(|_| Catalog::read_latest(store, shard).ok());
         let own = own.unwrap_or_default();
-        store.expect(shard, offer.meta.index, offer.chunks.iter().copied().chain(own.files()));
-        let absent = |chunks: &[ChunkRef]| store.absent(shard, chunks).map_err(|error| error.to_string());
+        store.register_incoming(shard, offer.meta.index, offer.chunks.iter().copied().chain(own.files()));
+        let absent =
+            |chunks: &[ChunkRef]| store.missing_chunks(shard, chunks).map_err(|error| error.to_string());
         let mut skipped = Cutoff::default();
-        let (wanted, catalog) = match catalog_of(&offer)
+        let (wanted, catalog) = match offered_catalog(&offer)
             .map(|file| (file, Catalog::read(store, shard, &file)))
         {
             // Without a catalog, every chunk that cannot be read locally is needed.
@@ -184,9 +186,9 @@ impl SnapshotReceiver {
                 let has_all_own_files = absent(&own.files())?.is_empty();
                 // If the sender is missing history too, keep its cutoff, which a later import must match.
                 let skip = if offered.cutoff.is_none() { skip } else { Cutoff::default() };
-                let mut catalog = if has_all_own_files { offered.continuing(&own) } else { offered };
+                let mut catalog = if has_all_own_files { offered.merged_with_local(&own) } else { offered };
                 let previous_cutoff = catalog.cutoff;
-                catalog.release(skip);
+                catalog.release_up_to(skip);
                 if catalog.cutoff != previous_cutoff {
                     skipped = catalog.cutoff;
                 }
@@ -194,8 +196,14 @@ impl SnapshotReceiver {
                 (missing.into_iter().filter(|chunk| offer.chunks.contains(chunk)).collect(), Some(catalog))
             }
         };
-        self.incoming =
-            Some(IncomingSnapshot { from, offer, catalog, skipped, chunk: None, state: Vec::new() });
+        self.incoming = Some(IncomingSnapshot {
+            from,
+            offer,
+            catalog,
+            skipped_up_to: skipped,
+            chunk: None,
+            state: Vec::new(),
+        });
         Ok(wanted)
     }
 
@@ -226,13 +234,13 @@ impl SnapshotReceiver {
     /// where this node chose to skip it.
     ///
     /// Returns `None` if no list of history segments has been received.
-    pub(crate) fn cutoffs(&self) -> Option<(Cutoff, Cutoff)> {
+    pub(crate) fn incoming_cutoffs(&self) -> Option<(Cutoff, Cutoff)> {
         let incoming = self.incoming.as_ref()?;
-        Some((incoming.catalog.as_ref()?.cutoff, incoming.skipped))
+        Some((incoming.catalog.as_ref()?.cutoff, incoming.skipped_up_to))
     }
 
     /// Saves a fully received snapshot, and returns its shard index and its position in the Raft log.
-    pub fn complete(&mut self, from: MemberId) -> Result<(Index, LastIncluded), String> {
+    pub fn finish_transfer(&mut self, from: MemberId) -> Result<(Index, LastIncluded), String> {
         let incoming = self.incoming.take().filter(|incoming| incoming.from == from);
         let IncomingSnapshot { mut offer, catalog, state, .. } = incoming.ok_or("no snapshot was offered")?;
         if state.len() as u64 != offer.state_bytes {
@@ -241,22 +249,22 @@ impl SnapshotReceiver {
         if let Some(catalog) = catalog {
             let (new, mut files) = (catalog.encode(), catalog.files());
             // The sender may have lost a chunk. This node detects that later and repairs it.
-            let absent = self.store.absent(self.shard, &files).map_err(|error| error.to_string())?;
+            let absent = self.store.missing_chunks(self.shard, &files).map_err(|error| error.to_string())?;
             files.retain(|file| offer.chunks.contains(file) || !absent.contains(file));
-            files.push(new.reference());
-            self.store.expect(self.shard, offer.meta.index, files.iter().copied());
+            files.push(new.to_ref());
+            self.store.register_incoming(self.shard, offer.meta.index, files.iter().copied());
             self.store
-                .receive_chunk(self.shard, &new.reference(), new.bytes)
+                .receive_chunk(self.shard, &new.to_ref(), new.bytes)
                 .map_err(|error| error.to_string())?;
             offer.chunks = files;
         }
-        let SnapshotOffer { meta, place, chunks, .. } = offer;
-        let snapshot = Snapshot { meta, state, chunks, place };
-        let place = LastIncluded::of(&snapshot).map_err(|error| error.to_string())?;
+        let SnapshotOffer { meta, last_included: place, chunks, .. } = offer;
+        let snapshot = Snapshot { meta, state, chunks, log_metadata: place };
+        let place = LastIncluded::from_snapshot(&snapshot).map_err(|error| error.to_string())?;
         if meta.index.0.max(place.last.index) >= MAX_COUNTER {
             return Err("the snapshot's index is out of range".to_owned());
         }
-        match self.store.receive(snapshot) {
+        match self.store.receive_snapshot(snapshot) {
             Ok(()) => Ok((meta.index, place)),
             // An earlier transfer saved the snapshot, but its install request or the response was lost. The
             // stored snapshot is just as good, since snapshots cover only committed entries.
@@ -266,7 +274,7 @@ impl SnapshotReceiver {
                 let present = present
                     .filter(|present| present.meta.index >= meta.index)
                     .ok_or("this node has a newer snapshot, but it is damaged: the next start removes it")?;
-                let place = LastIncluded::of(&present).map_err(|error| error.to_string())?;
+                let place = LastIncluded::from_snapshot(&present).map_err(|error| error.to_string())?;
                 Ok((present.meta.index, place))
             }
             Err(error) => Err(error.to_string()),

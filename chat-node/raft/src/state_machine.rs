@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 
 use crate::{
     record::log_id,
-    types::{Appended, LogId, SnapshotMeta, StoredMembership, TypeConfig},
+    types::{AppliedIndex, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 /// The Raft state machine of a shard: a queue of committed entries that worker threads read. Clones share the
@@ -50,14 +50,14 @@ struct State {
     memberships: Vec<StoredMembership>,
     /// The shard index of the last applied entry. Unlike the Raft index, it does not count blank and
     /// membership entries.
-    last: Index,
+    last_index: Index,
     /// The applied entries that have not been compacted yet, in order and without gaps.
-    tail: VecDeque<Applied>,
-    snapshot: Option<NewestSnapshot>,
+    entries: VecDeque<AppliedEntry>,
+    snapshot: Option<LatestSnapshot>,
 }
 
 #[derive(Debug)]
-struct Applied {
+struct AppliedEntry {
     index: Index,
     log_id: LogId,
     time_ms: u64,
@@ -66,7 +66,7 @@ struct Applied {
 
 /// The position of the shard's latest snapshot.
 #[derive(Clone, Debug)]
-struct NewestSnapshot {
+struct LatestSnapshot {
     index: Index,
     last_included: LastIncluded,
 }
@@ -84,12 +84,12 @@ impl LastIncluded {
     ///
     /// A snapshot taken by a standalone node stores no position, so the position is derived from the
     /// snapshot's index.
-    pub fn of(snapshot: &Snapshot) -> Result<Self, postcard::Error> {
-        if snapshot.place.is_empty() {
+    pub fn from_snapshot(snapshot: &Snapshot) -> Result<Self, postcard::Error> {
+        if snapshot.log_metadata.is_empty() {
             let last = log_id(0, snapshot.meta.index.0.saturating_sub(1));
             return Ok(Self { last, membership: StoredMembership::default() });
         }
-        postcard::from_bytes(&snapshot.place)
+        postcard::from_bytes(&snapshot.log_metadata)
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -109,7 +109,7 @@ pub struct StoredSnapshot(pub Index);
 /// The error returned when a requested entry has been compacted into a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {wanted} was compacted into a snapshot, the log begins at entry {oldest}")]
-pub struct Compacted {
+pub struct CompactedError {
     pub wanted: Index,
     pub oldest: Index,
 }
@@ -131,26 +131,26 @@ impl StateMachine {
     pub fn extent(&self) -> Extent {
         let state = self.state();
         let snapshot = state.snapshot.as_ref().map_or(Index(0), |kept| kept.index);
-        Extent { first: state.oldest(), last: state.last, snapshot }
+        Extent { first: state.first_index(), last: state.last_index, snapshot }
     }
 
     /// Returns the entries following the index `after`, up to a total of about `max_bytes`. At least one
     /// entry is returned if any exists.
-    pub fn range(&self, after: Index, max_bytes: usize) -> Result<Vec<StoredEntry>, Compacted> {
+    pub fn entries_after(&self, after: Index, max_bytes: usize) -> Result<Vec<StoredEntry>, CompactedError> {
         let state = self.state();
-        let oldest = state.oldest();
+        let oldest = state.first_index();
         let wanted = Index(after.0 + 1);
         if wanted < oldest {
-            return Err(Compacted { wanted, oldest });
+            return Err(CompactedError { wanted, oldest });
         }
-        let skip = usize::try_from(wanted.0 - oldest.0).unwrap_or(usize::MAX).min(state.tail.len());
+        let skip = usize::try_from(wanted.0 - oldest.0).unwrap_or(usize::MAX).min(state.entries.len());
         let mut taken = 0;
-        let entries = state.tail.range(skip..).take_while(|applied| {
+        let entries = state.entries.range(skip..).take_while(|applied| {
             let first = taken == 0;
             taken += applied.payload.len().max(1);
             first || taken <= max_bytes
         });
-        let stored = |applied: &Applied| StoredEntry {
+        let stored = |applied: &AppliedEntry| StoredEntry {
             shard: self.shard,
             index: applied.index,
             time_ms: applied.time_ms,
@@ -163,7 +163,7 @@ impl StateMachine {
     /// yet or was compacted.
     pub fn last_included_at(&self, index: Index) -> Option<LastIncluded> {
         let state = self.state();
-        let last = state.tail.iter().rfind(|applied| applied.index == index)?.log_id;
+        let last = state.entries.iter().rfind(|applied| applied.index == index)?.log_id;
         let membership =
             state.memberships.iter().rfind(|membership| *membership.log_id() <= Some(last)).cloned();
         Some(LastIncluded { last, membership: membership.unwrap_or_default() })
@@ -174,66 +174,66 @@ impl StateMachine {
     pub fn last_included(&self) -> Option<(Index, LastIncluded)> {
         let state = self.state();
         let membership = state.memberships.last().cloned().unwrap_or_default();
-        Some((state.last, LastIncluded { last: state.applied?, membership }))
+        Some((state.last_index, LastIncluded { last: state.applied?, membership }))
     }
 
     /// Returns whether the last applied entry is a blank or membership entry that no snapshot covers.
-    pub(crate) fn ends_with_raft_entry(&self) -> bool {
+    pub(crate) fn ends_with_internal_entry(&self) -> bool {
         let state = self.state();
         let covered = state.snapshot.as_ref().map(|newest| newest.last_included.last);
-        state.applied > state.tail.back().map(|applied| applied.log_id).max(covered)
+        state.applied > state.entries.back().map(|applied| applied.log_id).max(covered)
     }
 
     /// Records a new snapshot, and drops the entries that the previous snapshot covers.
     ///
     /// Returns the last log ID of the previous snapshot, up to which the Raft log can be purged.
-    pub fn snapshot_saved(&self, index: Index, last_included: LastIncluded) -> Option<LogId> {
+    pub fn record_snapshot(&self, index: Index, last_included: LastIncluded) -> Option<LogId> {
         let mut state = self.state();
-        let previous = state.snapshot.replace(NewestSnapshot { index, last_included });
+        let previous = state.snapshot.replace(LatestSnapshot { index, last_included });
         if let Some(previous) = &previous {
-            let gone = state.tail.partition_point(|applied| applied.index <= previous.index);
-            state.tail.drain(..gone);
-            state.forget_memberships(&previous.last_included.last);
+            let gone = state.entries.partition_point(|applied| applied.index <= previous.index);
+            state.entries.drain(..gone);
+            state.prune_memberships(&previous.last_included.last);
         }
         previous.map(|previous| previous.last_included.last)
     }
 }
 
 impl State {
-    fn oldest(&self) -> Index {
-        self.tail.front().map_or(Index(self.last.0 + 1), |applied| applied.index)
+    fn first_index(&self) -> Index {
+        self.entries.front().map_or(Index(self.last_index.0 + 1), |applied| applied.index)
     }
 
     /// Resets the state to a snapshot that covers all entries up to `index`.
     fn reset_to(&mut self, index: Index, last_included: LastIncluded) {
         self.applied = Some(last_included.last);
         self.memberships = vec![last_included.membership.clone()];
-        self.last = index;
-        self.tail.clear();
-        self.snapshot = Some(NewestSnapshot { index, last_included });
+        self.last_index = index;
+        self.entries.clear();
+        self.snapshot = Some(LatestSnapshot { index, last_included });
     }
 
     /// Drops the memberships that had already been replaced at the log ID `last`.
-    fn forget_memberships(&mut self, last: &LogId) {
+    fn prune_memberships(&mut self, last: &LogId) {
         let in_force =
             self.memberships.iter().rposition(|membership| membership.log_id().as_ref() <= Some(last));
         self.memberships.drain(..in_force.unwrap_or(0));
     }
 
-    fn apply(&mut self, entry: crate::types::Entry) -> Appended {
+    fn apply(&mut self, entry: crate::types::Entry) -> AppliedIndex {
         let log_id = entry.log_id();
         self.applied = Some(log_id);
         match entry.payload {
-            EntryPayload::Blank => Appended(None),
+            EntryPayload::Blank => AppliedIndex(None),
             EntryPayload::Membership(membership) => {
                 self.memberships.push(StoredMembership::new(Some(log_id), membership));
-                Appended(None)
+                AppliedIndex(None)
             }
             EntryPayload::Normal(batch) => {
-                self.last = Index(self.last.0 + 1);
+                self.last_index = Index(self.last_index.0 + 1);
                 let crate::types::Batch { time_ms, payload } = batch;
-                self.tail.push_back(Applied { index: self.last, log_id, time_ms, payload });
-                Appended(Some(self.last))
+                self.entries.push_back(AppliedEntry { index: self.last_index, log_id, time_ms, payload });
+                AppliedIndex(Some(self.last_index))
             }
         }
     }
@@ -295,7 +295,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, StoredSnapshot>>, io::Error> {
         let state = self.state();
-        let of = |kept: &NewestSnapshot| SnapshotOf::<TypeConfig, StoredSnapshot> {
+        let of = |kept: &LatestSnapshot| SnapshotOf::<TypeConfig, StoredSnapshot> {
             meta: kept.last_included.meta(),
             snapshot: StoredSnapshot(kept.index),
         };

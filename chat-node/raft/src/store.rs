@@ -15,36 +15,36 @@ use chat_entry::{
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use chat_log::{
-    log::{Durability, Reason},
-    shared::store::{Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
+    log::{Durability, RejectReason},
+    shared::store::{Extent, HeartbeatResponse, Reader, Store, StoreError, StoredEntry},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
 use openraft::async_runtime::WatchReceiver;
 use tokio::time;
 
 use crate::{
-    leader_client::{APPEND_TIMEOUT, ask_leader},
+    leader_client::{APPEND_TIMEOUT, call_leader},
     live_members,
-    messages::{self, Answer, Refusal, Request},
+    messages::{self, RejectReason, Request, Response},
     node::Node,
     threads,
     types::LogId,
 };
 
 /// Maximum number of bytes read from one shard at a time.
-const READ_BYTES: usize = 1 << 20;
+const MAX_READ_BYTES: usize = 1 << 20;
 /// Timeout for transferring leadership at shutdown.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct RaftStore {
     node: Arc<Node>,
     /// Whether all members support `ProposeWithHint` requests, so that this node may send them.
-    sends_hints: AtomicBool,
+    hints_enabled: AtomicBool,
 }
 
 impl RaftStore {
     pub fn new(node: Arc<Node>) -> Self {
-        Self { node, sends_hints: AtomicBool::new(false) }
+        Self { node, hints_enabled: AtomicBool::new(false) }
     }
 
     pub fn node(&self) -> &Arc<Node> {
@@ -55,10 +55,10 @@ impl RaftStore {
 impl Store for RaftStore {
     type Reader = RaftReader;
 
-    const HAS_HINTS: bool = true;
+    const SUPPORTS_HINTS: bool = true;
 
     fn set_feature_level(&self, level: FeatureLevel) {
-        self.sends_hints.store(level >= Hint::SINCE, Ordering::Relaxed);
+        self.hints_enabled.store(level >= Hint::SINCE, Ordering::Relaxed);
     }
 
     fn durability(&self) -> Durability {
@@ -76,15 +76,15 @@ impl Store for RaftStore {
         payload: Arc<[u8]>,
         hint: Hint,
     ) -> Result<Index, StoreError> {
-        let (payload, members) = (Bytes::from_owner(payload), self.members_of(&hint));
+        let (payload, members) = (Bytes::from_owner(payload), self.hinted_members(&hint));
         let request = || match &members {
             Some(members) => Request::ProposeWithHint(shard.0, payload.clone(), members.clone()),
             None => Request::Propose(shard.0, payload.clone()),
         };
-        match ask_leader(&self.node, shard, request, APPEND_TIMEOUT).await {
-            Ok(Answer::Appended(index)) => Ok(index),
-            Ok(Answer::Refused(Refusal::DiskFull)) => Err(StoreError::Refused(
-                Reason::DiskFull,
+        match call_leader(&self.node, shard, request, APPEND_TIMEOUT).await {
+            Ok(Response::Appended(index)) => Ok(index),
+            Ok(Response::Rejected(RejectReason::DiskFull)) => Err(StoreError::Refused(
+                RejectReason::DiskFull,
                 format!("the disk of the leader of shard {shard} is full"),
             )),
             Ok(other) => Err(StoreError::Unavailable(format!("unexpected response: {other:?}"))),
@@ -93,21 +93,21 @@ impl Store for RaftStore {
     }
 
     fn reader(&self, after: Vec<Index>) -> RaftReader {
-        RaftReader { node: Arc::clone(&self.node), after }
+        RaftReader { node: Arc::clone(&self.node), last_read: after }
     }
 
-    async fn range(
+    async fn read_range(
         &self,
         shard: ShardId,
         after: Index,
         bytes: usize,
     ) -> Result<Vec<StoredEntry>, StoreError> {
-        read(&self.node, shard, after, bytes)
+        read_entries(&self.node, shard, after, bytes)
     }
 
     /// Saves a snapshot to this node's disk, and schedules a purge of the log entries that are no longer
     /// needed.
-    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let shard = snapshot.meta.shard;
         let given = snapshot.meta.index;
         let group = self.node.group(shard).ok_or(SnapshotError::Stopped)?;
@@ -118,18 +118,18 @@ impl Store for RaftStore {
         let Some(last_included) = group.state_machine.last_included_at(given) else {
             return Err(SnapshotError::NotNewer { shard, given, present: extent.snapshot });
         };
-        let new = NewSnapshot { place: last_included.encode(), ..snapshot };
-        let catalog = self.node.admit_snapshot(&new)?;
+        let new = NewSnapshot { log_metadata: last_included.encode(), ..snapshot };
+        let catalog = self.node.prepare_snapshot_save(&new)?;
         let store = self.node.snapshots.clone();
-        let saved = threads::run(&*self.node.settings.threads, move || store.save(&new)).await;
+        let saved = threads::run_blocking(&*self.node.settings.threads, move || store.save(&new)).await;
         match (&catalog, &saved) {
-            (Some(catalog), Some(Ok(_))) => self.node.snapshot_saved(shard, catalog).await,
-            (Some(catalog), _) if !catalog.cutoff.is_none() => self.node.snapshot_failed(shard).await,
+            (Some(catalog), Some(Ok(_))) => self.node.on_snapshot_saved(shard, catalog).await,
+            (Some(catalog), _) if !catalog.cutoff.is_none() => self.node.on_snapshot_save_failed(shard).await,
             _ => {}
         }
         let saved = saved.unwrap_or(Err(SnapshotError::Stopped))?;
         let last = last_included.last;
-        let previous_snapshot_end = group.state_machine.snapshot_saved(given, last_included);
+        let previous_snapshot_end = group.state_machine.record_snapshot(given, last_included);
         if self.node.disk_health.is_full() {
             group.log.submit_purge(last);
         }
@@ -144,48 +144,48 @@ impl Store for RaftStore {
                 previous_snapshot_end
             };
             if let Some(upto) = upto {
-                self.purge(shard, last.index, upto).await;
+                self.purge_after_snapshot(shard, last.index, upto).await;
             }
         }
         Ok(saved)
     }
 
-    async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
+    async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         let node = &self.node;
         let request = || Request::Heartbeat(messages::Heartbeat { incarnation });
-        self.purge_pinning_shard();
-        node.purge().await;
-        let answer = ask_leader(node, ShardId::DIRECTORY, request, APPEND_TIMEOUT).await;
+        self.purge_blocking_shard();
+        node.run_pending_purges().await;
+        let answer = call_leader(node, ShardId::DIRECTORY, request, APPEND_TIMEOUT).await;
         let (live_members, full) = match answer {
-            Ok(Answer::Heartbeat(live_members)) => (live_members, false),
-            Ok(Answer::HeartbeatDiskFull(live_members)) => (live_members, true),
+            Ok(Response::Heartbeat(live_members)) => (live_members, false),
+            Ok(Response::HeartbeatDiskFull(live_members)) => (live_members, true),
             Ok(other) => {
                 return Err(StoreError::Unavailable(format!("unexpected response: {other:?}")));
             }
             Err(reason) => return Err(StoreError::Unavailable(reason)),
         };
-        let alive = live_members::alive(&live_members);
+        let alive = live_members::live_incarnations(&live_members);
         let leads = node.directory().leader() == Some(node.me.0);
         if !leads {
-            node.failure_detector().follow_leader(live_members);
+            node.failure_detector().update_from_leader(live_members);
         }
         if full {
             let reason =
                 "the disk of the directory shard's leader is full, and no other member has taken over"
                     .to_owned();
-            return Err(StoreError::Refused(Reason::DiskFull, reason));
+            return Err(StoreError::Refused(RejectReason::DiskFull, reason));
         }
-        Ok(Heartbeat { leads, alive, is_full: false })
+        Ok(HeartbeatResponse { is_leader: leads, alive, is_full: false })
     }
 
     fn compaction_blocked_by(&self) -> Option<ShardId> {
         let shard = ShardId(self.node.disk_health.compaction_blocked_by()?);
         let extent = self.node.group(shard)?.state_machine.extent();
-        (extent.snapshot < extent.last && !self.node.purges.is_waiting(shard)).then_some(shard)
+        (extent.snapshot < extent.last && !self.node.purges.is_pending(shard)).then_some(shard)
     }
 
-    fn bytes(&self) -> u64 {
-        self.node.disk_health.bytes()
+    fn disk_usage_bytes(&self) -> u64 {
+        self.node.disk_health.wal_bytes()
     }
 
     fn is_short_of_space(&self) -> bool {
@@ -200,7 +200,7 @@ impl Store for RaftStore {
         let node = &self.node;
         node.prepare_shutdown(TRANSFER_TIMEOUT).await;
         let request = || Request::Leave(incarnation);
-        let result = ask_leader(node, ShardId::DIRECTORY, request, TRANSFER_TIMEOUT).await;
+        let result = call_leader(node, ShardId::DIRECTORY, request, TRANSFER_TIMEOUT).await;
         node.shut_down().await;
         result.map(drop).map_err(StoreError::Unavailable)
     }
@@ -212,8 +212,8 @@ impl RaftStore {
     ///
     /// The result is also `None` if hints are disabled, or a listed node has only just started and is not
     /// known yet.
-    fn members_of(&self, hint: &Hint) -> Option<Vec<u64>> {
-        let (Hint::Nodes(nodes), true) = (hint, self.sends_hints.load(Ordering::Relaxed)) else {
+    fn hinted_members(&self, hint: &Hint) -> Option<Vec<u64>> {
+        let (Hint::Nodes(nodes), true) = (hint, self.hints_enabled.load(Ordering::Relaxed)) else {
             return None;
         };
         let failure_detector = self.node.failure_detector();
@@ -223,7 +223,7 @@ impl RaftStore {
 
     /// Requests a purge of the shard that prevents deleting the oldest log file, if a snapshot already covers
     /// all of the shard's entries.
-    fn purge_pinning_shard(&self) {
+    fn purge_blocking_shard(&self) {
         let Some(shard) = self.node.disk_health.compaction_blocked_by().map(ShardId) else { return };
         let Some(group) = self.node.group(shard) else { return };
         let extent = group.state_machine.extent();
@@ -234,8 +234,8 @@ impl RaftStore {
         if let Some(snapshot) = metrics.snapshot.filter(|_| metrics.purged < metrics.snapshot) {
             self.node.purges.request(shard, snapshot, self.node.now());
         }
-        if group.state_machine.ends_with_raft_entry() {
-            self.cover_raft_entries();
+        if group.state_machine.ends_with_internal_entry() {
+            self.propose_empty_entries();
         }
     }
 
@@ -243,13 +243,13 @@ impl RaftStore {
     ///
     /// A snapshot must end at a normal entry, so it could not cover those entries otherwise. All such shards
     /// are handled at once, because each would in turn prevent deleting the same log file.
-    fn cover_raft_entries(&self) {
+    fn propose_empty_entries(&self) {
         let groups = self.node.shards().zip(&self.node.groups);
-        for (shard, _) in groups.filter(|(_, group)| group.state_machine.ends_with_raft_entry()) {
+        for (shard, _) in groups.filter(|(_, group)| group.state_machine.ends_with_internal_entry()) {
             let node = Arc::clone(&self.node);
             let request = move || Request::Propose(shard.0, Entry::encode_proposals(&[]).into());
             // If this fails, the next heartbeat retries it.
-            tokio::spawn(async move { ask_leader(&node, shard, request, APPEND_TIMEOUT).await.is_ok() });
+            tokio::spawn(async move { call_leader(&node, shard, request, APPEND_TIMEOUT).await.is_ok() });
         }
     }
 
@@ -257,7 +257,7 @@ impl RaftStore {
     /// `upto`.
     ///
     /// Raft purges only entries that a registered snapshot covers.
-    async fn purge(&self, shard: ShardId, snapshot_index: u64, upto: LogId) {
+    async fn purge_after_snapshot(&self, shard: ShardId, snapshot_index: u64, upto: LogId) {
         let Some(group) = self.node.group(shard) else { return };
         let mut metrics = group.raft.metrics();
         let known = async {
@@ -269,14 +269,19 @@ impl RaftStore {
         };
         if time::timeout(APPEND_TIMEOUT, known).await.is_ok() {
             self.node.purges.request(shard, upto, self.node.now());
-            self.node.purge().await;
+            self.node.run_pending_purges().await;
         }
     }
 }
 
-fn read(node: &Node, shard: ShardId, after: Index, bytes: usize) -> Result<Vec<StoredEntry>, StoreError> {
+fn read_entries(
+    node: &Node,
+    shard: ShardId,
+    after: Index,
+    bytes: usize,
+) -> Result<Vec<StoredEntry>, StoreError> {
     let Some(group) = node.group(shard) else { return Ok(Vec::new()) };
-    group.state_machine.range(after, bytes).map_err(|compacted| {
+    group.state_machine.entries_after(after, bytes).map_err(|compacted| {
         StoreError::Fatal(format!(
             "shard {shard}: {compacted}. This node fell behind and received a snapshot, and restarts from it"
         ))
@@ -287,15 +292,15 @@ fn read(node: &Node, shard: ShardId, after: Index, bytes: usize) -> Result<Vec<S
 pub struct RaftReader {
     node: Arc<Node>,
     /// The index of the last entry returned for each shard.
-    after: Vec<Index>,
+    last_read: Vec<Index>,
 }
 
 impl Reader for RaftReader {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         loop {
             let mut entries = Vec::new();
-            for (shard, after) in (0..).map(ShardId).zip(&mut self.after) {
-                let read = read(&self.node, shard, *after, READ_BYTES)?;
+            for (shard, after) in (0..).map(ShardId).zip(&mut self.last_read) {
+                let read = read_entries(&self.node, shard, *after, MAX_READ_BYTES)?;
                 if let Some(last) = read.last() {
                     *after = last.index;
                     if shard.is_directory() {

@@ -8,20 +8,20 @@ use tokio::{runtime, sync::oneshot};
 pub trait Threads: Send + Sync {
     /// Spawns the write-ahead log's writer task. Dropping the returned guard blocks until the task has
     /// finished.
-    fn run_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>>;
+    fn spawn_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>>;
 
     /// Runs blocking work in the background, without waiting for it.
-    fn run(&self, work: Box<dyn FnOnce() + Send>);
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 }
 
 /// Runs blocking work in the background and returns its result, or `None` if it panicked.
-pub async fn run<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     threads: &dyn Threads,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (result_tx, done) = oneshot::channel();
     // The caller may have stopped waiting.
-    threads.run(Box::new(move || drop(result_tx.send(work()))));
+    threads.spawn_blocking(Box::new(move || drop(result_tx.send(work()))));
     done.await.ok()
 }
 
@@ -29,14 +29,14 @@ pub async fn run<T: Send + 'static>(
 pub struct SystemThreads;
 
 impl Threads for SystemThreads {
-    fn run_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>> {
+    fn spawn_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>> {
         let runtime = runtime::Builder::new_current_thread().enable_time().build()?;
         let thread =
             std::thread::Builder::new().name("storage".to_owned()).spawn(move || runtime.block_on(writer))?;
         Ok(Box::new(JoinOnDrop(Some(thread))))
     }
 
-    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         tokio::task::spawn_blocking(work);
     }
 }

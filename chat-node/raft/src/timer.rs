@@ -15,9 +15,11 @@ use openraft::{AsyncRuntime, Instant as _, async_runtime::WatchReceiver};
 use tokio::sync::watch;
 
 use crate::{
-    fast_election::{Absence, stand_for_election},
+    fast_election::{LeaderFailure, stand_for_election},
     group::{ELECTION_TIMEOUT_MS, Group, is_membership_committed},
-    heartbeats::{BEAT, Heartbeats, NextBeats, QUIET_AFTER, QUIET_BEAT},
+    heartbeats::{
+        HEARTBEAT_INTERVAL, HeartbeatScheduler, IDLE_HEARTBEAT_INTERVAL, IDLE_TIMEOUT, NextHeartbeats,
+    },
     journal::Journal,
     node::Node,
     runtime::{Instant, Runtime},
@@ -25,14 +27,15 @@ use crate::{
 
 /// Time since the leader's last message after which openraft's ticks are enabled. This is one tick before the
 /// earliest possible election.
-const TICK_AFTER: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
+const ENABLE_TICKS_AFTER: Duration =
+    Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
 /// How long after the leader's last message a follower rejects other candidates.
-const LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
+const FOLLOWER_LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
 
 pub(crate) struct Timer {
     origin: Instant,
     /// Whether all groups are idle, so that the timer can run at the longer idle interval.
-    is_quiet: watch::Sender<bool>,
+    is_idle: watch::Sender<bool>,
 }
 
 /// The heartbeat and election timing state of one Raft group.
@@ -46,7 +49,7 @@ struct GroupState {
     /// When entries last arrived from the leader. Cleared when the leader's silence triggers an election.
     entries_heard_at: Option<Instant>,
     /// The heartbeat schedule, or `None` if this node is not the leader.
-    heartbeats: Option<Heartbeats>,
+    heartbeats: Option<HeartbeatScheduler>,
 }
 
 impl GroupState {
@@ -54,37 +57,41 @@ impl GroupState {
     /// idle by then.
     ///
     /// An idle group's lease expires after a single late heartbeat, which does not justify an election.
-    fn overdue_at(&self, last_contact: Instant) -> Option<Instant> {
-        let busy_until = self.entries_heard_at? + QUIET_AFTER;
-        Some(last_contact + LEASE).filter(|end| *end < busy_until)
+    fn early_election_deadline(&self, last_contact: Instant) -> Option<Instant> {
+        let busy_until = self.entries_heard_at? + IDLE_TIMEOUT;
+        Some(last_contact + FOLLOWER_LEASE).filter(|end| *end < busy_until)
     }
 }
 
 impl Timer {
     pub(crate) fn new() -> Self {
-        Self { origin: Instant::now(), is_quiet: watch::Sender::new(false) }
+        Self { origin: Instant::now(), is_idle: watch::Sender::new(false) }
     }
 
-    fn is_quiet(&self) -> bool {
-        *self.is_quiet.borrow()
+    fn is_idle(&self) -> bool {
+        *self.is_idle.borrow()
     }
 
     /// Wakes an idle timer immediately, so that it does not wait for the longer idle interval.
     pub(crate) fn wake(&self) {
-        self.is_quiet.send_if_modified(std::mem::take);
+        self.is_idle.send_if_modified(std::mem::take);
     }
 
     /// Sleeps until the next multiple of `interval`. On an idle node, the deadline is rounded up to the next
     /// idle heartbeat.
     ///
     /// This aligns periodic tasks so that they share a wakeup, which costs more than their work.
-    pub(crate) async fn every(&self, interval: Duration) {
-        let due = self.next(Instant::now(), interval);
-        let at = if self.is_quiet() { self.next(due - Duration::from_nanos(1), QUIET_BEAT) } else { due };
+    pub(crate) async fn sleep_aligned(&self, interval: Duration) {
+        let due = self.next_multiple(Instant::now(), interval);
+        let at = if self.is_idle() {
+            self.next_multiple(due - Duration::from_nanos(1), IDLE_HEARTBEAT_INTERVAL)
+        } else {
+            due
+        };
         Runtime::sleep_until(at).await;
     }
 
-    fn next(&self, now: Instant, interval: Duration) -> Instant {
+    fn next_multiple(&self, now: Instant, interval: Duration) -> Instant {
         now + interval - Duration::from_nanos_u128((now - self.origin).as_nanos() % interval.as_nanos())
     }
 }
@@ -94,7 +101,7 @@ impl GroupTimer {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn record_leader(&self, heard_at: Instant) {
+    pub(crate) fn record_leader_contact(&self, heard_at: Instant) {
         let mut state = self.state();
         state.leader_heard_at = state.leader_heard_at.max(Some(heard_at));
     }
@@ -109,8 +116,8 @@ impl GroupTimer {
 
     /// Returns whether this node is a leader that lost its quorum and has paused its heartbeats, so that
     /// another member can be elected.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.state().heartbeats.as_ref().is_some_and(Heartbeats::is_silent)
+    pub(crate) fn are_heartbeats_paused(&self) -> bool {
+        self.state().heartbeats.as_ref().is_some_and(HeartbeatScheduler::is_paused)
     }
 }
 
@@ -124,28 +131,28 @@ impl Node {
 }
 
 /// The actions that the timer must take for one Raft group.
-struct Needs {
+struct TimerActions {
     send_heartbeat: bool,
     enable_ticks: bool,
-    election: Option<Absence>,
+    election: Option<LeaderFailure>,
     /// The latest time at which the timer must check the group again. `None` means at the next heartbeat
     /// interval.
     next_check_at: Option<Instant>,
 }
 
-fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
+fn next_actions(group: &Group, now: Instant, next: NextHeartbeats) -> TimerActions {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();
     let mut state = group.timer.state();
     // Only a leader has replication metrics.
     if metrics.replication.is_some() {
-        let heartbeats = state.heartbeats.get_or_insert_with(|| Heartbeats::new(now));
-        let send_heartbeat = heartbeats.beat((&*metrics).into(), now, next);
-        return Needs {
+        let heartbeats = state.heartbeats.get_or_insert_with(|| HeartbeatScheduler::new(now));
+        let send_heartbeat = heartbeats.poll_heartbeat((&*metrics).into(), now, next);
+        return TimerActions {
             send_heartbeat,
             enable_ticks: false,
             election: None,
-            next_check_at: heartbeats.is_quiet().then_some(next.quiet_beat),
+            next_check_at: heartbeats.is_idle().then_some(next.idle),
         };
     }
     state.heartbeats = None;
@@ -153,16 +160,20 @@ fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
     if metrics.membership_config.voter_ids().eq([metrics.id]) {
         state.leader_heard_at = None;
     }
-    let next_check_at = state.leader_heard_at.map(|at| at + TICK_AFTER).filter(|until| *until > now);
-    let mut actions =
-        Needs { send_heartbeat: false, enable_ticks: next_check_at.is_none(), election: None, next_check_at };
+    let next_check_at = state.leader_heard_at.map(|at| at + ENABLE_TICKS_AFTER).filter(|until| *until > now);
+    let mut actions = TimerActions {
+        send_heartbeat: false,
+        enable_ticks: next_check_at.is_none(),
+        election: None,
+        next_check_at,
+    };
     if let Some(contact) = metrics.last_leader_contact
-        && let Some(overdue_at) = state.overdue_at(*contact)
+        && let Some(overdue_at) = state.early_election_deadline(*contact)
     {
         if overdue_at > now {
             actions.next_check_at = next_check_at.min(Some(overdue_at));
         } else {
-            actions.election = Some(Absence::SilentSince(*contact));
+            actions.election = Some(LeaderFailure::SilentSince(*contact));
             state.entries_heard_at = None;
         }
     }
@@ -170,7 +181,7 @@ fn needs(group: &Group, now: Instant, next: NextBeats) -> Needs {
 }
 
 /// Returns the IDs of the group's learners, or an empty set while a membership change is in progress.
-fn learners(group: &Group) -> BTreeSet<u64> {
+fn committed_learners(group: &Group) -> BTreeSet<u64> {
     let metrics = group.raft.metrics();
     let metrics = metrics.borrow_watched();
     let is_settled = is_membership_committed(&metrics);
@@ -180,23 +191,27 @@ fn learners(group: &Group) -> BTreeSet<u64> {
 /// Drives the heartbeats and election timeouts of all of the node's groups. Runs until it is dropped.
 pub(crate) async fn run_timer(node: Arc<Node>) {
     let timer = &node.timer;
-    let mut woken = timer.is_quiet.subscribe();
+    let mut woken = timer.is_idle.subscribe();
     let mut paced_beat = None;
     loop {
         let now = Instant::now();
-        let next = NextBeats { beat: timer.next(now, BEAT), quiet_beat: timer.next(now, QUIET_BEAT) };
-        let mut wake_at = next.quiet_beat;
+        let next = NextHeartbeats {
+            busy: timer.next_multiple(now, HEARTBEAT_INTERVAL),
+            idle: timer.next_multiple(now, IDLE_HEARTBEAT_INTERVAL),
+        };
+        let mut wake_at = next.idle;
         let mut is_quiet = true;
         // The loop may also run between two heartbeats, but each interval must be started only once.
-        if paced_beat.replace(next.beat) != Some(next.beat) {
+        if paced_beat.replace(next.busy) != Some(next.busy) {
             for group in &node.groups {
-                group.log.pacing.beat(|| learners(group));
+                group.log.pacing.start_interval(|| committed_learners(group));
             }
             node.journal.submit_deferred();
         }
         for (shard, group) in node.shards().zip(&node.groups) {
-            is_quiet &= !group.log.pacing.may_hold();
-            let Needs { send_heartbeat, enable_ticks, election, next_check_at } = needs(group, now, next);
+            is_quiet &= !group.log.pacing.may_have_delayed_appends();
+            let TimerActions { send_heartbeat, enable_ticks, election, next_check_at } =
+                next_actions(group, now, next);
             if let Some(failure) = election {
                 tokio::spawn(stand_for_election(Arc::clone(&node), shard, failure));
             }
@@ -206,12 +221,12 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
                 let _ = group.raft.trigger().heartbeat().await;
             }
             is_quiet &= next_check_at.is_some();
-            wake_at = wake_at.min(next_check_at.unwrap_or(next.beat));
+            wake_at = wake_at.min(next_check_at.unwrap_or(next.busy));
         }
         if !is_quiet {
-            wake_at = wake_at.min(next.beat);
+            wake_at = wake_at.min(next.busy);
         }
-        timer.is_quiet.send_replace(is_quiet);
+        timer.is_idle.send_replace(is_quiet);
         woken.mark_unchanged();
         let _ = Runtime::timeout_at(wake_at, woken.changed()).await;
     }
@@ -225,8 +240,15 @@ mod tests {
     fn only_the_leader_of_a_busy_group_is_overdue_at_the_end_of_its_lease() {
         let written = Instant::now();
         let state = GroupState { entries_heard_at: Some(written), ..GroupState::default() };
-        assert_eq!(state.overdue_at(written + BEAT), Some(written + BEAT + LEASE));
-        assert_eq!(state.overdue_at(written + QUIET_AFTER - BEAT), None, "the group is idle by then");
-        assert_eq!(GroupState::default().overdue_at(written), None);
+        assert_eq!(
+            state.early_election_deadline(written + HEARTBEAT_INTERVAL),
+            Some(written + HEARTBEAT_INTERVAL + FOLLOWER_LEASE)
+        );
+        assert_eq!(
+            state.early_election_deadline(written + IDLE_TIMEOUT - HEARTBEAT_INTERVAL),
+            None,
+            "the group is idle by then"
+        );
+        assert_eq!(GroupState::default().early_election_deadline(written), None);
     }
 }

@@ -30,7 +30,7 @@ pub type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membe
 
 impl RaftTypeConfig for TypeConfig {
     type D = Batch;
-    type R = Appended;
+    type R = AppliedIndex;
     type NodeId = u64;
     type Node = PeerNode;
     type Term = u64;
@@ -78,9 +78,9 @@ impl fmt::Display for Batch {
 /// Blank and membership entries are not counted, so a shard's entries are numbered from 1 without gaps, as in
 /// the other log backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Appended(pub Option<Index>);
+pub struct AppliedIndex(pub Option<Index>);
 
-impl fmt::Display for Appended {
+impl fmt::Display for AppliedIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(index) => write!(f, "entry {index}"),

@@ -22,10 +22,10 @@ use futures::future::join_all;
 use openraft::{EntryPayload, RaftMetrics};
 
 use crate::{
-    admin::{AdminError, AdminOutcome, hex},
+    admin::{AdminError, AdminOutcome, format_member_id},
     group_log::InMemoryLog,
-    leader_client::ask_leader,
-    messages::{Answer, LogEnd, Request, decode, encode},
+    leader_client::call_leader,
+    messages::{LogEnd, Request, Response, decode, encode},
     node::Node,
     request_handler::SOLE_VOTER_TIMEOUT,
     threads,
@@ -36,40 +36,47 @@ use crate::{
 /// Interval at which the other members are polled for the ends of their logs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a member's response to a poll.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a requested recovery is retried before it is cancelled.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The log end that is assumed for a member whose response was unexpected. It is the maximum, because that
 /// member may have any entries.
-const UNKNOWN: LogEnd = LogEnd { term: u64::MAX, length: u64::MAX };
+const UNKNOWN_LOG_END: LogEnd = LogEnd { term: u64::MAX, length: u64::MAX };
 
 impl Node {
     /// Returns the shards that have lost their quorum, and what an unsafe recovery from this member would
     /// lose.
     ///
     /// Returns `None` if every shard has a quorum, or if it is not known yet which members are reachable.
-    pub(crate) fn loss(&self) -> Option<QuorumLoss> {
+    pub(crate) fn quorum_loss(&self) -> Option<QuorumLoss> {
         let now = self.now();
-        if !self.unsafe_recovery.knows_reachable_members(now) {
+        if !self.unsafe_recovery.is_reachability_known(now) {
             return None;
         }
         let others = self.unsafe_recovery.reachable_members(now);
         let reachable: BTreeSet<u64> = others.keys().copied().chain([self.me.0]).collect();
-        let voters: Vec<_> = self.groups.iter().map(|group| needed_majorities(&group.metrics())).collect();
+        let voters: Vec<_> = self.groups.iter().map(|group| required_voter_sets(&group.metrics())).collect();
         let lost = groups_without_quorum(&voters, &reachable);
         if lost.is_empty() {
             return None;
         }
         let of_shard = |shard: &u16| ShardLoss {
             shard: *shard,
-            last_ms: self.groups[usize::from(*shard)].log.inspect(last_ms),
+            last_ms: self.groups[usize::from(*shard)].log.inspect(last_entry_time_ms),
         };
-        let (history_elsewhere, history_lost) = self.lacking_history();
+        let (history_elsewhere, history_lost) = self.shards_with_missing_history();
         Some(QuorumLoss {
             history_elsewhere,
             history_lost,
-            silent: self.members().into_keys().filter(|id| !reachable.contains(id)).map(hex).collect(),
-            better: more_complete_member(&lost, &self.log_ends(), &others).map(hex).unwrap_or_default(),
+            unreachable_members: self
+                .members()
+                .into_keys()
+                .filter(|id| !reachable.contains(id))
+                .map(format_member_id)
+                .collect(),
+            preferred_member: more_complete_member(&lost, &self.log_ends(), &others)
+                .map(format_member_id)
+                .unwrap_or_default(),
             shards: lost.iter().map(of_shard).collect(),
         })
     }
@@ -81,9 +88,13 @@ impl Node {
         member: MemberId,
         abandoned_cluster: ClusterId,
     ) -> Result<AdminOutcome, AdminError> {
-        let reject = |reason: String| Err(AdminError::Refused(reason));
+        let reject = |reason: String| Err(AdminError::Rejected(reason));
         if member != self.me {
-            return reject(format!("this node is the member {}, not {}", hex(self.me.0), hex(member.0)));
+            return reject(format!(
+                "this node is the member {}, not {}",
+                format_member_id(self.me.0),
+                format_member_id(member.0)
+            ));
         }
         if abandoned_cluster != self.cluster {
             return reject(format!("this node belongs to cluster {}, not {abandoned_cluster}", self.cluster));
@@ -91,20 +102,20 @@ impl Node {
         if self.unsafe_recovery.is_requested() {
             return Ok(AdminOutcome::AlreadyDone);
         }
-        if !self.unsafe_recovery.knows_reachable_members(self.now()) {
+        if !self.unsafe_recovery.is_reachability_known(self.now()) {
             return Err(AdminError::Failed(
                 "this node does not know yet which members are reachable: try again".to_owned(),
             ));
         }
-        let Some(loss) = self.loss() else {
+        let Some(loss) = self.quorum_loss() else {
             return reject(
                 "nothing is lost: a majority of the voters of every shard is reachable".to_owned(),
             );
         };
-        if !loss.better.is_empty() {
+        if !loss.preferred_member.is_empty() {
             return reject(format!(
                 "the member {} is reachable and holds more data: start the unsafe recovery there",
-                loss.better
+                loss.preferred_member
             ));
         }
         if !self.is_disk_healthy() {
@@ -123,52 +134,53 @@ pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
         node.unsafe_recovery.state().polling_since.get_or_insert(node.now());
         let others: Vec<_> = node.members().into_keys().filter(|id| *id != node.me.0).collect();
         let ask = |id: u64| {
-            let call = node.peers.call(MemberId(id), encode(&Request::LogEnds), ANSWER_TIMEOUT);
+            let call = node.peers.call(MemberId(id), encode(&Request::GetLogEnds), RESPONSE_TIMEOUT);
             async move { (id, call.await) }
         };
         for (id, answer) in join_all(others.into_iter().map(ask)).await {
             let Ok(answer) = answer else { continue };
             let ends = match decode(&answer) {
-                Ok(Answer::LogEnds(ends)) => ends,
+                Ok(Response::LogEnds(ends)) => ends,
                 _ => Vec::new(),
             };
-            node.unsafe_recovery.state().answers.insert(id, (node.now(), ends));
+            node.unsafe_recovery.state().last_responses.insert(id, (node.now(), ends));
         }
         let request = node.unsafe_recovery.state().request;
         if let RecoveryRequest::ReceivedAt(at) = request
-            && let Err(reason) = execute(&node).await
+            && let Err(reason) = try_prepare_recovery(&node).await
         {
             tracing::info!(reason, "the unsafe recovery is not possible yet");
-            if node.now().saturating_sub(at) >= REQUEST_TIMEOUT {
+            if node.now().saturating_sub(at) >= RECOVERY_TIMEOUT {
                 tracing::warn!(reason, "the unsafe recovery was cancelled");
                 node.unsafe_recovery.state().request = RecoveryRequest::None;
             }
         }
-        node.timer.every(POLL_INTERVAL).await;
+        node.timer.sleep_aligned(POLL_INTERVAL).await;
     }
 }
 
 /// Takes the next step of a requested recovery. Returns `Ok` once the recovery is persisted, or the reason
 /// why it must be retried.
-async fn execute(node: &Arc<Node>) -> Result<(), String> {
-    let loss = node.loss().ok_or("every shard has a quorum again")?;
-    if !loss.better.is_empty() {
-        return Err(format!("the member {} is reachable again and holds more data", loss.better));
+async fn try_prepare_recovery(node: &Arc<Node>) -> Result<(), String> {
+    let loss = node.quorum_loss().ok_or("every shard has a quorum again")?;
+    if !loss.preferred_member.is_empty() {
+        return Err(format!("the member {} is reachable again and holds more data", loss.preferred_member));
     }
     let is_lost = |shard: ShardId| loss.shards.iter().any(|loss| loss.shard == shard.0);
     for (shard, group) in node.shards().zip(&node.groups).filter(|(shard, _)| !is_lost(*shard)) {
-        if group.leads(node.me.0) && group.membership().voter_ids().eq([node.me.0]) {
+        if group.is_confirmed_leader(node.me.0) && group.membership().voter_ids().eq([node.me.0]) {
             continue;
         }
-        match ask_leader(node, shard, || Request::MakeSoleVoter(shard.0), SOLE_VOTER_TIMEOUT).await? {
-            Answer::Done => return Err(format!("this member is becoming the only voter of shard {shard}")),
+        match call_leader(node, shard, || Request::MakeSoleVoter(shard.0), SOLE_VOTER_TIMEOUT).await? {
+            Response::Done => return Err(format!("this member is becoming the only voter of shard {shard}")),
             other => return Err(format!("unexpected response: {other:?}")),
         }
     }
     let persisting = Arc::clone(node);
     let now_ms = node.settings.clock.now_ms();
     let written =
-        threads::run(&*node.settings.threads, move || persisting.unsafe_recovery.persist(now_ms)).await;
+        threads::run_blocking(&*node.settings.threads, move || persisting.unsafe_recovery.persist(now_ms))
+            .await;
     let successor =
         written.ok_or("writing the identity file panicked")?.map_err(|error| error.to_string())?;
     tracing::warn!(before = %node.cluster, %successor, "the node restarts to carry out the unsafe recovery");
@@ -179,7 +191,7 @@ async fn execute(node: &Arc<Node>) -> Result<(), String> {
 ///
 /// This includes the last committed membership, because an uncommitted change may have reached only this
 /// node.
-fn needed_majorities(metrics: &RaftMetrics<TypeConfig>) -> Vec<BTreeSet<u64>> {
+fn required_voter_sets(metrics: &RaftMetrics<TypeConfig>) -> Vec<BTreeSet<u64>> {
     [&metrics.membership_config, &metrics.committed_membership_config]
         .into_iter()
         .flat_map(|stored| stored.membership().get_joint_config().clone())
@@ -207,13 +219,16 @@ fn more_complete_member(
     others: &BTreeMap<u64, Vec<LogEnd>>,
 ) -> Option<u64> {
     let lost_ends = |ends: &[LogEnd]| -> Vec<LogEnd> {
-        lost_groups.iter().map(|group| ends.get(usize::from(*group)).copied().unwrap_or(UNKNOWN)).collect()
+        lost_groups
+            .iter()
+            .map(|group| ends.get(usize::from(*group)).copied().unwrap_or(UNKNOWN_LOG_END))
+            .collect()
     };
     let (most, id) = others.iter().map(|(id, ends)| (lost_ends(ends), *id)).max()?;
     (most > lost_ends(own)).then_some(id)
 }
 
-fn last_ms(log: &InMemoryLog) -> u64 {
+fn last_entry_time_ms(log: &InMemoryLog) -> u64 {
     let made = log.entries.iter().rev().find_map(|entry| match &entry.payload {
         EntryPayload::Normal(batch) => Some(batch.time_ms),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
@@ -254,11 +269,11 @@ mod tests {
             Arc::new(StoredMembership::new(Some(log_id(1, index)), membership))
         };
         let mut metrics = RaftMetrics::new_initial(5);
-        assert!(needed_majorities(&metrics).is_empty(), "there is no membership yet");
+        assert!(required_voter_sets(&metrics).is_empty(), "there is no membership yet");
         metrics.membership_config = stored(9, &[&[1, 2, 3]]);
         metrics.committed_membership_config = stored(8, &[&[1], &[1, 2, 3]]);
         let lost = |metrics: &RaftMetrics<TypeConfig>| {
-            groups_without_quorum(&[needed_majorities(metrics)], &BTreeSet::from([2, 3, 5]))
+            groups_without_quorum(&[required_voter_sets(metrics)], &BTreeSet::from([2, 3, 5]))
         };
         assert_eq!(lost(&metrics), [0], "the members 2 and 3 may still need member 1");
         metrics.committed_membership_config = stored(9, &[&[1, 2, 3]]);

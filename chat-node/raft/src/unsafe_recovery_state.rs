@@ -16,10 +16,10 @@ use crate::messages::LogEnd;
 
 /// How long a member may go without responding before it counts as unreachable. No member counts as
 /// unreachable until polling has run for this long.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(6);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Tracks the progress of a requested unsafe recovery, and how complete the other members' logs are.
-pub(crate) struct UnsafeRecovery {
+pub(crate) struct UnsafeRecoveryTracker {
     identity: Identity,
     disk: Arc<dyn Disk>,
     state: Mutex<State>,
@@ -29,7 +29,7 @@ pub(crate) struct UnsafeRecovery {
 pub(crate) struct State {
     pub(crate) polling_since: Option<Duration>,
     /// The monotonic time of each member's last response, and the log ends that it reported, by member ID.
-    pub(crate) answers: BTreeMap<u64, (Duration, Vec<LogEnd>)>,
+    pub(crate) last_responses: BTreeMap<u64, (Duration, Vec<LogEnd>)>,
     pub(crate) request: RecoveryRequest,
 }
 
@@ -42,7 +42,7 @@ pub(crate) enum RecoveryRequest {
     Persisted,
 }
 
-impl UnsafeRecovery {
+impl UnsafeRecoveryTracker {
     pub(crate) fn new(identity: Identity, disk: Arc<dyn Disk>) -> Self {
         Self { identity, disk, state: Mutex::default() }
     }
@@ -63,14 +63,15 @@ impl UnsafeRecovery {
     }
 
     /// Returns whether the members have been polled for long enough to tell which of them are unreachable.
-    pub(crate) fn knows_reachable_members(&self, now: Duration) -> bool {
-        self.state().polling_since.is_some_and(|since| now.saturating_sub(since) >= UNREACHABLE_AFTER)
+    pub(crate) fn is_reachability_known(&self, now: Duration) -> bool {
+        self.state().polling_since.is_some_and(|since| now.saturating_sub(since) >= UNREACHABLE_TIMEOUT)
     }
 
     /// Returns the members that responded recently, with the end of each of their logs.
     pub(crate) fn reachable_members(&self, now: Duration) -> BTreeMap<u64, Vec<LogEnd>> {
         let state = self.state();
-        let recent = state.answers.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < UNREACHABLE_AFTER);
+        let recent =
+            state.last_responses.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < UNREACHABLE_TIMEOUT);
         recent.map(|(id, (_, ends))| (*id, ends.clone())).collect()
     }
 

@@ -21,7 +21,7 @@ use tokio::time;
 
 use crate::{
     group::Group,
-    node::{Announced, Node},
+    node::{AnnouncedNode, Node},
     placement,
     types::PeerNode,
 };
@@ -39,11 +39,11 @@ const VOTER_CHANGE_DEBOUNCE: Duration = Duration::from_millis(1_200);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Minimum time that a node leads a group before it transfers the leadership to the preferred leader.
-const MIN_LEADERSHIP: Duration = Duration::from_secs(5);
+const MIN_LEADERSHIP_DURATION: Duration = Duration::from_secs(5);
 
 /// A single change to a Raft group's membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum RebalanceStep {
     /// Completes a joint-consensus membership change that an earlier leader started.
     LeaveJointConfig(BTreeSet<u64>),
     AddLearner(u64, PeerNode),
@@ -61,13 +61,13 @@ pub struct GroupView {
     pub me: u64,
     pub group: u16,
     /// The number of node failures to tolerate, or `None` until this node has read that setting from the log.
-    pub tolerate: Option<u16>,
+    pub tolerated_failures: Option<u16>,
     /// The group's voter sets: two during a joint-consensus membership change, otherwise one.
     pub joint_config: Vec<BTreeSet<u64>>,
     pub nodes: BTreeMap<u64, PeerNode>,
     /// The members that should be in the group. These are the room's members and, for the directory shard,
     /// the nodes that are waiting to join.
-    pub members: BTreeMap<u64, PeerNode>,
+    pub desired_members: BTreeMap<u64, PeerNode>,
     /// The IDs of the members that belong to any other group. Only filled in for the directory shard.
     pub in_other_groups: BTreeSet<u64>,
     /// The IDs of the members that have replicated nearly all of the log.
@@ -77,12 +77,12 @@ pub struct GroupView {
     /// The IDs of the members that may be serving clients.
     pub serving: BTreeSet<u64>,
     /// Whether this node has been the leader for at least `MIN_LEADERSHIP_DURATION`.
-    pub has_led_long: bool,
+    pub has_led_long_enough: bool,
     /// Whether this node's disk is full or stalled.
     pub disk_unhealthy: bool,
     /// The voters that were chosen to store this shard's message history. `None` if every member stores all
     /// history.
-    pub placed: Option<BTreeSet<u64>>,
+    pub history_placement: Option<BTreeSet<u64>>,
 }
 
 impl GroupView {
@@ -92,8 +92,8 @@ impl GroupView {
 
     /// Returns the voter set that should replace `voters`, or `None` if no change is needed.
     fn target_voters(&self, voters: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
-        let stays = |id: &u64| self.members.get(id).is_some_and(|node| !node.leaving);
-        if let Some(placed) = self.placed.as_ref().filter(|_| self.tolerate.is_some()) {
+        let stays = |id: &u64| self.desired_members.get(id).is_some_and(|node| !node.leaving);
+        if let Some(placed) = self.history_placement.as_ref().filter(|_| self.tolerated_failures.is_some()) {
             // Removing a dead member does not wait until a replacement has copied the history: its node may
             // return with an empty disk, and can only join after the removal. With one voter fewer, a quorum
             // still has as many disks as before.
@@ -104,7 +104,7 @@ impl GroupView {
             let target = if can_drop_dead_voter { &remaining } else { placed };
             return (!target.is_empty() && target != voters).then(|| target.clone());
         }
-        let tolerate = match self.tolerate {
+        let tolerate = match self.tolerated_failures {
             Some(tolerate) => tolerate,
             // Until the setting is known, only replace leaving voters, and keep the number of voters.
             None if voters.iter().all(stays) => return None,
@@ -113,43 +113,47 @@ impl GroupView {
         let full = placement::full_voter_count(tolerate);
         // If the room tolerates fewer failures than before, unreachable voters are demoted first. Otherwise
         // they remain voters, because most of them come back soon.
-        let shrinks = voters.len() > full && self.members.keys().filter(|id| stays(id)).count() >= full;
+        let shrinks =
+            voters.len() > full && self.desired_members.keys().filter(|id| stays(id)).count() >= full;
         let may_vote: BTreeMap<_, _> = self
-            .members
+            .desired_members
             .iter()
             .filter(|(id, _)| self.is_reachable(id) || (voters.contains(id) && !shrinks))
             .map(|(id, node)| (*id, node.clone()))
             .collect();
-        let target: BTreeSet<_> = placement::voters(self.group, tolerate, &may_vote).into_iter().collect();
+        let target: BTreeSet<_> =
+            placement::choose_voters(self.group, tolerate, &may_vote).into_iter().collect();
         let is_short = shrinks && target.len() < full;
         (!target.is_empty() && target != *voters && !is_short).then_some(target)
     }
 }
 
 /// Returns the next rebalancing step for a group, or `None` if there is nothing to do at the moment.
-pub fn next_step(view: &GroupView) -> Option<Step> {
+pub fn next_step(view: &GroupView) -> Option<RebalanceStep> {
     let is_reachable = |id: &u64| view.is_reachable(id);
     if view.disk_unhealthy && view.joint_config.iter().flatten().any(|id| *id != view.me && is_reachable(id))
     {
-        return Some(Step::TransferToAnyVoter);
+        return Some(RebalanceStep::TransferToAnyVoter);
     }
     let [voters] = &view.joint_config[..] else {
-        return view.joint_config.last().cloned().map(Step::LeaveJointConfig);
+        return view.joint_config.last().cloned().map(RebalanceStep::LeaveJointConfig);
     };
     // A leaving member stays in the group until its clients have moved away. It still has to deliver entries
     // to them, and to learn that it is no longer a voter. If it was removed while it was unreachable, it is
     // added again.
     let should_be_member = |id: &u64, node: &PeerNode| !node.leaving || view.serving.contains(id);
-    if let Some((id, node)) =
-        view.members.iter().find(|(id, node)| !view.nodes.contains_key(id) && should_be_member(id, node))
+    if let Some((id, node)) = view
+        .desired_members
+        .iter()
+        .find(|(id, node)| !view.nodes.contains_key(id) && should_be_member(id, node))
     {
-        return Some(Step::AddLearner(*id, node.clone()));
+        return Some(RebalanceStep::AddLearner(*id, node.clone()));
     }
     let differs = |(id, node): &(&u64, &PeerNode)| view.nodes.get(id).is_some_and(|present| present != *node);
     let changed_nodes: BTreeMap<_, _> =
-        view.members.iter().filter(differs).map(|(id, node)| (*id, node.clone())).collect();
+        view.desired_members.iter().filter(differs).map(|(id, node)| (*id, node.clone())).collect();
     if !changed_nodes.is_empty() {
-        return Some(Step::UpdateNodes(changed_nodes));
+        return Some(RebalanceStep::UpdateNodes(changed_nodes));
     }
     if let Some(target_voters) = view.target_voters(voters) {
         // Do not switch to voters without a reachable quorum: the change would block, and so would the group.
@@ -160,28 +164,28 @@ pub fn next_step(view: &GroupView) -> Option<Step> {
         if !target_voters.contains(&view.me) {
             // The leader does not demote itself. A member of both voter sets takes over and makes the change.
             if let Some(to) = target_voters.intersection(voters).find(|id| ready && is_reachable(id)) {
-                return Some(Step::TransferLeadership(*to));
+                return Some(RebalanceStep::TransferLeadership(*to));
             }
             // No old voter remains, so first add the new voters alongside this leader.
             let mut with_leader = target_voters.clone();
             with_leader.insert(view.me);
-            return (ready && with_leader != *voters).then_some(Step::ChangeVoters(with_leader));
+            return (ready && with_leader != *voters).then_some(RebalanceStep::ChangeVoters(with_leader));
         }
         if ready {
-            return Some(Step::ChangeVoters(target_voters));
+            return Some(RebalanceStep::ChangeVoters(target_voters));
         }
     }
-    let should_be_removed = |id: &&u64| match view.members.get(id) {
+    let should_be_removed = |id: &&u64| match view.desired_members.get(id) {
         None => true,
         // The directory shard removes a member last, so that all other groups can see that it is leaving.
         Some(node) => !should_be_member(id, node) && (view.group != 0 || !view.in_other_groups.contains(id)),
     };
     if let Some(id) = view.nodes.keys().filter(|id| !voters.contains(id)).find(should_be_removed) {
-        return Some(Step::RemoveLearner(*id));
+        return Some(RebalanceStep::RemoveLearner(*id));
     }
     let leader = placement::preferred_leader(view.group, voters)?;
-    (leader != view.me && view.has_led_long && is_reachable(&leader))
-        .then_some(Step::TransferLeadership(leader))
+    (leader != view.me && view.has_led_long_enough && is_reachable(&leader))
+        .then_some(RebalanceStep::TransferLeadership(leader))
 }
 
 /// Rebalances the voters of the groups that this node leads, until the node shuts down. The groups are
@@ -194,44 +198,49 @@ pub async fn rebalance_voters(node: Arc<Node>) {
 /// Periodically checks for failed members while this node leads the directory shard.
 async fn run_failure_detector(node: &Node) {
     while !node.is_shutting_down() {
-        node.timer.every(FAILURE_DETECTION_INTERVAL).await;
-        if node.directory().leads(node.me.0) {
+        node.timer.sleep_aligned(FAILURE_DETECTION_INTERVAL).await;
+        if node.directory().is_confirmed_leader(node.me.0) {
             node.failure_detector().evaluate(node.now());
         } else {
             // Only the leader needs the announcements. Nodes announce themselves again to the new leader,
             // which knows their current state.
-            node.announced().clear();
+            node.announced_nodes().clear();
         }
     }
 }
 
 async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
     let mut led_since = None;
-    let mut pending_change: Option<(Step, Duration)> = None;
+    let mut pending_change: Option<(RebalanceStep, Duration)> = None;
     while !node.is_shutting_down() {
-        node.timer.every(CHECK_INTERVAL).await;
-        if !group.leads(node.me.0) || node.unsafe_recovery.is_requested() {
+        node.timer.sleep_aligned(CHECK_INTERVAL).await;
+        if !group.is_confirmed_leader(node.me.0) || node.unsafe_recovery.is_requested() {
             led_since = None;
             pending_change = None;
-            node.stop_directing_history(shard);
+            node.clear_history_decision(shard);
             continue;
         }
         let since = *led_since.get_or_insert(node.now());
-        let has_led_long = node.now().saturating_sub(since) >= MIN_LEADERSHIP;
-        let view = view(node, shard, group, has_led_long);
+        let has_led_long = node.now().saturating_sub(since) >= MIN_LEADERSHIP_DURATION;
+        let view = build_group_view(node, shard, group, has_led_long);
         if let Some(voters) = view.joint_config.last().filter(|_| !shard.is_directory()) {
-            node.direct_history(shard, group, view.target_voters(voters).unwrap_or_else(|| voters.clone()));
+            node.update_history_decision(
+                shard,
+                group,
+                view.target_voters(voters).unwrap_or_else(|| voters.clone()),
+            );
         }
         let Some(step) = next_step(&view) else {
             pending_change = None;
             continue;
         };
-        if let Step::ChangeVoters(voters) = &step {
+        if let RebalanceStep::ChangeVoters(voters) = &step {
             let (_, since) = match pending_change.take() {
                 Some(before) if before.0 == step => pending_change.insert(before),
                 _ => pending_change.insert((step.clone(), node.now())),
             };
-            if node.now().saturating_sub(*since) < VOTER_CHANGE_DEBOUNCE || !node.have_history(shard, voters)
+            if node.now().saturating_sub(*since) < VOTER_CHANGE_DEBOUNCE
+                || !node.learners_have_history(shard, voters)
             {
                 continue;
             }
@@ -254,32 +263,32 @@ async fn rebalance_group(node: &Node, shard: ShardId, group: &Group) {
     }
 }
 
-async fn execute_step(node: &Node, shard: ShardId, group: &Group, step: Step) -> Result<(), String> {
+async fn execute_step(node: &Node, shard: ShardId, group: &Group, step: RebalanceStep) -> Result<(), String> {
     let raft = &group.raft;
     let change = match step {
-        Step::AddLearner(id, node) => {
+        RebalanceStep::AddLearner(id, node) => {
             return raft.add_learner(id, node, false).await.map(drop).map_err(|error| error.to_string());
         }
-        Step::TransferLeadership(to) => {
+        RebalanceStep::TransferLeadership(to) => {
             return node.transfer_leadership_to(shard, group, to).await;
         }
-        Step::TransferToAnyVoter => return node.transfer_to_any_voter(shard, group).await,
-        Step::LeaveJointConfig(voters) | Step::ChangeVoters(voters) => {
+        RebalanceStep::TransferToAnyVoter => return node.transfer_to_any_voter(shard, group).await,
+        RebalanceStep::LeaveJointConfig(voters) | RebalanceStep::ChangeVoters(voters) => {
             ChangeMembers::ReplaceAllVoters(voters)
         }
-        Step::UpdateNodes(nodes) => ChangeMembers::SetNodes(nodes),
-        Step::RemoveLearner(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
+        RebalanceStep::UpdateNodes(nodes) => ChangeMembers::SetNodes(nodes),
+        RebalanceStep::RemoveLearner(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
     };
     // A demoted voter remains a learner until it is removed.
     raft.change_membership(change, true).await.map(drop).map_err(|error| error.to_string())
 }
 
-fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> GroupView {
+fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> GroupView {
     let nodes = group.members();
     let members = if shard.is_directory() {
-        let mut announced = node.announced();
+        let mut announced = node.announced_nodes();
         // The leader sends no announcement, but its own address may have changed too.
-        let own = Announced { node: node.settings.node.clone(), was_member: true };
+        let own = AnnouncedNode { node: node.settings.node.clone(), was_member: true };
         announced.insert(node.me.0, own);
         directory_members(&nodes, &mut announced)
     } else {
@@ -294,16 +303,16 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
     GroupView {
         me: node.me.0,
         group: shard.0,
-        tolerate: node.tolerated_failures(),
-        placed: joint_config.last().and_then(|voters| node.placed_voters(shard, voters)),
+        tolerated_failures: node.tolerated_failures(),
+        history_placement: joint_config.last().and_then(|voters| node.placed_voters(shard, voters)),
         joint_config,
         nodes,
-        members,
+        desired_members: members,
         in_other_groups,
-        caught_up: group.caught_up(node.me.0),
+        caught_up: group.caught_up_members(node.me.0),
         alive,
         serving: live_members.incarnations.into_keys().collect(),
-        has_led_long,
+        has_led_long_enough: has_led_long,
         disk_unhealthy: !node.is_disk_healthy(),
     }
 }
@@ -312,10 +321,10 @@ fn view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> Group
 /// addresses, plus the nodes that are waiting to join.
 fn directory_members(
     nodes: &BTreeMap<u64, PeerNode>,
-    announced: &mut BTreeMap<u64, Announced>,
+    announced: &mut BTreeMap<u64, AnnouncedNode>,
 ) -> BTreeMap<u64, PeerNode> {
     let mut members = nodes.clone();
-    for (id, Announced { node, was_member }) in announced {
+    for (id, AnnouncedNode { node, was_member }) in announced {
         let present = nodes.get(id);
         *was_member |= present.is_some();
         if present.is_some() || !*was_member {

@@ -36,7 +36,7 @@ pub enum Payload {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Append {
+pub struct AppendRequest {
     pub vote: Vote,
     pub previous: Option<LogId>,
     pub entries: Vec<(LogId, Payload)>,
@@ -44,7 +44,7 @@ pub struct Append {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AppendAnswer {
+pub enum AppendResponse {
     Success,
     /// Never sent by any version. It remains so that the following variants keep their encoded numbers.
     PartialSuccess(Option<LogId>),
@@ -61,14 +61,14 @@ pub struct VoteRequest {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct VoteAnswer {
+pub struct VoteResponse {
     pub vote: Vote,
     pub is_granted: bool,
     pub last: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Transfer {
+pub struct TransferLeaderRequest {
     pub from: Vote,
     pub to: u64,
     pub last: Option<LogId>,
@@ -102,7 +102,7 @@ impl From<LogId> for types::LogId {
     }
 }
 
-impl From<raft::AppendEntriesRequest<TypeConfig>> for Append {
+impl From<raft::AppendEntriesRequest<TypeConfig>> for AppendRequest {
     fn from(request: raft::AppendEntriesRequest<TypeConfig>) -> Self {
         let payload = |payload: types::Payload| match payload {
             EntryPayload::Blank => Payload::Blank,
@@ -125,10 +125,10 @@ impl From<raft::AppendEntriesRequest<TypeConfig>> for Append {
     }
 }
 
-impl TryFrom<Append> for raft::AppendEntriesRequest<TypeConfig> {
+impl TryFrom<AppendRequest> for raft::AppendEntriesRequest<TypeConfig> {
     type Error = String;
 
-    fn try_from(append: Append) -> Result<Self, String> {
+    fn try_from(append: AppendRequest) -> Result<Self, String> {
         let entry = |(id, payload): (LogId, Payload)| {
             let payload = match payload {
                 Payload::Blank => EntryPayload::Blank,
@@ -148,7 +148,7 @@ impl TryFrom<Append> for raft::AppendEntriesRequest<TypeConfig> {
     }
 }
 
-impl From<AppendResult<TypeConfig>> for AppendAnswer {
+impl From<AppendResult<TypeConfig>> for AppendResponse {
     fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(_) => Self::Success,
@@ -158,12 +158,12 @@ impl From<AppendResult<TypeConfig>> for AppendAnswer {
     }
 }
 
-impl AppendAnswer {
+impl AppendResponse {
     /// Converts the response to openraft's result for an append of the entries after `previous`, up to
     /// `last`.
     ///
     /// Returns `None` if the response is not valid for that append.
-    pub(crate) fn result(
+    pub(crate) fn into_append_result(
         self,
         previous: Option<types::LogId>,
         last: Option<types::LogId>,
@@ -189,7 +189,7 @@ impl VoteRequest {
     ///
     /// The wire format does not say which leader requested a transfer. A term has only one leader, so it is
     /// taken from `own_vote`.
-    pub(crate) fn for_voter(self, own_vote: Option<types::Vote>) -> raft::VoteRequest<TypeConfig> {
+    pub(crate) fn into_raft_request(self, own_vote: Option<types::Vote>) -> raft::VoteRequest<TypeConfig> {
         let has_asked =
             |own: &types::Vote| self.is_transfer && self.vote.term.checked_sub(1) == Some(own.leader_id.term);
         raft::VoteRequest {
@@ -200,7 +200,7 @@ impl VoteRequest {
     }
 }
 
-impl From<raft::VoteResponse<TypeConfig>> for VoteAnswer {
+impl From<raft::VoteResponse<TypeConfig>> for VoteResponse {
     fn from(response: raft::VoteResponse<TypeConfig>) -> Self {
         Self {
             vote: response.vote.into(),
@@ -210,8 +210,8 @@ impl From<raft::VoteResponse<TypeConfig>> for VoteAnswer {
     }
 }
 
-impl From<VoteAnswer> for raft::VoteResponse<TypeConfig> {
-    fn from(answer: VoteAnswer) -> Self {
+impl From<VoteResponse> for raft::VoteResponse<TypeConfig> {
+    fn from(answer: VoteResponse) -> Self {
         Self {
             vote: answer.vote.into(),
             vote_granted: answer.is_granted,
@@ -220,15 +220,15 @@ impl From<VoteAnswer> for raft::VoteResponse<TypeConfig> {
     }
 }
 
-impl From<raft::TransferLeaderRequest<TypeConfig>> for Transfer {
+impl From<raft::TransferLeaderRequest<TypeConfig>> for TransferLeaderRequest {
     fn from(request: raft::TransferLeaderRequest<TypeConfig>) -> Self {
         let last = request.last_log_id().copied().map(Into::into);
         Self { from: (*request.from_leader()).into(), to: *request.to_node_id(), last }
     }
 }
 
-impl From<Transfer> for raft::TransferLeaderRequest<TypeConfig> {
-    fn from(transfer: Transfer) -> Self {
+impl From<TransferLeaderRequest> for raft::TransferLeaderRequest<TypeConfig> {
+    fn from(transfer: TransferLeaderRequest) -> Self {
         Self::new(transfer.from.into(), transfer.to, transfer.last.map(Into::into))
     }
 }

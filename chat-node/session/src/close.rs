@@ -65,7 +65,7 @@ pub enum CloseReason {
     /// a password account.
     CredentialsRemoved,
     /// The session's account no longer satisfies the sign-in rules for users of the identity provider.
-    SignInEnded,
+    SignInExpired,
     /// The client signed in without an identity provider token, and its account does not satisfy the
     /// provider's sign-in rules.
     ProviderRequired,
@@ -136,7 +136,7 @@ impl CloseReason {
             Self::CredentialsRemoved => {
                 (SignedOut, "A way to sign in to your account was removed: sign in again")
             }
-            Self::SignInEnded => (Reconnect, "Your sign-in has ended: sign in with the identity provider"),
+            Self::SignInExpired => (Reconnect, "Your sign-in has ended: sign in with the identity provider"),
             Self::ProviderRequired => {
                 (Refused, "Sign in with the identity provider first, for example in the web client")
             }
@@ -162,7 +162,7 @@ mod tests {
             PingTimeout, SessionGone, AccountChanged, HttpRequest, UntrustedGateway(text()), InvalidWebIrc,
             PasswordRequired, AccountRequired, WrongPassword, Banned(text()), TooManySessions,
             ResumedElsewhere, SignedOut, PasswordChanged, CredentialsRemoved,
-            SignInEnded, ProviderRequired, AccountLocked, Hibernating,
+            SignInExpired, ProviderRequired, AccountLocked, Hibernating,
         ];
         for reason in all {
             let (code, text) = (u16::from(reason.code()), reason.text().to_lowercase());

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
     channels::{
-        ChannelShard, MAX_LEAD_MS,
-        history::{Newest, Part},
+        ChannelShard, MAX_TIMESTAMP_LEAD_MS,
+        history::{ConversationPart, LatestMessage},
     },
     directory::Account,
     ids::{AccountNumber, PersonId, Position, ShardId, UserId},
@@ -19,7 +19,7 @@ use crate::replicas::Replicas;
 
 /// A participant of a direct conversation, resolved to the current account if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Who<'a> {
+enum Participant<'a> {
     /// An account, identified by name because older feature levels have no account numbers.
     Account(&'a str),
     /// A guest, or an account whose name no longer exists.
@@ -30,12 +30,12 @@ enum Who<'a> {
 #[derive(Default)]
 pub(crate) struct DirectHistory<'a> {
     /// The stored parts of the conversation, each with the peer's ID in that part.
-    parts: Vec<(PersonId, Part<'a>)>,
+    parts: Vec<(PersonId, ConversationPart<'a>)>,
 }
 
 impl<'a> DirectHistory<'a> {
-    fn newest(&self) -> Option<(PersonId, Newest<'a>)> {
-        let newest = self.parts.iter().filter_map(|(peer, part)| Some((*peer, part.newest()?)));
+    fn newest(&self) -> Option<(PersonId, LatestMessage<'a>)> {
+        let newest = self.parts.iter().filter_map(|(peer, part)| Some((*peer, part.latest_message()?)));
         newest.max_by_key(|(_, newest)| newest.time_ms)
     }
 
@@ -48,7 +48,7 @@ impl<'a> DirectHistory<'a> {
         self.newest().map(|(peer, newest)| newest.nick_of(peer))
     }
 
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'a>> + '_ {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = ConversationPart<'a>> + '_ {
         self.parts.iter().map(|(_, part)| *part)
     }
 }
@@ -59,7 +59,7 @@ impl Replicas {
     pub(crate) fn direct_histories(&self, user: UserId) -> BTreeMap<String, (&str, DirectHistory<'_>)> {
         let mut listed: BTreeMap<String, (&str, DirectHistory<'_>)> = BTreeMap::new();
         for (who, history) in self.histories_by_person(user) {
-            let Some(nick) = self.listed_nick(who, &history) else { continue };
+            let Some(nick) = self.display_nick(who, &history) else { continue };
             let (_, all) = listed
                 .entry(Folded::new(nick).as_str().to_owned())
                 .or_insert((nick, DirectHistory::default()));
@@ -77,18 +77,20 @@ impl Replicas {
         user: UserId,
         nick: &str,
     ) -> Option<(&'a str, DirectHistory<'a>)> {
-        let holder = self.addressee(nick);
-        let current_owner = holder.map(|(holder, _)| self.who(PersonId::Guest(holder)));
+        let holder = self.recipient_by_nick(nick);
+        let current_owner = holder.map(|(holder, _)| self.resolve_participant(PersonId::Guest(holder)));
         let mut name = holder.map(|(_, holder)| &*holder.nick);
         let (mut found, mut by_earlier_nick) = (DirectHistory::default(), None);
         for (who, history) in self.histories_by_person(user) {
-            let account = if let Who::Account(name) = who { Some(name) } else { None };
-            let mut names = self.listed_nick(who, &history).into_iter().chain(account);
-            let named = names.find(|name| casemap::same(name, nick));
+            let account = if let Participant::Account(name) = who { Some(name) } else { None };
+            let mut names = self.display_nick(who, &history).into_iter().chain(account);
+            let named = names.find(|name| casemap::eq_ignore_case(name, nick));
             if named.is_some() || Some(who) == current_owner {
                 name = name.or(named);
                 found.parts.extend(history.parts);
-            } else if let Some(earlier) = history.last_nick().filter(|earlier| casemap::same(earlier, nick)) {
+            } else if let Some(earlier) =
+                history.last_nick().filter(|earlier| casemap::eq_ignore_case(earlier, nick))
+            {
                 by_earlier_nick = Some((earlier, history));
             }
         }
@@ -97,34 +99,39 @@ impl Replicas {
 
     /// Returns the time of the latest direct message between two participants in any shard except `shard`.
     ///
-    /// Only times within `MAX_LEAD_MS` of `now_ms` count, since only those can be ahead of the clock of
+    /// Only times within `MAX_TIMESTAMP_LEAD_MS` of `now_ms` count, since only those can be ahead of the clock of
     /// `shard`. Returns 0 if there is no such message.
-    pub(crate) fn follows_ms(&self, (one, other): (PersonId, PersonId), shard: ShardId, now_ms: u64) -> u64 {
+    pub(crate) fn latest_time_in_other_shards_ms(
+        &self,
+        (one, other): (PersonId, PersonId),
+        shard: ShardId,
+        now_ms: u64,
+    ) -> u64 {
         let others = self.channels().iter().filter(|found| found.shard() != shard);
-        let newest = others.filter_map(|found| found.history_between(one, other).newest());
+        let newest = others.filter_map(|found| found.history_between(one, other).latest_message());
         let times = newest.map(|newest| newest.time_ms);
-        times.filter(|time_ms| time_ms.abs_diff(now_ms) <= MAX_LEAD_MS).max().unwrap_or(0)
+        times.filter(|time_ms| time_ms.abs_diff(now_ms) <= MAX_TIMESTAMP_LEAD_MS).max().unwrap_or(0)
     }
 
     /// Returns the connected users who can read the direct messages of an account or guest.
     pub(crate) fn users_of_person(&self, person: PersonId) -> Vec<UserId> {
-        match self.who(person) {
-            Who::Account(name) => self.directory().users_of_account(name),
-            Who::Other(person) => person.guest().into_iter().collect(),
+        match self.resolve_participant(person) {
+            Participant::Account(name) => self.directory().users_of_account(name),
+            Participant::Other(person) => person.guest().into_iter().collect(),
         }
     }
 
     /// Returns whether `person` (a message's author or recipient) is the same account or guest as `user`.
-    pub(crate) fn is_person_of(&self, user: UserId, person: PersonId) -> bool {
-        self.who(person) == self.who(PersonId::Guest(user))
+    pub(crate) fn is_same_person(&self, user: UserId, person: PersonId) -> bool {
+        self.resolve_participant(person) == self.resolve_participant(PersonId::Guest(user))
     }
 
     /// Returns the account that `person` belongs to, or `None` for a guest who has not signed in.
     pub(crate) fn account_of_person(&self, person: PersonId) -> Option<AccountNumber> {
-        match self.who(person) {
-            Who::Account(name) => self.directory().account_number(name),
-            Who::Other(PersonId::Account(number)) => Some(number),
-            Who::Other(PersonId::Guest(_)) => None,
+        match self.resolve_participant(person) {
+            Participant::Account(name) => self.directory().account_number(name),
+            Participant::Other(PersonId::Account(number)) => Some(number),
+            Participant::Other(PersonId::Guest(_)) => None,
         }
     }
 
@@ -137,29 +144,30 @@ impl Replicas {
         own.any(|own| self.channels().iter().any(|shard| shard.history_between(own, guest).has_author(own)))
     }
 
-    fn histories_by_person(&self, user: UserId) -> BTreeMap<Who<'_>, DirectHistory<'_>> {
-        let own = self.who(PersonId::Guest(user));
-        let ids = self.ids_of(user);
-        let mut histories: BTreeMap<Who<'_>, DirectHistory<'_>> = BTreeMap::new();
+    fn histories_by_person(&self, user: UserId) -> BTreeMap<Participant<'_>, DirectHistory<'_>> {
+        let own = self.resolve_participant(PersonId::Guest(user));
+        let ids = self.person_ids_of(user);
+        let mut histories: BTreeMap<Participant<'_>, DirectHistory<'_>> = BTreeMap::new();
         for shard in self.channels() {
             for id in &ids {
                 for part in shard.direct_conversations(*id) {
-                    let peer = self.who(part.peer);
-                    let messages = match part.early_user.map(|user| self.home_shard(user)) {
+                    let peer = self.resolve_participant(part.peer);
+                    let messages = match part.legacy_user.map(|user| self.home_shard(user)) {
                         // The user's home shard has copies of sent messages. Skip those, and keep only the
                         // uncopied rest.
                         Some(home) if home != shard.shard() => {
                             if part.messages.source() != shard.shard() {
                                 continue;
                             }
-                            let copied = shard.position_of(self.shard(home).copied(shard.shard()));
+                            let copied =
+                                shard.resolve_copy_cursor(self.shard(home).copy_cursor(shard.shard()));
                             part.messages.since(Position(copied.0 + 1))
                         }
                         _ => part.messages,
                     };
                     // A conversation with oneself is found from both sides. Count it only once.
                     let is_repeated = peer == own && part.peer < *id;
-                    if !is_repeated && messages.newest().is_some() {
+                    if !is_repeated && messages.latest_message().is_some() {
                         histories.entry(peer).or_default().parts.push((part.peer, messages));
                     }
                 }
@@ -170,7 +178,7 @@ impl Replicas {
 
     /// Returns all IDs under which the messages of `user` may be stored, including guest IDs from before it
     /// signed in.
-    fn ids_of(&self, user: UserId) -> Vec<PersonId> {
+    fn person_ids_of(&self, user: UserId) -> Vec<PersonId> {
         let directory = self.directory();
         let Some(Account { name, .. }) = directory.account_of(user) else {
             return vec![PersonId::Guest(user)];
@@ -180,54 +188,62 @@ impl Replicas {
         let number = directory.account_number(name);
         if let Some(number) = number {
             users.extend(directory.closing_users_of(number));
-            users.extend(self.channels().iter().flat_map(|shard| shard.visits_of(number)));
+            users.extend(self.channels().iter().flat_map(|shard| shard.former_guests_of(number)));
         }
         users.sort_unstable();
         users.dedup();
-        let guests = users.into_iter().map(PersonId::Guest).filter(|id| self.who(*id) == Who::Account(name));
+        let guests = users
+            .into_iter()
+            .map(PersonId::Guest)
+            .filter(|id| self.resolve_participant(*id) == Participant::Account(name));
         guests.chain(number.map(PersonId::Account)).collect()
     }
 
-    fn who(&self, person: PersonId) -> Who<'_> {
+    fn resolve_participant(&self, person: PersonId) -> Participant<'_> {
         let directory = self.directory();
         let number = match person {
             PersonId::Account(number) => Some(number),
             PersonId::Guest(user) if directory.user(user).is_some() => {
                 return directory
                     .account_of(user)
-                    .map_or(Who::Other(person), |account| Who::Account(&account.name));
+                    .map_or(Participant::Other(person), |account| Participant::Account(&account.name));
             }
             PersonId::Guest(user) => {
-                let of_visit = |shard: &ChannelShard| shard.account_of_visit(user);
-                directory.account_of_closing(user).or_else(|| self.channels().iter().find_map(of_visit))
+                let of_visit = |shard: &ChannelShard| shard.account_of_former_guest(user);
+                directory.account_of_closing_user(user).or_else(|| self.channels().iter().find_map(of_visit))
             }
         };
         let account = match number {
             Some(number) => directory.account_by_number(number),
-            None => person.guest().and_then(|user| directory.account_of_former(user)),
+            None => person.guest().and_then(|user| directory.account_of_former_user(user)),
         };
-        account.map_or(Who::Other(number.map_or(person, PersonId::Account)), |account| {
-            Who::Account(&account.name)
+        account.map_or(Participant::Other(number.map_or(person, PersonId::Account)), |account| {
+            Participant::Account(&account.name)
         })
     }
 
     /// Returns the nick to show for a conversation's peer: the current nick, or else the last known one.
-    fn listed_nick<'a>(&'a self, who: Who<'a>, history: &DirectHistory<'a>) -> Option<&'a str> {
+    fn display_nick<'a>(&'a self, peer: Participant<'a>, history: &DirectHistory<'a>) -> Option<&'a str> {
         let directory = self.directory();
-        match who {
-            Who::Account(name) => {
+        match peer {
+            Participant::Account(name) => {
                 let users =
                     directory.users_of_account(name).into_iter().filter_map(|user| directory.user(user));
                 let nicks: Vec<&str> =
                     users.filter(|user| !user.is_mailbox()).map(|user| &*user.nick).collect();
-                nicks.iter().find(|nick| casemap::same(nick, name)).or(nicks.first()).copied().or(Some(name))
+                nicks
+                    .iter()
+                    .find(|nick| casemap::eq_ignore_case(nick, name))
+                    .or(nicks.first())
+                    .copied()
+                    .or(Some(name))
             }
-            Who::Other(PersonId::Guest(user)) => {
+            Participant::Other(PersonId::Guest(user)) => {
                 let present = directory.user(user).or_else(|| Some(&directory.closing_user(user)?.user));
                 let left_as = || self.channels().iter().find_map(|shard| shard.last_nick_of(user));
                 present.map(|user| &*user.nick).or_else(left_as).or_else(|| history.last_nick())
             }
-            Who::Other(PersonId::Account(_)) => history.last_nick(),
+            Participant::Other(PersonId::Account(_)) => history.last_nick(),
         }
     }
 }

@@ -50,15 +50,15 @@ mod worker;
 pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, SettingsRevision};
 pub use close::{CloseCode, CloseReason};
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
-pub use sign_in::rules::{SignInRules, Statement};
+pub use sign_in::rules::{SignInRules, UserAttribute};
 pub use types::{
     ClientInfo, ConnectionId, Counters, DeclaredModes, Framing, Now, Random, SessionConfig, StrictTransport,
 };
 pub use worker::{
     StopReason, Worker,
+    accept_queue::AcceptQueue,
     backlog::MemoryPressure,
-    history_job::{HistoryJob, ReadHistory, SearchJob, Searched},
-    newcomers::Newcomers,
-    passwords::{HashedPassword, PasswordJob, derived_salt, password_keys},
-    token_job::{Person, TokenJob, VerifiedToken},
+    history_job::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
+    passwords::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
+    token_job::{ProviderUser, TokenJob, VerifiedToken},
 };

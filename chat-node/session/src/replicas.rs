@@ -34,7 +34,7 @@ impl Replicas {
     }
 
     /// Starts applying a log entry. Call [`Self::apply`] for each of its proposals, then [`Self::end_entry`].
-    pub(crate) fn begin(&mut self, shard: ShardId, entry: &Arc<Entry>) {
+    pub(crate) fn begin_entry(&mut self, shard: ShardId, entry: &Arc<Entry>) {
         match shard {
             ShardId::DIRECTORY => self.directory.begin(entry),
             ShardId(n) => self.channels[usize::from(n) - 1].begin(entry),
@@ -48,7 +48,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn end(&mut self, shard: ShardId) {
+    pub(crate) fn end_entry(&mut self, shard: ShardId) {
         match shard {
             ShardId::DIRECTORY => self.directory.end(),
             ShardId(n) => self.channels[usize::from(n) - 1].end(),
@@ -76,7 +76,7 @@ impl Replicas {
     }
 
     /// Returns the number of channel shards.
-    fn shards(&self) -> u16 {
+    fn shard_count(&self) -> u16 {
         u16::try_from(self.channels.len()).expect("shards are numbered by u16")
     }
 
@@ -87,8 +87,8 @@ impl Replicas {
 
     /// Returns whether the feature level of every shard allows multiline messages, redactions, search and
     /// preferences.
-    pub(crate) fn has_rich_messages(&self) -> bool {
-        self.level().min(self.directory.level()) >= Message::RICH_SINCE
+    pub(crate) fn supports_rich_messages(&self) -> bool {
+        self.level().min(self.directory.level()) >= Message::RICH_MESSAGES_SINCE
     }
 
     pub(crate) fn position(&self, shard: ShardId) -> Position {
@@ -98,10 +98,10 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn unswept_ms(&self, shard: ShardId) -> u64 {
+    pub(crate) fn ms_since_forced_snapshot(&self, shard: ShardId) -> u64 {
         match shard {
-            ShardId::DIRECTORY => self.directory.unswept_ms(),
-            ShardId(_) => self.shard(shard).unswept_ms(),
+            ShardId::DIRECTORY => self.directory.ms_since_forced_snapshot(),
+            ShardId(_) => self.shard(shard).ms_since_forced_snapshot(),
         }
     }
 
@@ -137,16 +137,16 @@ impl Replicas {
 
     /// Returns the shard that stores the channel `name`. The name need not be case-folded.
     pub(crate) fn shard_of(&self, name: &str) -> ShardId {
-        channel_shard(Folded::new(name).as_str(), self.shards())
+        channel_shard(Folded::new(name).as_str(), self.shard_count())
     }
 
     pub(crate) fn channel(&self, name: &str) -> Option<ChannelRef> {
-        self.find_channel(name).map(ChannelRef::of)
+        self.find_channel(name).map(ChannelRef::new)
     }
 
     pub(crate) fn find_channel(&self, name: &str) -> Option<&Channel> {
         let name = casemap::fold(name);
-        self.shard(channel_shard(&name, self.shards())).channel_by_name(&name)
+        self.shard(channel_shard(&name, self.shard_count())).channel_by_name(&name)
     }
 
     /// Returns the IDs of the channels that `user` has joined.
@@ -157,24 +157,24 @@ impl Replicas {
     /// Returns the IDs and names of the channels that `user` has joined.
     pub(crate) fn joined_channels(&self, user: UserId) -> Vec<ChannelRef> {
         let found = self.channels_of(user).filter_map(|channel| self.shard(channel.shard).channel(channel));
-        found.map(ChannelRef::of).collect()
+        found.map(ChannelRef::new).collect()
     }
 
     /// Returns the shard that stores the user's direct messages.
     pub(crate) fn home_shard(&self, user: UserId) -> ShardId {
-        home_shard(user, self.shards())
+        home_shard(user, self.shard_count())
     }
 
     /// Returns the user with this nick, unless that user is quitting.
-    pub(crate) fn user_named(&self, nick: &str) -> Option<(UserId, &User)> {
+    pub(crate) fn user_by_nick(&self, nick: &str) -> Option<(UserId, &User)> {
         let id = self.directory.user_by_nick(Folded::new(nick).as_str())?;
         Some((id, self.directory.user(id)?))
     }
 
     /// Returns the user that receives messages sent to `nick`. For an offline account, this is its mailbox (a
     /// placeholder user).
-    pub(crate) fn addressee(&self, nick: &str) -> Option<(UserId, &User)> {
-        let id = self.directory.addressee(Folded::new(nick).as_str())?;
+    pub(crate) fn recipient_by_nick(&self, nick: &str) -> Option<(UserId, &User)> {
+        let id = self.directory.message_recipient(Folded::new(nick).as_str())?;
         Some((id, self.directory.user(id)?))
     }
 
@@ -197,7 +197,7 @@ pub(crate) struct ChannelRef {
 }
 
 impl ChannelRef {
-    pub(crate) fn of(channel: &Channel) -> Self {
+    pub(crate) fn new(channel: &Channel) -> Self {
         Self { id: channel.id, name: Arc::clone(&channel.name) }
     }
 }

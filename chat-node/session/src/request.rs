@@ -5,7 +5,7 @@ use chat_state::{command::Command, entry::Origin, ids::ShardId};
 use crate::{
     connection::{
         Connection,
-        pending::{Asker, Pending, PendingKind},
+        pending::{Pending, PendingKind, ReplyTarget},
     },
     types::{ConnectionId, Identity},
     worker::Worker,
@@ -24,17 +24,17 @@ pub(crate) struct Request<'w, Who = Identity> {
 }
 
 /// Marker for a [`Request`] whose client may not have a session yet.
-pub(crate) struct Anybody;
+pub(crate) struct Unidentified;
 
 impl Worker {
     /// Returns a context for sending unlabelled lines, which are not replies to a command.
-    pub(crate) fn to(&mut self, id: ConnectionId) -> Request<'_, Anybody> {
-        self.answer(Asker { id, label: None })
+    pub(crate) fn for_connection(&mut self, id: ConnectionId) -> Request<'_, Unidentified> {
+        self.reply_to(ReplyTarget { id, label: None })
     }
 
     /// Returns a context for replying to a command, with the command's label.
-    pub(crate) fn answer(&mut self, Asker { id, label }: Asker) -> Request<'_, Anybody> {
-        Request { worker: self, id, identity: Anybody, label }
+    pub(crate) fn reply_to(&mut self, ReplyTarget { id, label }: ReplyTarget) -> Request<'_, Unidentified> {
+        Request { worker: self, id, identity: Unidentified, label }
     }
 }
 
@@ -53,7 +53,7 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Returns this request with the client's `identity` attached.
-    pub(crate) fn of<Known>(&mut self, identity: Known) -> Request<'_, Known> {
+    pub(crate) fn with_identity<Known>(&mut self, identity: Known) -> Request<'_, Known> {
         Request { worker: self.worker, id: self.id, identity, label: self.label }
     }
 }

@@ -20,8 +20,10 @@ impl Service {
     }
 
     /// Returns the service that a message target refers to. Accepts both `nick` and `nick@server`.
-    pub(crate) fn named(target: &str) -> Option<Self> {
+    pub(crate) fn from_target(target: &str) -> Option<Self> {
         let nick = target.split_once('@').map_or(target, |(nick, _)| nick);
-        [Self::NickServ, Self::ChanServ].into_iter().find(|service| casemap::same(service.name(), nick))
+        [Self::NickServ, Self::ChanServ]
+            .into_iter()
+            .find(|service| casemap::eq_ignore_case(service.name(), nick))
     }
 }

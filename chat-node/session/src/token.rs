@@ -24,7 +24,7 @@ impl Token {
     }
 
     /// Generates a sign-in token of the form `<account>:<random>`.
-    pub(crate) fn of_account(account: &str, random: &mut dyn Random) -> Self {
+    pub(crate) fn for_account(account: &str, random: &mut dyn Random) -> Self {
         Self(format!("{account}:{}", Self::new(random).0))
     }
 
@@ -43,6 +43,6 @@ pub(crate) fn hash(token: &str) -> TokenHash {
 }
 
 /// Returns the unverified account name at the start of a sign-in token, or an empty string if there is none.
-pub(crate) fn account(token: &str) -> &str {
+pub(crate) fn account_name(token: &str) -> &str {
     token.split_once(':').map_or("", |(account, _)| account)
 }

@@ -163,7 +163,7 @@ pub(crate) struct Identity {
 
 /// Whether a client's line was handled or must be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
+pub(crate) enum LineOutcome {
     Done,
     /// The line cannot be handled yet, and must be retried later.
     Wait,

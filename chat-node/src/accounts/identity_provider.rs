@@ -14,10 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chat_session::{Person, TokenJob};
-use contract::{config, sign_in_rules::may_be_address};
+use chat_session::{ProviderUser, TokenJob};
+use contract::{config, sign_in_rules::may_contain_email};
 
-use self::{policy::Policy, provider::Provider};
+use self::{policy::Policy, provider::ProviderMetadata};
 use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
 
 mod claims;
@@ -33,14 +33,15 @@ mod user_info;
 
 /// Maximum age of the cached signing keys. Older keys are fetched again, since the provider may have revoked
 /// them.
-const MAX_AGE: Duration = Duration::from_secs(3600);
+const MAX_KEY_CACHE_AGE: Duration = Duration::from_secs(3600);
 /// Minimum interval between fetches of the signing keys. Any client can trigger a fetch by sending a token
 /// with an unknown key ID.
-const MIN_INTERVAL: Duration = Duration::from_secs(10);
+const MIN_KEY_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of threads that verify tokens. A verification may block on the UserInfo endpoint.
-const THREADS: usize = 4;
+const VERIFIER_THREAD_COUNT: usize = 4;
 
-const NO_ANSWER: &str = "The identity provider does not answer at the moment, please try again in a minute";
+const PROVIDER_UNAVAILABLE_MESSAGE: &str =
+    "The identity provider does not answer at the moment, please try again in a minute";
 
 /// A handle to the thread pool that verifies tokens. The threads exit when the last handle is dropped.
 #[derive(Clone)]
@@ -52,14 +53,14 @@ impl TokenVerifier {
         let Some(provider) = provider else { return Ok(Self(None)) };
         let (sender, jobs) = mpsc::channel::<(TokenJob, ReplyTo)>();
         let jobs = Arc::new(Mutex::new(jobs));
-        for _ in 0..THREADS {
+        for _ in 0..VERIFIER_THREAD_COUNT {
             let (provider, jobs) = (Arc::clone(&provider), Arc::clone(&jobs));
             thread::Builder::new().name("identity-provider".into()).spawn(move || {
                 // Fetch the keys early, so that a configuration error is logged before the first sign-in.
-                let _ = provider.known(None);
+                let _ = provider.metadata(None);
                 let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
                 while let Ok((job, reply_to)) = next() {
-                    let person = provider.person(job.token());
+                    let person = provider.authenticate(job.token());
                     // Sending fails only if the worker has stopped, and then the result is not needed.
                     let _ = reply_to.commands.send(WorkerCommand::TokenVerified(job.finish(person)));
                     reply_to.worker_waker.notify();
@@ -82,34 +83,30 @@ pub(crate) struct IdentityProvider {
     /// may be stale here.
     config: config::IdentityProvider,
     policy: Mutex<Arc<Policy>>,
-    fetched: Mutex<Fetched>,
+    cache: Mutex<MetadataCache>,
 }
 
 /// The cached signing keys and endpoints of the identity provider.
 #[derive(Default)]
-struct Fetched {
-    provider: Option<Arc<Provider>>,
+struct MetadataCache {
+    metadata: Option<Arc<ProviderMetadata>>,
     /// Time of the last fetch attempt, whether or not it succeeded.
-    tried_at: Option<Instant>,
+    last_attempt_at: Option<Instant>,
 }
 
 impl IdentityProvider {
     pub(crate) fn new(config: &config::NodeConfig) -> Option<Arc<Self>> {
         signatures::install();
-        let policy = Arc::new(Policy::of(config)?);
-        warn_of_strangers(&policy.config);
-        Some(Arc::new(Self {
-            config: policy.config.clone(),
-            policy: policy.into(),
-            fetched: Mutex::default(),
-        }))
+        let policy = Arc::new(Policy::from_config(config)?);
+        warn_if_sign_in_unrestricted(&policy.config);
+        Some(Arc::new(Self { config: policy.config.clone(), policy: policy.into(), cache: Mutex::default() }))
     }
 
     /// Applies a reloaded configuration. Settings that require a restart must be unchanged.
     pub(crate) fn reconfigure(&self, config: &config::NodeConfig) {
-        let Some(policy) = Policy::of(config) else { return };
+        let Some(policy) = Policy::from_config(config) else { return };
         if policy.config.allow != self.policy().config.allow {
-            warn_of_strangers(&policy.config);
+            warn_if_sign_in_unrestricted(&policy.config);
         }
         *self.policy.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(policy);
     }
@@ -121,33 +118,34 @@ impl IdentityProvider {
     /// Verifies an ID token and returns the authenticated user. An error is a message for the client.
     ///
     /// `tokens` is the ID token, optionally followed by an access token.
-    fn person(&self, tokens: &str) -> Result<Person, String> {
-        let (token, access_token) = user_info::split(tokens);
+    fn authenticate(&self, tokens: &str) -> Result<ProviderUser, String> {
+        let (token, access_token) = user_info::split_tokens(tokens);
         let key_id = token::key_id(token)?;
-        let provider = self.known(key_id.as_deref()).ok_or(NO_ANSWER)?;
+        let provider = self.metadata(key_id.as_deref()).ok_or(PROVIDER_UNAVAILABLE_MESSAGE)?;
         let mut claims = token::verify(token, &provider.keys, &self.config)?;
         if let Some(access_token) = access_token {
-            user_info::complete(&mut claims, &provider, access_token)?;
+            user_info::fetch_and_merge(&mut claims, &provider, access_token)?;
         }
-        Ok(self.policy().person(&claims))
+        Ok(self.policy().map_to_user(&claims))
     }
 
     /// Returns the provider's signing keys and endpoints, or `None` if they have never been fetched
     /// successfully.
     ///
     /// Refreshes the cache first if it has expired or does not contain `key_id`. Refreshes are rate-limited.
-    fn known(&self, key_id: Option<&str>) -> Option<Arc<Provider>> {
-        let mut cache = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
-        let age = cache.tried_at.map(|at| at.elapsed());
-        let is_current = cache.provider.as_ref().is_some_and(|provider| {
-            age.is_some_and(|age| age < MAX_AGE) && key_id.is_none_or(|id| provider.keys.find(id).is_some())
+    fn metadata(&self, key_id: Option<&str>) -> Option<Arc<ProviderMetadata>> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let age = cache.last_attempt_at.map(|at| at.elapsed());
+        let is_current = cache.metadata.as_ref().is_some_and(|provider| {
+            age.is_some_and(|age| age < MAX_KEY_CACHE_AGE)
+                && key_id.is_none_or(|id| provider.keys.find(id).is_some())
         });
-        if !is_current && age.is_none_or(|age| age >= MIN_INTERVAL) {
-            cache.tried_at = Some(Instant::now());
-            match Provider::fetch(&self.config) {
+        if !is_current && age.is_none_or(|age| age >= MIN_KEY_FETCH_INTERVAL) {
+            cache.last_attempt_at = Some(Instant::now());
+            match ProviderMetadata::fetch(&self.config) {
                 Ok(provider) if provider.keys.keys.is_empty() => {
                     tracing::warn!(issuer = self.config.issuer, "{}", token::NO_PUBLIC_KEY);
-                    cache.provider = Some(Arc::new(provider));
+                    cache.metadata = Some(Arc::new(provider));
                 }
                 Ok(provider) => {
                     tracing::info!(
@@ -155,7 +153,7 @@ impl IdentityProvider {
                         keys = provider.keys.keys.len(),
                         "read the keys of the identity provider"
                     );
-                    cache.provider = Some(Arc::new(provider));
+                    cache.metadata = Some(Arc::new(provider));
                 }
                 Err(error) => {
                     tracing::warn!(
@@ -166,12 +164,12 @@ impl IdentityProvider {
                 }
             }
         }
-        cache.provider.clone()
+        cache.metadata.clone()
     }
 }
 
-fn warn_of_strangers(config: &config::IdentityProvider) {
-    if !config.excludes_strangers() && may_be_address(&config.username_claim) {
+fn warn_if_sign_in_unrestricted(config: &config::IdentityProvider) {
+    if !config.restricts_sign_in() && may_contain_email(&config.username_claim) {
         tracing::warn!(
             issuer = config.issuer,
             "every user of the identity provider can sign in, so new accounts named after an email address are not \

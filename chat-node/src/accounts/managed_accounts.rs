@@ -14,7 +14,7 @@ use std::{
 };
 
 use chat_protocol::{Folded, name};
-use chat_session::{ManagedEntries, derived_salt, password_keys};
+use chat_session::{ManagedEntries, derive_password_keys, derive_salt};
 use chat_state::{
     command::{Credentials, Fingerprint, PasswordKeys},
     directory::Directory,
@@ -24,25 +24,25 @@ use contract::{
     status::{EntryProblem, ManagedAccountsStatus},
 };
 
-use crate::{accounts::password_text, worker::password_hasher::ITERATIONS};
+use crate::{accounts::scram_hash, worker::password_hasher::PBKDF2_ITERATIONS};
 
 /// Minimum interval between polls of the accounts directory.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval per account file. With thousands of files, this keeps polling at about 1 % of a CPU core.
-const POLL_TIME_PER_FILE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_PER_FILE: Duration = Duration::from_millis(1);
 /// How long a file change must be stable before it is applied. Editors truncate a file before they write it.
-const SETTLES_WITHIN: Duration = Duration::from_millis(200);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of invalid account files listed in the status and in log messages.
-const MAX_NAMED: usize = 20;
+const MAX_LISTED_PROBLEMS: usize = 20;
 const MAX_PASSWORD_BYTES: usize = 300;
 /// Maximum size of an account file.
 const MAX_FILE_BYTES: usize = 4096;
 /// Prefix of a line that contains a certificate's SHA-256 fingerprint.
-const CERTIFICATE: &str = "certificate:";
+const CERTIFICATE_PREFIX: &str = "certificate:";
 
 /// The reason why an account file cannot be used.
 #[derive(Clone, Debug, PartialEq)]
-enum Problem {
+enum AccountFileError {
     /// The file is empty or contains only whitespace. It is treated as if it did not exist.
     Blank,
     /// The file cannot be read or is invalid. Its account is left unchanged.
@@ -50,17 +50,18 @@ enum Problem {
 }
 
 /// The parsed account files by file name, or an error message if the directory cannot be read.
-type Files<T> = Result<BTreeMap<String, Result<T, Problem>>, String>;
+type AccountFiles<T> = Result<BTreeMap<String, Result<T, AccountFileError>>, String>;
 
 /// The result of one scan of the accounts directory. Holds `None` if no directory is configured.
-pub(crate) struct Reading(Option<Files<Credentials>>);
+pub(crate) struct AccountsScan(Option<AccountFiles<Credentials>>);
 
-impl Reading {
+impl AccountsScan {
     /// Returns the credentials by account name, or `None` if the accounts directory could not be read.
     pub(crate) fn entries(&self) -> Option<ManagedEntries> {
         // No directory is configured. An empty set locks the managed accounts of an earlier configuration.
         let Some(files) = &self.0 else { return Some(ManagedEntries::new()) };
-        let present = files.as_ref().ok()?.iter().filter(|(_, entry)| **entry != Err(Problem::Blank));
+        let present =
+            files.as_ref().ok()?.iter().filter(|(_, entry)| **entry != Err(AccountFileError::Blank));
         Some(present.map(|(name, entry)| (name.clone(), entry.clone().ok())).collect())
     }
 
@@ -73,7 +74,7 @@ impl Reading {
                 return;
             };
             status.unusable += 1;
-            if status.problems.len() < MAX_NAMED {
+            if status.problems.len() < MAX_LISTED_PROBLEMS {
                 status.problems.push(EntryProblem { entry: entry.to_owned(), problem });
             }
         };
@@ -87,7 +88,14 @@ impl Reading {
                             "its name has more than {max_nick_length} bytes: raise chat.limits.nickLength"
                         )
                     };
-                    add(name, entry.as_ref().err().map(Problem::text).or_else(|| is_too_long.then(too_long)));
+                    add(
+                        name,
+                        entry
+                            .as_ref()
+                            .err()
+                            .map(AccountFileError::message)
+                            .or_else(|| is_too_long.then(too_long)),
+                    );
                 }
             }
         }
@@ -97,8 +105,8 @@ impl Reading {
     }
 }
 
-impl Problem {
-    fn text(&self) -> String {
+impl AccountFileError {
+    fn message(&self) -> String {
         match self {
             Self::Blank => "it is blank, so its account is locked: write a password into it".to_owned(),
             Self::Unreadable(problem) => problem.clone(),
@@ -110,41 +118,44 @@ impl Problem {
 /// after every change.
 ///
 /// `network` is part of the salt, so that the same password hashes differently in different rooms.
-pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<mpsc::Receiver<Reading>> {
+pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<mpsc::Receiver<AccountsScan>> {
     let (sender, readings) = mpsc::channel();
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
         let Some(directory) = directory else {
-            let _ = sender.send(Reading(None));
+            let _ = sender.send(AccountsScan(None));
             return;
         };
         let mut applied = None;
         loop {
-            let found = read(&directory);
+            let found = read_account_files(&directory);
             if applied.as_ref() != Some(&found) {
-                thread::sleep(SETTLES_WITHIN);
-                if read(&directory) != found {
+                thread::sleep(DEBOUNCE_DELAY);
+                if read_account_files(&directory) != found {
                     continue;
                 }
-                let hash = |(name, entry): (&String, &Result<Vec<Secret>, Problem>)| {
-                    let entry = entry.as_ref().map(|lines| credentials(lines, salt(&network, name)));
-                    (name.clone(), entry.map_err(Problem::clone))
+                let hash = |(name, entry): (&String, &Result<Vec<CredentialLine>, AccountFileError>)| {
+                    let entry =
+                        entry.as_ref().map(|lines| build_credentials(lines, derive_salt(&network, name)));
+                    (name.clone(), entry.map_err(AccountFileError::clone))
                 };
                 let hashed =
                     found.as_ref().map(|files| files.iter().map(hash).collect()).map_err(String::clone);
-                if sender.send(Reading(Some(hashed))).is_err() {
+                if sender.send(AccountsScan(Some(hashed))).is_err() {
                     return;
                 }
-                log(&directory, &found);
+                log_scan(&directory, &found);
                 applied = Some(found);
             }
             let files = applied.iter().flatten().map(BTreeMap::len).sum::<usize>();
-            thread::sleep(POLL_INTERVAL.max(POLL_TIME_PER_FILE * u32::try_from(files).unwrap_or(u32::MAX)));
+            thread::sleep(
+                MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_FILE * u32::try_from(files).unwrap_or(u32::MAX)),
+            );
         }
     })?;
     Ok(readings)
 }
 
-fn log(directory: &Path, found: &Files<Vec<Secret>>) {
+fn log_scan(directory: &Path, found: &AccountFiles<Vec<CredentialLine>>) {
     let files = match found {
         Ok(files) => files,
         Err(error) => {
@@ -152,8 +163,8 @@ fn log(directory: &Path, found: &Files<Vec<Secret>>) {
             return tracing::warn!(%directory, error, "cannot read the managed accounts; keeping the previous ones");
         }
     };
-    let problems = files.iter().filter_map(|(entry, lines)| Some((entry, lines.as_ref().err()?.text())));
-    for (entry, problem) in problems.take(MAX_NAMED) {
+    let problems = files.iter().filter_map(|(entry, lines)| Some((entry, lines.as_ref().err()?.message())));
+    for (entry, problem) in problems.take(MAX_LISTED_PROBLEMS) {
         tracing::warn!(entry, problem, "a managed account's file is unusable");
     }
     let accounts = files.values().filter(|lines| lines.is_ok()).count();
@@ -164,27 +175,27 @@ fn log(directory: &Path, found: &Files<Vec<Secret>>) {
 ///
 /// The salt is deterministic, so an unchanged password has the same hash on every node and after every
 /// restart.
-fn salt(network: &str, account: &str) -> [u8; 16] {
-    derived_salt(format!("{network}\0{}", account.to_ascii_lowercase()).as_bytes())
+fn derive_salt(network: &str, account: &str) -> [u8; 16] {
+    derive_salt(format!("{network}\0{}", account.to_ascii_lowercase()).as_bytes())
 }
 
 /// A credential parsed from one line of an account file.
 #[derive(Clone, Debug, PartialEq)]
-enum Secret {
+enum CredentialLine {
     Password(String),
     Hash(PasswordKeys),
     Certificate(Fingerprint),
 }
 
-fn credentials(lines: &[Secret], salt: [u8; 16]) -> Credentials {
+fn build_credentials(lines: &[CredentialLine], salt: [u8; 16]) -> Credentials {
     let mut credentials = Credentials::default();
     for line in lines {
         match line {
-            Secret::Password(password) => {
-                credentials.password = Some(password_keys(password, salt, ITERATIONS));
+            CredentialLine::Password(password) => {
+                credentials.password = Some(derive_password_keys(password, salt, PBKDF2_ITERATIONS));
             }
-            Secret::Hash(keys) => credentials.password = Some(keys.clone()),
-            Secret::Certificate(certificate) => {
+            CredentialLine::Hash(keys) => credentials.password = Some(keys.clone()),
+            CredentialLine::Certificate(certificate) => {
                 credentials.certificates.insert(*certificate);
             }
         }
@@ -194,7 +205,7 @@ fn credentials(lines: &[Secret], salt: [u8; 16]) -> Credentials {
 
 /// Reads and parses all account files in `directory`. Skips dotfiles, which Kubernetes creates in mounted
 /// volumes.
-fn read(directory: &Path) -> Files<Vec<Secret>> {
+fn read_account_files(directory: &Path) -> AccountFiles<Vec<CredentialLine>> {
     let mut files = BTreeMap::new();
     let mut spellings: BTreeMap<Folded, Vec<String>> = BTreeMap::new();
     for entry in fs::read_dir(directory).map_err(|error| error.to_string())? {
@@ -202,7 +213,7 @@ fn read(directory: &Path) -> Files<Vec<Secret>> {
         let account = entry.file_name().to_string_lossy().into_owned();
         if !account.starts_with('.') {
             spellings.entry(Folded::new(&account)).or_default().push(account.clone());
-            let lines = read_entry(&account, &entry.path());
+            let lines = read_account_file(&account, &entry.path());
             files.insert(account, lines);
         }
     }
@@ -212,61 +223,62 @@ fn read(directory: &Path) -> Files<Vec<Secret>> {
             "{} are the same account, because names are case-insensitive: keep only one",
             names.join(" and ")
         );
-        files.extend(names.into_iter().map(|name| (name, Err(Problem::Unreadable(problem.clone())))));
+        files
+            .extend(names.into_iter().map(|name| (name, Err(AccountFileError::Unreadable(problem.clone())))));
     }
     Ok(files)
 }
 
-fn read_entry(account: &str, file: &Path) -> Result<Vec<Secret>, Problem> {
-    if !name::is_nick(account, usize::from(ChatLimits::MAX.nick_length)) {
+fn read_account_file(account: &str, file: &Path) -> Result<Vec<CredentialLine>, AccountFileError> {
+    if !name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length)) {
         let problem = "its name is not a nick: each account needs an entry of its own, with a name such as ann, and \
                        the password as its content";
-        return Err(Problem::Unreadable(problem.to_owned()));
+        return Err(AccountFileError::Unreadable(problem.to_owned()));
     }
     // Opening a FIFO would block forever.
     if !file.is_file() {
-        return Err(Problem::Unreadable("it is not a file".to_owned()));
+        return Err(AccountFileError::Unreadable("it is not a file".to_owned()));
     }
     let mut bytes = Vec::new();
     // Read more than the limit, because a UTF-16 file is larger than its decoded text.
     let read_limit = 4 * MAX_FILE_BYTES as u64;
     let read = File::open(file).and_then(|file| file.take(read_limit).read_to_end(&mut bytes));
-    read.map_err(|error| Problem::Unreadable(format!("it cannot be read: {error}")))?;
-    match parse(&bytes) {
-        Ok(lines) if lines.is_empty() => Err(Problem::Blank),
-        lines => lines.map_err(|problem| Problem::Unreadable(problem.to_owned())),
+    read.map_err(|error| AccountFileError::Unreadable(format!("it cannot be read: {error}")))?;
+    match parse_account_file(&bytes) {
+        Ok(lines) if lines.is_empty() => Err(AccountFileError::Blank),
+        lines => lines.map_err(|problem| AccountFileError::Unreadable(problem.to_owned())),
     }
 }
 
 /// Parses the contents of an account file. Error messages never include the contents.
-fn parse(bytes: &[u8]) -> Result<Vec<Secret>, &'static str> {
+fn parse_account_file(bytes: &[u8]) -> Result<Vec<CredentialLine>, &'static str> {
     let text = contract::text::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
     let text = text.ok_or("it must be text of at most 4096 bytes")?;
     let mut lines =
-        text.lines().filter(|line| !line.trim().is_empty()).map(secret).collect::<Result<Vec<_>, _>>()?;
+        text.lines().filter(|line| !line.trim().is_empty()).map(parse_line).collect::<Result<Vec<_>, _>>()?;
     lines.shrink_to_fit();
-    let passwords = lines.iter().filter(|line| !matches!(line, Secret::Certificate(_))).count();
+    let passwords = lines.iter().filter(|line| !matches!(line, CredentialLine::Certificate(_))).count();
     if passwords > 1 { Err("it has several lines with a password: keep one of them") } else { Ok(lines) }
 }
 
-fn secret(line: &str) -> Result<Secret, &'static str> {
-    if let Some(certificate) = line.strip_prefix(CERTIFICATE) {
+fn parse_line(line: &str) -> Result<CredentialLine, &'static str> {
+    if let Some(certificate) = line.strip_prefix(CERTIFICATE_PREFIX) {
         let problem = "a certificate must be given as its SHA-256 fingerprint: 64 hexadecimal digits after certificate:";
-        return fingerprint(certificate).map(Secret::Certificate).ok_or(problem);
+        return parse_fingerprint(certificate).map(CredentialLine::Certificate).ok_or(problem);
     }
-    if line.starts_with(password_text::PREFIX) {
+    if line.starts_with(scram_hash::PREFIX) {
         let problem = "its password hash is incomplete: generate it again with chat-node hash-password";
-        return password_text::parse(line).map(Secret::Hash).ok_or(problem);
+        return scram_hash::parse(line).map(CredentialLine::Hash).ok_or(problem);
     }
     if line.len() > MAX_PASSWORD_BYTES {
         return Err("its password has more than 300 bytes");
     }
-    Ok(Secret::Password(line.to_owned()))
+    Ok(CredentialLine::Password(line.to_owned()))
 }
 
 /// Parses a hexadecimal SHA-256 fingerprint. Ignores spaces, and the colons that
 /// `openssl x509 -fingerprint -sha256` prints.
-fn fingerprint(text: &str) -> Option<Fingerprint> {
+fn parse_fingerprint(text: &str) -> Option<Fingerprint> {
     let digits: Vec<u8> = text
         .chars()
         .filter(|char| !matches!(char, ':' | ' '))
@@ -289,10 +301,12 @@ mod tests {
         fs::write(data.join("ann"), "correct-horse\n").expect("written");
         std::os::unix::fs::symlink("..2026_12_23", dir.path().join("..data")).expect("linked");
         std::os::unix::fs::symlink("..data/ann", dir.path().join("ann")).expect("linked");
-        let expected =
-            BTreeMap::from([("ann".to_owned(), Ok(vec![Secret::Password("correct-horse".to_owned())]))]);
-        assert_eq!(read(dir.path()), Ok(expected));
-        assert!(read(&dir.path().join("missing")).is_err());
+        let expected = BTreeMap::from([(
+            "ann".to_owned(),
+            Ok(vec![CredentialLine::Password("correct-horse".to_owned())]),
+        )]);
+        assert_eq!(read_account_files(dir.path()), Ok(expected));
+        assert!(read_account_files(&dir.path().join("missing")).is_err());
     }
 
     #[test]
@@ -317,18 +331,21 @@ mod tests {
     fn an_account_has_a_password_or_certificates_or_both() {
         let hex = "AB".repeat(32);
         let colons = vec!["ab"; 32].join(":");
-        let certificate = Secret::Certificate(Fingerprint([0xab; 32]));
-        let hash = password_text::hash("correct-horse", [1; 16]);
-        let keys = password_keys("correct-horse", [1; 16], ITERATIONS);
+        let certificate = CredentialLine::Certificate(Fingerprint([0xab; 32]));
+        let hash = scram_hash::hash("correct-horse", [1; 16]);
+        let keys = derive_password_keys("correct-horse", [1; 16], PBKDF2_ITERATIONS);
         for (text, expected) in [
-            (format!("{CERTIFICATE}{hex}\r\n"), vec![certificate.clone()]),
-            (format!("secret\n{CERTIFICATE}{colons}"), vec![Secret::Password("secret".into()), certificate]),
-            (hash, vec![Secret::Hash(keys)]),
+            (format!("{CERTIFICATE_PREFIX}{hex}\r\n"), vec![certificate.clone()]),
+            (
+                format!("secret\n{CERTIFICATE_PREFIX}{colons}"),
+                vec![CredentialLine::Password("secret".into()), certificate],
+            ),
+            (hash, vec![CredentialLine::Hash(keys)]),
         ] {
-            assert_eq!(parse(text.as_bytes()), Ok(expected), "{text}");
+            assert_eq!(parse_account_file(text.as_bytes()), Ok(expected), "{text}");
         }
         for text in ["one\ntwo", "certificate:abcd", "SCRAM-SHA-256$4096:c2FsdA==$x:y", &"x".repeat(301)] {
-            assert!(parse(text.as_bytes()).is_err(), "{text}");
+            assert!(parse_account_file(text.as_bytes()).is_err(), "{text}");
         }
     }
 }

@@ -3,4 +3,4 @@
 
 pub(crate) mod identity_provider;
 pub(crate) mod managed_accounts;
-pub(crate) mod password_text;
+pub(crate) mod scram_hash;

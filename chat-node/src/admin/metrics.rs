@@ -4,10 +4,10 @@ use std::{fmt, sync::Arc, sync::atomic::Ordering};
 
 use chat_log::log::LogStatus;
 use contract::metrics::{
-    ACKNOWLEDGE_SECONDS, BUILD, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED, DELIVERIES,
-    EVENTS_READ, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
-    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, LATE_DELIVERIES, LEFT_EARLY, LOG_BYTES, MESSAGES, NEWCOMERS,
-    READ_ONLY, RESUMES_AFTER_LOSS, SHARD_POSITION, TURN_SECONDS,
+    ACKNOWLEDGE_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED,
+    DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
+    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, LATE_DELIVERIES, LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES,
+    QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
     collector::Collector,
@@ -18,8 +18,8 @@ use prometheus_client::{
 
 use crate::{
     admin::shared_state::SharedState,
-    listeners::admission::Refusal,
-    worker::stats::{BUCKETS, DurationHistogram, Totals},
+    listeners::admission::RejectReason,
+    worker::stats::{BUCKET_BOUNDS_SECONDS, DurationHistogram, Totals},
 };
 
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -28,7 +28,7 @@ pub(crate) fn registry(shared_state: Arc<SharedState>) -> Registry {
     let mut registry = Registry::default();
     let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
     let build = Info::new(vec![("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
-    registry.register(BUILD, "Version of the binary", build);
+    registry.register(BUILD_INFO, "Version of the binary", build);
     registry.register_collector(Box::new(NodeCollector(shared_state)));
     registry
 }
@@ -49,7 +49,7 @@ impl fmt::Debug for NodeCollector {
 
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let totals = self.0.totals();
+        let totals = self.0.total_worker_stats();
         let log = self.0.log.status();
 
         self.encode_connections(&mut encoder, &totals)?;
@@ -68,8 +68,8 @@ impl NodeCollector {
         let shared_state = &self.0;
         let counters = &totals.counters;
         let stats = || shared_state.worker_pool.workers().iter().map(|worker| &worker.stats);
-        let tcp: u32 = stats().map(|worker| worker.tcp.load(Ordering::Relaxed)).sum();
-        let websocket: u32 = stats().map(|worker| worker.websocket.load(Ordering::Relaxed)).sum();
+        let tcp: u32 = stats().map(|worker| worker.tcp_connections.load(Ordering::Relaxed)).sum();
+        let websocket: u32 = stats().map(|worker| worker.websocket_connections.load(Ordering::Relaxed)).sum();
 
         encode_family(
             encoder,
@@ -86,9 +86,9 @@ impl NodeCollector {
             ("timeout", counters.closed_timeout),
         ]
         .into_iter()
-        .chain(Refusal::ALL.map(|refusal| {
-            let closed_by_workers = if refusal == Refusal::NodeFull { counters.closed_full } else { 0 };
-            (refusal.label(), shared_state.admission.refused(refusal) + closed_by_workers)
+        .chain(RejectReason::ALL.map(|refusal| {
+            let closed_by_workers = if refusal == RejectReason::NodeFull { counters.closed_full } else { 0 };
+            (refusal.metric_label(), shared_state.admission.rejected_count(refusal) + closed_by_workers)
         }));
         encode_family(
             encoder,
@@ -139,8 +139,8 @@ impl NodeCollector {
         let shared_state = &self.0;
         let history = shared_state.state_summary().history;
         let segments = &shared_state.segments;
-        let stored = segments.shards().map(|shard| segments.catalog(shard).bytes()).sum();
-        let damaged = segments.shards().map(|shard| segments.damaged(shard).len() as u64).sum();
+        let stored = segments.shards().map(|shard| segments.catalog(shard).total_bytes()).sum();
+        let damaged = segments.shards().map(|shard| segments.damaged_chunks(shard).len() as u64).sum();
         for (name, help, value) in [
             (HISTORY_STORED_BYTES, "Size of this node's history segments on disk or in the store", stored),
             (HISTORY_DAMAGED_CHUNKS, "Chunks of history that this node cannot read", damaged),
@@ -163,17 +163,21 @@ impl NodeCollector {
         let counters = &totals.counters;
         encode_single(
             encoder,
-            (NEWCOMERS, "Connections queued for login", MetricType::Gauge),
-            &ConstGauge::new(i64::from(shared_state.worker_pool.newcomers())),
+            (QUEUED_REGISTRATIONS, "Connections queued for login", MetricType::Gauge),
+            &ConstGauge::new(i64::from(shared_state.worker_pool.queued_connection_count())),
         )?;
         encode_single(
             encoder,
-            (LEFT_EARLY, "Clients that disconnected before their session was opened", MetricType::Counter),
+            (
+                EARLY_DISCONNECTS,
+                "Clients that disconnected before their session was opened",
+                MetricType::Counter,
+            ),
             &ConstCounter::new(counters.left_early),
         )?;
         encode_single(
             encoder,
-            (EVENTS_READ, "Events read for clients that resumed", MetricType::Counter),
+            (RESUME_EVENTS_READ, "Events read for clients that resumed", MetricType::Counter),
             &ConstCounter::new(counters.events_read),
         )
     }
@@ -183,15 +187,15 @@ impl NodeCollector {
         let shared_state = &self.0;
         encode_histogram(
             encoder,
-            TURN_SECONDS,
+            LOOP_ITERATION_SECONDS,
             "Duration of one iteration of a worker's event loop, which serves all of its clients",
-            &totals.turns,
+            &totals.iteration_durations,
         )?;
         encode_histogram(
             encoder,
             ACKNOWLEDGE_SECONDS,
             "Time from receiving a message to its commit in the log",
-            &totals.acknowledge,
+            &totals.commit_latency,
         )?;
         encode_histogram(
             encoder,
@@ -220,7 +224,7 @@ impl NodeCollector {
         encode_single(
             encoder,
             (READ_ONLY, "1 while the node rejects writes", MetricType::Gauge),
-            &ConstGauge::new(i64::from(log.read_only.is_some() || shared_state.overload().is_some())),
+            &ConstGauge::new(i64::from(log.read_only.is_some() || shared_state.overload_reason().is_some())),
         )
     }
 
@@ -236,7 +240,7 @@ impl NodeCollector {
             ),
             "listener",
             shared_state.certificates.iter().map(|certificate| {
-                (certificate.listener().key().to_owned(), ConstGauge::new(certificate.not_after()))
+                (certificate.listener().config_key().to_owned(), ConstGauge::new(certificate.not_after()))
             }),
         )
     }
@@ -275,7 +279,7 @@ fn encode_histogram(
     help: &str,
     durations: &DurationHistogram,
 ) -> fmt::Result {
-    let bounds = BUCKETS.iter().copied().chain([f64::INFINITY]);
+    let bounds = BUCKET_BOUNDS_SECONDS.iter().copied().chain([f64::INFINITY]);
     let buckets: Vec<_> = bounds.zip(durations.counts).collect();
     let count = durations.counts.iter().sum();
     let mut encoder = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;

@@ -5,7 +5,7 @@
 //! reloads, and `control_api.rs` handles the operator's requests.
 
 pub(crate) mod control_api;
-pub(crate) mod flushes;
+pub(crate) mod measured_disk;
 pub(crate) mod metrics;
 pub(crate) mod shared_state;
 pub(crate) mod state_summary;
@@ -18,9 +18,11 @@ use std::{
 
 use bytes::Bytes;
 use contract::{
-    backup::{BACKUP, HISTORY},
-    process::MAY_CRASH_VARIABLE,
-    status::{CRASH, HIBERNATE, LIVEZ, METRICS, MOVE_CLIENTS, READYZ, STATUS},
+    backup::{BACKUP_PATH, HISTORY_PATH_PREFIX},
+    process::ALLOW_CRASH_VARIABLE,
+    status::{
+        CRASH_PATH, HIBERNATE_PATH, LIVEZ_PATH, METRICS_PATH, MOVE_CLIENTS_PATH, READYZ_PATH, STATUS_PATH,
+    },
 };
 use futures::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
@@ -41,7 +43,7 @@ use crate::{
         http::{self, Body},
         https,
         listen::AcceptBackoff,
-        refusal_sender::RefusalSender,
+        rejection_sender::RejectionSender,
     },
 };
 
@@ -50,14 +52,14 @@ use crate::{
 const MAX_CONNECTIONS: usize = 64;
 /// Minimum interval between warnings about rejected connections, so that a retrying client cannot flood the
 /// log.
-const LOG_EVERY: Duration = Duration::from_secs(60);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum interval between updates on a status watch stream.
 const WATCH_MAX_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between updates on a status watch stream.
 const WATCH_MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The exit code that a shell reports for SIGKILL.
-const KILLED: i32 = 137;
+const SIGKILL_EXIT_CODE: i32 = 137;
 
 /// The set of HTTP routes that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ pub(crate) enum Routes {
 
 /// Returns a 404 response that points to the correct port if `path` belongs to another port. Returns `None`
 /// otherwise, even for an unknown path.
-pub(crate) fn wrong_port(routes: Routes, path: &str) -> Option<Response<Body>> {
+pub(crate) fn wrong_port_response(routes: Routes, path: &str) -> Option<Response<Body>> {
     let is_control_route = path.starts_with("/v1/");
     let text = match routes {
         Routes::Probes if is_control_route => {
@@ -80,7 +82,7 @@ pub(crate) fn wrong_port(routes: Routes, path: &str) -> Option<Response<Body>> {
         Routes::Control if !is_control_route => "This path is served at the port of listeners.admin.\n",
         _ => return None,
     };
-    Some(http::text(StatusCode::NOT_FOUND, text))
+    Some(http::text_response(StatusCode::NOT_FOUND, text))
 }
 
 /// Serves the admin port and, if configured, the control port until the future is dropped.
@@ -104,11 +106,11 @@ async fn serve_port(
 ) {
     let registry = Arc::new(metrics::registry(Arc::clone(&shared_state)));
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let refusal_sender = RefusalSender::new();
+    let refusal_sender = RejectionSender::new();
     let mut backoff = AcceptBackoff::new();
-    let mut rejected = RefusedConnections::default();
+    let mut rejected = RejectedConnections::default();
     loop {
-        let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
+        let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             if let Some(closed) = rejected.record(Instant::now()) {
                 let port = if routes == Routes::Control { "control" } else { "admin" };
@@ -121,9 +123,10 @@ async fn serve_port(
         };
         let (shared_state, registry) = (Arc::clone(&shared_state), Arc::clone(&registry));
         let (config, refusal_sender) =
-            (certificate.as_ref().map(|certificate| certificate.config()), refusal_sender.clone());
+            (certificate.as_ref().map(|certificate| certificate.server_config()), refusal_sender.clone());
         tokio::spawn(async move {
-            let answer = |request: Request<Incoming>| answer(request, routes, &shared_state, &registry);
+            let answer =
+                |request: Request<Incoming>| handle_request(request, routes, &shared_state, &registry);
             match config {
                 None => http::serve(stream, answer).await,
                 Some(config) => {
@@ -139,17 +142,20 @@ async fn serve_port(
 
 /// Counts connections rejected at the connection limit, in order to rate-limit warnings about them.
 #[derive(Default)]
-struct RefusedConnections {
+struct RejectedConnections {
     since_logged: u64,
     last_logged: Option<Instant>,
 }
 
-impl RefusedConnections {
+impl RejectedConnections {
     /// Records a rejected connection. If a warning is due, returns the number of rejections since the
     /// previous warning.
     fn record(&mut self, now: Instant) -> Option<u64> {
         self.since_logged += 1;
-        if self.last_logged.is_some_and(|last_logged| now.duration_since(last_logged) < LOG_EVERY) {
+        if self
+            .last_logged
+            .is_some_and(|last_logged| now.duration_since(last_logged) < REJECTION_LOG_INTERVAL)
+        {
             return None;
         }
         self.last_logged = Some(now);
@@ -157,70 +163,77 @@ impl RefusedConnections {
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: Request<Incoming>,
     routes: Routes,
     shared_state: &Arc<SharedState>,
     registry: &Registry,
 ) -> Response<Body> {
     let path = request.uri().path();
-    if path == BACKUP {
-        return backup::route::answer(request.method(), routes, shared_state).await;
+    if path == BACKUP_PATH {
+        return backup::route::handle_request(request.method(), routes, shared_state).await;
     }
-    if path.starts_with(HISTORY) {
-        return backup::history_route::answer(request, routes, shared_state).await;
+    if path.starts_with(HISTORY_PATH_PREFIX) {
+        return backup::history_route::handle_request(request, routes, shared_state).await;
     }
-    if let Some(wrong_port) = wrong_port(routes, path) {
+    if let Some(wrong_port) = wrong_port_response(routes, path) {
         return wrong_port;
     }
     if let Some(cluster) = &shared_state.cluster
         && control_api::is_control_path(path)
     {
-        return control_api::answer(cluster, request).await;
+        return control_api::handle_request(cluster, request).await;
     }
-    if path == MOVE_CLIENTS {
-        return control_api::move_clients(shared_state, request).await;
+    if path == MOVE_CLIENTS_PATH {
+        return control_api::handle_move_clients(shared_state, request).await;
     }
-    if path == HIBERNATE {
-        return control_api::hibernate(shared_state, request).await;
+    if path == HIBERNATE_PATH {
+        return control_api::handle_hibernate(shared_state, request).await;
     }
-    if path == CRASH && request.method() == Method::POST && std::env::var_os(MAY_CRASH_VARIABLE).is_some() {
-        std::process::exit(KILLED);
+    if path == CRASH_PATH
+        && request.method() == Method::POST
+        && std::env::var_os(ALLOW_CRASH_VARIABLE).is_some()
+    {
+        std::process::exit(SIGKILL_EXIT_CODE);
     }
-    if ![LIVEZ, READYZ, METRICS, STATUS].contains(&path) {
-        return http::text(StatusCode::NOT_FOUND, "This page does not exist.\n");
+    if ![LIVEZ_PATH, READYZ_PATH, METRICS_PATH, STATUS_PATH].contains(&path) {
+        return http::text_response(StatusCode::NOT_FOUND, "This page does not exist.\n");
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return http::method_not_allowed("GET, HEAD");
     }
     let mut response = match path {
-        LIVEZ => probe(shared_state.liveness_failure()),
-        READYZ => probe(shared_state.readiness_failure()),
-        METRICS => match metrics::render(registry) {
-            Ok(text) => typed(metrics::CONTENT_TYPE, http::full(text)),
-            Err(_) => http::text(StatusCode::INTERNAL_SERVER_ERROR, "The metrics cannot be written.\n"),
+        LIVEZ_PATH => probe_response(shared_state.liveness_failure()),
+        READYZ_PATH => probe_response(shared_state.readiness_failure()),
+        METRICS_PATH => match metrics::render(registry) {
+            Ok(text) => response_with_content_type(metrics::CONTENT_TYPE, http::full_body(text)),
+            Err(_) => {
+                http::text_response(StatusCode::INTERNAL_SERVER_ERROR, "The metrics cannot be written.\n")
+            }
         },
-        _ if watches(request.uri().query()) => typed("application/x-ndjson", watch(Arc::clone(shared_state))),
-        _ => typed("application/json", http::full(status_line(shared_state))),
+        _ if has_watch_parameter(request.uri().query()) => {
+            response_with_content_type("application/x-ndjson", stream_status(Arc::clone(shared_state)))
+        }
+        _ => response_with_content_type("application/json", http::full_body(status_line(shared_state))),
     };
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 
-fn probe(failure: Option<String>) -> Response<Body> {
+fn probe_response(failure: Option<String>) -> Response<Body> {
     match failure {
-        None => http::text(StatusCode::OK, "ok\n"),
-        Some(reason) => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        None => http::text_response(StatusCode::OK, "ok\n"),
+        Some(reason) => http::text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
-fn typed(content_type: &'static str, body: Body) -> Response<Body> {
+fn response_with_content_type(content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-fn watches(query: Option<&str>) -> bool {
+fn has_watch_parameter(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|pair| pair == "watch" || pair.starts_with("watch=")))
 }
 
@@ -231,7 +244,7 @@ fn status_line(shared_state: &SharedState) -> String {
 }
 
 /// Streams the node's status as JSON lines: immediately, after each change, and at least once per second.
-fn watch(shared_state: Arc<SharedState>) -> Body {
+fn stream_status(shared_state: Arc<SharedState>) -> Body {
     let mut changes = shared_state.changes();
     changes.mark_unchanged();
     let lines = futures::stream::unfold(
@@ -258,17 +271,17 @@ mod tests {
     #[test]
     fn rejected_connections_are_logged_once_a_minute() {
         let start = Instant::now();
-        let mut rejected = RefusedConnections::default();
+        let mut rejected = RejectedConnections::default();
         assert_eq!(rejected.record(start), Some(1));
         for second in 1..60 {
             assert_eq!(rejected.record(start + Duration::from_secs(second)), None);
         }
-        assert_eq!(rejected.record(start + LOG_EVERY), Some(60));
+        assert_eq!(rejected.record(start + REJECTION_LOG_INTERVAL), Some(60));
     }
 
     #[test]
     fn the_watch_parameter_is_recognized() {
-        assert!(watches(Some("watch")) && watches(Some("a=b&watch=1")));
-        assert!(!watches(None) && !watches(Some("unwatch")));
+        assert!(has_watch_parameter(Some("watch")) && has_watch_parameter(Some("a=b&watch=1")));
+        assert!(!has_watch_parameter(None) && !has_watch_parameter(Some("unwatch")));
     }
 }

@@ -21,7 +21,7 @@ use contract::{
 use tokio::sync::watch;
 
 use crate::{
-    admin::{flushes::Flushes, state_summary::StateSummary},
+    admin::{measured_disk::FlushHistogram, state_summary::StateSummary},
     certificates::Certificates,
     listeners::admission::Admission,
     logging,
@@ -33,9 +33,9 @@ use crate::{
 };
 
 /// Time after which a worker whose event loop has not run fails the liveness probe.
-const STUCK_MS: u64 = 10_000;
+const WORKER_STALL_TIMEOUT_MS: u64 = 10_000;
 /// Time after which an unfinished disk operation fails the liveness probe.
-const DISK_STUCK_MS: u64 = 120_000;
+const DISK_STALL_TIMEOUT_MS: u64 = 120_000;
 
 /// Lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,14 +55,14 @@ pub(crate) struct SharedState {
     pub(crate) segments: Arc<chat_history::SegmentStore>,
     /// Handle for controlling this node's Raft membership, or `None` if the log does not use Raft.
     pub(crate) cluster: Option<Control>,
-    pub(crate) flushes: Arc<Flushes>,
-    pub(crate) published: Published,
+    pub(crate) flushes: Arc<FlushHistogram>,
+    pub(crate) published: PublishedStatus,
     /// The node's current configuration, replaced on each reload.
     pub(crate) config: watch::Sender<Arc<NodeConfig>>,
 }
 
 /// The mutable part of the node's status, such as its lifecycle phase and state summary.
-pub(crate) struct Published {
+pub(crate) struct PublishedStatus {
     state: Mutex<PhaseAndSummary>,
     /// A counter that is incremented to notify status watchers of a change.
     changes: watch::Sender<u64>,
@@ -77,7 +77,7 @@ struct PhaseAndSummary {
     summary: StateSummary,
 }
 
-impl Published {
+impl PublishedStatus {
     pub(crate) fn new() -> Self {
         Self {
             state: Mutex::new(PhaseAndSummary { phase: Phase::Recovering, summary: StateSummary::default() }),
@@ -95,7 +95,7 @@ impl Published {
 impl SharedState {
     pub(crate) fn set_phase(&self, phase: Phase) {
         self.published.lock().phase = phase;
-        self.changed();
+        self.notify_watchers();
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -124,7 +124,7 @@ impl SharedState {
         self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
         tracing::info!(revision = config.revision, "reloaded the changed configuration file");
         self.config.send_replace(config);
-        self.changed();
+        self.notify_watchers();
     }
 
     pub(crate) fn publish(&self, state_summary: StateSummary) {
@@ -133,12 +133,12 @@ impl SharedState {
         }
         let notable = {
             let mut state = self.published.lock();
-            let notable = state.summary.differs_notably(&state_summary);
+            let notable = state.summary.differs_significantly(&state_summary);
             state.summary = state_summary;
             notable
         };
         if notable {
-            self.changed();
+            self.notify_watchers();
         }
     }
 
@@ -146,7 +146,7 @@ impl SharedState {
         self.published.changes.subscribe()
     }
 
-    fn changed(&self) {
+    fn notify_watchers(&self) {
         self.published.changes.send_modify(|count| *count += 1);
     }
 
@@ -157,7 +157,10 @@ impl SharedState {
     pub(crate) fn status(&self) -> NodeStatus {
         let PhaseAndSummary { phase, summary: state_summary } = self.published.lock().clone();
         let log = self.log.status();
-        let (state, reason) = state(phase, self.read_only(&log).or(self.overload().map(str::to_owned)));
+        let (state, reason) = node_state_and_reason(
+            phase,
+            self.read_only_reason(&log).or(self.overload_reason().map(str::to_owned)),
+        );
         let connections = self.worker_pool.connections();
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -165,11 +168,11 @@ impl SharedState {
             state,
             reason,
             connections,
-            is_overrun: self.admission.is_overrun(),
-            movable: self.worker_pool.movable(),
+            is_overrun: self.admission.is_overloaded(),
+            movable: self.worker_pool.movable_client_count(),
             deliveries_per_second: Some(self.worker_pool.deliveries_per_second()),
             cpu_millicores: Some(self.worker_pool.cpu_millicores()),
-            delay_milliseconds: Some(self.worker_pool.late_ms()),
+            delay_milliseconds: Some(self.worker_pool.max_loop_lag_ms()),
             sessions: state_summary.sessions,
             detached: state_summary.detached,
             users: state_summary.users,
@@ -194,22 +197,23 @@ impl SharedState {
                 })
                 .collect(),
             draining_remaining: if phase == Phase::Draining { connections } else { 0 },
-            cluster: self.cluster.as_ref().map(Control::cluster),
+            cluster: self.cluster.as_ref().map(Control::cluster_status),
         }
     }
 
     /// Returns the reason why the node is not ready for clients, or `None` if it is ready.
     pub(crate) fn readiness_failure(&self) -> Option<String> {
-        let (state, reason) = state(self.phase(), self.read_only(&self.log.status()));
+        let (state, reason) = node_state_and_reason(self.phase(), self.read_only_reason(&self.log.status()));
         (state != NodeState::Serving).then_some(reason)
     }
 
     /// Returns the reason why the node rejects writes, or `None` if it accepts them.
     ///
     /// After the log becomes writable again, the node counts as read-only until every worker has noticed.
-    fn read_only(&self, log: &LogStatus) -> Option<String> {
-        let any_worker_rejects =
-            || self.worker_pool.workers().iter().any(|worker| worker.stats.refusing.load(Ordering::Relaxed));
+    fn read_only_reason(&self, log: &LogStatus) -> Option<String> {
+        let any_worker_rejects = || {
+            self.worker_pool.workers().iter().any(|worker| worker.stats.is_read_only.load(Ordering::Relaxed))
+        };
         match log.read_only {
             Some(reason) => Some(reason.to_string()),
             None => any_worker_rejects().then(|| "the log will accept requests again in a moment".to_owned()),
@@ -221,7 +225,7 @@ impl SharedState {
     ///
     /// Overload does not affect readiness. All nodes may be overloaded at once, and a rollout that gives them
     /// more memory waits for ready nodes.
-    pub(crate) fn overload(&self) -> Option<&'static str> {
+    pub(crate) fn overload_reason(&self) -> Option<&'static str> {
         self.worker_pool.workers().iter().find_map(|worker| worker.stats.overload())
     }
 
@@ -234,18 +238,20 @@ impl SharedState {
         if let Some(reason) = log.fatal {
             return Some(format!("the log has failed: {reason}"));
         }
-        if log.disk_busy_since_ms.is_some_and(|since| now_ms.saturating_sub(since) > DISK_STUCK_MS) {
-            return Some(format!("the disk has not responded for {} s", DISK_STUCK_MS / 1000));
+        if log.disk_busy_since_ms.is_some_and(|since| now_ms.saturating_sub(since) > DISK_STALL_TIMEOUT_MS) {
+            return Some(format!("the disk has not responded for {} s", DISK_STALL_TIMEOUT_MS / 1000));
         }
         self.worker_pool
             .workers()
             .iter()
-            .position(|worker| now_ms.saturating_sub(worker.stats.last_turn_ms()) > STUCK_MS)
-            .map(|stuck| format!("worker {stuck} has not responded for {} s", STUCK_MS / 1000))
+            .position(|worker| {
+                now_ms.saturating_sub(worker.stats.last_iteration_ms()) > WORKER_STALL_TIMEOUT_MS
+            })
+            .map(|stuck| format!("worker {stuck} has not responded for {} s", WORKER_STALL_TIMEOUT_MS / 1000))
     }
 
     /// Returns the statistics of all workers, summed.
-    pub(crate) fn totals(&self) -> crate::worker::stats::Totals {
+    pub(crate) fn total_worker_stats(&self) -> crate::worker::stats::Totals {
         self.worker_pool.workers().iter().map(|worker| worker.stats.totals()).fold(
             Default::default(),
             |mut sum, more| {
@@ -260,7 +266,7 @@ impl SharedState {
     }
 }
 
-fn state(phase: Phase, read_only: Option<String>) -> (NodeState, String) {
+fn node_state_and_reason(phase: Phase, read_only: Option<String>) -> (NodeState, String) {
     match phase {
         Phase::Recovering => (NodeState::Recovering, "reading its log; no client can connect yet".to_owned()),
         Phase::Draining => (NodeState::Draining, "shutting down; clients are being disconnected".to_owned()),

@@ -36,7 +36,11 @@ pub(crate) struct StateSummary {
 }
 
 impl StateSummary {
-    pub(crate) fn of(worker: &Worker, background_jobs: &BackgroundJobs, warnings: &Arc<Warnings>) -> Self {
+    pub(crate) fn from_worker(
+        worker: &Worker,
+        background_jobs: &BackgroundJobs,
+        warnings: &Arc<Warnings>,
+    ) -> Self {
         let (directory, channels) = (worker.directory(), worker.channels());
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let revisions = channels.iter().map(|shard| shard.settings().revision);
@@ -66,7 +70,7 @@ impl StateSummary {
     /// Returns whether the summaries differ enough to notify status watchers immediately.
     ///
     /// Log positions are ignored, since they change with every message.
-    pub(crate) fn differs_notably(&self, other: &Self) -> bool {
+    pub(crate) fn differs_significantly(&self, other: &Self) -> bool {
         let notable = |state_summary: &Self| {
             let Self {
                 sessions,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use chat_history::Catalog;
 use chat_raft::{admin::AdminError, control::Control, node::Node, split_history::ImportProgress};
 use chat_state::ids::ShardId;
-use contract::backup::{DATA_ID_HEADER, HISTORY};
+use contract::backup::{DATA_ID_HEADER, HISTORY_PATH_PREFIX};
 use http_body_util::{BodyExt, Limited};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
 use tokio::{sync::Semaphore, task, time};
 
-use super::route::wrong_port;
+use super::route::forbidden_port_response;
 use crate::{
     admin::{
         Routes, control_api,
@@ -25,20 +25,23 @@ const MAX_BODY_BYTES: usize = 64 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Allows only one import request at a time, because each request buffers its body in memory.
-static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+static IMPORT_PERMIT: Semaphore = Semaphore::const_new(1);
 
-pub(crate) async fn answer(
+pub(crate) async fn handle_request(
     request: Request<Incoming>,
     routes: Routes,
     shared_state: &SharedState,
 ) -> Response<Body> {
-    if let Some(refusal) = wrong_port(routes, &shared_state.config.borrow()) {
+    if let Some(refusal) = forbidden_port_response(routes, &shared_state.config.borrow()) {
         return refusal;
     }
     let (head, body) = request.into_parts();
-    let mut path = head.uri.path()[HISTORY.len()..].splitn(2, '/');
+    let mut path = head.uri.path()[HISTORY_PATH_PREFIX.len()..].splitn(2, '/');
     let Some(shard) = path.next().and_then(|shard| shard.parse().ok()).map(ShardId) else {
-        return http::text(StatusCode::NOT_FOUND, format!("Put the number of a shard after {HISTORY}.\n"));
+        return http::text_response(
+            StatusCode::NOT_FOUND,
+            format!("Put the number of a shard after {HISTORY_PATH_PREFIX}.\n"),
+        );
     };
     let chunk = path.next().map(str::to_owned);
     match (&head.method, &chunk) {
@@ -48,8 +51,8 @@ pub(crate) async fn answer(
     }
     let importing = async {
         let failed = |reason: &dyn ToString| AdminError::Failed(reason.to_string());
-        let refused = |reason: &str| AdminError::Refused(reason.to_owned());
-        let _permit = ONE_AT_A_TIME.acquire().await;
+        let refused = |reason: &str| AdminError::Rejected(reason.to_owned());
+        let _permit = IMPORT_PERMIT.acquire().await;
         let body = time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
         let body = body.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?.to_bytes();
         let node = shared_state.cluster.as_ref().and_then(Control::node);
@@ -64,25 +67,26 @@ pub(crate) async fn answer(
                 "the backup is of another room: specify the backup from which this room was restored",
             ));
         }
-        let imported = task::spawn_blocking(move || take(&node, shard, chunk.as_deref(), body.into())).await;
+        let imported =
+            task::spawn_blocking(move || import(&node, shard, chunk.as_deref(), body.into())).await;
         imported.map_err(|error| failed(&error))?
     };
-    importing.await.unwrap_or_else(|error| control_api::outcome(Err(error)))
+    importing.await.unwrap_or_else(|error| control_api::result_to_response(Err(error)))
 }
 
-fn take(
+fn import(
     node: &Node,
     shard: ShardId,
     chunk: Option<&str>,
     body: Vec<u8>,
 ) -> Result<Response<Body>, AdminError> {
     if let Some(name) = chunk {
-        return node.import_chunk(shard, name, body).map(|()| http::text(StatusCode::OK, "ok\n"));
+        return node.import_chunk(shard, name, body).map(|()| http::text_response(StatusCode::OK, "ok\n"));
     }
-    let catalog = Catalog::decode(&body).map_err(|error| AdminError::Refused(error.to_string()))?;
+    let catalog = Catalog::decode(&body).map_err(|error| AdminError::Rejected(error.to_string()))?;
     Ok(match node.import_history(shard, catalog)? {
-        ImportProgress::Done => http::text(StatusCode::OK, "ok\n"),
-        ImportProgress::Needs(chunks) => http::text(
+        ImportProgress::Done => http::text_response(StatusCode::OK, "ok\n"),
+        ImportProgress::MissingChunks(chunks) => http::text_response(
             StatusCode::ACCEPTED,
             chunks.iter().map(|chunk| chunk.name() + "\n").collect::<String>(),
         ),

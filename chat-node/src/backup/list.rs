@@ -1,8 +1,8 @@
 //! The `chat-node backups` command, which lists the backups in a directory or in S3.
 
-use chat_backup::folder;
+use chat_backup::storage;
 use clap::{Args, ValueEnum};
-use contract::backup::{BackupList, ListedBackup, size_text};
+use contract::backup::{BackupList, ListedBackup, format_size};
 
 use super::BackupError;
 
@@ -12,12 +12,12 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "LOCATION")]
     from: String,
     /// Output format. Backups are listed oldest first.
-    #[arg(long, short, value_enum, ignore_case = true, default_value_t = Output::Text)]
-    output: Output,
+    #[arg(long, short, value_enum, ignore_case = true, default_value_t = OutputFormat::Text)]
+    output: OutputFormat,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Output {
+enum OutputFormat {
     /// A human-readable table.
     Text,
     /// One line of JSON.
@@ -26,22 +26,22 @@ enum Output {
 
 /// Lists the backups and returns the output to print.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
-    let backups = folder::list(&arguments.from)?;
+    let backups = storage::list(&arguments.from)?;
     Ok(match arguments.output {
-        Output::Json => serde_json::to_string(&BackupList { backups }).expect("a list is plain data"),
-        Output::Text if backups.is_empty() => format!("there is no backup in {}", arguments.from),
-        Output::Text => table(&backups),
+        OutputFormat::Json => serde_json::to_string(&BackupList { backups }).expect("a list is plain data"),
+        OutputFormat::Text if backups.is_empty() => format!("there is no backup in {}", arguments.from),
+        OutputFormat::Text => format_table(&backups),
     })
 }
 
-fn table(backups: &[ListedBackup]) -> String {
+fn format_table(backups: &[ListedBackup]) -> String {
     let width = backups.iter().map(|backup| backup.name.len()).max().unwrap_or_default();
     let row = |name: &str, taken_at: &str, size: &str, encrypted: &str| {
         format!("{name:width$}   {taken_at:20}   {size:>10}   {encrypted}")
     };
     let mut rows = vec![row("NAME", "TAKEN AT", "SIZE", "ENCRYPTED")];
     rows.extend(backups.iter().map(|ListedBackup { name, taken_at, bytes, is_encrypted }| {
-        row(name, taken_at, &size_text(*bytes), if *is_encrypted { "yes" } else { "no" })
+        row(name, taken_at, &format_size(*bytes), if *is_encrypted { "yes" } else { "no" })
     }));
     rows.join("\n")
 }

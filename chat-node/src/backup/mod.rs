@@ -9,43 +9,43 @@
 
 use std::{fs, path::Path};
 
-use chat_backup::folder::FolderError;
+use chat_backup::storage::StorageError;
 use contract::backup::{ListedBackup, Report};
 
-mod fetch;
+pub(crate) mod create;
 pub(crate) mod history_route;
 pub(crate) mod list;
+mod node_client;
 pub(crate) mod restore;
 pub(crate) mod restore_history;
 pub(crate) mod route;
-pub(crate) mod take;
 
 /// An error from a backup or restore command. The message describes the cause and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BackupError(String);
 
-impl From<FolderError> for BackupError {
-    fn from(error: FolderError) -> Self {
+impl From<StorageError> for BackupError {
+    fn from(error: StorageError) -> Self {
         Self(error.to_string())
     }
 }
 
 /// An error from one attempt to create a backup or to upload its history.
-struct Failure {
+struct AttemptError {
     reason: String,
     /// Whether a retry may succeed, for example because nodes are still starting or electing a leader, or S3
     /// is restarting.
-    may_pass: bool,
+    is_transient: bool,
 }
 
-impl From<FolderError> for Failure {
-    fn from(error: FolderError) -> Self {
-        Self { reason: error.to_string(), may_pass: error.may_pass }
+impl From<StorageError> for AttemptError {
+    fn from(error: StorageError) -> Self {
+        Self { reason: error.to_string(), is_transient: error.is_transient }
     }
 }
 
-fn other_line(other: &ListedBackup) -> String {
+fn format_other_backup(other: &ListedBackup) -> String {
     format!("\nthis location also has backups of another room or history; the latest is {other}")
 }
 

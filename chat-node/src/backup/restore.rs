@@ -6,7 +6,7 @@ use std::{io, path::PathBuf, sync::Arc, thread, time::Duration};
 use chat_backup::{
     archive::{self, Manifest, Shard},
     encryption,
-    folder::Source,
+    storage::BackupSource,
 };
 use chat_history::{Cutoff, PendingSnapshot};
 use chat_jetstream::JetStreamStore;
@@ -14,9 +14,9 @@ use chat_log::{
     chunks::ChunkStore,
     clock::{Clock, SystemClock},
     disk::{Disk, FileDisk},
-    restore::{self, Content, RESTORED_INDEX, RestoreError, Restored},
+    restore::{self, RESTORED_INDEX, RestoreData, RestoreError, StorageContent},
     shared::{
-        opening::{OpenError, Opened},
+        opening::{OpenError, OpenedStore},
         store::{Snapshots, Store},
     },
     snapshot::{NewChunk, NewSnapshot},
@@ -32,10 +32,10 @@ use contract::{
 };
 use tokio::{runtime, sync::mpsc, time::Instant};
 
-use super::{BackupError, other_line, write_report};
+use super::{BackupError, format_other_backup, write_report};
 use crate::startup::open;
 
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -72,20 +72,22 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
         ));
     }
     let restored = match &config.log {
-        LogConfig::Local { shards } => into_disk(arguments, config, *shards),
-        LogConfig::Raft(raft) => into_disk(arguments, config, raft.shards),
-        LogConfig::Valkey(log) => into_store(arguments, || ValkeyStore::open(open::valkey_options(log))),
+        LogConfig::Local { shards } => restore_to_disk(arguments, config, *shards),
+        LogConfig::Raft(raft) => restore_to_disk(arguments, config, raft.shards),
+        LogConfig::Valkey(log) => {
+            restore_to_store(arguments, || ValkeyStore::open(open::valkey_options(log)))
+        }
         LogConfig::Postgres(log) => {
-            into_store(arguments, || PostgresStore::open(open::postgres_options(log)))
+            restore_to_store(arguments, || PostgresStore::open(open::postgres_options(log)))
         }
         LogConfig::JetStream(log) => {
-            into_store(arguments, || JetStreamStore::open(open::jetstream_options(log)))
+            restore_to_store(arguments, || JetStreamStore::open(open::jetstream_options(log)))
         }
     }?;
     let log = open::log_summary(config);
     let (report, text) = match restored {
         Outcome::Restored(backup) => {
-            let Backup { source, manifest, .. } = *backup;
+            let VerifiedBackup { source, manifest, .. } = *backup;
             let mut text = format!(
                 "restored {}, a backup of the room {:?}, into {log}",
                 source.location(),
@@ -97,7 +99,7 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
                     "\nonce all nodes are ready, run: chat-node restore-history --from {from} HOST:PORT..."
                 );
             }
-            text.extend(source.alternatives.iter().map(other_line));
+            text.extend(source.alternatives.iter().map(format_other_backup));
             (Report::Restored { name: source.file().to_owned(), others: source.alternatives }, text)
         }
         Outcome::NoBackup => (Report::NoBackup, format!("nothing was restored: {} is empty", arguments.from)),
@@ -116,34 +118,34 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
 }
 
 enum Outcome {
-    Restored(Box<Backup>),
+    Restored(Box<VerifiedBackup>),
     NoBackup,
     HasData,
 }
 
 /// A backup that has been read and verified, and is ready to be restored.
-struct Backup {
-    source: Source,
+struct VerifiedBackup {
+    source: BackupSource,
     manifest: Manifest,
     /// The initial snapshot of each shard in the new log, starting with the directory shard.
     snapshots: Vec<NewSnapshot>,
 }
 
-impl Backup {
+impl VerifiedBackup {
     /// Reads and verifies the backup. Returns `None` if there is no backup and the room may start empty.
     ///
     /// `existing` contains the snapshots left by an interrupted restore.
     fn read(
         arguments: &Arguments,
-        content: Content,
+        content: StorageContent,
         shards: u16,
         existing: &Snapshots,
     ) -> Result<Option<Self>, BackupError> {
-        let source = match Source::find(&arguments.from)? {
+        let source = match BackupSource::find(&arguments.from)? {
             Some(source) => source,
             // Leftovers of an interrupted restore prove that a backup existed, so the room must not start
             // empty.
-            None if arguments.optional && content == Content::Nothing => return Ok(None),
+            None if arguments.optional && content == StorageContent::Nothing => return Ok(None),
             None => return Err(BackupError(format!("there is no backup in {}", arguments.from))),
         };
         let now_ms = SystemClock::new().now_ms();
@@ -156,18 +158,19 @@ impl Backup {
                         if let (Shard::Channels(channels, Some(catalog)), true) =
                             (&mut shard, arguments.without_history)
                         {
-                            catalog.release(Cutoff {
+                            catalog.release_up_to(Cutoff {
                                 position: channels.position(),
                                 lineage: channels.lineage(),
                             });
                         }
-                        snapshots.push(first_snapshot(shard, existing, now_ms));
+                        snapshots.push(initial_snapshot(shard, existing, now_ms));
                     },
                     |_, _| Ok(()),
                 )
             });
-        let manifest =
-            read.map_err(|error| BackupError(format!("{} {error}{}", source.location(), source.others())))?;
+        let manifest = read.map_err(|error| {
+            BackupError(format!("{} {error}{}", source.location(), source.other_backups_hint()))
+        })?;
         if manifest.shards != shards {
             return Err(BackupError(format!(
                 "{} has {count} shards, but the new room has {shards}. Create it with shards: {count}",
@@ -176,14 +179,14 @@ impl Backup {
             )));
         }
         let matches_existing = |new: &NewSnapshot| {
-            existing.of.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state)
+            existing.by_shard.get(&new.meta.shard).is_none_or(|(old, _)| old.state == new.state)
         };
         if !snapshots.iter().all(matches_existing) {
             return Err(BackupError(format!(
                 "the store contains all or part of another backup than {}. Restore that other backup, or \
                  recreate the room{}",
                 source.location(),
-                source.others()
+                source.other_backups_hint()
             )));
         }
         Ok(Some(Self { source, manifest, snapshots }))
@@ -196,17 +199,17 @@ impl Backup {
     fn write(
         &self,
         arguments: &Arguments,
-        write: impl FnOnce(Restored<'_>) -> Result<(), RestoreError> + Send,
+        write: impl FnOnce(RestoreData<'_>) -> Result<(), RestoreError> + Send,
     ) -> Result<(), BackupError> {
         let (sender, chunks) = mpsc::channel(1);
         let has_chunks = self.snapshots.iter().any(|snapshot| !snapshot.kept_chunks.is_empty());
         let input = has_chunks.then(|| self.source.open()).transpose()?;
         let snapshots = &self.snapshots;
         thread::scope(|scope| {
-            let writing = scope.spawn(|| write(Restored { snapshots, chunks }));
+            let writing = scope.spawn(|| write(RestoreData { snapshots, chunks }));
             let send = |shard: ShardId, chunk: NewChunk| {
                 let is_listed =
-                    |snapshot: &NewSnapshot| snapshot.kept_chunks.binary_search(&chunk.reference()).is_ok();
+                    |snapshot: &NewSnapshot| snapshot.kept_chunks.binary_search(&chunk.to_ref()).is_ok();
                 if self.snapshots.get(usize::from(shard.0)).is_some_and(is_listed) {
                     sender.blocking_send((shard, chunk)).map_err(io::Error::other)?;
                 }
@@ -222,7 +225,7 @@ impl Backup {
                 Some(Err(error)) if !has_writer_stopped => {
                     Err(BackupError(format!("{} {error}", self.source.location())))
                 }
-                _ => written.map_err(failed),
+                _ => written.map_err(to_backup_error),
             }
         })
     }
@@ -232,25 +235,25 @@ impl Backup {
 ///
 /// The snapshot starts a new lineage (a new branch of the log's history), because events after the backup are
 /// lost and their positions will be reused.
-fn first_snapshot(shard: Shard, present: &Snapshots, now_ms: u64) -> NewSnapshot {
+fn initial_snapshot(shard: Shard, existing: &Snapshots, now_ms: u64) -> NewSnapshot {
     // Reuse the lineage that an earlier attempt chose, so that the same backup produces the same bytes.
     let next_lineage = |shard: ShardId, last: Lineage| {
-        let chosen = present.of.get(&shard).map(|(snapshot, _)| snapshot.meta.lineage);
+        let chosen = existing.by_shard.get(&shard).map(|(snapshot, _)| snapshot.meta.lineage);
         chosen.filter(|chosen| *chosen > last).unwrap_or(last.next(now_ms))
     };
     match shard {
         Shard::Directory(mut directory) => {
             directory.move_to_new_log(RESTORED_INDEX, next_lineage(ShardId::DIRECTORY, directory.lineage()));
-            PendingSnapshot::of_directory(&directory).restored(None)
+            PendingSnapshot::from_directory(&directory).to_restored_snapshot(None)
         }
         Shard::Channels(mut channels, catalog) => {
             channels.move_to_new_log(RESTORED_INDEX, next_lineage(channels.shard(), channels.lineage()));
-            PendingSnapshot::of_channels(&channels).restored(catalog)
+            PendingSnapshot::from_channels(&channels).to_restored_snapshot(catalog)
         }
     }
 }
 
-fn into_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> Result<Outcome, BackupError> {
+fn restore_to_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> Result<Outcome, BackupError> {
     let path = config.data.display();
     let disk = FileDisk::open(&config.data);
     let disk: Arc<dyn Disk> =
@@ -264,56 +267,60 @@ fn into_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> Result<
         }
         Err(error) => return Err(BackupError(format!("cannot lock {path}: {error}"))),
     };
-    let content = restore::content_of_disk(&disk).map_err(failed)?;
-    if content == Content::Room {
+    let content = restore::inspect_disk(&disk).map_err(to_backup_error)?;
+    if content == StorageContent::Room {
         return Ok(Outcome::HasData);
     }
-    let Some(backup) = Backup::read(arguments, content, shards, &Snapshots::default())? else {
+    let Some(backup) = VerifiedBackup::read(arguments, content, shards, &Snapshots::default())? else {
         return Ok(Outcome::NoBackup);
     };
     backup.write(arguments, |restored| {
-        restore::write_disk(&disk, &open::new_identity(config, shards), restored)
+        restore::restore_to_disk(&disk, &open::new_identity(config, shards), restored)
     })?;
     Ok(Outcome::Restored(backup.into()))
 }
 
-fn into_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, OpenError>>>(
+fn restore_to_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     arguments: &Arguments,
     open: impl Fn() -> O,
 ) -> Result<Outcome, BackupError> {
     // The runtime's worker thread keeps the store connections alive while this thread reads the backup.
-    let runtime =
-        runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(failed)?;
-    let open = || runtime.block_on(open_within(arguments.wait.as_duration(), &open)).map_err(failed);
-    let content = runtime.block_on(restore::content_of_store(&open()?)).map_err(failed)?;
-    if content == Content::Room {
+    let runtime = runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .map_err(to_backup_error)?;
+    let open =
+        || runtime.block_on(open_with_retry(arguments.wait.as_duration(), &open)).map_err(to_backup_error);
+    let content = runtime.block_on(restore::inspect_store(&open()?)).map_err(to_backup_error)?;
+    if content == StorageContent::Room {
         return Ok(Outcome::HasData);
     }
     let opened = open()?;
     let shards = u16::try_from(opened.extents.len() - 1).expect("shards are numbered by u16");
-    let Some(backup) = Backup::read(arguments, content, shards, &opened.snapshots)? else {
+    let Some(backup) = VerifiedBackup::read(arguments, content, shards, &opened.snapshots)? else {
         return Ok(Outcome::NoBackup);
     };
     opened.store.set_feature_level(FeatureLevel(backup.manifest.feature_level));
-    backup.write(arguments, |restored| runtime.block_on(restore::write_store(&opened, restored)))?;
+    backup.write(arguments, |restored| runtime.block_on(restore::restore_to_store(&opened, restored)))?;
     Ok(Outcome::Restored(backup.into()))
 }
 
-async fn open_within<S, O: Future<Output = Result<Opened<S>, OpenError>>>(
+async fn open_with_retry<S, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     wait: Duration,
     open: impl Fn() -> O,
-) -> Result<Opened<S>, OpenError> {
+) -> Result<OpenedStore<S>, OpenError> {
     let deadline = Instant::now() + wait;
     loop {
         match open().await {
             Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_EVERY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             opened => return opened,
         }
     }
 }
 
-fn failed(error: impl std::error::Error) -> BackupError {
+fn to_backup_error(error: impl std::error::Error) -> BackupError {
     BackupError(error.to_string())
 }

@@ -13,13 +13,13 @@ use std::{
 use chat_backup::{
     archive::{self, Shard},
     encryption,
-    folder::Source,
+    storage::BackupSource,
 };
 use chat_log::snapshot::NewChunk;
 use chat_state::ids::ShardId;
 use clap::Args;
 use contract::{
-    backup::{DATA_ID_HEADER, HISTORY, Report},
+    backup::{DATA_ID_HEADER, HISTORY_PATH_PREFIX, Report},
     duration::Span,
 };
 use reqwest::{
@@ -27,7 +27,7 @@ use reqwest::{
     blocking::{Client, RequestBuilder},
 };
 
-use super::{BackupError, Failure, fetch::Nodes, take::retry, write_report};
+use super::{AttemptError, BackupError, create::retry, node_client::NodeClient, write_report};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -58,24 +58,27 @@ pub(crate) struct Arguments {
 /// Uploads the backup's history and returns the message to print. A repeated run sends only what is still
 /// missing.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, BackupError> {
-    let nodes =
-        Nodes::new(&arguments.nodes.join(","), arguments.certificates.as_deref(), arguments.name.as_deref())?;
-    let source = Source::find(&arguments.from)?;
+    let nodes = NodeClient::new(
+        &arguments.nodes.join(","),
+        arguments.certificates.as_deref(),
+        arguments.name.as_deref(),
+    )?;
+    let source = BackupSource::find(&arguments.from)?;
     let source = source.ok_or_else(|| BackupError(format!("there is no backup in {}", arguments.from)))?;
     let mut upload =
         Upload { arguments, nodes, data_id: None, catalogs: BTreeMap::new(), targets: BTreeMap::new() };
     // Read the archive twice: each catalog is stored after its chunks, but a node needs the catalog first.
-    read(arguments, &source, |shard| upload.note(shard), |_, _| Ok(()))?;
-    read(arguments, &source, drop, |shard, chunk| upload.send(shard, &chunk))?;
+    read_archive(arguments, &source, |shard| upload.record_shard(shard), |_, _| Ok(()))?;
+    read_archive(arguments, &source, drop, |shard, chunk| upload.send_chunk(shard, &chunk))?;
     upload.wait_until_stored()?;
     let report = Report::Restored { name: source.file().to_owned(), others: Vec::new() };
     write_report(arguments.report.as_deref(), &report)?;
     Ok(format!("restored the history of {}", source.location()))
 }
 
-fn read(
+fn read_archive(
     arguments: &Arguments,
-    source: &Source,
+    source: &BackupSource,
     on_shard: impl FnMut(Shard),
     mut on_chunk: impl FnMut(ShardId, NewChunk) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
@@ -97,7 +100,7 @@ struct UploadTarget {
 
 struct Upload<'a> {
     arguments: &'a Arguments,
-    nodes: Nodes,
+    nodes: NodeClient,
     data_id: Option<String>,
     /// The encoded catalog (list of history segments) of each shard that has history.
     catalogs: BTreeMap<ShardId, Vec<u8>>,
@@ -106,7 +109,7 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    fn note(&mut self, shard: Shard) {
+    fn record_shard(&mut self, shard: Shard) {
         match shard {
             Shard::Directory(directory) => self.data_id = directory.data_id().map(|id| id.to_string()),
             Shard::Channels(channels, Some(mut catalog)) if catalog.segment_count() > 0 => {
@@ -118,65 +121,69 @@ impl Upload<'_> {
         }
     }
 
-    fn offer(&self, shard: ShardId) -> impl Fn(&Client, &str) -> RequestBuilder {
+    fn catalog_request(&self, shard: ShardId) -> impl Fn(&Client, &str) -> RequestBuilder {
         move |client, origin| {
-            let request =
-                client.post(format!("{origin}{HISTORY}{shard}")).body(self.catalogs[&shard].clone());
+            let request = client
+                .post(format!("{origin}{HISTORY_PATH_PREFIX}{shard}"))
+                .body(self.catalogs[&shard].clone());
             self.data_id.iter().fold(request, |request, id| request.header(DATA_ID_HEADER, id))
         }
     }
 
-    fn retry<T>(&self, attempt: impl Fn() -> Result<T, Failure>) -> Result<T, BackupError> {
+    fn retry<T>(&self, attempt: impl Fn() -> Result<T, AttemptError>) -> Result<T, BackupError> {
         retry(self.arguments.wait.as_duration(), attempt)
     }
 
-    fn find_target(&self, shard: ShardId) -> Result<UploadTarget, Failure> {
-        let (node, response) =
-            self.nodes.first_that(&format!("accepted the history of shard {shard}"), self.offer(shard))?;
+    fn find_target(&self, shard: ShardId) -> Result<UploadTarget, AttemptError> {
+        let (node, response) = self
+            .nodes
+            .try_each_node(&format!("accepted the history of shard {shard}"), self.catalog_request(shard))?;
         if response.status() == StatusCode::OK {
             return Ok(UploadTarget { node, missing_chunks: BTreeSet::new() });
         }
-        let names = response.text().map_err(|error| Failure { reason: error.to_string(), may_pass: true })?;
+        let names = response
+            .text()
+            .map_err(|error| AttemptError { reason: error.to_string(), is_transient: true })?;
         Ok(UploadTarget { node, missing_chunks: names.lines().map(str::to_owned).collect() })
     }
 
-    fn send(&mut self, shard: ShardId, chunk: &NewChunk) -> Result<(), BackupError> {
+    fn send_chunk(&mut self, shard: ShardId, chunk: &NewChunk) -> Result<(), BackupError> {
         if self.catalogs.contains_key(&shard) && !self.targets.contains_key(&shard) {
             self.targets.insert(shard, self.retry(|| self.find_target(shard))?);
         }
-        let name = chunk.reference().name();
+        let name = chunk.to_ref().name();
         let Some(UploadTarget { node, missing_chunks }) = self.targets.get_mut(&shard) else { return Ok(()) };
         if !missing_chunks.remove(&name) {
             return Ok(());
         }
         let (node, is_last) = (*node, missing_chunks.is_empty());
         let put = |client: &Client, origin: &str| {
-            client.put(format!("{origin}{HISTORY}{shard}/{name}")).body(chunk.bytes.clone())
+            client.put(format!("{origin}{HISTORY_PATH_PREFIX}{shard}/{name}")).body(chunk.bytes.clone())
         };
-        self.retry(|| self.nodes.ask(node, put)).map_err(|error| interrupted(shard, node, &error))?;
+        self.retry(|| self.nodes.send(node, put)).map_err(|error| upload_error(shard, node, &error))?;
         if is_last {
             // Send the catalog again so that the node completes its import. The other voters can then copy
             // this shard while the next shard is uploaded.
-            self.retry(|| self.nodes.ask(node, self.offer(shard)))
-                .map_err(|error| interrupted(shard, node, &error))?;
+            self.retry(|| self.nodes.send(node, self.catalog_request(shard)))
+                .map_err(|error| upload_error(shard, node, &error))?;
         }
         Ok(())
     }
 
     fn wait_until_stored(&self) -> Result<(), BackupError> {
         self.targets.iter().try_for_each(|(&shard, &UploadTarget { node, .. })| {
-            let is_stored = || match self.nodes.ask(node, self.offer(shard))?.status() {
+            let is_stored = || match self.nodes.send(node, self.catalog_request(shard))?.status() {
                 StatusCode::OK => Ok(()),
-                _ => Err(Failure {
+                _ => Err(AttemptError {
                     reason: format!("shard {shard} is waiting for its next snapshot"),
-                    may_pass: true,
+                    is_transient: true,
                 }),
             };
-            self.retry(is_stored).map_err(|error| interrupted(shard, node, &error))
+            self.retry(is_stored).map_err(|error| upload_error(shard, node, &error))
         })
     }
 }
 
-fn interrupted(shard: ShardId, node: SocketAddr, error: &BackupError) -> BackupError {
+fn upload_error(shard: ShardId, node: SocketAddr, error: &BackupError) -> BackupError {
     BackupError(format!("{node} has not stored the history of shard {shard}: {error}. Run the command again"))
 }

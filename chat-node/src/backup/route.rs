@@ -11,9 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use chat_backup::archive::{self, Manifest};
-use chat_log::log::Reason;
+use chat_log::log::RejectReason;
 use chat_raft::control::Control;
-use contract::{backup::DATA_ID_HEADER, config::NodeConfig, split_history::name_shards};
+use contract::{backup::DATA_ID_HEADER, config::NodeConfig, split_history::format_shards};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     Method, Response, StatusCode,
@@ -34,8 +34,8 @@ use crate::{
     listeners::http::{self, Body},
 };
 
-const PIECE_BYTES: usize = 64 << 10;
-const QUEUED_PIECES: usize = 4;
+const MAX_FRAME_BYTES: usize = 64 << 10;
+const MAX_QUEUED_FRAMES: usize = 4;
 /// Time after which a backup is aborted if the client stops reading. A backup in progress keeps old messages
 /// in memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,27 +44,35 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Allows only one backup at a time, because each backup holds an encoded shard in memory.
-static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+static BACKUP_PERMIT: Semaphore = Semaphore::const_new(1);
 
-pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &SharedState) -> Response<Body> {
+pub(crate) async fn handle_request(
+    method: &Method,
+    routes: Routes,
+    shared_state: &SharedState,
+) -> Response<Body> {
     let config = shared_state.config.borrow().clone();
-    if let Some(refusal) = wrong_port(routes, &config) {
+    if let Some(refusal) = forbidden_port_response(routes, &config) {
         return refusal;
     }
     if *method != Method::GET {
         return http::method_not_allowed("GET");
     }
-    let unavailable = |reason: &str| http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
-    if let Err(reason) = catch_up(shared_state).await {
+    let unavailable =
+        |reason: &str| http::text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
+    if let Err(reason) = wait_until_caught_up(shared_state).await {
         return unavailable(&reason);
     }
     let node = shared_state.cluster.as_ref().and_then(Control::node);
     if let Some((_, missing)) =
-        node.map(|node| node.lacking_history()).filter(|(_, missing)| !missing.is_empty())
+        node.map(|node| node.shards_with_missing_history()).filter(|(_, missing)| !missing.is_empty())
     {
-        return unavailable(&format!("no reachable node has the older history of {}", name_shards(&missing)));
+        return unavailable(&format!(
+            "no reachable node has the older history of {}",
+            format_shards(&missing)
+        ));
     }
-    let Ok(permit) = ONE_AT_A_TIME.try_acquire() else { return unavailable("it is sending another backup") };
+    let Ok(permit) = BACKUP_PERMIT.try_acquire() else { return unavailable("it is sending another backup") };
     let Some(room) = shared_state.worker_pool.snapshot().await else { return unavailable("it is stopping") };
     let manifest = Manifest {
         room: config.network.clone(),
@@ -73,11 +81,11 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let data_id = room.directory.data_id().and_then(|id| HeaderValue::try_from(id.to_string()).ok());
-    let (sender, mut pieces) = mpsc::channel(QUEUED_PIECES);
-    let out = BufWriter::with_capacity(PIECE_BYTES, Pieces { sender, runtime: Handle::current() });
+    let (sender, mut pieces) = mpsc::channel(MAX_QUEUED_FRAMES);
+    let out = BufWriter::with_capacity(MAX_FRAME_BYTES, BodyWriter { sender, runtime: Handle::current() });
     let segments = std::sync::Arc::clone(&shared_state.segments);
     let encoding = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
-        match archive::write(out, &manifest, &room, (&segments, chat_history::Options::default())) {
+        match archive::write(out, &manifest, &room, (&segments, chat_history::SegmentOptions::default())) {
             Ok(()) => tracing::info!("sent a backup"),
             Err(error) => tracing::warn!(%error, "failed to send a complete backup"),
         }
@@ -100,9 +108,9 @@ pub(crate) async fn answer(method: &Method, routes: Routes, shared_state: &Share
 
 /// Returns a 403 response if this port is not allowed to serve or import backups, and `None` if it is
 /// allowed.
-pub(super) fn wrong_port(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
+pub(super) fn forbidden_port_response(routes: Routes, config: &NodeConfig) -> Option<Response<Body>> {
     (routes != Routes::Control && !config.listeners.backups_on_admin).then(|| {
-        http::text(
+        http::text_response(
             StatusCode::FORBIDDEN,
             "A backup contains all messages, so it is only served at the port of listeners.control, to clients with a certificate. \
              If only administrators can reach this port, set listeners.backupsOnAdmin: true.\n",
@@ -114,18 +122,18 @@ pub(super) fn wrong_port(routes: Routes, config: &NodeConfig) -> Option<Response
 ///
 /// A room that is read-only because its storage is full is not an error. It is up to date, and needs a backup
 /// most.
-async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
+async fn wait_until_caught_up(shared_state: &SharedState) -> Result<(), String> {
     if shared_state.phase() != Phase::Serving {
         return Err(shared_state.readiness_failure().unwrap_or_default());
     }
     let log = shared_state.log.status();
-    if let Some(reason @ (Reason::NoQuorum | Reason::StoreUnreachable)) = log.read_only {
+    if let Some(reason @ (RejectReason::NoQuorum | RejectReason::StoreUnreachable)) = log.read_only {
         return Err(reason.to_string());
     }
     let ends = match &shared_state.cluster {
         // Only the Raft leaders know how far the log advanced while this member was slow or partitioned.
         Some(cluster) => cluster.catch_up().await?,
-        None => shared_state.log.ends().await,
+        None => shared_state.log.last_indexes().await,
     };
     let is_behind = || {
         let applied = shared_state.state_summary().shards;
@@ -139,14 +147,14 @@ async fn catch_up(shared_state: &SharedState) -> Result<(), String> {
     time::timeout(CATCH_UP_TIMEOUT, waiting).await.map_err(|_| "it is behind the room's log".to_owned())
 }
 
-struct Pieces {
+struct BodyWriter {
     sender: mpsc::Sender<Bytes>,
     runtime: Handle,
 }
 
-impl Write for Pieces {
+impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
+        let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(MAX_FRAME_BYTES)]);
         let length = piece.len();
         // The runtime belongs to the main thread, which may be shutting down.
         let sent = self.runtime.block_on(self.sender.send_timeout(piece, STALL_TIMEOUT));

@@ -21,7 +21,7 @@ use rustls::{
 use crate::{
     certificates::{
         client_certificate::AnyClientCertificate,
-        key_pair::{self, Fault},
+        key_pair::{self, KeyPairError},
     },
     config::MAX_FILE_BYTES,
 };
@@ -37,7 +37,7 @@ pub(crate) enum TlsListener {
 
 impl TlsListener {
     /// Returns the listener's configuration key, relative to `listeners`.
-    pub(crate) fn key(self) -> &'static str {
+    pub(crate) fn config_key(self) -> &'static str {
         match self {
             Self::Ircs => "ircs",
             Self::Webs => "webs",
@@ -47,7 +47,7 @@ impl TlsListener {
     }
 
     /// Returns the ALPN protocol name that the listener negotiates with clients that use ALPN.
-    fn protocol(self) -> &'static [u8] {
+    fn alpn_protocol(self) -> &'static [u8] {
         match self {
             Self::Ircs => b"irc",
             Self::Webs | Self::Control => b"http/1.1",
@@ -58,7 +58,7 @@ impl TlsListener {
 
 /// The paths of a listener's certificate, private key and CA files.
 #[derive(Clone, Debug)]
-pub(crate) struct Files {
+pub(crate) struct CertificateFiles {
     pub(crate) listener: TlsListener,
     certificate: PathBuf,
     key: PathBuf,
@@ -69,7 +69,7 @@ pub(crate) struct Files {
 /// An error reading or parsing a certificate, key or CA file. The message includes the configuration key and
 /// the path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("listeners.{}.{key}: {}: {reason}", listener.key(), file.display())]
+#[error("listeners.{}.{key}: {}: {reason}", listener.config_key(), file.display())]
 pub(crate) struct CertificateError {
     listener: TlsListener,
     key: FileKey,
@@ -100,7 +100,7 @@ impl fmt::Display for FileKey {
 ///
 /// Does not implement `Debug`, because it contains a private key.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Contents {
+pub(crate) struct PemContents {
     certificate: Vec<u8>,
     key: Vec<u8>,
     client_ca: Option<Vec<u8>>,
@@ -108,15 +108,15 @@ pub(crate) struct Contents {
 
 /// The TLS configuration built from a listener's certificate files.
 #[derive(Clone, Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedCertificate {
     pub(crate) config: Arc<ServerConfig>,
     /// TLS configuration for outgoing connections to other chat nodes. Set only for the peer listener.
-    pub(crate) client: Option<Arc<ClientConfig>>,
+    pub(crate) client_config: Option<Arc<ClientConfig>>,
     /// Expiry time of the certificate, in seconds since the Unix epoch.
     pub(crate) not_after: i64,
 }
 
-impl From<&SecureTcpListener> for Files {
+impl From<&SecureTcpListener> for CertificateFiles {
     fn from(listener: &SecureTcpListener) -> Self {
         let SecureTcpListener { certificate_file, key_file, .. } = listener;
         Self {
@@ -128,7 +128,7 @@ impl From<&SecureTcpListener> for Files {
     }
 }
 
-impl From<&SecureWebListener> for Files {
+impl From<&SecureWebListener> for CertificateFiles {
     fn from(listener: &SecureWebListener) -> Self {
         let SecureWebListener { certificate_file, key_file, .. } = listener;
         Self {
@@ -140,7 +140,7 @@ impl From<&SecureWebListener> for Files {
     }
 }
 
-impl From<&ControlListener> for Files {
+impl From<&ControlListener> for CertificateFiles {
     fn from(listener: &ControlListener) -> Self {
         let ControlListener { certificate_file, key_file, client_ca_file, .. } = listener;
         Self {
@@ -152,7 +152,7 @@ impl From<&ControlListener> for Files {
     }
 }
 
-impl From<&PeerTls> for Files {
+impl From<&PeerTls> for CertificateFiles {
     fn from(tls: &PeerTls) -> Self {
         let PeerTls { certificate_file, key_file, ca_file } = tls;
         Self {
@@ -164,14 +164,14 @@ impl From<&PeerTls> for Files {
     }
 }
 
-impl Files {
-    pub(crate) fn certificate(&self) -> &Path {
+impl CertificateFiles {
+    pub(crate) fn certificate_path(&self) -> &Path {
         &self.certificate
     }
 
-    pub(crate) fn read(&self) -> Result<Contents, CertificateError> {
-        let read = |key, path| read(path).map_err(|reason| self.error(key, reason));
-        Ok(Contents {
+    pub(crate) fn read(&self) -> Result<PemContents, CertificateError> {
+        let read = |key, path| read_file(path).map_err(|reason| self.error(key, reason));
+        Ok(PemContents {
             certificate: read(FileKey::Certificate, &self.certificate)?,
             key: read(FileKey::Key, &self.key)?,
             client_ca: self.client_ca.as_ref().map(|path| read(self.ca_key(), path)).transpose()?,
@@ -179,12 +179,14 @@ impl Files {
     }
 
     /// Parses and validates the certificate, private key and CA, and builds the TLS configuration from them.
-    pub(crate) fn load(&self, contents: &Contents) -> Result<Loaded, CertificateError> {
+    pub(crate) fn load(&self, contents: &PemContents) -> Result<LoadedCertificate, CertificateError> {
         let provider = Arc::new(ring::default_provider());
-        let (identity, not_after) = self.identity(contents, &provider)?;
+        let (identity, not_after) = self.load_certified_key(contents, &provider)?;
         let identity = Arc::new(SingleCertAndKey::from(identity));
         let client = match &contents.client_ca {
-            Some(ca) if self.listener == TlsListener::Peer => Some(self.client(ca, &identity, &provider)?),
+            Some(ca) if self.listener == TlsListener::Peer => {
+                Some(self.build_client_config(ca, &identity, &provider)?)
+            }
             _ => None,
         };
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -198,21 +200,21 @@ impl Files {
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(identity);
-        config.alpn_protocols = vec![self.listener.protocol().to_vec()];
+        config.alpn_protocols = vec![self.listener.alpn_protocol().to_vec()];
         // TLS session resumption is disabled, because clients usually reconnect to another chat node or after
         // a restart.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Loaded { config: Arc::new(config), client, not_after })
+        Ok(LoadedCertificate { config: Arc::new(config), client_config: client, not_after })
     }
 
     /// Returns the certificate chain with its private key, and the leaf's expiry time in Unix seconds.
-    fn identity(
+    fn load_certified_key(
         &self,
-        contents: &Contents,
+        contents: &PemContents,
         provider: &CryptoProvider,
     ) -> Result<(CertifiedKey, i64), CertificateError> {
-        let mut chain = self.certificates(FileKey::Certificate, &contents.certificate)?;
+        let mut chain = self.parse_certificates(FileKey::Certificate, &contents.certificate)?;
         let expiry = |certificate: &CertificateDer<'_>| {
             let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|error| {
                 self.error(FileKey::Certificate, format!("its first certificate cannot be read: {error}"))
@@ -221,15 +223,15 @@ impl Files {
         };
         expiry(&chain[0])?;
 
-        let (leaf_index, key) = key_pair::find(&chain, &contents.key, provider).map_err(|fault| match fault {
-            Fault::Key(reason) => self.error(FileKey::Key, reason),
-            Fault::Certificate(reason) => self.error(FileKey::Certificate, reason),
+        let (leaf_index, key) = key_pair::find_matching_key(&chain, &contents.key, provider).map_err(|fault| match fault {
+            KeyPairError::Key(reason) => self.error(FileKey::Key, reason),
+            KeyPairError::Certificate(reason) => self.error(FileKey::Certificate, reason),
             // The PEM parser skips `TRUSTED CERTIFICATE` sections, and one of them may match the key.
-            Fault::Mismatch if String::from_utf8_lossy(&contents.certificate).contains("BEGIN TRUSTED CERTIFICATE") => self.error(
+            KeyPairError::Mismatch if String::from_utf8_lossy(&contents.certificate).contains("BEGIN TRUSTED CERTIFICATE") => self.error(
                 FileKey::Certificate,
                 "contains a TRUSTED CERTIFICATE, which only OpenSSL reads: convert it with `openssl x509 -in FILE`".to_owned(),
             ),
-            Fault::Mismatch => self.error(
+            KeyPairError::Mismatch => self.error(
                 FileKey::Key,
                 format!("is not the key of the certificate in {}", self.certificate.display()),
             ),
@@ -245,14 +247,14 @@ impl Files {
         ca: &[u8],
         provider: Arc<CryptoProvider>,
     ) -> Result<Arc<dyn ClientCertVerifier>, CertificateError> {
-        WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots(ca)?), provider)
+        WebPkiClientVerifier::builder_with_provider(Arc::new(self.root_store(ca)?), provider)
             .build()
             .map_err(|error| self.error(self.ca_key(), format!("cannot be used: {error}")))
     }
 
-    fn roots(&self, ca: &[u8]) -> Result<RootCertStore, CertificateError> {
+    fn root_store(&self, ca: &[u8]) -> Result<RootCertStore, CertificateError> {
         let mut roots = RootCertStore::empty();
-        for certificate in self.certificates(self.ca_key(), ca)? {
+        for certificate in self.parse_certificates(self.ca_key(), ca)? {
             roots.add(certificate).map_err(|error| {
                 self.error(self.ca_key(), format!("a certificate in it cannot be used: {error}"))
             })?;
@@ -262,7 +264,7 @@ impl Files {
 
     /// Builds the TLS configuration for outgoing connections, which present the listener's certificate as
     /// their client certificate.
-    fn client(
+    fn build_client_config(
         &self,
         ca: &[u8],
         identity: &Arc<SingleCertAndKey>,
@@ -271,9 +273,9 @@ impl Files {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has suites for both versions")
-            .with_root_certificates(self.roots(ca)?)
+            .with_root_certificates(self.root_store(ca)?)
             .with_client_cert_resolver(Arc::clone(identity) as Arc<dyn ResolvesClientCert>);
-        config.alpn_protocols = vec![self.listener.protocol().to_vec()];
+        config.alpn_protocols = vec![self.listener.alpn_protocol().to_vec()];
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
@@ -283,7 +285,7 @@ impl Files {
     }
 
     /// Parses all certificates in `pem`. Fails if there are none.
-    fn certificates(
+    fn parse_certificates(
         &self,
         key: FileKey,
         pem: &[u8],
@@ -308,7 +310,7 @@ impl Files {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
@@ -343,9 +345,9 @@ mod tests {
             fs::write(self.0.path().join(name), text).expect("written");
         }
 
-        fn load(&self) -> Result<Loaded, String> {
+        fn load(&self) -> Result<LoadedCertificate, String> {
             let path = |name| self.0.path().join(name);
-            let files = Files {
+            let files = CertificateFiles {
                 listener: TlsListener::Control,
                 certificate: path("tls.crt"),
                 key: path("tls.key"),
@@ -364,7 +366,7 @@ mod tests {
 
     /// Generates a key, loads it with the DER certificate that `certify` creates for it, and returns the
     /// error message.
-    fn refusal(certify: impl FnOnce(&rcgen::KeyPair) -> Vec<u8>) -> String {
+    fn load_error(certify: impl FnOnce(&rcgen::KeyPair) -> Vec<u8>) -> String {
         let (dir, key) = (CertificateDir::new(), rcgen::KeyPair::generate().expect("made"));
         let der = base64::engine::general_purpose::STANDARD.encode(certify(&key));
         dir.put("tls.crt", &format!("-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----\n"));
@@ -379,9 +381,9 @@ mod tests {
     }
 
     /// A compressed elliptic curve point: the parity of the y coordinate, followed by the x coordinate.
-    struct Compressed(Vec<u8>);
+    struct CompressedPoint(Vec<u8>);
 
-    impl rcgen::PublicKeyData for Compressed {
+    impl rcgen::PublicKeyData for CompressedPoint {
         fn der_bytes(&self) -> &[u8] {
             &self.0
         }
@@ -393,13 +395,13 @@ mod tests {
 
     #[test]
     fn errors_explain_why_a_matching_certificate_is_unusable() {
-        let of_version_1 = refusal(|key| {
+        let of_version_1 = load_error(|key| {
             let mut der = with_extensions(key, Vec::new());
             let version = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).expect("a version");
             der[version + 4] = 0;
             der
         });
-        let critical = refusal(|key| {
+        let critical = load_error(|key| {
             let mut unknown =
                 rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 32473, 1], vec![5, 0]);
             unknown.set_criticality(true);
@@ -407,10 +409,10 @@ mod tests {
         });
         let second_names =
             rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 17], vec![0x30, 3, 0x82, 1, b'a']);
-        let repeated = refusal(|key| with_extensions(key, vec![second_names]));
-        let compressed = refusal(|key| {
+        let repeated = load_error(|key| with_extensions(key, vec![second_names]));
+        let compressed = load_error(|key| {
             let (point, params) = (key.public_key_raw(), rcgen::CertificateParams::default());
-            let compressed = Compressed([&[2 + point[64] % 2], &point[1..33]].concat());
+            let compressed = CompressedPoint([&[2 + point[64] % 2], &point[1..33]].concat());
             params
                 .signed_by(&compressed, &rcgen::Issuer::from_params(&params, key))
                 .expect("signed")

@@ -14,7 +14,7 @@ use x509_parser::{
 };
 
 /// The reason why a certificate file and a key file contain no usable key pair.
-pub(super) enum Fault {
+pub(super) enum KeyPairError {
     Key(String),
     Certificate(String),
     /// None of the certificates matches a private key.
@@ -23,26 +23,31 @@ pub(super) enum Fault {
 
 /// Finds a private key in `pem` that matches a certificate in `chain`. Returns the certificate's index and
 /// the key.
-pub(super) fn find(
+pub(super) fn find_matching_key(
     chain: &[CertificateDer<'static>],
     pem: &[u8],
     provider: &CryptoProvider,
-) -> Result<(usize, Arc<dyn SigningKey>), Fault> {
-    let keys = keys(pem, provider).map_err(|reason| Fault::Key(reason.to_owned()))?;
+) -> Result<(usize, Arc<dyn SigningKey>), KeyPairError> {
+    let keys = load_private_keys(pem, provider).map_err(|reason| KeyPairError::Key(reason.to_owned()))?;
     let mut fault = None;
     for key in keys {
         for (position, certificate) in chain.iter().enumerate() {
             // rustls also reports a certificate that it cannot parse as one that does not match.
             match CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match() {
                 Ok(()) => return Ok((position, key)),
-                Err(error) => fault = fault.or_else(|| fault_of(certificate, position, key.as_ref(), &error)),
+                Err(error) => {
+                    fault = fault.or_else(|| explain_rejection(certificate, position, key.as_ref(), &error))
+                }
             }
         }
     }
-    Err(fault.map_or(Fault::Mismatch, Fault::Certificate))
+    Err(fault.map_or(KeyPairError::Mismatch, KeyPairError::Certificate))
 }
 
-fn keys(pem: &[u8], provider: &CryptoProvider) -> Result<Vec<Arc<dyn SigningKey>>, &'static str> {
+fn load_private_keys(
+    pem: &[u8],
+    provider: &CryptoProvider,
+) -> Result<Vec<Arc<dyn SigningKey>>, &'static str> {
     let found: Vec<_> = PrivateKeyDer::pem_slice_iter(pem).map_while(Result::ok).collect();
     let is_empty = found.is_empty();
     let keys: Vec<_> =
@@ -63,7 +68,7 @@ fn keys(pem: &[u8], provider: &CryptoProvider) -> Result<Vec<Arc<dyn SigningKey>
 
 /// Explains why rustls rejected `certificate` with `error`. Returns `None` if the certificate just belongs to
 /// a different key.
-fn fault_of(
+fn explain_rejection(
     certificate: &CertificateDer<'_>,
     position: usize,
     key: &dyn SigningKey,

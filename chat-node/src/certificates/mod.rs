@@ -13,14 +13,16 @@ use contract::config::Listeners;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::time::{self, MissedTickBehavior};
 
-use crate::certificates::certificate::{CertificateError, Contents, Files, Loaded, TlsListener};
+use crate::certificates::certificate::{
+    CertificateError, CertificateFiles, LoadedCertificate, PemContents, TlsListener,
+};
 
 /// Interval between checks of the certificate files for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Remaining validity below which a warning about a certificate's expiry is logged.
-const EXPIRES_SOON: Duration = Duration::from_secs(7 * 86_400);
+const EXPIRY_WARNING_THRESHOLD: Duration = Duration::from_secs(7 * 86_400);
 /// Minimum interval between expiry warnings for the same certificate.
-const LOG_EVERY: Duration = Duration::from_secs(86_400);
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// The TLS certificate of each listener. A field is `None` if that listener is disabled or does not use TLS.
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ pub(crate) struct Certificates {
 #[derive(Debug)]
 pub(crate) struct Certificate {
     listener: TlsListener,
-    loaded: Mutex<Loaded>,
+    loaded: Mutex<LoadedCertificate>,
 }
 
 impl Certificate {
@@ -44,7 +46,7 @@ impl Certificate {
     }
 
     /// Returns the TLS server configuration for a new incoming connection.
-    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+    pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.lock().config)
     }
 
@@ -52,7 +54,7 @@ impl Certificate {
     ///
     /// Panics unless this is the certificate of the peer listener.
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
-        Arc::clone(self.lock().client.as_ref().expect("only peer certificates are used for clients"))
+        Arc::clone(self.lock().client_config.as_ref().expect("only peer certificates are used for clients"))
     }
 
     /// Returns the certificate's expiry time, in seconds since the Unix epoch.
@@ -60,7 +62,7 @@ impl Certificate {
         self.lock().not_after
     }
 
-    fn lock(&self) -> MutexGuard<'_, Loaded> {
+    fn lock(&self) -> MutexGuard<'_, LoadedCertificate> {
         // The value is only replaced as a whole, so it is consistent even after a panic.
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -72,7 +74,7 @@ impl Certificates {
     /// The certificates are reloaded only while the returned watcher runs.
     pub(crate) fn load(listeners: &Listeners) -> Result<(Self, CertificateWatcher), CertificateError> {
         let mut watched = Vec::new();
-        let mut load = |files: Files| {
+        let mut load = |files: CertificateFiles| {
             let contents = files.read()?;
             let loaded = files.load(&contents)?;
             let certificate = Arc::new(Certificate { listener: files.listener, loaded: Mutex::new(loaded) });
@@ -122,13 +124,13 @@ impl CertificateWatcher {
     }
 }
 
-type FileState = Result<Contents, CertificateError>;
+type FileState = Result<PemContents, CertificateError>;
 
 struct WatchedCertificate {
-    files: Files,
+    files: CertificateFiles,
     certificate: Arc<Certificate>,
     /// The file contents, or the read error, from the latest attempt to load the certificate.
-    applied: FileState,
+    last_processed: FileState,
     /// The changed file contents or read error seen by the latest poll, until the next poll confirms the
     /// change.
     pending: Option<FileState>,
@@ -136,8 +138,8 @@ struct WatchedCertificate {
 }
 
 impl WatchedCertificate {
-    fn new(files: Files, contents: Contents, certificate: Arc<Certificate>) -> Self {
-        Self { files, certificate, applied: Ok(contents), pending: None, last_warned: None }
+    fn new(files: CertificateFiles, contents: PemContents, certificate: Arc<Certificate>) -> Self {
+        Self { files, certificate, last_processed: Ok(contents), pending: None, last_warned: None }
     }
 
     /// Reloads the certificate if its files have changed.
@@ -146,23 +148,23 @@ impl WatchedCertificate {
     /// at a time, and a partial update should not be logged as an error.
     fn poll_files(&mut self) {
         let current = self.files.read();
-        if current == self.applied {
+        if current == self.last_processed {
             self.pending = None;
         } else if self.pending.as_ref() == Some(&current) {
             self.pending = None;
-            self.apply(&current);
-            self.applied = current;
+            self.reload(&current);
+            self.last_processed = current;
         } else {
             self.pending = Some(current);
         }
     }
 
-    fn apply(&mut self, current: &FileState) {
+    fn reload(&mut self, current: &FileState) {
         let loaded = match current {
             Ok(contents) => self.files.load(contents),
             Err(error) => Err(error.clone()),
         };
-        let listener = self.files.listener.key();
+        let listener = self.files.listener.config_key();
         match loaded {
             Ok(loaded) => {
                 let not_after = loaded.not_after;
@@ -179,12 +181,16 @@ impl WatchedCertificate {
     fn warn_before_expiry(&mut self, now: Instant) {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let seconds_left = self.certificate.not_after().saturating_sub_unsigned(since_epoch.as_secs());
-        let expires_soon = seconds_left < i64::try_from(EXPIRES_SOON.as_secs()).unwrap_or(i64::MAX);
+        let expires_soon =
+            seconds_left < i64::try_from(EXPIRY_WARNING_THRESHOLD.as_secs()).unwrap_or(i64::MAX);
         if expires_soon
-            && self.last_warned.is_none_or(|last_warned| now.duration_since(last_warned) >= LOG_EVERY)
+            && self
+                .last_warned
+                .is_none_or(|last_warned| now.duration_since(last_warned) >= EXPIRY_WARNING_INTERVAL)
         {
             self.last_warned = Some(now);
-            let (listener, file) = (self.files.listener.key(), self.files.certificate().display());
+            let (listener, file) =
+                (self.files.listener.config_key(), self.files.certificate_path().display());
             if seconds_left < 0 {
                 tracing::warn!(listener, %file, "the certificate has expired and clients will reject it: renew it");
             } else {

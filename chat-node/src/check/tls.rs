@@ -17,30 +17,30 @@ use super::{CheckError, is_timeout};
 
 /// TLS options of the `check` command.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls {
+pub(crate) struct TlsOptions {
     /// Path of a PEM file with trusted certificates: the server's certificate or its CA. `None` uses the
     /// system's trust store.
-    pub(crate) trust: Option<PathBuf>,
+    pub(crate) trust_file: Option<PathBuf>,
     /// The server name to verify the certificate against. Defaults to the host in the server address.
-    pub(crate) name: Option<String>,
+    pub(crate) server_name: Option<String>,
 }
 
 /// Establishes TLS connections to one server.
-pub(crate) struct Trust {
+pub(crate) struct TlsConnector {
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
     server: String,
 }
 
-impl Trust {
+impl TlsConnector {
     /// Creates a connector for `server`, which has the form `host:port`.
-    pub(crate) fn new(tls: &Tls, server: &str) -> Result<Self, CheckError> {
+    pub(crate) fn new(tls: &TlsOptions, server: &str) -> Result<Self, CheckError> {
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
-        let name = tls.name.as_deref().unwrap_or(host.trim_matches(['[', ']']));
+        let name = tls.server_name.as_deref().unwrap_or(host.trim_matches(['[', ']']));
         let Ok(parsed) = ServerName::try_from(name.to_owned()) else {
             return Err(CheckError::Name { name: name.to_owned() });
         };
-        let config = client_config(tls.trust.as_deref())?;
+        let config = client_config(tls.trust_file.as_deref())?;
         Ok(Self { config: Arc::new(config), name: parsed, server: server.to_owned() })
     }
 
@@ -73,18 +73,18 @@ impl Trust {
 ///
 /// Each certificate in the file is trusted both as a server certificate and as a CA.
 fn client_config(trust_file: Option<&Path>) -> Result<ClientConfig, CheckError> {
-    let given = trust_file.map(read).transpose()?.unwrap_or_default();
+    let given = trust_file.map(read_certificates).transpose()?.unwrap_or_default();
     let roots =
         if trust_file.is_some() { chat_trust::Trust::Only(&given) } else { chat_trust::Trust::System }
             .roots();
     match trust_file {
         Some(file) if given.is_empty() => Err(CheckError::NoCertificates { file: file.to_owned() }),
         None if roots.is_empty() => Err(CheckError::NoSystemCertificates),
-        _ => Ok(Verification::FullUnlessKnown.client_config(given, roots)),
+        _ => Ok(Verification::FullUnlessPinned.client_config(given, roots)),
     }
 }
 
-fn read(file: &Path) -> Result<Vec<CertificateDer<'static>>, CheckError> {
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CheckError> {
     let unreadable = |source| CheckError::Certificates { file: file.to_owned(), source };
     let pem = fs::read(file).map_err(unreadable)?;
     CertificateDer::pem_slice_iter(&pem)

@@ -6,7 +6,7 @@ use contract::config::NodeConfig;
 use serde_json::Value;
 use tokio::time::{self, MissedTickBehavior};
 
-use super::{Overrides, from_text, read};
+use super::{Overrides, from_text, read_file};
 
 /// Interval between reads of the configuration file.
 ///
@@ -17,7 +17,7 @@ pub(crate) struct FileWatch {
     path: Option<PathBuf>,
     overrides: Overrides,
     /// The file's contents, or the read error, at the latest poll.
-    seen: Option<Result<String, String>>,
+    last_read: Option<Result<String, String>>,
     /// Whether the contents in `last_read` have already been accepted or rejected.
     is_handled: bool,
 }
@@ -25,7 +25,7 @@ pub(crate) struct FileWatch {
 impl FileWatch {
     pub(crate) fn new(path: Option<PathBuf>, overrides: Overrides) -> Self {
         // Only regular files are watched, because a pipe can be read only once.
-        Self { path: path.filter(|path| path.is_file()), overrides, seen: None, is_handled: false }
+        Self { path: path.filter(|path| path.is_file()), overrides, last_read: None, is_handled: false }
     }
 
     /// Waits until the file contains a new configuration that can replace `current` without a restart.
@@ -39,11 +39,11 @@ impl FileWatch {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let text = read(path);
+            let text = read_file(path);
             // A partially written file can be valid although most keys are missing, so two consecutive polls
             // must read the same contents.
-            if self.seen.as_ref() != Some(&text) {
-                self.seen = Some(text);
+            if self.last_read.as_ref() != Some(&text) {
+                self.last_read = Some(text);
                 self.is_handled = false;
                 continue;
             }
@@ -63,10 +63,11 @@ impl FileWatch {
                     continue;
                 }
             };
-            if current.fixed_part() == new.fixed_part() {
+            if current.without_reloadable_keys() == new.without_reloadable_keys() {
                 return new;
             }
-            let keys = differences(&current.fixed_part(), &new.fixed_part()).join(", ");
+            let keys =
+                changed_keys(&current.without_reloadable_keys(), &new.without_reloadable_keys()).join(", ");
             tracing::warn!(
                 file,
                 keys,
@@ -77,7 +78,7 @@ impl FileWatch {
 }
 
 /// Returns the top-level configuration keys whose values differ between `old` and `new`.
-fn differences(old: &NodeConfig, new: &NodeConfig) -> Vec<String> {
+fn changed_keys(old: &NodeConfig, new: &NodeConfig) -> Vec<String> {
     let [old, new] = [old, new].map(|config| serde_json::to_value(config).unwrap_or_default());
     let keys = [&old, &new].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
     let changed: std::collections::BTreeSet<_> = keys.filter(|key| old[key] != new[key]).cloned().collect();

@@ -13,12 +13,12 @@ use contract::{
 };
 
 /// Separator for listing several conflicting configuration keys in one error.
-pub(super) const AND: &str = " and ";
+pub(super) const KEY_SEPARATOR: &str = " and ";
 
 /// Validates the configuration, and returns the first violation as `(key, reason)`.
 ///
 /// If several keys conflict, they are joined by [`KEY_SEPARATOR`].
-pub(super) fn check(config: &NodeConfig) -> Result<(), (String, String)> {
+pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     check_names(config)?;
     check_range("workers", config.workers as u64)?;
     check_log(config)?;
@@ -66,7 +66,7 @@ fn check_channel_modes(config: &NodeConfig) -> Result<(), (String, String)> {
             "must have the form MESSAGES:SECONDS, such as '5:10'".to_owned()
         })?;
         let length = usize::from(config.chat.limits.key_length);
-        let is_key = channel.key.as_ref().is_none_or(|key| name::is_key(key, length));
+        let is_key = channel.key.as_ref().is_none_or(|key| name::is_valid_key(key, length));
         ensure(is_key, &format!("chat.channels[{n}].key"), || {
             format!(
                 "must be at most {length} printable ASCII characters without spaces or commas, and must not start \
@@ -92,9 +92,9 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
             ensure(!text.is_empty(), &format!("accounts.oidc.{key}"), || "must not be empty".to_owned())?;
         }
     }
-    config.sign_in_problems().into_iter().next().map_or(Ok(()), Err)?;
+    config.sign_in_errors().into_iter().next().map_or(Ok(()), Err)?;
     for (account, _) in accounts.oidc.iter().flat_map(|oidc| &oidc.links).flatten() {
-        let is_nick = name::is_nick(account, usize::from(ChatLimits::MAX.nick_length));
+        let is_nick = name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length));
         ensure(is_nick, "accounts.oidc.links", || {
             format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;
@@ -109,7 +109,7 @@ fn check_accounts(config: &NodeConfig) -> Result<(), (String, String)> {
     let server = (accounts.operators.iter().map(|name| ("accounts.operators".to_owned(), name)))
         .chain(accounts.guests.iter().map(|name| ("accounts.guests".to_owned(), name)));
     for (key, account) in server.chain(operators) {
-        let is_nick = name::is_nick(account, usize::from(ChatLimits::MAX.nick_length));
+        let is_nick = name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length));
         ensure(is_nick, &key, || {
             format!("`{account}` is not a valid account name: it must be a valid nick")
         })?;
@@ -197,9 +197,13 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
     ];
     let mut used: Vec<(&str, SocketAddr)> = Vec::new();
     for (key, address) in named.into_iter().filter_map(|(key, address)| Some((key, address?))) {
-        let conflict = used.iter().find_map(|(other, used)| Some((other, conflict(*used, address)?)));
+        let conflict =
+            used.iter().find_map(|(other, used)| Some((other, describe_address_conflict(*used, address)?)));
         if let Some((other, conflict)) = conflict {
-            return Err(([*other, key].join(AND), format!("{conflict}: give one of them another port")));
+            return Err((
+                [*other, key].join(KEY_SEPARATOR),
+                format!("{conflict}: give one of them another port"),
+            ));
         }
         used.push((key, address));
     }
@@ -219,7 +223,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
 }
 
 /// Describes the conflict between two listen addresses, or returns `None` if both can be bound.
-fn conflict(one: SocketAddr, other: SocketAddr) -> Option<String> {
+fn describe_address_conflict(one: SocketAddr, other: SocketAddr) -> Option<String> {
     let includes =
         |all: SocketAddr, one: SocketAddr| all.ip().is_unspecified() && (all.is_ipv6() || one.is_ipv4());
     // Port 0 lets the system choose a free port.
@@ -293,7 +297,7 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     let mut names = BTreeSet::new();
     for (n, channel) in chat.channels.iter().enumerate() {
         let key = format!("chat.channels[{n}].name");
-        ensure(name::is_channel(&channel.name, limits.channel_length.into()), &key, || {
+        ensure(name::is_valid_channel(&channel.name, limits.channel_length.into()), &key, || {
             format!(
                 "`{}` is not a channel name: `#`, then no space, comma or control character, at most {} bytes",
                 channel.name, limits.channel_length
@@ -315,11 +319,11 @@ fn ensure(condition: bool, key: &str, reason: impl FnOnce() -> String) -> Result
 }
 
 fn check_range(key: &str, value: u64) -> Result<(), (String, String)> {
-    let (low, high) = ranges::of_number(key).expect("every number that is checked has a range");
+    let (low, high) = ranges::number_range(key).expect("every number that is checked has a range");
     ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }
 
 fn check_duration(key: &str, value: Span) -> Result<(), (String, String)> {
-    let (low, high) = ranges::of_duration(key).expect("every duration that is checked has a range");
+    let (low, high) = ranges::duration_range(key).expect("every duration that is checked has a range");
     ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }

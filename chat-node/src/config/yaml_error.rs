@@ -3,7 +3,7 @@
 
 use contract::{
     ranges,
-    yaml::{self, Mistake},
+    yaml::{self, YamlError},
 };
 use serde_yaml::Error;
 
@@ -11,10 +11,10 @@ const NO_CHANNEL_NAME: &str =
     r##"is missing; `#` begins a comment in YAML, so write the name in quotes: `- name: "#lounge"`"##;
 
 /// Converts a YAML error into a message for the user. `path` is the key path at which parsing `text` failed.
-pub(super) fn explain(text: &str, path: &str, error: &Error) -> Mistake {
-    let Mistake { key, reason, line } = yaml::explain(text, path, error);
+pub(super) fn explain(text: &str, path: &str, error: &Error) -> YamlError {
+    let YamlError { key, reason, line } = yaml::explain_error(text, path, error);
     let is_channel_name = key.starts_with("chat.channels[") && key.ends_with("].name");
-    let reason = match (error.without_snippet(), ranges::of_number(&key)) {
+    let reason = match (error.without_snippet(), ranges::number_range(&key)) {
         (Error::SerdeMissingField { .. } | Error::NullIntoString { .. }, _) if is_channel_name => {
             NO_CHANNEL_NAME.to_owned()
         }
@@ -32,5 +32,5 @@ pub(super) fn explain(text: &str, path: &str, error: &Error) -> Mistake {
         }
         _ => reason,
     };
-    Mistake { key, reason, line }
+    YamlError { key, reason, line }
 }

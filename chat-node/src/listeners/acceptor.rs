@@ -29,29 +29,29 @@ use crate::{
     certificates::Certificate,
     listeners::{
         ClientListeners, IrcEndpoint, WebEndpoint,
-        admission::{Admission, Permit, Refusal},
+        admission::{Admission, Permit, RejectReason},
         forwarded::{self, ForwardedError},
         http::{self, Body},
         https,
         listen::{self, AcceptBackoff},
-        origin::Origins,
-        refusal_sender::RefusalSender,
+        origin::OriginPolicy,
+        rejection_sender::RejectionSender,
         tcp::{self, IrcContext},
         trusted_proxies::{Client, TrustedProxies},
-        web::{self, Answer, RoomInfo},
+        web::{self, RequestOutcome, RoomInfo},
     },
-    worker::pool::{Incoming, WorkerPool},
+    worker::pool::{IncomingConnection, WorkerPool},
 };
 
 /// Handle to the thread that accepts client connections. Dropping it closes the listeners and stops the
 /// thread.
 pub(crate) struct Acceptor {
-    _open: oneshot::Sender<()>,
+    _shutdown: oneshot::Sender<()>,
     _thread: JoinHandle<()>,
 }
 
 impl Acceptor {
-    pub(crate) fn open(
+    pub(crate) fn start(
         listeners: ClientListeners,
         admission: &Arc<Admission>,
         worker_pool: &Arc<WorkerPool>,
@@ -63,18 +63,18 @@ impl Acceptor {
         {
             let _entered = runtime.enter();
             for IrcEndpoint { listener, certificate } in listeners.irc {
-                listen::open(&listener)?;
+                listen::start_listening(&listener)?;
                 let listener = TcpListener::from_std(listener)?;
                 let context = IrcContext {
                     certificate,
                     trusted_proxies: Arc::clone(&listeners.trusted_proxies),
                     worker_pool: Arc::clone(worker_pool),
-                    refusal_sender: RefusalSender::new(),
+                    refusal_sender: RejectionSender::new(),
                 };
-                runtime.spawn(tcp::accept(listener, Arc::clone(admission), Arc::new(context)));
+                runtime.spawn(tcp::accept_irc(listener, Arc::clone(admission), Arc::new(context)));
             }
             for WebEndpoint { listener, certificate, allowed_origins } in listeners.web {
-                listen::open(&listener)?;
+                listen::start_listening(&listener)?;
                 let listener = TcpListener::from_std(listener)?;
                 let context = WebContext {
                     certificate,
@@ -83,8 +83,8 @@ impl Acceptor {
                     identity_provider: identity_provider.cloned(),
                     trusted_proxies: Arc::clone(&listeners.trusted_proxies),
                     worker_pool: Arc::clone(worker_pool),
-                    refusal_sender: RefusalSender::new(),
-                    handshakes: https::Queue::new(),
+                    refusal_sender: RejectionSender::new(),
+                    handshakes: https::HandshakeLimiter::new(),
                 };
                 runtime.spawn(accept_web(listener, Arc::clone(admission), Arc::new(context)));
             }
@@ -93,7 +93,7 @@ impl Acceptor {
             // An error means that the sender was dropped, which is the signal to stop.
             let _: Result<(), _> = runtime.block_on(closed);
         })?;
-        Ok(Self { _open: open, _thread: thread })
+        Ok(Self { _shutdown: open, _thread: thread })
     }
 }
 
@@ -105,45 +105,45 @@ struct WebContext {
     identity_provider: Option<Arc<IdentityProvider>>,
     trusted_proxies: Arc<TrustedProxies>,
     worker_pool: Arc<WorkerPool>,
-    refusal_sender: RefusalSender,
-    handshakes: https::Queue,
+    refusal_sender: RejectionSender,
+    handshakes: https::HandshakeLimiter,
 }
 
 async fn accept_web(listener: TcpListener, admission: Arc<Admission>, web: Arc<WebContext>) {
     let mut backoff = AcceptBackoff::new();
     loop {
-        let Some((stream, peer)) = backoff.after(listener.accept().await).await else { continue };
+        let Some((stream, peer)) = backoff.handle_accept(listener.accept().await).await else { continue };
         match admission.admit(web.worker_pool.expected_wait()) {
             Ok(permit) => {
                 tokio::spawn(handle_connection(stream, peer.ip(), permit, Arc::clone(&web)));
             }
-            Err(refusal) => web.refuse(stream, refusal),
+            Err(refusal) => web.reject(stream, refusal),
         }
     }
 }
 
 impl WebContext {
-    fn refuse(&self, stream: TcpStream, refusal: Refusal) {
+    fn reject(&self, stream: TcpStream, refusal: RejectReason) {
         // On a TLS listener, sending the reason would require a handshake, which is too expensive for a full
         // node.
         if self.certificate.is_none() {
-            self.refusal_sender.send_and_close(stream, unavailable(refusal));
+            self.refusal_sender.send_and_close(stream, service_unavailable_response(refusal));
         }
     }
 
     /// Returns the client that sent a request. If `peer` is a trusted proxy, the client is taken from the
     /// forwarding headers.
-    fn client_of(&self, headers: &HeaderMap, peer: Client) -> Result<Client, ForwardedError> {
+    fn identify_client(&self, headers: &HeaderMap, peer: Client) -> Result<Client, ForwardedError> {
         if self.trusted_proxies.contains(peer.address) {
-            forwarded::client(headers, peer, &self.trusted_proxies)
+            forwarded::identify_client(headers, peer, &self.trusted_proxies)
         } else {
             Ok(peer)
         }
     }
 }
 
-fn unavailable(refusal: Refusal) -> String {
-    let text = refusal.text();
+fn service_unavailable_response(refusal: RejectReason) -> String {
+    let text = refusal.message();
     format!(
         "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: {}\r\n\
          Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{text}\n",
@@ -153,16 +153,16 @@ fn unavailable(refusal: Refusal) -> String {
 }
 
 async fn handle_connection(mut stream: TcpStream, peer: IpAddr, mut permit: Permit, web: Arc<WebContext>) {
-    let Some(peer) = web.trusted_proxies.client_of(&mut stream, peer).await else { return };
-    if let Err(refusal) = web.trusted_proxies.count(&mut permit, peer) {
-        return web.refuse(stream, refusal);
+    let Some(peer) = web.trusted_proxies.identify_client(&mut stream, peer).await else { return };
+    if let Err(refusal) = web.trusted_proxies.enforce_address_limit(&mut permit, peer) {
+        return web.reject(stream, refusal);
     }
     match &web.certificate {
         None => serve(stream, peer, permit, &web).await,
         Some(certificate) => {
-            let config = certificate.config();
+            let config = certificate.server_config();
             let handshake = https::handshake(stream, config, &web.refusal_sender);
-            if let Some(stream) = web.handshakes.take_turn(handshake).await {
+            if let Some(stream) = web.handshakes.run(handshake).await {
                 serve(stream, Client { secure: true, ..peer }, permit, &web).await;
             }
         }
@@ -170,17 +170,17 @@ async fn handle_connection(mut stream: TcpStream, peer: IpAddr, mut permit: Perm
 }
 
 /// An HTTP connection that can be split into its socket and TLS state for a WebSocket upgrade.
-trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+trait UpgradableConnection: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     fn into_parts(self) -> (TcpStream, Option<Box<ServerConnection>>);
 }
 
-impl Connection for TcpStream {
+impl UpgradableConnection for TcpStream {
     fn into_parts(self) -> (TcpStream, Option<Box<ServerConnection>>) {
         (self, None)
     }
 }
 
-impl Connection for TlsStream<TcpStream> {
+impl UpgradableConnection for TlsStream<TcpStream> {
     fn into_parts(self) -> (TcpStream, Option<Box<ServerConnection>>) {
         let (stream, tls) = self.into_inner();
         (stream, Some(Box::new(tls)))
@@ -188,48 +188,53 @@ impl Connection for TlsStream<TcpStream> {
 }
 
 /// Serves one HTTP connection. If the connection is upgraded, the WebSocket takes over `permit`.
-async fn serve<C: Connection>(connection: C, peer: Client, permit: Permit, web: &WebContext) {
+async fn serve<C: UpgradableConnection>(connection: C, peer: Client, permit: Permit, web: &WebContext) {
     let permit = Mutex::new(Some(permit));
     http::serve(connection, |request| respond::<C>(request, peer, &permit, web)).await;
 }
 
-async fn respond<C: Connection>(
+async fn respond<C: UpgradableConnection>(
     mut request: Request<RequestBody>,
     peer: Client,
     permit: &Mutex<Option<Permit>>,
     web: &WebContext,
 ) -> Response<Body> {
-    let client = match web.client_of(request.headers(), peer) {
+    let client = match web.identify_client(request.headers(), peer) {
         Ok(client) => client,
         Err(error) => {
-            web.trusted_proxies.warn(peer.address, &error);
-            return http::last_text(StatusCode::BAD_REQUEST, format!("{error}\n"));
+            web.trusted_proxies.warn_invalid_header(peer.address, &error);
+            return http::closing_text_response(StatusCode::BAD_REQUEST, format!("{error}\n"));
         }
     };
     if let Some(provider) = web.identity_provider.as_ref().filter(|_| request.uri().path() == sign_in::PATH) {
-        let mut response = sign_in::answer(request, provider).await;
-        web::protect(&mut response);
+        let mut response = sign_in::handle_request(request, provider).await;
+        web::add_security_headers(&mut response);
         return response;
     }
     let provider = web.identity_provider.as_ref().map(|provider| provider.host());
-    let room_info = || RoomInfo::of(&web.config.borrow(), provider);
-    let origins =
-        Origins { allowed: &web.allowed_origins, is_proxied: web.trusted_proxies.contains(peer.address) };
-    let (response, framing) = match web::answer(&request, origins, room_info) {
-        Answer::Respond(response) => return response,
-        Answer::Upgrade(response, framing) => (response, framing),
+    let room_info = || RoomInfo::from_config(&web.config.borrow(), provider);
+    let origins = OriginPolicy {
+        allowed: &web.allowed_origins,
+        is_proxied: web.trusted_proxies.contains(peer.address),
+    };
+    let (response, framing) = match web::handle_request(&request, origins, room_info) {
+        RequestOutcome::Respond(response) => return response,
+        RequestOutcome::Upgrade(response, framing) => (response, framing),
     };
     let permit = permit.lock().unwrap_or_else(PoisonError::into_inner).take();
     let Some(mut permit) = permit else { return response };
-    if let Err(refusal) = web.trusted_proxies.count(&mut permit, client) {
-        return http::last_text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", refusal.text()));
+    if let Err(refusal) = web.trusted_proxies.enforce_address_limit(&mut permit, client) {
+        return http::closing_text_response(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("{}\n", refusal.message()),
+        );
     }
     let upgrade = hyper::upgrade::on(&mut request);
     let worker_pool = Arc::clone(&web.worker_pool);
     tokio::spawn(async move {
         match finish_upgrade::<C>(upgrade).await {
-            Ok(Upgraded { stream, tls, received }) => {
-                worker_pool.assign(Incoming {
+            Ok(UpgradedConnection { stream, tls, received }) => {
+                worker_pool.assign(IncomingConnection {
                     stream,
                     tls,
                     client,
@@ -247,17 +252,21 @@ async fn respond<C: Connection>(
 
 /// A connection that has been upgraded to WebSocket, with any bytes already received after the upgrade
 /// request.
-struct Upgraded {
+struct UpgradedConnection {
     stream: std::net::TcpStream,
     tls: Option<Box<ServerConnection>>,
     received: Vec<u8>,
 }
 
-async fn finish_upgrade<C: Connection>(upgrade: OnUpgrade) -> io::Result<Upgraded> {
+async fn finish_upgrade<C: UpgradableConnection>(upgrade: OnUpgrade) -> io::Result<UpgradedConnection> {
     let upgraded = upgrade.await.map_err(io::Error::other)?;
     let parts = upgraded
         .downcast::<TokioIo<C>>()
         .map_err(|_| io::Error::other("the upgraded connection is not the one that was accepted"))?;
     let (stream, tls) = parts.io.into_inner().into_parts();
-    Ok(Upgraded { stream: tcp::prepare(stream)?, tls, received: parts.read_buf.to_vec() })
+    Ok(UpgradedConnection {
+        stream: tcp::configure_and_detach(stream)?,
+        tls,
+        received: parts.read_buf.to_vec(),
+    })
 }

@@ -20,32 +20,32 @@ use chat_session::MemoryPressure;
 /// Maximum expected wait in the login queue. If the wait is longer, new connections are rejected.
 ///
 /// Most clients time out after ten seconds or more, so a longer wait would be wasted.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+const MAX_LOGIN_WAIT: Duration = Duration::from_secs(10);
 
 /// How long the node counts as overloaded after a connection found it full. Rejected clients retry within
 /// this time.
-const OVERRUN_FOR: Duration = Duration::from_secs(3);
+const OVERLOAD_WINDOW: Duration = Duration::from_secs(3);
 
 /// Number of regular connection slots per extra slot reserved for clients that resume a session.
-const PLACES_PER_RETURNING: u32 = 10;
+const SLOTS_PER_RESUME_SLOT: u32 = 10;
 
 /// Lower bound of the connection limit under high memory pressure. This many connections use little memory.
-const FEW: u32 = 200;
+const MIN_LOW_MEMORY_CONNECTIONS: u32 = 200;
 
 /// Returns the number of extra connection slots that a full node reserves for clients that resume a session.
-pub(crate) fn places_for_returning(max_connections: u32) -> u32 {
-    max_connections.div_ceil(PLACES_PER_RETURNING)
+pub(crate) fn resume_slots(max_connections: u32) -> u32 {
+    max_connections.div_ceil(SLOTS_PER_RESUME_SLOT)
 }
 
 /// Counts the open client connections across all listeners, and enforces the connection limits.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    open: Mutex<Open>,
-    refused: [AtomicU64; Refusal::ALL.len()],
+    state: Mutex<AdmissionState>,
+    rejected: [AtomicU64; RejectReason::ALL.len()],
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct AdmissionState {
     max: u32,
     max_per_address: u32,
     total: u32,
@@ -53,22 +53,22 @@ struct Open {
     ///
     /// It is set from the number of open connections when the pressure rose, so a new connection only reuses
     /// the memory of a closed one.
-    affordable: u32,
+    low_memory_limit: u32,
     pressure: MemoryPressure,
     /// Number of open connections per client network (see [`network_of`]). Loopback addresses are not
     /// counted.
     by_address: HashMap<IpAddr, u32>,
     draining: bool,
     /// The last time that a new connection found all regular slots in use.
-    last_full: Option<Instant>,
+    last_full_at: Option<Instant>,
 }
 
-impl Open {
+impl AdmissionState {
     /// Returns the connection limit for new clients at the current memory pressure.
-    fn places(&self) -> u32 {
+    fn effective_limit(&self) -> u32 {
         match self.pressure {
             MemoryPressure::Low => self.max,
-            MemoryPressure::High => self.max.min(self.affordable),
+            MemoryPressure::High => self.max.min(self.low_memory_limit),
             MemoryPressure::Critical => 0,
         }
     }
@@ -76,7 +76,7 @@ impl Open {
 
 /// The reason why a connection is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum RejectReason {
     NodeFull,
     LowMemory,
     AddressFull,
@@ -98,12 +98,12 @@ pub(crate) struct Permit {
     address: Option<IpAddr>,
 }
 
-impl Refusal {
+impl RejectReason {
     pub(crate) const ALL: [Self; 5] =
         [Self::NodeFull, Self::AddressFull, Self::Draining, Self::Busy { seconds: 0 }, Self::LowMemory];
 
     /// Returns the message that is sent to the rejected client.
-    pub(crate) fn text(self) -> Cow<'static, str> {
+    pub(crate) fn message(self) -> Cow<'static, str> {
         match self {
             Self::NodeFull => "This server is full, try again later".into(),
             Self::LowMemory => "This server is low on memory, try again later".into(),
@@ -131,7 +131,7 @@ impl Refusal {
     }
 
     /// Returns the value of the `reason` label in the metric of rejected connections.
-    pub(crate) fn label(self) -> &'static str {
+    pub(crate) fn metric_label(self) -> &'static str {
         match self {
             Self::NodeFull => "node_full",
             Self::AddressFull => "address_full",
@@ -144,21 +144,21 @@ impl Refusal {
 
 impl Admission {
     pub(crate) fn new(max: u32, max_per_address: u32) -> Arc<Self> {
-        let open = Mutex::new(Open { max, max_per_address, ..Open::default() });
-        Arc::new(Self { open, refused: Default::default() })
+        let open = Mutex::new(AdmissionState { max, max_per_address, ..AdmissionState::default() });
+        Arc::new(Self { state: open, rejected: Default::default() })
     }
 
     /// Sets the limits for new connections. Existing connections stay open.
     pub(crate) fn set_limits(&self, max: u32, max_per_address: u32) {
-        let mut open = self.open();
+        let mut open = self.lock();
         open.max = max;
         open.max_per_address = max_per_address;
     }
 
     pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
-        let mut open = self.open();
+        let mut open = self.lock();
         if open.pressure == MemoryPressure::Low {
-            open.affordable = open.total.max(FEW);
+            open.low_memory_limit = open.total.max(MIN_LOW_MEMORY_CONNECTIONS);
         }
         open.pressure = pressure;
     }
@@ -167,57 +167,63 @@ impl Admission {
     ///
     /// `expected_wait` is how long the client would wait in the login queue. The per-address limit is checked
     /// later, once the client's address is known.
-    pub(crate) fn admit(self: &Arc<Self>, expected_wait: Duration) -> Result<Permit, Refusal> {
-        let mut open = self.open();
+    pub(crate) fn admit(self: &Arc<Self>, expected_wait: Duration) -> Result<Permit, RejectReason> {
+        let mut open = self.lock();
         if open.draining {
-            return Err(self.refuse(Refusal::Draining));
+            return Err(self.record_rejection(RejectReason::Draining));
         }
-        if expected_wait > MAX_WAIT {
+        if expected_wait > MAX_LOGIN_WAIT {
             // Stagger the retry delays, so that clients rejected together do not all retry together.
-            let spread = self.refused(Refusal::Busy { seconds: 0 }) % expected_wait.as_secs();
-            return Err(self.refuse(Refusal::Busy { seconds: expected_wait.as_secs() + spread }));
+            let spread = self.rejected_count(RejectReason::Busy { seconds: 0 }) % expected_wait.as_secs();
+            return Err(
+                self.record_rejection(RejectReason::Busy { seconds: expected_wait.as_secs() + spread })
+            );
         }
-        let max = open.places();
+        let max = open.effective_limit();
         let must_resume = open.total >= max;
         if must_resume {
-            open.last_full = Some(Instant::now());
+            open.last_full_at = Some(Instant::now());
         }
-        if open.total >= max.saturating_add(places_for_returning(max)) {
-            return Err(self.refuse(if max < open.max { Refusal::LowMemory } else { Refusal::NodeFull }));
+        if open.total >= max.saturating_add(resume_slots(max)) {
+            return Err(self.record_rejection(if max < open.max {
+                RejectReason::LowMemory
+            } else {
+                RejectReason::NodeFull
+            }));
         }
         open.total += 1;
         Ok(Permit { admission: Arc::clone(self), must_resume, address: None })
     }
 
-    fn refuse(&self, refusal: Refusal) -> Refusal {
-        self.refused[refusal.index()].fetch_add(1, Ordering::Relaxed);
+    fn record_rejection(&self, refusal: RejectReason) -> RejectReason {
+        self.rejected[refusal.index()].fetch_add(1, Ordering::Relaxed);
         refusal
     }
 
     /// Rejects all further connections, because the node is draining.
     pub(crate) fn close(&self) {
-        self.open().draining = true;
+        self.lock().draining = true;
     }
 
     /// Returns whether more clients are trying to connect than the node can accept.
     ///
     /// A recent rejection no longer counts once a tenth of the slots are free, because the rejected clients
     /// would have filled them.
-    pub(crate) fn is_overrun(&self) -> bool {
-        let open = self.open();
-        let limit = open.places();
-        let was_recently_full = open.last_full.is_some_and(|at| at.elapsed() < OVERRUN_FOR);
+    pub(crate) fn is_overloaded(&self) -> bool {
+        let open = self.lock();
+        let limit = open.effective_limit();
+        let was_recently_full = open.last_full_at.is_some_and(|at| at.elapsed() < OVERLOAD_WINDOW);
         was_recently_full && open.total >= limit - limit / 10
     }
 
     /// Returns the total number of connections rejected for the given reason.
-    pub(crate) fn refused(&self, reason: Refusal) -> u64 {
-        self.refused[reason.index()].load(Ordering::Relaxed)
+    pub(crate) fn rejected_count(&self, reason: RejectReason) -> u64 {
+        self.rejected[reason.index()].load(Ordering::Relaxed)
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, AdmissionState> {
         // Every change is a single step, so the counts are consistent even after a panic.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -225,16 +231,16 @@ impl Permit {
     /// Counts this connection against the connection limit of `address`, and fails if that limit is reached.
     ///
     /// Does nothing for a loopback address, or if the connection is already counted.
-    pub(crate) fn count_for(&mut self, address: IpAddr) -> Result<(), Refusal> {
+    pub(crate) fn count_against_address(&mut self, address: IpAddr) -> Result<(), RejectReason> {
         let address = network_of(address);
         if self.address.is_some() || address.is_loopback() {
             return Ok(());
         }
-        let mut open = self.admission.open();
+        let mut open = self.admission.lock();
         let max = open.max_per_address;
         let count = open.by_address.entry(address).or_default();
         if *count >= max {
-            return Err(self.admission.refuse(Refusal::AddressFull));
+            return Err(self.admission.record_rejection(RejectReason::AddressFull));
         }
         *count += 1;
         self.address = Some(address);
@@ -244,7 +250,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut open = self.admission.open();
+        let mut open = self.admission.lock();
         open.total -= 1;
         if let Some(address) = self.address
             && let Some(count) = open.by_address.get_mut(&address)
@@ -263,9 +269,9 @@ mod tests {
 
     use super::*;
 
-    fn admit(admission: &Arc<Admission>, address: IpAddr) -> Result<Permit, Refusal> {
+    fn admit(admission: &Arc<Admission>, address: IpAddr) -> Result<Permit, RejectReason> {
         let mut permit = admission.admit(Duration::ZERO)?;
-        permit.count_for(address).map(|()| permit)
+        permit.count_against_address(address).map(|()| permit)
     }
 
     fn address(last: u8) -> IpAddr {
@@ -278,12 +284,12 @@ mod tests {
         let first = admit(&admission, address(1)).expect("room");
         let mapped: IpAddr = "::ffff:192.0.2.1".parse().expect("an address");
         let _second = admit(&admission, mapped).expect("room");
-        assert_eq!(admit(&admission, address(1)).expect_err("full"), Refusal::AddressFull);
+        assert_eq!(admit(&admission, address(1)).expect_err("full"), RejectReason::AddressFull);
         let _other = admit(&admission, address(2)).expect("another address");
         drop(first);
         let _third = admit(&admission, address(1)).expect("room again");
-        assert_eq!((admission.refused(Refusal::AddressFull), admission.open().total), (1, 3));
-        assert!(!admission.is_overrun(), "the node itself has room");
+        assert_eq!((admission.rejected_count(RejectReason::AddressFull), admission.lock().total), (1, 3));
+        assert!(!admission.is_overloaded(), "the node itself has room");
     }
 
     #[test]
@@ -293,13 +299,13 @@ mod tests {
         admission.set_memory_pressure(MemoryPressure::High);
         let returning: Vec<_> = (0..30).map(|_| admit(&admission, local).expect("a tenth more")).collect();
         assert!(returning.iter().all(|permit| permit.must_resume));
-        assert_eq!(admit(&admission, local).expect_err("no more"), Refusal::LowMemory);
+        assert_eq!(admit(&admission, local).expect_err("no more"), RejectReason::LowMemory);
         drop(returning);
-        assert!(admission.is_overrun(), "the room needs more nodes");
+        assert!(admission.is_overloaded(), "the room needs more nodes");
         permits.pop();
         assert!(!admit(&admission, local).expect("a free place").must_resume);
         admission.set_memory_pressure(MemoryPressure::Critical);
-        assert_eq!(admit(&admission, local).expect_err("none"), Refusal::LowMemory);
+        assert_eq!(admit(&admission, local).expect_err("none"), RejectReason::LowMemory);
         admission.set_memory_pressure(MemoryPressure::Low);
         permits.extend((0..2).map(|_| admit(&admission, local).expect("room")));
     }
@@ -310,7 +316,7 @@ mod tests {
         let admit = |text: &str| admit(&admission, text.parse().expect("an address"));
         let first = admit("2001:db8:0:1::1").expect("room");
         let _second = admit("2001:db8:0:1:ffff::2").expect("room");
-        assert_eq!(admit("2001:db8:0:1::3").expect_err("full"), Refusal::AddressFull);
+        assert_eq!(admit("2001:db8:0:1::3").expect_err("full"), RejectReason::AddressFull);
         let _other = admit("2001:db8:0:2::1").expect("another network");
         drop(first);
         let _third = admit("2001:db8:0:1::3").expect("room again");
@@ -323,21 +329,21 @@ mod tests {
         let mut permits: Vec<_> = [local, local, IpAddr::V6(Ipv6Addr::LOCALHOST)]
             .map(|address| admit(&admission, address).expect("exempt"))
             .into();
-        assert!(!permits.iter().any(|permit| permit.must_resume) && !admission.is_overrun());
+        assert!(!permits.iter().any(|permit| permit.must_resume) && !admission.is_overloaded());
         permits.push(admit(&admission, local).expect("a place for a client that returns"));
-        assert!(permits[3].must_resume && admission.is_overrun());
-        assert_eq!(admit(&admission, local).expect_err("full"), Refusal::NodeFull);
+        assert!(permits[3].must_resume && admission.is_overloaded());
+        assert_eq!(admit(&admission, local).expect_err("full"), RejectReason::NodeFull);
         drop(permits);
-        assert!(!admission.is_overrun(), "the crowd is gone");
-        assert_eq!(admission.open().total, 0);
-        assert!(admission.open().by_address.is_empty());
+        assert!(!admission.is_overloaded(), "the crowd is gone");
+        assert_eq!(admission.lock().total, 0);
+        assert!(admission.lock().by_address.is_empty());
     }
 
     #[test]
     fn connections_are_refused_while_draining() {
         let admission = Admission::new(3, 3);
         admission.close();
-        assert_eq!(admit(&admission, address(1)).expect_err("closed"), Refusal::Draining);
+        assert_eq!(admit(&admission, address(1)).expect_err("closed"), RejectReason::Draining);
     }
 
     #[test]
@@ -345,8 +351,8 @@ mod tests {
         let admission = Admission::new(3, 3);
         assert!(admission.admit(Duration::from_secs(10)).is_ok());
         let refusals = [(); 3].map(|()| admission.admit(Duration::from_secs(12)).expect_err("busy"));
-        assert_eq!(refusals.map(Refusal::retry_after_seconds), [12, 13, 14]);
-        assert_eq!(refusals[1].text(), "Many people are connecting: please try again in 13 seconds");
-        assert_eq!(admission.refused(refusals[0]), 3);
+        assert_eq!(refusals.map(RejectReason::retry_after_seconds), [12, 13, 14]);
+        assert_eq!(refusals[1].message(), "Many people are connecting: please try again in 13 seconds");
+        assert_eq!(admission.rejected_count(refusals[0]), 3);
     }
 }

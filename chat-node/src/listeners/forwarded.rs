@@ -35,38 +35,46 @@ struct Hop {
 
 /// Returns the client of a request that a trusted proxy forwarded. Returns the proxy's address if the headers
 /// contain no client address.
-pub(crate) fn client(
+pub(crate) fn identify_client(
     headers: &HeaderMap,
     proxy: Client,
     trusted_proxies: &TrustedProxies,
 ) -> Result<Client, ForwardedError> {
-    let standard = first_untrusted(proxy.address, hops(headers, FORWARDED, standard_hop), trusted_proxies)?;
-    let legacy = first_untrusted(proxy.address, hops(headers, X_FORWARDED_FOR, usual_hop), trusted_proxies)?;
+    let standard = first_untrusted_hop(
+        proxy.address,
+        parse_hops(headers, FORWARDED, parse_forwarded_hop),
+        trusted_proxies,
+    )?;
+    let legacy = first_untrusted_hop(
+        proxy.address,
+        parse_hops(headers, X_FORWARDED_FOR, parse_x_forwarded_for_hop),
+        trusted_proxies,
+    )?;
     let address = match (standard.address, legacy.address) {
         (Some(one), Some(other)) if one != other => return Err(ForwardedError::Ambiguous),
         (one, other) => one.or(other).unwrap_or(proxy.address),
     };
     // Any one header may be forged by the client, so all reported schemes must be secure.
-    let schemes = values(headers, X_FORWARDED_PROTO).map(is_secure).chain(standard.secure);
+    let schemes = header_values(headers, X_FORWARDED_PROTO).map(is_secure).chain(standard.secure);
     let secure = schemes.reduce(|one, other| one && other).unwrap_or(proxy.secure);
     Ok(Client { address, secure })
 }
 
 /// Returns the original host names listed in the `X-Forwarded-Host` and `Forwarded` headers.
-pub(crate) fn hosts(headers: &HeaderMap) -> impl Iterator<Item = String> {
-    let standard = values(headers, FORWARDED).filter_map(|hop| {
+pub(crate) fn forwarded_hosts(headers: &HeaderMap) -> impl Iterator<Item = String> {
+    let standard = header_values(headers, FORWARDED).filter_map(|hop| {
         let hop: String = hop.split_ascii_whitespace().collect();
         let host = rfc7239::parse(&hop).next()?.ok()?.host?;
         Some(host.trim_matches('"').to_owned())
     });
-    values(headers, X_FORWARDED_HOST).map(str::to_owned).chain(standard)
+    header_values(headers, X_FORWARDED_HOST).map(str::to_owned).chain(standard)
 }
 
 /// Returns the nearest hop that is not a trusted proxy, or the farthest hop if all are trusted.
 ///
 /// `hops` must be ordered nearest first. Hops beyond an untrusted one are ignored, because the client can
 /// forge them.
-fn first_untrusted(
+fn first_untrusted_hop(
     proxy: IpAddr,
     hops: impl Iterator<Item = Result<Hop, ForwardedError>>,
     trusted_proxies: &TrustedProxies,
@@ -85,12 +93,12 @@ fn first_untrusted(
 }
 
 /// Parses the hops listed in the header `name`, and returns them nearest first.
-fn hops(
+fn parse_hops(
     headers: &HeaderMap,
     name: HeaderName,
     parse: fn(&str) -> Option<Hop>,
 ) -> impl Iterator<Item = Result<Hop, ForwardedError>> {
-    let values: Vec<_> = values(headers, name.clone()).collect();
+    let values: Vec<_> = header_values(headers, name.clone()).collect();
     values.into_iter().rev().map(move |value| {
         parse(value)
             .ok_or_else(|| ForwardedError::Malformed { header: name.clone(), value: value.to_owned() })
@@ -98,7 +106,7 @@ fn hops(
 }
 
 /// Parses one element of a `Forwarded` header, such as `for="[2001:db8::1]:4711";proto=https`.
-fn standard_hop(text: &str) -> Option<Hop> {
+fn parse_forwarded_hop(text: &str) -> Option<Hop> {
     // Some proxies write spaces after the semicolons.
     let text: String = text.split_ascii_whitespace().collect();
     let hop = rfc7239::parse(&text).next()?.ok()?;
@@ -109,7 +117,7 @@ fn standard_hop(text: &str) -> Option<Hop> {
 }
 
 /// Parses one element of an `X-Forwarded-For` header: an IP address with an optional port, or `unknown`.
-fn usual_hop(text: &str) -> Option<Hop> {
+fn parse_x_forwarded_for_hop(text: &str) -> Option<Hop> {
     if text.eq_ignore_ascii_case("unknown") {
         return Some(Hop::default());
     }
@@ -124,7 +132,7 @@ fn is_secure(scheme: &str) -> bool {
 }
 
 /// Returns the comma-separated values from all occurrences of the header `name`.
-fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+fn header_values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
         .into_iter()
@@ -146,7 +154,7 @@ mod tests {
         }
         let trusted_proxies = TrustedProxies::new(vec!["10.0.0.0/8".parse().expect("a network")]);
         let proxy = Client { address: [10, 0, 0, 1].into(), secure: false };
-        client(&map, proxy, &trusted_proxies)
+        identify_client(&map, proxy, &trusted_proxies)
             .map(|client| (client.address.to_string(), client.secure))
             .map_err(|error| error.to_string())
     }

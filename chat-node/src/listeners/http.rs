@@ -17,9 +17,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// Timeout for reading a request's headers. It also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the whole request and response in [`serve_one`].
-const ONE_TIMEOUT: Duration = Duration::from_secs(1);
+const SINGLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of a connection's buffer in bytes, which limits the size of a request's headers.
-const BUFFER_BYTES: usize = 16 * 1024;
+const MAX_BUFFER_BYTES: usize = 16 * 1024;
 
 pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
@@ -36,7 +36,7 @@ where
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
-        .max_buf_size(BUFFER_BYTES)
+        .max_buf_size(MAX_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades()
         .await;
@@ -57,33 +57,33 @@ where
     });
     let served = http1::Builder::new()
         .keep_alive(false)
-        .max_buf_size(BUFFER_BYTES)
+        .max_buf_size(MAX_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     // Slow clients are disconnected.
-    let _ = tokio::time::timeout(ONE_TIMEOUT, served).await;
+    let _ = tokio::time::timeout(SINGLE_REQUEST_TIMEOUT, served).await;
 }
 
-pub(crate) fn full(body: impl Into<Bytes>) -> Body {
+pub(crate) fn full_body(body: impl Into<Bytes>) -> Body {
     Full::new(body.into()).boxed_unsync()
 }
 
 /// Builds a plain-text response.
-pub(crate) fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
-    let mut response = Response::new(full(body));
+pub(crate) fn text_response(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(full_body(body));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }
 
 /// Builds a plain-text response with a `Connection: close` header.
-pub(crate) fn last_text(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
-    let mut response = text(status, body);
+pub(crate) fn closing_text_response(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
+    let mut response = text_response(status, body);
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
 pub(crate) fn method_not_allowed(allowed: &'static str) -> Response<Body> {
-    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
+    let mut response = text_response(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }

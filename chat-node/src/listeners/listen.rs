@@ -29,7 +29,7 @@ pub(crate) struct ListenError {
 /// On `[::]` it accepts both IPv4 and IPv6, or only IPv4 if the kernel does not support IPv6.
 pub(crate) fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
     let listener = reserve(key, address)?;
-    open(&listener).map_err(|source| ListenError { key, address, source })?;
+    start_listening(&listener).map_err(|source| ListenError { key, address, source })?;
     Ok(listener)
 }
 
@@ -40,13 +40,13 @@ pub(crate) fn reserve(key: &'static str, address: SocketAddr) -> Result<TcpListe
 }
 
 /// Starts listening on a socket that was bound by [`reserve`].
-pub(crate) fn open(reserved: &TcpListener) -> io::Result<()> {
+pub(crate) fn start_listening(reserved: &TcpListener) -> io::Result<()> {
     SockRef::from(reserved).listen(BACKLOG)
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     match bind_exactly(address) {
-        Err(error) if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) && lacks_ipv6(&error) => {
+        Err(error) if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) && is_ipv6_unavailable(&error) => {
             bind_exactly(SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())))
         }
         result => result,
@@ -55,7 +55,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Returns whether an error from binding `[::]` means that the kernel has no IPv6 support, or has it
 /// disabled.
-fn lacks_ipv6(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL]
         .iter()
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
@@ -80,7 +80,8 @@ pub(crate) struct AcceptBackoff {
 }
 
 impl AcceptBackoff {
-    const DELAY: Backoff = Backoff { first: Duration::from_millis(10), last: Duration::from_secs(1) };
+    const DELAY: Backoff =
+        Backoff { min_delay: Duration::from_millis(10), max_delay: Duration::from_secs(1) };
 
     pub(crate) fn new() -> Self {
         Self { failures: 0 }
@@ -88,7 +89,7 @@ impl AcceptBackoff {
 
     /// Handles the result of an `accept` call. Returns the connection, or `None` on failure, after any
     /// backoff delay.
-    pub(crate) async fn after(
+    pub(crate) async fn handle_accept(
         &mut self,
         accepted: io::Result<(TcpStream, SocketAddr)>,
     ) -> Option<(TcpStream, SocketAddr)> {
@@ -108,7 +109,7 @@ impl AcceptBackoff {
             }
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
-                let delay = Self::DELAY.doubling(self.failures);
+                let delay = Self::DELAY.exponential(self.failures);
                 tracing::warn!(%error, pause_ms = delay.as_millis() as u64, "cannot accept connections");
                 tokio::time::sleep(delay).await;
                 None

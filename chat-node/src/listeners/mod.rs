@@ -17,7 +17,7 @@ pub(crate) mod https;
 pub(crate) mod listen;
 pub(crate) mod origin;
 pub(crate) mod proxy_protocol;
-pub(crate) mod refusal_sender;
+pub(crate) mod rejection_sender;
 pub(crate) mod tcp;
 pub(crate) mod trusted_proxies;
 pub(crate) mod web;

@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use tokio::net::TcpStream;
 
 use crate::listeners::{
-    admission::{Permit, Refusal},
+    admission::{Permit, RejectReason},
     proxy_protocol,
 };
 
@@ -20,7 +20,7 @@ use crate::listeners::{
 /// log with invalid input.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of proxies for which the time of the last warning is stored.
-const MAX_WARNED: usize = 1_000;
+const MAX_WARNED_PROXIES: usize = 1_000;
 
 /// The IP address and TLS status of a connected client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl TrustedProxies {
     /// proxy.
     ///
     /// Returns `None` if the header is invalid.
-    pub(crate) async fn client_of(&self, stream: &mut TcpStream, peer: IpAddr) -> Option<Client> {
+    pub(crate) async fn identify_client(&self, stream: &mut TcpStream, peer: IpAddr) -> Option<Client> {
         let peer = peer.to_canonical();
         let direct = Client { address: peer, secure: false };
         if !self.contains(peer) {
@@ -59,7 +59,7 @@ impl TrustedProxies {
         match proxy_protocol::read_header(stream).await {
             Ok(client) => Some(client.unwrap_or(direct)),
             Err(error) => {
-                self.warn(peer, &error);
+                self.warn_invalid_header(peer, &error);
                 None
             }
         }
@@ -68,18 +68,22 @@ impl TrustedProxies {
     /// Counts a connection against the per-address connection limit of `client`.
     ///
     /// Trusted proxies are exempt, because one proxy address represents many clients.
-    pub(crate) fn count(&self, permit: &mut Permit, client: Client) -> Result<(), Refusal> {
-        if self.contains(client.address) { Ok(()) } else { permit.count_for(client.address) }
+    pub(crate) fn enforce_address_limit(
+        &self,
+        permit: &mut Permit,
+        client: Client,
+    ) -> Result<(), RejectReason> {
+        if self.contains(client.address) { Ok(()) } else { permit.count_against_address(client.address) }
     }
 
     /// Logs a rate-limited warning that a connection from `proxy` was closed because of an invalid header.
-    pub(crate) fn warn(&self, proxy: IpAddr, error: &dyn Display) {
+    pub(crate) fn warn_invalid_header(&self, proxy: IpAddr, error: &dyn Display) {
         let now = Instant::now();
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
         if warned.get(&proxy).is_some_and(|last| now.duration_since(*last) < WARNING_INTERVAL) {
             return;
         }
-        if warned.len() >= MAX_WARNED {
+        if warned.len() >= MAX_WARNED_PROXIES {
             warned.clear();
         }
         warned.insert(proxy, now);

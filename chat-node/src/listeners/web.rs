@@ -16,7 +16,7 @@ use tungstenite::handshake::derive_accept_key;
 
 use crate::listeners::{
     http::{self, Body},
-    origin::Origins,
+    origin::OriginPolicy,
 };
 
 /// Path of the WebSocket endpoint.
@@ -24,7 +24,7 @@ const WEBSOCKET_PATH: &str = "/irc";
 
 /// The `Content-Security-Policy` header. The page may only load and run files from this server, and cannot be
 /// framed.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CSP_VALUE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 struct Asset {
@@ -37,12 +37,12 @@ struct Asset {
 const ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 /// Path of the JSON document with the room information that the web client shows before it connects.
-const ROOM_PATH: &str = "/room.json";
+const ROOM_INFO_PATH: &str = "/room.json";
 
 /// Request header in which the web client sends its origin, to ask whether that origin is allowed.
 ///
 /// Browsers do not tell a page why a WebSocket handshake failed.
-const PAGE_ORIGIN: HeaderName = HeaderName::from_static("page-origin");
+const PAGE_ORIGIN_HEADER: HeaderName = HeaderName::from_static("page-origin");
 
 /// Public information about the room, used by the web client's login form.
 #[derive(Default, Serialize)]
@@ -61,7 +61,7 @@ pub(crate) struct RoomInfo {
 }
 
 impl RoomInfo {
-    pub(crate) fn of(config: &NodeConfig, identity_provider: Option<&str>) -> Self {
+    pub(crate) fn from_config(config: &NodeConfig, identity_provider: Option<&str>) -> Self {
         let is_open = |channel: &&DeclaredChannel| {
             channel.key.is_none()
                 && !channel.modes.contains(['s', 'i'])
@@ -85,57 +85,57 @@ impl RoomInfo {
 }
 
 /// The outcome of handling an HTTP request: a plain response or a WebSocket upgrade.
-pub(crate) enum Answer {
+pub(crate) enum RequestOutcome {
     Respond(Response<Body>),
     /// Send the handshake response, then upgrade the connection to a WebSocket with the given framing.
     Upgrade(Response<Body>, Framing),
 }
 
 /// Handles an HTTP request, which is either a WebSocket handshake or a request for the web client's content.
-pub(crate) fn answer<B>(
+pub(crate) fn handle_request<B>(
     request: &Request<B>,
-    origins: Origins<'_>,
+    origins: OriginPolicy<'_>,
     room_info: impl FnOnce() -> RoomInfo,
-) -> Answer {
+) -> RequestOutcome {
     // Accept WebSockets on any path, because users also enter `ws://HOST:8080/` in their clients.
     if request.uri().path() == WEBSOCKET_PATH || has_token(request.headers(), UPGRADE, "websocket") {
         return match handshake(request, origins) {
-            Ok((response, framing)) => Answer::Upgrade(response, framing),
-            Err(response) => Answer::Respond(*response),
+            Ok((response, framing)) => RequestOutcome::Upgrade(response, framing),
+            Err(response) => RequestOutcome::Respond(*response),
         };
     }
-    Answer::Respond(page(request, origins, room_info))
+    RequestOutcome::Respond(serve_page(request, origins, room_info))
 }
 
-fn page<B>(
+fn serve_page<B>(
     request: &Request<B>,
-    origins: Origins<'_>,
+    origins: OriginPolicy<'_>,
     room_info: impl FnOnce() -> RoomInfo,
 ) -> Response<Body> {
     let mut response = match ASSETS.iter().find(|asset| asset.path == request.uri().path()) {
-        None if request.uri().path() == ROOM_PATH => {
-            let refuses_page = !may_open(request.headers(), PAGE_ORIGIN, origins);
+        None if request.uri().path() == ROOM_INFO_PATH => {
+            let refuses_page = !is_origin_allowed(request.headers(), PAGE_ORIGIN_HEADER, origins);
             let room =
                 serde_json::to_vec(&RoomInfo { refuses_page, ..room_info() }).expect("all keys are strings");
-            let mut response = Response::new(http::full(Bytes::from(room)));
+            let mut response = Response::new(http::full_body(Bytes::from(room)));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             response
         }
-        None => http::text(StatusCode::NOT_FOUND, "This page does not exist.\n"),
+        None => http::text_response(StatusCode::NOT_FOUND, "This page does not exist.\n"),
         Some(_) if !matches!(*request.method(), Method::GET | Method::HEAD) => {
             http::method_not_allowed("GET, HEAD")
         }
-        Some(asset) => serve(asset, request.headers()),
+        Some(asset) => serve_asset(asset, request.headers()),
     };
-    protect(&mut response);
+    add_security_headers(&mut response);
     response
 }
 
 /// Adds security headers, which prevent other sites from embedding or using the response.
-pub(crate) fn protect(response: &mut Response<Body>) {
+pub(crate) fn add_security_headers(response: &mut Response<Body>) {
     for (name, value) in [
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, CSP_VALUE),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (X_FRAME_OPTIONS, "DENY"),
         (REFERRER_POLICY, "no-referrer"),
@@ -147,7 +147,7 @@ pub(crate) fn protect(response: &mut Response<Body>) {
     }
 }
 
-fn serve(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
+fn serve_asset(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
     let if_none_match = request_headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok());
     let fresh = if_none_match.is_some_and(|etags| {
         etags
@@ -156,11 +156,11 @@ fn serve(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
             .any(|etag| etag == asset.etag || etag == "*")
     });
     let mut response = if fresh {
-        let mut response = Response::new(http::full(Bytes::new()));
+        let mut response = Response::new(http::full_body(Bytes::new()));
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response
     } else {
-        Response::new(http::full(Bytes::from_static(asset.body)))
+        Response::new(http::full_body(Bytes::from_static(asset.body)))
     };
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(asset.content_type));
@@ -176,21 +176,22 @@ fn serve(asset: &'static Asset, request_headers: &HeaderMap) -> Response<Body> {
 /// Returns the response that accepts the upgrade and the framing to use, or an error response.
 fn handshake<B>(
     request: &Request<B>,
-    origins: Origins<'_>,
+    origins: OriginPolicy<'_>,
 ) -> Result<(Response<Body>, Framing), Box<Response<Body>>> {
     let headers = request.headers();
-    let reject = |status, why: &'static str| Err(Box::new(http::text(status, why)));
+    let reject = |status, why: &'static str| Err(Box::new(http::text_response(status, why)));
     if request.method() != Method::GET {
         return Err(Box::new(http::method_not_allowed("GET")));
     }
     if !has_token(headers, UPGRADE, "websocket") || !has_token(headers, CONNECTION, "upgrade") {
-        let mut response = http::text(StatusCode::UPGRADE_REQUIRED, "This address is for WebSockets.\n");
+        let mut response =
+            http::text_response(StatusCode::UPGRADE_REQUIRED, "This address is for WebSockets.\n");
         response.headers_mut().insert(UPGRADE, HeaderValue::from_static("websocket"));
         return Err(Box::new(response));
     }
     if headers.get(SEC_WEBSOCKET_VERSION).is_none_or(|version| version != "13") {
         let mut response =
-            http::text(StatusCode::UPGRADE_REQUIRED, "Only version 13 of WebSocket is supported.\n");
+            http::text_response(StatusCode::UPGRADE_REQUIRED, "Only version 13 of WebSocket is supported.\n");
         response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         return Err(Box::new(response));
     }
@@ -199,15 +200,15 @@ fn handshake<B>(
     if request.version() != Version::HTTP_11 || key.len() != 24 || !key.ends_with(b"==") {
         return reject(StatusCode::BAD_REQUEST, "This is not a WebSocket handshake.\n");
     }
-    if !may_open(headers, ORIGIN, origins) {
+    if !is_origin_allowed(headers, ORIGIN, origins) {
         return reject(
             StatusCode::FORBIDDEN,
             "This origin may not connect: it is not listed in the listener's allowedOrigins in the server's configuration.\n",
         );
     }
-    let (protocol, framing) = sub_protocol(headers);
+    let (protocol, framing) = select_subprotocol(headers);
 
-    let mut response = Response::new(http::full(Bytes::new()));
+    let mut response = Response::new(http::full_body(Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let response_headers = response.headers_mut();
     response_headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
@@ -223,14 +224,14 @@ fn handshake<B>(
 /// Returns whether the origin in the header `name` is allowed.
 ///
 /// A request without the header is allowed, because only browsers send an origin.
-fn may_open(headers: &HeaderMap, name: HeaderName, origins: Origins<'_>) -> bool {
-    headers.get(name).is_none_or(|origin| origin.to_str().is_ok_and(|origin| origins.accept(origin, headers)))
+fn is_origin_allowed(headers: &HeaderMap, name: HeaderName, origins: OriginPolicy<'_>) -> bool {
+    headers.get(name).is_none_or(|origin| origin.to_str().is_ok_and(|origin| origins.allows(origin, headers)))
 }
 
 /// Returns the first supported WebSocket subprotocol that the client offers, and its framing. Defaults to
 /// text frames without a subprotocol.
-fn sub_protocol(headers: &HeaderMap) -> (Option<&'static str>, Framing) {
-    tokens(headers, SEC_WEBSOCKET_PROTOCOL)
+fn select_subprotocol(headers: &HeaderMap) -> (Option<&'static str>, Framing) {
+    header_tokens(headers, SEC_WEBSOCKET_PROTOCOL)
         .find_map(|offered| match offered {
             "text.ircv3.net" => Some((Some("text.ircv3.net"), Framing::WebSocketText)),
             "binary.ircv3.net" => Some((Some("binary.ircv3.net"), Framing::WebSocketBinary)),
@@ -240,11 +241,11 @@ fn sub_protocol(headers: &HeaderMap) -> (Option<&'static str>, Framing) {
 }
 
 fn has_token(headers: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
-    tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted))
+    header_tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted))
 }
 
 /// Returns the comma-separated values from all occurrences of the header `name`.
-fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+fn header_tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
         .into_iter()
@@ -257,7 +258,7 @@ fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    const OPENING: [(&str, &str); 6] = [
+    const HANDSHAKE_HEADERS: [(&str, &str); 6] = [
         ("host", "chat.example.org:8080"),
         ("upgrade", "websocket"),
         ("connection", "keep-alive, Upgrade"),
@@ -276,20 +277,20 @@ mod tests {
 
     /// Sends a valid WebSocket handshake with the headers in `changes` replaced. An empty value removes the
     /// header.
-    fn opening(changes: &[(&str, &str)]) -> (Response<Body>, Option<Framing>) {
-        let mut headers: Vec<_> = OPENING
+    fn handshake_with(changes: &[(&str, &str)]) -> (Response<Body>, Option<Framing>) {
+        let mut headers: Vec<_> = HANDSHAKE_HEADERS
             .into_iter()
             .filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name))
             .collect();
         headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()));
         let allowed = &["https://app.example".to_owned()];
-        match answer(
+        match handle_request(
             &request("GET", "/irc", &headers),
-            Origins { allowed, is_proxied: false },
+            OriginPolicy { allowed, is_proxied: false },
             RoomInfo::default,
         ) {
-            Answer::Respond(response) => (response, None),
-            Answer::Upgrade(response, framing) => (response, Some(framing)),
+            RequestOutcome::Respond(response) => (response, None),
+            RequestOutcome::Upgrade(response, framing) => (response, Some(framing)),
         }
     }
 
@@ -306,15 +307,17 @@ mod tests {
     }
 
     fn get(path: &str, headers: &[(&str, &str)]) -> Response<Body> {
-        match answer(&request("GET", path, headers), Origins::default(), || RoomInfo::of(&config(), None)) {
-            Answer::Respond(response) => response,
-            Answer::Upgrade(..) => panic!("{path} is not a WebSocket"),
+        match handle_request(&request("GET", path, headers), OriginPolicy::default(), || {
+            RoomInfo::from_config(&config(), None)
+        }) {
+            RequestOutcome::Respond(response) => response,
+            RequestOutcome::Upgrade(..) => panic!("{path} is not a WebSocket"),
         }
     }
 
     #[test]
     fn the_handshake_example_of_rfc_6455_is_accepted() {
-        let (response, framing) = opening(&[]);
+        let (response, framing) = handshake_with(&[]);
         assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
         // The example in section 1.3 of RFC 6455.
         assert_eq!(response.headers()[SEC_WEBSOCKET_ACCEPT], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
@@ -325,7 +328,7 @@ mod tests {
     #[test]
     fn the_first_supported_subprotocol_is_chosen() {
         let (response, framing) =
-            opening(&[("sec-websocket-protocol", "mqtt, binary.ircv3.net, text.ircv3.net")]);
+            handshake_with(&[("sec-websocket-protocol", "mqtt, binary.ircv3.net, text.ircv3.net")]);
         assert_eq!(response.headers()[SEC_WEBSOCKET_PROTOCOL], "binary.ircv3.net");
         assert_eq!(framing, Some(Framing::WebSocketBinary));
     }
@@ -342,20 +345,20 @@ mod tests {
             ("null", 403),
             ("file://", 403),
         ] {
-            assert_eq!(opening(&[("origin", origin)]).0.status(), expected, "{origin}");
+            assert_eq!(handshake_with(&[("origin", origin)]).0.status(), expected, "{origin}");
         }
     }
 
     #[test]
     fn invalid_websocket_handshakes_are_rejected() {
         assert_eq!(get("/irc", &[("host", "a")]).status(), StatusCode::UPGRADE_REQUIRED);
-        let (response, _) = opening(&[("sec-websocket-version", "8")]);
+        let (response, _) = handshake_with(&[("sec-websocket-version", "8")]);
         assert_eq!(
             (response.status().as_u16(), response.headers()[SEC_WEBSOCKET_VERSION].as_bytes()),
             (426, &b"13"[..])
         );
-        assert_eq!(opening(&[("sec-websocket-key", "short")]).0.status(), 400);
-        assert_eq!(opening(&[("connection", "keep-alive")]).0.status(), 426);
+        assert_eq!(handshake_with(&[("sec-websocket-key", "short")]).0.status(), 400);
+        assert_eq!(handshake_with(&[("connection", "keep-alive")]).0.status(), 426);
     }
 
     #[test]
@@ -377,8 +380,12 @@ mod tests {
     #[test]
     fn any_path_accepts_a_websocket() {
         assert!(matches!(
-            answer(&request("GET", "/", &OPENING), Origins::default(), RoomInfo::default),
-            Answer::Upgrade(..)
+            handle_request(
+                &request("GET", "/", &HANDSHAKE_HEADERS),
+                OriginPolicy::default(),
+                RoomInfo::default
+            ),
+            RequestOutcome::Upgrade(..)
         ));
     }
 
@@ -398,8 +405,8 @@ mod tests {
             assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
             assert!(response.headers().contains_key(CONTENT_SECURITY_POLICY));
         }
-        let Answer::Respond(response) =
-            answer(&request("POST", "/", &[]), Origins::default(), RoomInfo::default)
+        let RequestOutcome::Respond(response) =
+            handle_request(&request("POST", "/", &[]), OriginPolicy::default(), RoomInfo::default)
         else {
             panic!("not a WebSocket")
         };

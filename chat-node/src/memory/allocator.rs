@@ -4,7 +4,7 @@ use std::{env, ffi::c_long};
 
 use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
 
-use super::budget::{PLENTY, limit};
+use super::budget::{MAX_USEFUL_MEMORY_BYTES, capped_limit_bytes};
 
 /// Delay before mimalloc returns free pages to the kernel, if the memory limit is low.
 ///
@@ -21,7 +21,7 @@ pub fn configure() {
     };
     // Most free memory is in arenas, whose purge delay is four times as long by default.
     set("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult, 1);
-    if limit() < PLENTY {
+    if capped_limit_bytes() < MAX_USEFUL_MEMORY_BYTES {
         set("MIMALLOC_PURGE_DELAY", mi_option_purge_delay, PURGE_DELAY_MS);
     }
 }

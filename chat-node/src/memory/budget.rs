@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use chat_history::{MemoryLimits, Options};
+use chat_history::{MemoryLimits, SegmentOptions};
 use chat_log::{log_thread::HandleOptions, shared::log_thread::SharedOptions};
 use chat_state::replay_buffer::ReplayBudget;
 use contract::{
@@ -14,7 +14,7 @@ use super::cgroup::Cgroup;
 
 /// The memory limit above which buffers stop growing, because more memory does not make a node faster. The
 /// replay buffer is the exception.
-pub(super) const PLENTY: u64 = 1024 * MIB;
+pub(super) const MAX_USEFUL_MEMORY_BYTES: u64 = 1024 * MIB;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
@@ -24,42 +24,47 @@ pub(crate) struct MemoryBudget {
     /// accepting new messages.
     ///
     /// The size is measured by the history's own accounting.
-    pub(crate) tail_bytes: u64,
+    pub(crate) max_tail_bytes: u64,
     /// Size of a shard's messages held only in memory at which a snapshot is triggered.
-    pub(crate) tail_snapshot_bytes: u64,
-    pub(crate) segment_options: Options,
+    pub(crate) tail_snapshot_threshold_bytes: u64,
+    pub(crate) segment_options: SegmentOptions,
     /// Size of a shard's log entries at which a snapshot is triggered. A Raft log keeps twice this amount in
     /// memory.
     pub(crate) snapshot_bytes: u64,
     /// Maximum size of the additional log entries that a Raft log retains for a lagging member.
     pub(crate) lag_limit_bytes: usize,
     /// Maximum total size of the output buffered for a worker's clients while memory is low.
-    pub(crate) scarce_output_bytes: usize,
+    pub(crate) low_memory_output_bytes: usize,
 }
 
 /// The cgroup's memory limit at startup, or `u64::MAX` if there is none.
-static LIMIT: LazyLock<u64> = LazyLock::new(|| Cgroup::of_process().map_or(u64::MAX, |cgroup| cgroup.limit));
+static STARTUP_LIMIT_BYTES: LazyLock<u64> =
+    LazyLock::new(|| Cgroup::for_current_process().map_or(u64::MAX, |cgroup| cgroup.limit));
 
-pub(super) fn limit() -> u64 {
-    PLENTY.min(*LIMIT)
+pub(super) fn capped_limit_bytes() -> u64 {
+    MAX_USEFUL_MEMORY_BYTES.min(*STARTUP_LIMIT_BYTES)
 }
 
-fn small(bytes: u64) -> usize {
+fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a small number")
 }
 
 /// Returns log options whose append queue and subscriber buffers are sized for the memory limit.
 ///
 /// Queued data uses nearly three times as much memory as its accounted size.
-pub(crate) fn log_queues() -> HandleOptions {
-    let share = |part: u64| small((limit() / part).max(2 * MIB));
-    HandleOptions { queue_bytes: share(64), subscriber_buffer_bytes: share(128), ..HandleOptions::default() }
+pub(crate) fn log_queue_options() -> HandleOptions {
+    let share = |part: u64| to_usize((capped_limit_bytes() / part).max(2 * MIB));
+    HandleOptions {
+        max_queued_bytes: share(64),
+        subscriber_buffer_bytes: share(128),
+        ..HandleOptions::default()
+    }
 }
 
 /// Returns the options of a shared log with the queue sizes adjusted to the memory limit.
-pub(crate) fn with_log_queues(options: &SharedOptions) -> SharedOptions {
-    let HandleOptions { queue_bytes, subscriber_buffer_bytes, .. } = log_queues();
-    SharedOptions { queue_bytes, subscriber_buffer_bytes, ..options.clone() }
+pub(crate) fn with_log_queue_sizes(options: &SharedOptions) -> SharedOptions {
+    let HandleOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
+    SharedOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
 /// Returns the number of channel events to retain for resuming clients, so that they use about an eighth of
@@ -75,24 +80,24 @@ fn replay_budget(limit_bytes: u64, shards: u64, workers: u64) -> ReplayBudget {
 }
 
 impl MemoryBudget {
-    pub(crate) fn of(config: &NodeConfig) -> Self {
-        let limit = limit();
+    pub(crate) fn from_config(config: &NodeConfig) -> Self {
+        let limit = capped_limit_bytes();
         let (shards, workers) = (u64::from(config.log.shards()), config.workers as u64);
         let has_disk = matches!(config.log, LogConfig::Local { .. } | LogConfig::Raft(_));
         let tail_bytes = (limit / 10 / shards / workers).clamp(2 * MIB, 64 * MIB);
         let budget = Self {
-            replay: replay_budget(*LIMIT, shards, workers),
+            replay: replay_budget(*STARTUP_LIMIT_BYTES, shards, workers),
             segments: MemoryLimits {
-                cache_bytes: small(limit / 32),
+                cache_bytes: to_usize(limit / 32),
                 recent_bytes: if has_disk { 0 } else { (limit / 16).min(32 * MIB) },
             },
-            tail_bytes,
+            max_tail_bytes: tail_bytes,
             // Larger snapshots would save little work.
-            tail_snapshot_bytes: (tail_bytes / 2).min(16 * MIB),
-            segment_options: Options::default(),
+            tail_snapshot_threshold_bytes: (tail_bytes / 2).min(16 * MIB),
+            segment_options: SegmentOptions::default(),
             snapshot_bytes: (limit / 16 / shards).clamp(MIB, 16 * MIB),
-            lag_limit_bytes: small((limit / 8).min(64 * MIB)),
-            scarce_output_bytes: small((limit / 32 / workers).max(4 * MIB)),
+            lag_limit_bytes: to_usize((limit / 8).min(64 * MIB)),
+            low_memory_output_bytes: to_usize((limit / 32 / workers).max(4 * MIB)),
         };
         #[cfg(debug_assertions)]
         if std::env::var_os("CHAT_TEST_SMALL_SEGMENTS").is_some() {
@@ -101,7 +106,10 @@ impl MemoryBudget {
         #[cfg(debug_assertions)]
         if std::env::var_os("CHAT_TEST_SHORT_DAYS").is_some() {
             let purge_within = std::time::Duration::from_secs(12);
-            return Self { segment_options: Options { purge_within, ..budget.segment_options }, ..budget };
+            return Self {
+                segment_options: SegmentOptions { purge_within, ..budget.segment_options },
+                ..budget
+            };
         }
         budget
     }
@@ -110,15 +118,15 @@ impl MemoryBudget {
     /// a segment of several chunks.
     #[cfg(debug_assertions)]
     fn with_small_segments(self) -> Self {
-        let segment_options = Options {
+        let segment_options = SegmentOptions {
             block_bytes: 200,
             chunk_bytes: 400,
-            small_bytes: 1_000,
-            quick_bytes: 1_500,
+            small_segment_bytes: 1_000,
+            inline_compaction_bytes: 1_500,
             ..self.segment_options
         };
         let segments =
             MemoryLimits { recent_bytes: self.segments.recent_bytes.min(16 << 10), ..self.segments };
-        Self { tail_snapshot_bytes: 8 << 10, segments, segment_options, ..self }
+        Self { tail_snapshot_threshold_bytes: 8 << 10, segments, segment_options, ..self }
     }
 }

@@ -17,20 +17,20 @@ use super::cgroup::Cgroup;
 use crate::{admin::shared_state::SharedState, worker::pool::WorkerCommand};
 
 /// Memory usage, in percent of the limit, at which memory pressure becomes high.
-const HIGH: u64 = 85;
+const HIGH_PRESSURE_PERCENT: u64 = 85;
 /// Memory usage, in percent of the limit, at which memory pressure becomes critical.
-const CRITICAL: u64 = 95;
+const CRITICAL_PRESSURE_PERCENT: u64 = 95;
 /// Percentage points by which memory usage must fall below a threshold before the pressure level drops.
-const HYSTERESIS: u64 = 2;
+const HYSTERESIS_PERCENT: u64 = 2;
 
 /// The highest expected growth rate of memory usage. It determines how often the usage is polled.
-const BYTES_PER_MS: u64 = MIB / 2;
+const MAX_GROWTH_BYTES_PER_MS: u64 = MIB / 2;
 const MIN_POLL_INTERVAL_MS: u64 = 20;
 const MAX_POLL_INTERVAL_MS: u64 = 1_000;
 
 /// Starts the thread that monitors memory usage. Does nothing if the process has no memory limit.
 pub(crate) fn start(node: &Arc<SharedState>) -> io::Result<()> {
-    let (Some(cgroup), node) = (Cgroup::of_process(), Arc::downgrade(node)) else { return Ok(()) };
+    let (Some(cgroup), node) = (Cgroup::for_current_process(), Arc::downgrade(node)) else { return Ok(()) };
     thread::Builder::new().name("memory".to_owned()).spawn(move || watch(cgroup, &node)).map(drop)
 }
 
@@ -41,7 +41,7 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
         let limit = cgroup.limit;
         // Reading fails temporarily if the process has run out of file descriptors.
         let measure = || {
-            let used = cgroup.used();
+            let used = cgroup.used_bytes();
             (used, used.map_or(pressure, |used| pressure_at(used * 100 / limit.max(1), pressure)))
         };
         let (mut used, mut next) = measure();
@@ -54,26 +54,30 @@ fn watch(mut cgroup: Cgroup, node: &Weak<SharedState>) {
         let used = used.unwrap_or(limit);
         if next != pressure {
             pressure = next;
-            report(pressure, used / MIB, limit / MIB);
+            log_pressure_change(pressure, used / MIB, limit / MIB);
             node.admission.set_memory_pressure(pressure);
             node.worker_pool.broadcast(|| WorkerCommand::MemoryPressure(pressure));
         }
         drop(node);
-        let bytes_until_high = (limit / 100 * HIGH).saturating_sub(used);
-        let interval_ms = (bytes_until_high / BYTES_PER_MS).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS);
+        let bytes_until_high = (limit / 100 * HIGH_PRESSURE_PERCENT).saturating_sub(used);
+        let interval_ms =
+            (bytes_until_high / MAX_GROWTH_BYTES_PER_MS).clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS);
         thread::sleep(Duration::from_millis(interval_ms));
     }
 }
 
 fn pressure_at(percent: u64, before: MemoryPressure) -> MemoryPressure {
-    let levels = [(MemoryPressure::Critical, CRITICAL), (MemoryPressure::High, HIGH)];
+    let levels = [
+        (MemoryPressure::Critical, CRITICAL_PRESSURE_PERCENT),
+        (MemoryPressure::High, HIGH_PRESSURE_PERCENT),
+    ];
     let is_reached = |(level, from): &(MemoryPressure, u64)| {
-        percent >= if before >= *level { from - HYSTERESIS } else { *from }
+        percent >= if before >= *level { from - HYSTERESIS_PERCENT } else { *from }
     };
     levels.into_iter().find(is_reached).map_or(MemoryPressure::Low, |(level, _)| level)
 }
 
-fn report(pressure: MemoryPressure, used_mib: u64, limit_mib: u64) {
+fn log_pressure_change(pressure: MemoryPressure, used_mib: u64, limit_mib: u64) {
     match pressure {
         MemoryPressure::Low => tracing::info!(used_mib, limit_mib, "the node has enough memory again"),
         MemoryPressure::High => tracing::warn!(

@@ -11,7 +11,7 @@ use chat_state::{
 /// Returns the last log index of each shard at which all shards are consistent with each other.
 ///
 /// Used for recovery when any shard may have lost its latest entries.
-pub(crate) fn consistent_cut(
+pub(crate) fn compute_consistent_cut(
     snapshots: Snapshots,
     shards: u16,
     entries: &[StoredEntry],

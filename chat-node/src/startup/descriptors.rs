@@ -2,16 +2,16 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::listeners::admission::places_for_returning;
+use crate::listeners::admission::resume_slots;
 
 /// Number of file descriptors reserved for everything except admitted clients: listeners, the log, epoll,
 /// admin connections and connections being rejected.
-const RESERVED: u64 = 256;
+const RESERVED_DESCRIPTORS: u64 = 256;
 
 /// Raises the process's file descriptor limit to fit `max_connections`. Logs a warning if the system does not
 /// allow enough descriptors.
 pub(crate) fn raise_limit(max_connections: u32) {
-    let wanted = u64::from(max_connections) + u64::from(places_for_returning(max_connections)) + RESERVED;
+    let wanted = u64::from(max_connections) + u64::from(resume_slots(max_connections)) + RESERVED_DESCRIPTORS;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // `None` means that there is no limit.
     let Some(soft) = current.filter(|soft| *soft < wanted) else { return };

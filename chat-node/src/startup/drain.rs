@@ -10,22 +10,22 @@ use crate::{
 };
 
 /// The drain deadline divided by this value is the time reserved for the final snapshots.
-const SNAPSHOT_SHARE: u32 = 5;
+const SNAPSHOT_TIME_DIVISOR: u32 = 5;
 /// Minimum number of clients that each worker disconnects per second, so that a node with few clients drains
 /// quickly.
-const MIN_RATE: u32 = 50;
+const MIN_DISCONNECTS_PER_SECOND: u32 = 50;
 /// Maximum number of clients that each worker disconnects per second. In effect, this disconnects all clients
 /// at once.
-const MAX_RATE: u32 = 1_000_000;
+const MAX_DISCONNECTS_PER_SECOND: u32 = 1_000_000;
 /// Delay before disconnecting clients, so that load balancers can notice that the node is shutting down.
 ///
 /// Clients disconnected earlier would be routed back to this node, which rejects them. Clients can keep
 /// chatting during the delay.
 const DEREGISTRATION_DELAY: Duration = Duration::from_secs(1);
 /// The deregistration delay is capped at the drain deadline divided by this value.
-const DEREGISTRATION_SHARE: u32 = 10;
+const DEREGISTRATION_DELAY_DIVISOR: u32 = 10;
 /// Maximum time that draining continues after a second shutdown signal.
-const HURRIED_DEADLINE: Duration = Duration::from_secs(1);
+const FORCED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Disconnects all clients gradually, and returns when none are left or the time is up.
@@ -44,16 +44,20 @@ pub(crate) async fn drain(
     }
     shared_state.set_phase(Phase::Draining);
     shared_state.admission.close();
-    let deregistration_delay = DEREGISTRATION_DELAY.min(deadline / DEREGISTRATION_SHARE);
+    let deregistration_delay = DEREGISTRATION_DELAY.min(deadline / DEREGISTRATION_DELAY_DIVISOR);
     tokio::pin!(second_signal);
     let mut is_forced = time::timeout(deregistration_delay, &mut second_signal).await.is_ok();
 
     let time = deadline.saturating_sub(snapshot_time(deadline) + deregistration_delay);
-    let mut end = Instant::now() + if is_forced { time.min(HURRIED_DEADLINE) } else { time };
+    let mut end = Instant::now() + if is_forced { time.min(FORCED_DRAIN_TIMEOUT) } else { time };
     let connections = shared_state.worker_pool.connections();
     let workers = u32::try_from(shared_state.worker_pool.workers().len()).unwrap_or(u32::MAX);
     // The rate limit protects the nodes that the clients reconnect to.
-    let per_second = if is_forced || hibernates { MAX_RATE } else { rate(connections / workers, time) };
+    let per_second = if is_forced || hibernates {
+        MAX_DISCONNECTS_PER_SECOND
+    } else {
+        disconnect_rate(connections / workers, time)
+    };
     tracing::info!(connections, per_second_and_worker = per_second, "draining");
     shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second });
 
@@ -62,8 +66,8 @@ pub(crate) async fn drain(
             () = time::sleep(POLL_INTERVAL) => {}
             () = &mut second_signal, if !is_forced => {
                 is_forced = true;
-                end = end.min(Instant::now() + HURRIED_DEADLINE);
-                shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second: MAX_RATE });
+                end = end.min(Instant::now() + FORCED_DRAIN_TIMEOUT);
+                shared_state.worker_pool.broadcast(|| WorkerCommand::Drain { per_second: MAX_DISCONNECTS_PER_SECOND });
             }
         }
     }
@@ -78,14 +82,16 @@ pub(crate) async fn drain(
 
 /// Returns the part of the drain deadline that is reserved for the final snapshots.
 pub(crate) fn snapshot_time(deadline: Duration) -> Duration {
-    deadline / SNAPSHOT_SHARE
+    deadline / SNAPSHOT_TIME_DIVISOR
 }
 
 /// Returns how many clients a worker must disconnect per second to close `connections` in half of `time`.
-fn rate(connections: u32, time: Duration) -> u32 {
+fn disconnect_rate(connections: u32, time: Duration) -> u32 {
     let half = (time.as_millis() / 2).max(1);
     let rate = (u128::from(connections) * 1000).div_ceil(half);
-    u32::try_from(rate).unwrap_or(MAX_RATE).clamp(MIN_RATE, MAX_RATE)
+    u32::try_from(rate)
+        .unwrap_or(MAX_DISCONNECTS_PER_SECOND)
+        .clamp(MIN_DISCONNECTS_PER_SECOND, MAX_DISCONNECTS_PER_SECOND)
 }
 
 #[cfg(test)]
@@ -94,8 +100,8 @@ mod tests {
 
     #[test]
     fn the_drain_rate_empties_the_node_in_half_the_time() {
-        assert_eq!(rate(10_000, Duration::from_secs(20)), 1_000);
-        assert_eq!(rate(3, Duration::from_secs(20)), MIN_RATE);
-        assert_eq!(rate(10_000, Duration::ZERO), MAX_RATE);
+        assert_eq!(disconnect_rate(10_000, Duration::from_secs(20)), 1_000);
+        assert_eq!(disconnect_rate(3, Duration::from_secs(20)), MIN_DISCONNECTS_PER_SECOND);
+        assert_eq!(disconnect_rate(10_000, Duration::ZERO), MAX_DISCONNECTS_PER_SECOND);
     }
 }

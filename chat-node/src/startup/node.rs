@@ -27,12 +27,12 @@ use tokio::{
 use crate::{
     accounts::{
         identity_provider::{IdentityProvider, TokenVerifier},
-        managed_accounts::{self, Reading},
+        managed_accounts::{self, AccountsScan},
     },
     admin::{
         self,
-        flushes::Flushes,
-        shared_state::{Phase, Published, SharedState},
+        measured_disk::FlushHistogram,
+        shared_state::{Phase, PublishedStatus, SharedState},
     },
     certificates::{Certificates, certificate::CertificateError},
     config::FileWatch,
@@ -55,11 +55,11 @@ use crate::{
         pool::{WorkerCommand, WorkerPool},
         snapshots,
     },
-    worker::{history_reader::HistoryReader, tails::Tails},
+    worker::{history_reader::HistoryReader, tails::TailLimiter},
 };
 
 /// Interval between checks of whether this node is being removed from the Raft cluster.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An error that prevents a chat node from starting, or forces it to stop.
 #[derive(Debug, thiserror::Error)]
@@ -96,9 +96,9 @@ impl NodeError {
             Self::Store(_)
                 | Self::Certificate(_)
                 | Self::Open(OpenError::Identity(
-                    IdentityError::OtherRoom { .. }
-                        | IdentityError::OtherShards { .. }
-                        | IdentityError::RoomName
+                    IdentityError::RoomMismatch { .. }
+                        | IdentityError::ShardCountMismatch { .. }
+                        | IdentityError::InvalidRoomName
                 ))
         )
     }
@@ -121,7 +121,7 @@ pub(crate) fn system_error(what: &'static str) -> impl FnOnce(io::Error) -> Node
 }
 
 /// A notification from another thread to the main thread.
-enum Notice {
+enum Notification {
     /// A worker has applied all entries that were in the log at startup.
     CaughtUp,
     /// The node has registered itself in the log, and its settings are in effect.
@@ -129,7 +129,7 @@ enum Notice {
     Failed(String),
 }
 
-type Notices = mpsc::UnboundedSender<Notice>;
+type NotificationSender = mpsc::UnboundedSender<Notification>;
 
 /// A source of random bytes backed by the operating system.
 struct SystemRandom;
@@ -161,7 +161,7 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
         let mut stop_signals = StopSignals::new()?;
         tokio::spawn(watch.run());
         let clock = Arc::new(SystemClock::new());
-        let flushes = Arc::new(Flushes::default());
+        let flushes = Arc::new(FlushHistogram::default());
         let opened = tokio::select! {
             opened = open_log(config, &clock, &flushes, &notices, &admin_listeners, peer_endpoint) => opened?,
             () = stop_signals.next() => return Ok(None),
@@ -184,15 +184,15 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
 async fn open_log(
     config: &NodeConfig,
     clock: &Arc<SystemClock>,
-    flushes: &Arc<Flushes>,
-    notices: &Notices,
+    flushes: &Arc<FlushHistogram>,
+    notices: &NotificationSender,
     admin_listeners: &AdminListeners,
     peer_endpoint: Option<PeerEndpoint>,
 ) -> Result<OpenLog, NodeError> {
     let notices = notices.clone();
     let on_fatal: OnFatal = Box::new(move |reason: &str| {
         // The receiver exists as long as the process.
-        let _ = notices.send(Notice::Failed(format!("the log has failed: {reason}")));
+        let _ = notices.send(Notification::Failed(format!("the log has failed: {reason}")));
     });
     let store_admin = StartupAdmin::new(None);
     let status = store_admin.clone();
@@ -244,11 +244,11 @@ impl Node {
         opened: OpenLog,
         certificates: Certificates,
         clock: &Arc<SystemClock>,
-        flushes: Arc<Flushes>,
-        notices: &Notices,
+        flushes: Arc<FlushHistogram>,
+        notices: &NotificationSender,
     ) -> Result<Self, NodeError> {
-        let OpenLog { log, member, start, chunks, replicas, cluster } = opened;
-        let budget = MemoryBudget::of(config);
+        let OpenLog { log, member, recovery_point: start, chunks, replicas, cluster } = opened;
+        let budget = MemoryBudget::from_config(config);
         let segments =
             SegmentStore::open(chunks, &start, budget.segments).map(|store| store.with_replicas(replicas));
         let segments = Arc::new(segments.map_err(|error| NodeError::Failed(error.to_string()))?);
@@ -276,7 +276,7 @@ impl Node {
             segments: Arc::clone(&segments),
             cluster,
             flushes,
-            published: Published::new(),
+            published: PublishedStatus::new(),
             config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
         });
 
@@ -294,23 +294,23 @@ impl Node {
         for ((number, inbox), start) in (0_u16..).zip(inboxes).zip(starts) {
             let caught_up = notices.clone();
             let setup = WorkerSetup {
-                number,
-                workers: u16::try_from(config.workers).expect("the configuration rules limit it"),
+                index: number,
+                worker_count: u16::try_from(config.workers).expect("the configuration rules limit it"),
                 job_runner: managed
                     .take()
                     .map(|managed| job_runner(config, nonce, &shared_state, notices, managed)),
                 password_hasher: password_hasher.clone(),
                 token_verifier: token_verifier.clone(),
                 log: Arc::clone(&log),
-                subscriber: log.subscribe(start.follow_from())?,
+                subscriber: log.subscribe(start.next_indexes())?,
                 clock: Arc::clone(clock),
                 snapshot_queue: snapshot_queue.clone(),
                 history_reader: history_reader.clone(),
-                tails: Tails::new(Arc::clone(&segments), &budget),
-                scarce_output_bytes: budget.scarce_output_bytes,
+                tails: TailLimiter::new(Arc::clone(&segments), &budget),
+                low_memory_output_limit_bytes: budget.low_memory_output_bytes,
                 on_caught_up: Some(Box::new(move || {
                     // The receiver exists as long as the process.
-                    let _ = caught_up.send(Notice::CaughtUp);
+                    let _ = caught_up.send(Notification::CaughtUp);
                 })),
             };
             let session = session_config(config, number, clock);
@@ -342,11 +342,12 @@ impl Node {
         mut file_watch: FileWatch,
         bound_listeners: BoundListeners,
         stop_signals: &mut StopSignals,
-        notice_receiver: &mut mpsc::UnboundedReceiver<Notice>,
+        notice_receiver: &mut mpsc::UnboundedReceiver<Notification>,
     ) -> Result<(), NodeError> {
         let BoundListeners { listeners, admin_listeners, addresses } = bound_listeners;
         let admin = tokio::spawn(admin::serve(admin_listeners, Arc::clone(&self.shared_state)));
-        let mut startup_progress = StartupProgress { workers: self.workers.len(), initialized: false };
+        let mut startup_progress =
+            StartupProgress { workers_catching_up: self.workers.len(), initialized: false };
         let mut listeners = Some(listeners);
         let mut acceptor = None;
         let stop_result = loop {
@@ -364,7 +365,7 @@ impl Node {
                     break Ok(());
                 }
                 notice = notice_receiver.recv() => match notice {
-                    Some(Notice::Failed(reason)) => break Err(NodeError::Failed(reason)),
+                    Some(Notification::Failed(reason)) => break Err(NodeError::Failed(reason)),
                     Some(notice) => startup_progress.record(&notice),
                     None => break Err(NodeError::Failed("all workers have stopped".to_owned())),
                 },
@@ -375,7 +376,7 @@ impl Node {
                 let SharedState { admission, worker_pool, .. } = &*self.shared_state;
                 let provider = self.identity_provider.as_ref();
                 let configs = self.shared_state.config.subscribe();
-                let opened = Acceptor::open(listeners, admission, worker_pool, &configs, provider);
+                let opened = Acceptor::start(listeners, admission, worker_pool, &configs, provider);
                 acceptor = Some(opened.map_err(system_error("the acceptor thread"))?);
                 self.shared_state.set_phase(Phase::Serving);
                 let ListenerAddresses { irc, ircs, web, webs, admin, control, peer } = addresses;
@@ -405,7 +406,7 @@ impl Node {
             };
             tokio::select! {
                 () = draining => {}
-                Some(Notice::Failed(reason)) = notice_receiver.recv() => return Err(NodeError::Failed(reason)),
+                Some(Notification::Failed(reason)) = notice_receiver.recv() => return Err(NodeError::Failed(reason)),
             }
         }
         drop(acceptor);
@@ -441,21 +442,21 @@ impl Node {
 
 /// Tracks the startup steps that must complete before clients may connect.
 struct StartupProgress {
-    workers: usize,
+    workers_catching_up: usize,
     initialized: bool,
 }
 
 impl StartupProgress {
-    fn record(&mut self, notice: &Notice) {
+    fn record(&mut self, notice: &Notification) {
         match notice {
-            Notice::CaughtUp => self.workers -= 1,
-            Notice::Initialized => self.initialized = true,
-            Notice::Failed(_) => {}
+            Notification::CaughtUp => self.workers_catching_up -= 1,
+            Notification::Initialized => self.initialized = true,
+            Notification::Failed(_) => {}
         }
     }
 
     fn is_complete(&self) -> bool {
-        self.workers == 0 && self.initialized
+        self.workers_catching_up == 0 && self.initialized
     }
 }
 
@@ -464,7 +465,7 @@ impl StartupProgress {
 async fn wait_for_removal(cluster: Option<&Control>) {
     let Some(cluster) = cluster else { return std::future::pending().await };
     while !cluster.is_drained() {
-        time::sleep(POLL_INTERVAL).await;
+        time::sleep(REMOVAL_POLL_INTERVAL).await;
     }
 }
 
@@ -499,7 +500,7 @@ impl StopSignals {
 
 // The operator takes these feature levels from the `contract` crate, so the values must match.
 const _: () = {
-    assert!(FeatureLevel::SUPPORTED.0 == contract::feature_level::SUPPORTED);
+    assert!(FeatureLevel::SUPPORTED.0 == contract::feature_level::MAX_SUPPORTED);
     assert!(Tolerance::SINCE.0 == contract::feature_level::AGREED_TOLERANCE);
     assert!(Accounts::SINCE.0 == contract::feature_level::ACCOUNTS);
     assert!(chat_state::deletions::SINCE.0 == contract::feature_level::GRACE_PERIOD);
@@ -509,20 +510,20 @@ fn job_runner(
     config: &NodeConfig,
     nonce: u64,
     shared_state: &Arc<SharedState>,
-    notices: &Notices,
-    managed_accounts: std::sync::mpsc::Receiver<Reading>,
+    notices: &NotificationSender,
+    managed_accounts: std::sync::mpsc::Receiver<AccountsScan>,
 ) -> JobRunner {
     let level = config.feature_level.map_or(FeatureLevel::SUPPORTED, FeatureLevel);
-    let budget = MemoryBudget::of(config);
+    let budget = MemoryBudget::from_config(config);
     let mut background_jobs = BackgroundJobs::new(
         shared_state.member,
         nonce,
-        settings::settings(config),
+        settings::room_settings(config),
         settings::revision(config),
     )
     .with_max_level(level)
     .with_replay_budget(budget.replay)
-    .purging_within(budget.segment_options.purge_within);
+    .with_purge_deadline(budget.segment_options.purge_within);
     background_jobs.set_deletion_rules(settings::deletion_rules(config));
     if let LogConfig::Raft(raft) = &config.log {
         background_jobs = background_jobs.with_tolerance(config.revision.unwrap_or(0), raft.tolerate);
@@ -534,7 +535,7 @@ fn job_runner(
         managed_accounts,
         Box::new(move || {
             // The receiver exists as long as the process.
-            let _ = notices.send(Notice::Initialized);
+            let _ = notices.send(Notification::Initialized);
         }),
         Box::new(move |state_summary| publisher.publish(state_summary)),
     )
@@ -543,7 +544,7 @@ fn job_runner(
 /// Notifies the main thread if a worker thread fails or panics.
 struct ExitGuard {
     number: u16,
-    notices: Notices,
+    notices: NotificationSender,
     reported: bool,
 }
 
@@ -557,7 +558,7 @@ impl ExitGuard {
 
     fn send(&self, reason: String) {
         // The receiver exists as long as the process.
-        let _ = self.notices.send(Notice::Failed(reason));
+        let _ = self.notices.send(Notification::Failed(reason));
     }
 }
 

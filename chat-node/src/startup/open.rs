@@ -8,17 +8,17 @@ use std::{
 use chat_history::{NoReplicas, RecoveryPoint, Replicas};
 use chat_jetstream::JetStreamStore;
 use chat_log::{
-    chunks::{ChunkStore, Chunks, OnRuntime},
+    chunks::{BlockingChunks, ChunkStore, Chunks},
     clock::{Clock, SystemClock},
     disk::FileDisk,
     identity::Identity,
     local::{LocalLog, LocalOptions},
     log::Log,
     log_thread::{LocalLogHandle, OnFatal},
-    restore::{Content, content_of_store, may_be_part_of_backup},
+    restore::{StorageContent, inspect_store, may_be_partial_restore},
     shared::{
         log_thread::{SharedLogHandle, SharedOptions},
-        opening::{CredentialFiles, OpenError, Opened},
+        opening::{CredentialFiles, OpenError, OpenedStore},
         store::Store,
     },
     wal::WalOptions,
@@ -29,7 +29,7 @@ use chat_raft::{
     control::Control,
     open::Environment,
     peers::{PeerOptions, Tcp, Tls},
-    split_history::Members,
+    split_history::RaftReplicas,
     threads::SystemThreads,
     types::PeerNode,
 };
@@ -44,27 +44,27 @@ use tokio::{
 };
 
 use crate::{
-    admin::flushes::{Flushes, MeasuredDisk},
+    admin::measured_disk::{FlushHistogram, MeasuredDisk},
     certificates::Certificate,
     listeners::PeerEndpoint,
     memory::budget::{self, MemoryBudget},
     startup::{
-        consistent_cut::consistent_cut,
+        consistent_cut::compute_consistent_cut,
         node::{NodeError, random_number, system_error},
         settings::split_options,
     },
 };
 
 /// Interval between attempts to connect to an external store.
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of failed connection attempts per logged warning. The first failure is always logged.
-const LOG_EVERY: u32 = 30;
+const ATTEMPTS_PER_WARNING: u32 = 30;
 
 /// An opened log, and the recovered state from which the node starts.
 pub(crate) struct OpenLog {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) member: MemberId,
-    pub(crate) start: RecoveryPoint,
+    pub(crate) recovery_point: RecoveryPoint,
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) replicas: Arc<dyn Replicas>,
     /// Handle for controlling this node's role in the Raft cluster. `None` if the log does not use Raft.
@@ -75,24 +75,24 @@ pub(crate) fn local(
     config: &NodeConfig,
     shards: u16,
     clock: &Arc<SystemClock>,
-    flushes: &Arc<Flushes>,
+    flushes: &Arc<FlushHistogram>,
     on_fatal: OnFatal,
 ) -> Result<OpenLog, NodeError> {
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
     let (mut log, mut recovered) = LocalLog::open(disk, &LocalOptions::new(new_identity(config, shards)))?;
-    log.begin_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
+    log.start_new_lineages(clock.now_ms()).map_err(|error| NodeError::Failed(error.to_string()))?;
     let member = recovered.identity.member;
     let store = log.snapshots().clone();
     let clock = Arc::clone(clock) as Arc<dyn Clock>;
-    let log = LocalLogHandle::start(log, clock, &budget::log_queues(), on_fatal)
+    let log = LocalLogHandle::start(log, clock, &budget::log_queue_options(), on_fatal)
         .map_err(system_error("a thread"))?;
     let start = RecoveryPoint::new(&mut recovered, store.clone());
     Ok(OpenLog {
         log: Arc::new(log),
         member,
-        start,
+        recovery_point: start,
         chunks: Arc::new(store),
         replicas: Arc::new(NoReplicas),
         cluster: None,
@@ -141,11 +141,11 @@ pub(crate) async fn jetstream(
 }
 
 pub(crate) fn valkey_options(config: &StoreLog) -> chat_valkey::Options {
-    chat_valkey::Options::new(files(config), config.room.clone(), config.shards)
+    chat_valkey::Options::new(credential_files(config), config.room.clone(), config.shards)
 }
 
 pub(crate) fn postgres_options(config: &StoreLog) -> chat_postgres::Options {
-    chat_postgres::Options::new(files(config), config.room.clone(), config.shards)
+    chat_postgres::Options::new(credential_files(config), config.room.clone(), config.shards)
 }
 
 pub(crate) fn jetstream_options(config: &JetStreamLog) -> chat_jetstream::Options {
@@ -154,12 +154,12 @@ pub(crate) fn jetstream_options(config: &JetStreamLog) -> chat_jetstream::Option
     chat_jetstream::Options::new(files, credentials_file, room, shards, replicas)
 }
 
-fn files(config: &StoreLog) -> CredentialFiles {
+fn credential_files(config: &StoreLog) -> CredentialFiles {
     CredentialFiles { url: config.url_file.clone(), ca: config.ca_file.clone() }
 }
 
 /// Opens a log in an external store, using `open` to connect. Retries while the store is unavailable.
-async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, OpenError>>>(
+async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O + Send + 'static,
     shards: u16,
     on_fatal: OnFatal,
@@ -168,8 +168,8 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, 
     open_on_own_thread(move |runtime| {
         let opened = runtime.block_on(open_with_retry(open, on_wait)).map_err(NodeError::Store)?;
         let store = Arc::new(opened.store);
-        let chunks = Arc::new(OnRuntime::new(Arc::clone(&store), runtime.handle().clone()));
-        let options = budget::with_log_queues(&SharedOptions::default());
+        let chunks = Arc::new(BlockingChunks::new(Arc::clone(&store), runtime.handle().clone()));
+        let options = budget::with_log_queue_sizes(&SharedOptions::default());
         let log = SharedLogHandle::start(store, opened.extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
         let start = RecoveryPoint::from_store(opened.snapshots, shards, Lineage::default());
@@ -177,7 +177,7 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, 
         Ok(OpenLog {
             log: Arc::new(log) as Arc<dyn Log>,
             member,
-            start,
+            recovery_point: start,
             chunks,
             replicas: Arc::new(NoReplicas),
             cluster: None,
@@ -186,22 +186,22 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<Opened<S>, 
     .await
 }
 
-async fn open_with_retry<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+async fn open_with_retry<S: Store, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O,
     on_wait: impl Fn(String),
-) -> Result<Opened<S>, String> {
+) -> Result<OpenedStore<S>, String> {
     let mut tries = 0;
     loop {
-        match open_whole(&open).await {
+        match open_unless_partially_restored(&open).await {
             Ok(opened) => return Ok(opened),
             Err(OpenError::Unusable(reason)) => return Err(reason),
             Err(OpenError::Unavailable(reason)) => {
-                if tries % LOG_EVERY == 0 {
+                if tries % ATTEMPTS_PER_WARNING == 0 {
                     tracing::warn!(error = reason, "waiting for the store");
                 }
                 tries += 1;
                 on_wait(reason);
-                time::sleep(RETRY_EVERY).await;
+                time::sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -210,14 +210,14 @@ async fn open_with_retry<S: Store, O: Future<Output = Result<Opened<S>, OpenErro
 /// Opens the store, and fails if it contains an incomplete restore of a backup.
 ///
 /// A node would otherwise mistake the partial data for a room without users.
-async fn open_whole<S: Store, O: Future<Output = Result<Opened<S>, OpenError>>>(
+async fn open_unless_partially_restored<S: Store, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     open: impl Fn() -> O,
-) -> Result<Opened<S>, OpenError> {
+) -> Result<OpenedStore<S>, OpenError> {
     let opened = open().await?;
-    if !may_be_part_of_backup(&opened.snapshots) {
+    if !may_be_partial_restore(&opened.snapshots) {
         return Ok(opened);
     }
-    if content_of_store(&opened).await? == Content::Backup {
+    if inspect_store(&opened).await? == StorageContent::UnusedBackup {
         let reason =
             "the store has only a part of a backup. If `chat-node restore` was interrupted, run it again";
         return Err(OpenError::Unavailable(reason.to_owned()));
@@ -232,7 +232,7 @@ pub(crate) async fn raft(
     config: &NodeConfig,
     raft: &RaftLog,
     peer_endpoint: PeerEndpoint,
-    flushes: &Arc<Flushes>,
+    flushes: &Arc<FlushHistogram>,
     (control, bootstrap_requests): (Control, mpsc::Receiver<BootstrapRequest>),
     on_fatal: OnFatal,
     on_wait: chat_raft::open::OnWait,
@@ -240,7 +240,7 @@ pub(crate) async fn raft(
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
-    let MemoryBudget { snapshot_bytes, lag_limit_bytes, .. } = MemoryBudget::of(config);
+    let MemoryBudget { snapshot_bytes, lag_limit_bytes, .. } = MemoryBudget::from_config(config);
     let options = chat_raft::open::Options {
         room: config.network.clone(),
         shards: raft.shards,
@@ -275,7 +275,7 @@ pub(crate) async fn raft(
                 tls: certificate.map(peer_tls),
                 random: Arc::new(random_number),
                 consistent_cut: Arc::new(move |snapshots, entries| {
-                    consistent_cut(snapshots, shards, entries)
+                    compute_consistent_cut(snapshots, shards, entries)
                 }),
                 on_fatal,
             };
@@ -283,17 +283,19 @@ pub(crate) async fn raft(
                 chat_raft::open::open(options, environment, control, bootstrap_requests, on_wait).await;
             opened.map_err(NodeError::Raft)
         })?;
-        let chat_raft::open::Opened { store, member, lineage, extents, snapshots } = opened;
-        let options =
-            budget::with_log_queues(&SharedOptions { snapshot_bytes, ..SharedOptions::for_replicated_log() });
+        let chat_raft::open::OpenedMember { store, member, lineage, extents, snapshots } = opened;
+        let options = budget::with_log_queue_sizes(&SharedOptions {
+            snapshot_threshold_bytes: snapshot_bytes,
+            ..SharedOptions::for_replicated_log()
+        });
         let chunks = Arc::new(store.node().snapshots.clone());
         let replicas =
-            Arc::new(Members { node: Arc::clone(store.node()), runtime: runtime.handle().clone() });
+            Arc::new(RaftReplicas { node: Arc::clone(store.node()), runtime: runtime.handle().clone() });
         let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&log_on_fatal, reason));
         let log = chat_raft::open::start_log(store, extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
         let start = RecoveryPoint::from_store(snapshots, shards, lineage);
-        Ok(OpenLog { log, member, start, chunks, replicas, cluster: Some(cluster) })
+        Ok(OpenLog { log, member, recovery_point: start, chunks, replicas, cluster: Some(cluster) })
     })
     .await
 }
@@ -326,9 +328,9 @@ where
 fn peer_tls(certificate: Arc<Certificate>) -> Tls {
     let server = Arc::clone(&certificate);
     Tls {
-        server: Arc::new(move || server.config()),
+        server: Arc::new(move || server.server_config()),
         client: Arc::new(move || certificate.client_config()),
-        name: PEER_NAME,
+        server_name: PEER_NAME,
     }
 }
 

@@ -11,7 +11,7 @@ use contract::{
     duration::Span,
 };
 
-use crate::{listeners::ListenerAddresses, worker::password_hasher::ITERATIONS};
+use crate::{listeners::ListenerAddresses, worker::password_hasher::PBKDF2_ITERATIONS};
 
 pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClock) -> SessionConfig {
     SessionConfig {
@@ -25,9 +25,9 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         contact: config.contact.clone(),
         hide_addresses: config.hide_addresses,
         reconnect_to: "*".to_owned(),
-        password_iterations: ITERATIONS,
-        identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::configuration_url),
-        sign_in_rules: SignInRules::of(config),
+        password_iterations: PBKDF2_ITERATIONS,
+        identity_provider: config.accounts.oidc.as_ref().map(IdentityProvider::discovery_url),
+        sign_in_rules: SignInRules::from_config(config),
         account_registration: config.accounts.registration,
         account_required: config.accounts.required,
         guest_account: config.accounts.guests.clone(),

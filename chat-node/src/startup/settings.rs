@@ -2,7 +2,7 @@
 
 use chat_raft::split_history::SplitOptions;
 use chat_session::{DeletionRules, SettingsRevision};
-use chat_state::settings::{Bounds, DeclaredChannel, Limits, Settings};
+use chat_state::settings::{DeclaredChannel, Limits, ResourceBounds, Settings};
 use contract::{
     config::{ChatSettings, HistorySettings, NodeConfig, RaftLog},
     history_size,
@@ -20,13 +20,13 @@ pub(crate) fn deletion_rules(config: &NodeConfig) -> DeletionRules {
 }
 
 pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
-    SplitOptions { is_on: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
+    SplitOptions { is_enabled: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
 }
 
 /// Returns the room settings to store in the log.
 ///
 /// If no revision is configured, the revision is 0, which means "assign the next revision".
-pub(crate) fn settings(config: &NodeConfig) -> Settings {
+pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
     let ChatSettings { motd, channels, history, limits, deletion_grace_period: _, delete_now: _ } =
         &config.chat;
     let HistorySettings { max_age, max_messages, max_bytes } = history;
@@ -63,7 +63,7 @@ pub(crate) fn settings(config: &NodeConfig) -> Settings {
             key_length,
             list_entries,
         },
-        bounds: Bounds { history_bytes_per_shard, ..Bounds::default() },
+        bounds: ResourceBounds { history_bytes_per_shard, ..ResourceBounds::default() },
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
             chat: ChatSettings { motd: String::new(), ..ChatSettings::default() },
             ..NodeConfig::default()
         };
-        assert_eq!(settings(&config), Settings::default());
+        assert_eq!(room_settings(&config), Settings::default());
         assert_eq!(deletion_rules(&config), DeletionRules::default());
     }
 }

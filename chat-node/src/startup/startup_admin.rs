@@ -6,7 +6,7 @@ use std::{
 };
 
 use chat_raft::control::Control;
-use contract::status::{Durability, LIVEZ, NodeState, NodeStatus, STATUS};
+use contract::status::{Durability, LIVEZ_PATH, NodeState, NodeStatus, STATUS_PATH};
 use hyper::{
     Request, StatusCode,
     body::Incoming,
@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use crate::{
     admin::{self, Routes, control_api},
     certificates::Certificate,
-    listeners::{AdminListeners, http, https, listen::AcceptBackoff, refusal_sender::RefusalSender},
+    listeners::{AdminListeners, http, https, listen::AcceptBackoff, rejection_sender::RejectionSender},
 };
 
 #[derive(Clone)]
@@ -64,49 +64,53 @@ impl StartupAdmin {
     async fn serve_admin(&self, listener: &TcpListener, routes: Routes) -> Infallible {
         let mut backoff = AcceptBackoff::new();
         loop {
-            let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
-            http::serve_one(stream, |request| self.answer(routes, request)).await;
+            let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
+            http::serve_one(stream, |request| self.handle_request(routes, request)).await;
         }
     }
 
     async fn serve_control(&self, listener: &TcpListener, certificate: &Certificate) -> Infallible {
-        let refusal_sender = RefusalSender::new();
+        let refusal_sender = RejectionSender::new();
         let mut backoff = AcceptBackoff::new();
         loop {
-            let Some((stream, _)) = backoff.after(listener.accept().await).await else { continue };
-            let handshake = https::handshake(stream, certificate.config(), &refusal_sender).await;
+            let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
+            let handshake = https::handshake(stream, certificate.server_config(), &refusal_sender).await;
             let Some(stream) = handshake else { continue };
-            http::serve_one(stream, |request| self.answer(Routes::Control, request)).await;
+            http::serve_one(stream, |request| self.handle_request(Routes::Control, request)).await;
         }
     }
 
-    async fn answer(&self, routes: Routes, request: Request<Incoming>) -> hyper::Response<http::Body> {
+    async fn handle_request(
+        &self,
+        routes: Routes,
+        request: Request<Incoming>,
+    ) -> hyper::Response<http::Body> {
         let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(wrong_port) = admin::wrong_port(routes, request.uri().path()) {
+        if let Some(wrong_port) = admin::wrong_port_response(routes, request.uri().path()) {
             return wrong_port;
         }
         if let Some(cluster) = &self.cluster
             && control_api::is_control_path(request.uri().path())
         {
-            return control_api::answer(cluster, request).await;
+            return control_api::handle_request(cluster, request).await;
         }
         match request.uri().path() {
-            LIVEZ => http::text(StatusCode::OK, "ok\n"),
-            STATUS => {
+            LIVEZ_PATH => http::text_response(StatusCode::OK, "ok\n"),
+            STATUS_PATH => {
                 let mut line = serde_json::to_string(&self.status(reason)).expect("a status is plain data");
                 line.push('\n');
-                let mut response = http::text(StatusCode::OK, line);
+                let mut response = http::text_response(StatusCode::OK, line);
                 let json = HeaderValue::from_static("application/json");
                 response.headers_mut().insert(CONTENT_TYPE, json);
                 response
             }
-            _ => http::text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+            _ => http::text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         }
     }
 
     /// Returns the status to report while the node is starting and has not loaded any state.
     fn status(&self, reason: String) -> NodeStatus {
-        let member = self.cluster.as_ref().and_then(Control::member);
+        let member = self.cluster.as_ref().and_then(Control::member_id);
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             member: member.map_or_else(String::new, |member| format!("{:016x}", member.0)),
@@ -133,7 +137,7 @@ impl StartupAdmin {
             shards: Vec::new(),
             draining_remaining: 0,
             config_revision: Some(0),
-            cluster: self.cluster.as_ref().map(Control::cluster),
+            cluster: self.cluster.as_ref().map(Control::cluster_status),
         }
     }
 }

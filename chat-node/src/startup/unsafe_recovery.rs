@@ -11,23 +11,25 @@ use std::{
 
 use bytes::Bytes;
 use chat_protocol::UnixMillis;
-use contract::status::{Cluster, NodeStatus, QuorumLoss, STATUS, UNSAFE_RECOVERY, UnsafeRecoveryRequest};
+use contract::status::{
+    Cluster, NodeStatus, QuorumLoss, STATUS_PATH, UNSAFE_RECOVERY_PATH, UnsafeRecoveryRequest,
+};
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, StatusCode, client::conn::http1, header::HOST};
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, runtime, time};
 
 /// Timeout for one request to the node's admin API.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnsafeRecoveryError {
     #[error(
         "the request to the node at {node} failed: {reason}. Specify the HOST:PORT of its listeners.admin"
     )]
-    Node { node: String, reason: String },
+    RequestFailed { node: String, reason: String },
     #[error("the node at {node} responded with {status}: {reason}")]
-    Refused { node: String, status: StatusCode, reason: String },
+    Rejected { node: String, status: StatusCode, reason: String },
     #[error("the node at {node} does not replicate its log (log.raft): there is no quorum to recover")]
     NoCluster { node: String },
     #[error("cannot write the report: {0}")]
@@ -44,14 +46,19 @@ pub(crate) fn run(
     report: &mut impl Write,
 ) -> Result<(), UnsafeRecoveryError> {
     let Some(request) = request else {
-        let body = ask(node, Method::GET, STATUS, Vec::new())?;
+        let body = send_request(node, Method::GET, STATUS_PATH, Vec::new())?;
         let status: NodeStatus =
             serde_json::from_slice(&body).map_err(|error| node_error(node, &error.to_string()))?;
         let cluster =
             status.cluster.ok_or_else(|| UnsafeRecoveryError::NoCluster { node: node.to_owned() })?;
         return Ok(report.write_all(describe_loss(node, &status.member, &cluster).as_bytes())?);
     };
-    ask(node, Method::POST, UNSAFE_RECOVERY, serde_json::to_vec(request).expect("it has string keys"))?;
+    send_request(
+        node,
+        Method::POST,
+        UNSAFE_RECOVERY_PATH,
+        serde_json::to_vec(request).expect("it has string keys"),
+    )?;
     Ok(writeln!(
         report,
         "accepted: the node will stop within a few seconds, and continue as the only member after its next start. \
@@ -66,7 +73,7 @@ fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
                 A node that has just started needs a few seconds to detect a loss\n"
             .to_owned();
     };
-    let QuorumLoss { silent, better, .. } = loss;
+    let QuorumLoss { unreachable_members: silent, preferred_member: better, .. } = loss;
     let name = |id: &String| {
         let member = cluster.members.iter().find(|member| member.id == *id);
         format!("{} (member {id})", member.map_or("a node", |member| &member.name))
@@ -92,10 +99,10 @@ fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
 }
 
 fn node_error(node: &str, reason: &str) -> UnsafeRecoveryError {
-    UnsafeRecoveryError::Node { node: node.to_owned(), reason: reason.to_owned() }
+    UnsafeRecoveryError::RequestFailed { node: node.to_owned(), reason: reason.to_owned() }
 }
 
-fn ask(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, UnsafeRecoveryError> {
+fn send_request(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, UnsafeRecoveryError> {
     let failed = |error: &dyn std::error::Error| node_error(node, &error.to_string());
     let runtime =
         runtime::Builder::new_current_thread().enable_all().build().map_err(|error| failed(&error))?;
@@ -113,9 +120,9 @@ fn ask(node: &str, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, U
             return Ok(body);
         }
         let reason = String::from_utf8_lossy(&body).trim().to_owned();
-        Err(UnsafeRecoveryError::Refused { node: node.to_owned(), status, reason })
+        Err(UnsafeRecoveryError::Rejected { node: node.to_owned(), status, reason })
     };
     runtime.block_on(async {
-        time::timeout(ANSWER_WITHIN, exchange).await.unwrap_or_else(|_| Err(node_error(node, "timed out")))
+        time::timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(node_error(node, "timed out")))
     })
 }

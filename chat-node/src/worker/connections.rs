@@ -2,24 +2,24 @@
 
 use std::sync::atomic::Ordering;
 
-use chat_protocol::name::host_of;
+use chat_protocol::name::format_host;
 use chat_session::{ClientInfo, CloseCode, ConnectionId, Now};
 use mio::{Interest, Token, event::Event};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
 use crate::worker::{
     WAKER_TOKEN, WorkerThread,
-    pool::Incoming,
+    pool::IncomingConnection,
     socket::{ReadResult, Socket, WriteResult},
     transport::Transport,
 };
 
 impl WorkerThread {
-    pub(super) fn connect(&mut self, incoming: Incoming, now: Now) {
-        let Incoming { stream, tls, client, is_gateway, framing, mut received, permit } = incoming;
+    pub(super) fn connect(&mut self, incoming: IncomingConnection, now: Now) {
+        let IncomingConnection { stream, tls, client, is_gateway, framing, mut received, permit } = incoming;
         let mut stream = mio::net::TcpStream::from_std(stream);
         let client_info = ClientInfo {
-            host: host_of(client.address),
+            host: format_host(client.address),
             secure: client.secure,
             framing,
             certificate: None,
@@ -30,7 +30,7 @@ impl WorkerThread {
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.inbox.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
             tracing::warn!(%error, "cannot register a client socket with epoll; closing the connection");
-            self.core.forget(id);
+            self.core.remove_connection(id);
             self.inbox.stats.connection_gauge(framing).fetch_sub(1, Ordering::Relaxed);
             return;
         }
@@ -39,7 +39,7 @@ impl WorkerThread {
             self.sockets.resize_with(slot + 1, || None);
         }
         let socket = self.sockets[slot].insert(Socket::new(Transport::new(stream, tls), framing, permit));
-        socket.begin(id, &mut self.core, &mut received, &mut self.buffers, now);
+        socket.process_initial_input(id, &mut self.core, &mut received, &mut self.buffers, now);
         if socket.wants_write() {
             self.ready_to_write.push(id);
         }
@@ -51,11 +51,11 @@ impl WorkerThread {
 
     /// Applies the per-address connection limit to clients whose real address a gateway has reported. Rejects
     /// the clients that exceed the limit.
-    pub(super) fn count_named_clients(&mut self, now: Now) {
-        for (id, address) in self.core.take_named_clients() {
+    pub(super) fn limit_gateway_clients(&mut self, now: Now) {
+        for (id, address) in self.core.take_webirc_clients() {
             let Some(socket) = self.socket(id) else { continue };
-            if let Err(refusal) = socket.permit.count_for(address) {
-                self.core.refuse(id, &refusal.text(), now);
+            if let Err(refusal) = socket.permit.count_against_address(address) {
+                self.core.reject_client(id, &refusal.message(), now);
             }
         }
     }
@@ -68,52 +68,52 @@ impl WorkerThread {
             ConnectionId(u32::try_from(event.token().0).expect("tokens of sockets are connection numbers"));
         if event.is_writable()
             && let Some(socket) = self.socket(id)
-            && socket.blocked
+            && socket.is_write_blocked
         {
-            socket.blocked = false;
+            socket.is_write_blocked = false;
             self.ready_to_write.push(id);
         }
         if event.is_readable() || event.is_read_closed() || event.is_error() {
             if event.is_read_closed() || event.is_error() {
                 self.on_hang_up(id);
             }
-            self.read_in_turn(id, now);
+            self.read_or_queue(id, now);
         }
     }
 
     fn on_hang_up(&mut self, id: ConnectionId) {
         if let Some(socket) = self.socket(id) {
             socket.hung_up = true;
-            self.core.hung_up(id);
+            self.core.mark_hung_up(id);
         }
     }
 
     /// Reads from a connection immediately. If the client is still registering, queues the read at a lower
     /// priority instead.
-    pub(super) fn read_in_turn(&mut self, id: ConnectionId, now: Now) {
+    pub(super) fn read_or_queue(&mut self, id: ConnectionId, now: Now) {
         if self.socket(id).is_some() && self.core.is_registering(id) {
-            self.newcomers.is_readable(id);
+            self.newcomers.mark_readable(id);
         } else {
             self.read(id, now);
         }
     }
 
     pub(super) fn read(&mut self, id: ConnectionId, now: Now) {
-        let stalled = !self.unsent.is_empty();
+        let stalled = !self.unsent_requests.is_empty();
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        if socket.has_ended && socket.closing.is_none() {
+        if socket.has_input_ended && socket.closing.is_none() {
             return;
         }
         let was_closing = socket.closing.is_some();
-        let was_open = socket.is_open();
+        let was_open = socket.is_established();
         if !was_closing && (stalled || !self.core.wants_input(id)) {
-            socket.unread = true;
+            socket.has_unread_input = true;
             if stalled {
                 self.stalled.push(id);
             }
             return;
         }
-        socket.unread = false;
+        socket.has_unread_input = false;
         let left_while_registering = socket.hung_up && self.core.is_registering(id);
         let mut read_eof_now = false;
         match socket.read(id, &mut self.core, &mut self.buffers, now) {
@@ -123,14 +123,14 @@ impl WorkerThread {
             ReadResult::Drained if socket.hung_up => self.ready_to_read.push(id),
             ReadResult::Drained => {}
             ReadResult::More => self.ready_to_read.push(id),
-            ReadResult::Gone(reason) => return self.on_disconnect(id, reason, now),
+            ReadResult::Disconnected(reason) => return self.on_disconnect(id, reason, now),
         }
         let started_closing = !was_closing && socket.closing.is_some();
         if started_closing {
             self.closing.push(id);
         }
         // Output produced during the handshake could not be written until now.
-        let finished_handshake = !was_open && socket.is_open();
+        let finished_handshake = !was_open && socket.is_established();
         if started_closing || socket.wants_write() || finished_handshake {
             self.ready_to_write.push(id);
         }
@@ -147,9 +147,9 @@ impl WorkerThread {
         if is_done && socket.write(id, &mut self.core, now) != WriteResult::Blocked {
             return self.remove(id);
         }
-        socket.has_ended = true;
+        socket.has_input_ended = true;
         if is_done && socket.closing.is_none() {
-            socket.finish(CloseCode::Normal.into(), reason, now);
+            socket.close_gracefully(CloseCode::Normal.into(), reason, now);
             self.closing.push(id);
         }
     }
@@ -157,15 +157,15 @@ impl WorkerThread {
     pub(super) fn remove(&mut self, id: ConnectionId) {
         if let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) {
             self.inbox.stats.connection_gauge(socket.framing).fetch_sub(1, Ordering::Relaxed);
-            self.core.forget(id);
+            self.core.remove_connection(id);
         }
     }
 
     /// Starts closing the connections that the session layer has terminated, and writes all pending output.
     pub(super) fn write_all(&mut self, now: Now) {
-        self.find_unread();
+        self.detect_early_disconnects();
         for id in self.core.take_resumed_reading() {
-            if self.socket(id).is_some_and(|socket| socket.unread) {
+            if self.socket(id).is_some_and(|socket| socket.has_unread_input) {
                 self.ready_to_read.push(id);
             }
         }
@@ -173,7 +173,7 @@ impl WorkerThread {
             if let Some(socket) = self.socket(id)
                 && socket.closing.is_none()
             {
-                socket.finish(close.code().into(), &close.text(), now);
+                socket.close_gracefully(close.code().into(), &close.text(), now);
                 self.closing.push(id);
                 self.ready_to_write.push(id);
             }
@@ -188,7 +188,7 @@ impl WorkerThread {
 
     /// Notifies the session layer of clients that disconnected while their session was being opened. This can
     /// happen during a connection surge.
-    fn find_unread(&mut self) {
+    fn detect_early_disconnects(&mut self) {
         let opened = self.core.take_opened();
         let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));
         let opened: Vec<_> = opened.iter().filter_map(open).collect();
@@ -199,17 +199,17 @@ impl WorkerThread {
         }
         for ((id, _), state) in opened.iter().zip(&polled) {
             if !state.revents().is_empty() {
-                self.core.left_unread(*id);
+                self.core.mark_output_unread(*id);
             }
         }
     }
 
     pub(super) fn write(&mut self, id: ConnectionId, now: Now) {
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::as_mut) else { return };
-        if socket.write(id, &mut self.core, now) != WriteResult::Gone {
+        if socket.write(id, &mut self.core, now) != WriteResult::Disconnected {
             return;
         }
-        self.core.left_unread(id);
+        self.core.mark_output_unread(id);
         if socket.closing.is_some() {
             self.remove(id);
         } else if !socket.hung_up {

@@ -14,10 +14,10 @@ use chat_state::channels::history::{Matches, Search};
 use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
 
 /// Number of threads that read history. The threads mostly wait for I/O.
-const THREADS: usize = 4;
+const READER_THREADS: usize = 4;
 /// Time after queueing beyond which a job starts no new reads. The client's other replies are blocked until
 /// the job finishes.
-const DEADLINE: Duration = Duration::from_secs(5);
+const JOB_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of threads that run searches. They are separate from the reader threads, so that a search never
 /// delays a history query.
@@ -25,11 +25,12 @@ const SEARCH_THREADS: usize = 2;
 /// The nice value of the search threads, which gives them a lower CPU priority than the workers.
 const SEARCH_NICENESS: i32 = 10;
 /// Time after which a search stops if it has at least one result. The client can then request more results.
-const FIRST_RESULTS: Duration = Duration::from_millis(150);
+const SEARCH_SOFT_TIMEOUT: Duration = Duration::from_millis(150);
 
-const TOO_SLOW: &str = "The search took too long: add a word or a conversation, or try again later";
-const UNAVAILABLE: &str = "Older messages cannot be read at the moment, please try again";
-const DAMAGED: &str = "A part of these messages is damaged; the log of the server says which";
+const SEARCH_TIMEOUT_TEXT: &str =
+    "The search took too long: add a word or a conversation, or try again later";
+const UNAVAILABLE_TEXT: &str = "Older messages cannot be read at the moment, please try again";
+const DAMAGED_TEXT: &str = "A part of these messages is damaged; the log of the server says which";
 
 /// A handle to the threads that read and search history. The threads stop when the last clone is dropped.
 ///
@@ -44,16 +45,21 @@ type Queue<Job> = mpsc::Sender<(Job, Instant, ReplyTo)>;
 
 impl HistoryReader {
     pub(crate) fn start(store: &Arc<SegmentStore>) -> io::Result<Self> {
-        let pages = spawn(("history", THREADS, 0), store, |store, job: HistoryJob, queued| {
+        let pages = spawn_pool(("history", READER_THREADS, 0), store, |store, job: HistoryJob, queued| {
             WorkerCommand::HistoryRead(job.run(|query| {
-                let answer = (queued.elapsed() < DEADLINE).then(|| store.answer(query)).ok_or(UNAVAILABLE)?;
-                answer.map_err(|error| text_for_clients(&error).to_owned())
+                let answer = (queued.elapsed() < JOB_TIMEOUT)
+                    .then(|| store.execute_query(query))
+                    .ok_or(UNAVAILABLE_TEXT)?;
+                answer.map_err(|error| client_error_text(&error).to_owned())
             }))
         })?;
-        let searches =
-            spawn(("search", SEARCH_THREADS, SEARCH_NICENESS), store, |store, job: SearchJob, queued| {
+        let searches = spawn_pool(
+            ("search", SEARCH_THREADS, SEARCH_NICENESS),
+            store,
+            |store, job: SearchJob, queued| {
                 WorkerCommand::Searched(job.run(|found| search(store, found, queued).map_err(str::to_owned)))
-            })?;
+            },
+        )?;
         Ok(Self { pages, searches })
     }
 
@@ -69,7 +75,7 @@ impl HistoryReader {
 
 /// Starts a thread pool and returns its job queue. `run` executes one job, and receives the time at which the
 /// job was queued.
-fn spawn<Job: Send + 'static>(
+fn spawn_pool<Job: Send + 'static>(
     (name, threads, niceness): (&str, usize, i32),
     store: &Arc<SegmentStore>,
     run: fn(&SegmentStore, Job, Instant) -> WorkerCommand,
@@ -94,19 +100,24 @@ fn spawn<Job: Send + 'static>(
 
 fn search(store: &SegmentStore, search: &Search, queued: Instant) -> Result<Matches, &'static str> {
     let started_at = Instant::now();
-    let has_timed_out = || queued.elapsed() >= DEADLINE;
+    let has_timed_out = || queued.elapsed() >= JOB_TIMEOUT;
     if has_timed_out() {
-        return Err(TOO_SLOW);
+        return Err(SEARCH_TIMEOUT_TEXT);
     }
-    let should_stop = |has_result| has_timed_out() || (has_result && started_at.elapsed() >= FIRST_RESULTS);
+    let should_stop =
+        |has_result| has_timed_out() || (has_result && started_at.elapsed() >= SEARCH_SOFT_TIMEOUT);
     let matches =
-        store.search(search, should_stop, side_by_side).map_err(|error| text_for_clients(&error))?;
+        store.search(search, should_stop, run_concurrently).map_err(|error| client_error_text(&error))?;
     // A client that does not support continuing a search would mistake an empty page for the end of the
     // results.
-    if matches.records.is_empty() && matches.next_ms.is_some() { Err(TOO_SLOW) } else { Ok(matches) }
+    if matches.records.is_empty() && matches.next_ms.is_some() {
+        Err(SEARCH_TIMEOUT_TEXT)
+    } else {
+        Ok(matches)
+    }
 }
 
-fn side_by_side(reads: &[&(dyn Fn() + Sync)]) {
+fn run_concurrently(reads: &[&(dyn Fn() + Sync)]) {
     let Some((own, others)) = reads.split_first() else { return };
     thread::scope(|scope| {
         for read in others {
@@ -122,7 +133,7 @@ fn side_by_side(reads: &[&(dyn Fn() + Sync)]) {
 
 /// Logs `error` and returns a generic message for clients. The error itself would reveal file names and
 /// addresses.
-fn text_for_clients(error: &HistoryError) -> &'static str {
+fn client_error_text(error: &HistoryError) -> &'static str {
     tracing::debug!(%error, "cannot read history");
-    if matches!(error, HistoryError::Chunk { .. }) { DAMAGED } else { UNAVAILABLE }
+    if matches!(error, HistoryError::Chunk { .. }) { DAMAGED_TEXT } else { UNAVAILABLE_TEXT }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use chat_log::log::{Log, Reason, Request};
+use chat_log::log::{Log, RejectReason, Request};
 use chat_protocol::UnixMillis;
 use chat_session::{BackgroundJobs, Now, Worker};
 use chat_state::{
@@ -13,7 +13,7 @@ use chat_state::{
 use contract::config::NodeConfig;
 
 use crate::{
-    accounts::managed_accounts::Reading,
+    accounts::managed_accounts::AccountsScan,
     admin::state_summary::{StateSummary, Warnings},
     startup::settings,
 };
@@ -26,15 +26,15 @@ pub(crate) struct JobRunner {
     /// The incarnation (the ID of this run of the process) that was last passed to the log.
     announced_incarnation: Option<Incarnation>,
     on_initialized: Option<Box<dyn FnOnce() + Send>>,
-    publish: Box<dyn FnMut(StateSummary) + Send>,
-    managed_accounts: mpsc::Receiver<Reading>,
+    publish_summary: Box<dyn FnMut(StateSummary) + Send>,
+    managed_accounts: mpsc::Receiver<AccountsScan>,
     /// The latest result of loading the managed accounts, or `None` before the first result arrives.
-    reading: Option<Reading>,
+    loaded_accounts: Option<AccountsScan>,
     warnings: Arc<Warnings>,
     requests: Vec<(ShardId, Request)>,
     next_tick_ms: u64,
     /// Whether a warning has been logged for the current suspicious forward jump of the log's clock.
-    reported_jump: bool,
+    has_reported_clock_jump: bool,
 }
 
 impl JobRunner {
@@ -45,7 +45,7 @@ impl JobRunner {
     pub(crate) fn new(
         background_jobs: BackgroundJobs,
         log: Arc<dyn Log>,
-        managed_accounts: mpsc::Receiver<Reading>,
+        managed_accounts: mpsc::Receiver<AccountsScan>,
         on_initialized: Box<dyn FnOnce() + Send>,
         publish: Box<dyn FnMut(StateSummary) + Send>,
     ) -> Self {
@@ -54,25 +54,25 @@ impl JobRunner {
             log,
             announced_incarnation: None,
             on_initialized: Some(on_initialized),
-            publish,
+            publish_summary: publish,
             managed_accounts,
-            reading: None,
+            loaded_accounts: None,
             warnings: Arc::default(),
             requests: Vec::new(),
             next_tick_ms: 0,
-            reported_jump: false,
+            has_reported_clock_jump: false,
         }
     }
 
     pub(crate) fn reconfigure(&mut self, config: &NodeConfig) {
-        self.background_jobs.set_settings(settings::settings(config), settings::revision(config));
+        self.background_jobs.set_settings(settings::room_settings(config), settings::revision(config));
         self.background_jobs.set_deletion_rules(settings::deletion_rules(config));
         self.next_tick_ms = 0;
     }
 
     /// Schedules a snapshot of each shard, even if the shard has no new entries.
-    pub(crate) fn want_sweeps(&mut self, shards: impl IntoIterator<Item = ShardId>) {
-        self.background_jobs.want_sweeps(shards);
+    pub(crate) fn force_snapshots(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.background_jobs.request_snapshots(shards);
     }
 
     /// Runs the background jobs that react to state changes. Call this after applying log entries.
@@ -97,27 +97,28 @@ impl JobRunner {
             && let Some(on_initialized) = self.on_initialized.take()
         {
             self.update_warnings(worker);
-            (self.publish)(StateSummary::of(worker, &self.background_jobs, &self.warnings));
+            (self.publish_summary)(StateSummary::from_worker(worker, &self.background_jobs, &self.warnings));
             on_initialized();
         }
     }
 
     pub(crate) fn tick(&mut self, worker: &Worker, now: Now) {
-        (self.publish)(StateSummary::of(worker, &self.background_jobs, &self.warnings));
+        (self.publish_summary)(StateSummary::from_worker(worker, &self.background_jobs, &self.warnings));
         if now.monotonic_ms >= self.next_tick_ms {
             self.next_tick_ms = now.monotonic_ms + TICK_MS;
             self.log.set_feature_level(worker.directory().level());
             self.set_leadership();
             if let Some(reading) = self.managed_accounts.try_iter().last() {
-                self.background_jobs.manage_accounts(reading.entries());
-                self.reading = Some(reading);
+                self.background_jobs.set_managed_accounts(reading.entries());
+                self.loaded_accounts = Some(reading);
             }
             let status = self.log.status();
-            self.background_jobs
-                .set_full(status.is_short_of_space || status.read_only.is_some_and(Reason::is_lack_of_space));
+            self.background_jobs.set_storage_full(
+                status.is_short_of_space || status.read_only.is_some_and(RejectReason::is_out_of_space),
+            );
             let jobs = self.background_jobs.tick(worker, now);
             self.requests.extend(jobs);
-            self.report_jump(worker.directory().doubted_jump_ms());
+            self.report_clock_jump(worker.directory().unconfirmed_jump_ms());
             // Before initialization, the worker may still be replaying old entries.
             if self.on_initialized.is_none() {
                 self.update_warnings(worker);
@@ -137,20 +138,21 @@ impl JobRunner {
                 "data will be deleted after a grace period: revert the settings change to keep the data, or confirm the deletions with this ID"
             );
         }
-        let managed_accounts = self.reading.as_ref().and_then(|reading| reading.status(worker.directory()));
+        let managed_accounts =
+            self.loaded_accounts.as_ref().and_then(|reading| reading.status(worker.directory()));
         self.warnings = Arc::new(Warnings { pending_deletions, managed_accounts });
     }
 
-    fn report_jump(&mut self, jump_ms: u64) {
+    fn report_clock_jump(&mut self, jump_ms: u64) {
         let is_suspicious = jump_ms > 0;
-        if is_suspicious && !self.reported_jump {
+        if is_suspicious && !self.has_reported_clock_jump {
             tracing::warn!(
                 days = jump_ms / 86_400_000,
                 "the time in the room's log has jumped ahead, because the room was stopped or a clock is wrong. \
                  If a clock is wrong, correct it within a day. Until then, the jump does not expire any history"
             );
         }
-        self.reported_jump = is_suspicious;
+        self.has_reported_clock_jump = is_suspicious;
     }
 
     fn set_leadership(&mut self) {
@@ -158,14 +160,14 @@ impl JobRunner {
     }
 
     /// Handles a request that the log rejected. Notifies the background jobs if the request was theirs.
-    pub(crate) fn refused(&mut self, request: &Request) {
+    pub(crate) fn on_rejected(&mut self, request: &Request) {
         let opens_session = match &request.command {
             Command::Directory(DirectoryCommand::Attach(_)) => true,
-            Command::Directory(command) => command.opens().is_some(),
+            Command::Directory(command) => command.session_to_open().is_some(),
             Command::Common(_) | Command::Channel(_) => false,
         };
         if request.origin.is_none() && !opens_session {
-            self.background_jobs.refused();
+            self.background_jobs.on_request_rejected();
         }
     }
 

@@ -17,15 +17,15 @@ use crate::worker::stats::DurationHistogram;
 ///
 /// Relies on each shard committing the messages in the order in which they were sent.
 #[derive(Debug, Default)]
-pub(crate) struct Latency {
+pub(crate) struct CommitLatency {
     in_flight: BTreeMap<ShardId, VecDeque<(Origin, Instant)>>,
     pub(crate) durations: DurationHistogram,
 }
 
-impl Latency {
+impl CommitLatency {
     /// Starts timing `request` if it is a chat message. `received_at` is when the message was read from the
     /// socket.
-    pub(crate) fn sent(&mut self, shard: ShardId, request: &Request, received_at: Instant) {
+    pub(crate) fn on_sent(&mut self, shard: ShardId, request: &Request, received_at: Instant) {
         if let (Some(origin), Command::Channel(ChannelCommand::Message { .. })) =
             (request.origin, &request.command)
         {
@@ -34,7 +34,7 @@ impl Latency {
     }
 
     /// Records the latency of this worker's messages in a committed entry.
-    pub(crate) fn committed(&mut self, shard: ShardId, entry: &Entry, now: Instant) {
+    pub(crate) fn on_committed(&mut self, shard: ShardId, entry: &Entry, now: Instant) {
         let Some(waiting) = self.in_flight.get_mut(&shard) else { return };
         for proposal in &entry.proposals {
             let Some((origin, received_at)) = waiting.front() else { return };
@@ -46,7 +46,7 @@ impl Latency {
     }
 
     /// Stops timing a request that the log rejected.
-    pub(crate) fn refused(&mut self, shard: ShardId, origin: Option<Origin>) {
+    pub(crate) fn on_rejected(&mut self, shard: ShardId, origin: Option<Origin>) {
         if let (Some(waiting), Some(origin)) = (self.in_flight.get_mut(&shard), origin) {
             waiting.retain(|(pending, _)| *pending != origin);
         }

@@ -39,7 +39,7 @@ use chat_log::{
     log::{AppendError, Delivery, Leadership, Log, Request},
     subscriber::Subscriber,
 };
-use chat_session::{CloseCode, ConnectionId, MemoryPressure, Newcomers, Now, StopReason, Worker};
+use chat_session::{AcceptQueue, CloseCode, ConnectionId, MemoryPressure, Now, StopReason, Worker};
 use chat_state::ids::{FeatureLevel, ShardId};
 use mio::{Events, Poll, Token};
 
@@ -48,13 +48,13 @@ use crate::{
     worker::{
         history_reader::HistoryReader,
         job_runner::JobRunner,
-        latency::Latency,
+        latency::CommitLatency,
         password_hasher::{PasswordHasher, ReplyTo},
-        pool::{Incoming, WorkerCommand, WorkerHandle},
+        pool::{IncomingConnection, WorkerCommand, WorkerHandle},
         snapshots::{SnapshotQueue, SnapshotRequests},
         socket::{Buffers, Socket},
-        stats::{DurationHistogram, Lateness, RateMeter, Totals, WorkerStats, cpu_time_ms},
-        tails::Tails,
+        stats::{DurationHistogram, LoopLagMeter, RateMeter, Totals, WorkerStats, cpu_time_ms},
+        tails::TailLimiter,
         waker::WorkerWaker,
     },
 };
@@ -62,19 +62,19 @@ use crate::{
 /// Time after startup before the node reports its CPU usage and event loop lag.
 ///
 /// Replaying the log at startup uses CPU, which an autoscaler must not mistake for client load.
-const STARTED_AFTER_MS: u64 = 20_000;
+const LOAD_REPORTING_DELAY_MS: u64 = 20_000;
 
 const WAKER_TOKEN: Token = Token(usize::MAX);
-const EVENTS_PER_TURN: usize = 1024;
+const MAX_EVENTS_PER_ITERATION: usize = 1024;
 /// Maximum number of log deliveries processed per event loop iteration, so that sockets are not starved.
-const DELIVERIES_PER_TURN: usize = 256;
+const MAX_DELIVERIES_PER_ITERATION: usize = 256;
 /// Time after which an event loop iteration stops processing log deliveries.
-const BUSY_TURN: Duration = Duration::from_millis(20);
+const DELIVERY_TIME_BUDGET: Duration = Duration::from_millis(20);
 /// Time budget per event loop iteration for registering new clients. Replaying missed messages has a separate
 /// budget of the same size.
 ///
 /// Both tasks add latency for clients that are already connected.
-const TIME_PER_TURN: Duration = Duration::from_millis(5);
+const LOW_PRIORITY_TIME_BUDGET: Duration = Duration::from_millis(5);
 const TICK_MS: u64 = 100;
 /// Delay before retrying an append that the log rejected as overloaded.
 const OVERLOAD_BACKOFF: Duration = Duration::from_millis(2);
@@ -112,14 +112,14 @@ pub(crate) struct WorkerSetup {
     pub(crate) clock: Arc<SystemClock>,
     pub(crate) snapshot_queue: SnapshotQueue,
     pub(crate) history_reader: HistoryReader,
-    pub(crate) tails: Tails,
+    pub(crate) tails: TailLimiter,
     /// Maximum number of bytes of unsent client output while the node is under memory pressure. Above it, the
     /// slowest clients are disconnected.
-    pub(crate) scarce_output_bytes: usize,
+    pub(crate) low_memory_output_limit_bytes: usize,
     /// The worker's zero-based index. The worker takes the snapshots of each shard for which
     /// `shard % worker_count == index`.
-    pub(crate) number: u16,
-    pub(crate) workers: u16,
+    pub(crate) index: u16,
+    pub(crate) worker_count: u16,
     /// Runs the node's background jobs. `None` for all workers except the first.
     pub(crate) job_runner: Option<JobRunner>,
     pub(crate) password_hasher: PasswordHasher,
@@ -135,7 +135,7 @@ pub(crate) struct WorkerThread {
     core: Worker,
 
     sockets: Vec<Option<Socket>>,
-    newcomers: Newcomers<Incoming>,
+    newcomers: AcceptQueue<IncomingConnection>,
     buffers: Buffers,
     /// Connections to read in the next iteration without waiting for an epoll event.
     ready_to_read: Vec<ConnectionId>,
@@ -146,24 +146,24 @@ pub(crate) struct WorkerThread {
     closing: Vec<ConnectionId>,
     /// Requests to retry because the log was overloaded, in order per shard. Reading from clients is paused
     /// until the log accepts them.
-    unsent: BTreeMap<ShardId, Vec<Request>>,
+    unsent_requests: BTreeMap<ShardId, Vec<Request>>,
     /// Connections whose reads are paused until the log accepts the unsent requests.
     stalled: Vec<ConnectionId>,
     snapshots: SnapshotRequests,
-    latency: Latency,
-    turn_began: Instant,
+    latency: CommitLatency,
+    iteration_started_at: Instant,
     next_tick_ms: u64,
-    deliveries: RateMeter,
+    delivery_rate: RateMeter,
     cpu: RateMeter,
-    lateness: Lateness,
+    loop_lag: LoopLagMeter,
     /// Whether the last iteration stopped processing log deliveries at its limit, so that more may be
     /// pending.
-    more_deliveries: bool,
+    has_pending_deliveries: bool,
     /// Whether the next batch of log entries was discovered by a fallback timer instead of a notification.
-    is_next_late: bool,
+    is_next_batch_late: bool,
     /// Whether any clients are still waiting for a replay of the messages that they missed.
-    more_replays: bool,
-    turns: DurationHistogram,
+    has_pending_replays: bool,
+    iteration_durations: DurationHistogram,
 }
 
 /// An error that stops a worker's event loop.
@@ -190,7 +190,7 @@ pub(crate) enum WorkerError {
     UnsupportedLevel { found: u16 },
 }
 
-enum Turn {
+enum LoopControl {
     Continue,
     Stop,
 }
@@ -200,54 +200,54 @@ impl WorkerThread {
         if setup.log.leadership() == Leadership::SINGLE_NODE {
             core.set_local_log();
         }
-        core.limit_tails(setup.tails.limit_bytes);
+        core.set_max_tail_bytes(setup.tails.limit_bytes);
         Self {
             waker: Waker::from(Arc::clone(&inbox.worker_waker)),
             setup,
             inbox,
             core,
             sockets: Vec::new(),
-            newcomers: Newcomers::default(),
+            newcomers: AcceptQueue::default(),
             buffers: Buffers::new(),
             ready_to_read: Vec::new(),
             ready_to_write: Vec::new(),
             closing: Vec::new(),
-            unsent: BTreeMap::new(),
+            unsent_requests: BTreeMap::new(),
             stalled: Vec::new(),
             snapshots: SnapshotRequests::default(),
-            latency: Latency::default(),
-            turn_began: Instant::now(),
+            latency: CommitLatency::default(),
+            iteration_started_at: Instant::now(),
             next_tick_ms: 0,
-            deliveries: RateMeter::default(),
+            delivery_rate: RateMeter::default(),
             cpu: RateMeter::default(),
-            lateness: Lateness::default(),
-            more_deliveries: true,
-            is_next_late: false,
-            more_replays: false,
-            turns: DurationHistogram::default(),
+            loop_lag: LoopLagMeter::default(),
+            has_pending_deliveries: true,
+            is_next_batch_late: false,
+            has_pending_replays: false,
+            iteration_durations: DurationHistogram::default(),
         }
     }
 
     /// Runs until the worker receives [`WorkerCommand::Stop`] or the log fails.
     pub(crate) fn run(mut self) -> Result<(), WorkerError> {
-        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        let mut events = Events::with_capacity(MAX_EVENTS_PER_ITERATION);
         loop {
-            match self.inbox.poll.poll(&mut events, Some(self.timeout())) {
+            match self.inbox.poll.poll(&mut events, Some(self.poll_timeout())) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(WorkerError::Poll(error)),
             }
-            if let Turn::Stop = self.turn(&events)? {
+            if let LoopControl::Stop = self.run_iteration(&events)? {
                 return Ok(());
             }
         }
     }
 
-    fn timeout(&self) -> Duration {
-        let can_read = !self.ready_to_read.is_empty() && self.unsent.is_empty();
-        if self.more_deliveries || self.more_replays || can_read {
+    fn poll_timeout(&self) -> Duration {
+        let can_read = !self.ready_to_read.is_empty() && self.unsent_requests.is_empty();
+        if self.has_pending_deliveries || self.has_pending_replays || can_read {
             Duration::ZERO
-        } else if !self.unsent.is_empty() {
+        } else if !self.unsent_requests.is_empty() {
             OVERLOAD_BACKOFF
         } else {
             let next_ms = self.newcomers.next_work_ms().unwrap_or(u64::MAX).min(self.next_tick_ms);
@@ -257,41 +257,42 @@ impl WorkerThread {
 
     /// Runs one iteration of the event loop: reads sockets, appends to the log, applies committed entries and
     /// writes output.
-    fn turn(&mut self, events: &Events) -> Result<Turn, WorkerError> {
+    fn run_iteration(&mut self, events: &Events) -> Result<LoopControl, WorkerError> {
         self.inbox.worker_waker.rearm();
-        self.turn_began = Instant::now();
+        self.iteration_started_at = Instant::now();
         let now = self.now();
-        self.inbox.stats.record_turn(now.monotonic_ms);
+        self.inbox.stats.record_iteration(now.monotonic_ms);
         // Accept new connections first, so that a connection ID freed in this iteration is not reused in the
         // same iteration.
-        if let Turn::Stop = self.take_commands(now) {
-            return Ok(Turn::Stop);
+        if let LoopControl::Stop = self.process_commands(now) {
+            return Ok(LoopControl::Stop);
         }
-        while let Some(incoming) = self.newcomers.next_arrival(now.monotonic_ms) {
+        while let Some(incoming) = self.newcomers.admit_next(now.monotonic_ms) {
             self.connect(incoming, now);
         }
         for id in std::mem::take(&mut self.ready_to_read) {
-            self.read_in_turn(id, now);
+            self.read_or_queue(id, now);
         }
         for event in events {
             self.on_event(event, now);
         }
         let started_at = Instant::now();
-        while started_at.elapsed() < TIME_PER_TURN
+        while started_at.elapsed() < LOW_PRIORITY_TIME_BUDGET
             && let Some(id) = self.newcomers.next_readable()
         {
             self.read(id, now);
         }
-        self.count_named_clients(now);
+        self.limit_gateway_clients(now);
         // Append the new requests immediately, so that the log writes to disk while this thread writes to
         // sockets.
-        self.submit()?;
-        self.take_deliveries(now)?;
+        self.submit_requests()?;
+        self.process_deliveries(now)?;
         let started_at = Instant::now();
-        self.more_replays = self.core.replay_missed(now, || started_at.elapsed() < TIME_PER_TURN);
+        self.has_pending_replays =
+            self.core.replay_missed(now, || started_at.elapsed() < LOW_PRIORITY_TIME_BUDGET);
         let is_tick_due = now.monotonic_ms >= self.next_tick_ms;
-        if is_tick_due || self.snapshots.needs_attention() {
-            self.store_history(now)?;
+        if is_tick_due || self.snapshots.is_ready_for_next() {
+            self.trim_and_snapshot(now)?;
         }
         if is_tick_due {
             let late_ms = now.monotonic_ms - self.next_tick_ms;
@@ -301,18 +302,18 @@ impl WorkerThread {
         if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.run(&self.core, now);
         }
-        self.submit()?;
+        self.submit_requests()?;
         self.write_all(now);
         // After the writes, only slow clients still have buffered output.
         if is_tick_due && self.core.memory_pressure() != MemoryPressure::Low {
-            self.core.disconnect_slowest_readers(self.setup.scarce_output_bytes);
+            self.core.disconnect_slowest_readers(self.setup.low_memory_output_limit_bytes);
             self.write_all(now);
-            self.remove_closed(|socket| socket.blocked);
+            self.remove_closed(|socket| socket.is_write_blocked);
         }
         // Submit the requests caused by connections that broke during the writes.
-        self.submit()?;
-        self.turns.observe(self.turn_began.elapsed());
-        Ok(Turn::Continue)
+        self.submit_requests()?;
+        self.iteration_durations.observe(self.iteration_started_at.elapsed());
+        Ok(LoopControl::Continue)
     }
 
     fn reconfigure(&mut self, config: &contract::config::NodeConfig) {
@@ -322,39 +323,41 @@ impl WorkerThread {
         }
     }
 
-    fn take_commands(&mut self, now: Now) -> Turn {
+    fn process_commands(&mut self, now: Now) -> LoopControl {
         while let Ok(command) = self.inbox.commands.try_recv() {
             match command {
-                WorkerCommand::Connect(incoming) => self.newcomers.arrive(incoming, now.monotonic_ms),
+                WorkerCommand::Connect(incoming) => self.newcomers.push(incoming, now.monotonic_ms),
                 WorkerCommand::Drain { per_second } => self.core.drain(per_second, now),
-                WorkerCommand::Hibernate => self.core.hibernate(),
+                WorkerCommand::Hibernate => self.core.set_hibernating(),
                 WorkerCommand::MoveClients { keep, per_second } => {
                     self.core.move_clients(keep, per_second, now);
                 }
-                WorkerCommand::TokenVerified(verified) => self.core.token_verified(verified, now),
-                WorkerCommand::PasswordHashed(hashed) => self.core.password_hashed(hashed, now),
-                WorkerCommand::HistoryRead(read) => self.core.history_read(read, now),
-                WorkerCommand::Searched(searched) => self.core.searched(searched, now),
+                WorkerCommand::TokenVerified(verified) => self.core.on_token_verified(verified, now),
+                WorkerCommand::PasswordHashed(hashed) => self.core.on_password_hashed(hashed, now),
+                WorkerCommand::HistoryRead(read) => self.core.complete_history_read(read, now),
+                WorkerCommand::Searched(searched) => self.core.complete_search(searched, now),
                 WorkerCommand::MemoryPressure(pressure) => {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
                 }
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 // The requester may have gone away meanwhile.
-                WorkerCommand::Snapshot(reply) => drop(reply.send(snapshots::of_room(&self.core))),
+                WorkerCommand::Snapshot(reply) => {
+                    drop(reply.send(snapshots::capture_room_snapshot(&self.core)))
+                }
                 WorkerCommand::Stop => {
                     self.stop(now);
-                    return Turn::Stop;
+                    return LoopControl::Stop;
                 }
             }
         }
-        Turn::Continue
+        LoopControl::Continue
     }
 
     /// Appends all pending requests to the log, in one batch per shard. Also dispatches token, password and
     /// history jobs to their threads.
-    fn submit(&mut self) -> Result<(), WorkerError> {
-        let mut batches = std::mem::take(&mut self.unsent);
+    fn submit_requests(&mut self) -> Result<(), WorkerError> {
+        let mut batches = std::mem::take(&mut self.unsent_requests);
         for job in self.core.take_token_jobs() {
             self.setup.token_verifier.verify(job, &self.inbox.reply_to);
         }
@@ -368,7 +371,7 @@ impl WorkerThread {
             self.setup.history_reader.search(job, &self.inbox.reply_to);
         }
         for (shard, request) in self.core.take_requests() {
-            self.latency.sent(shard, &request, self.turn_began);
+            self.latency.on_sent(shard, &request, self.iteration_started_at);
             batches.entry(shard).or_default().push(request);
         }
         if let Some(job_runner) = &mut self.setup.job_runner {
@@ -381,29 +384,29 @@ impl WorkerThread {
             match self.setup.log.append_with_hint(self.setup.subscriber.id(), shard, requests, &hint_for) {
                 Ok(()) => {}
                 Err(AppendError::Overloaded(rejected)) => {
-                    self.unsent.insert(shard, rejected);
+                    self.unsent_requests.insert(shard, rejected);
                 }
-                Err(AppendError::Stopped(_)) => return Err(self.log_stopped()),
+                Err(AppendError::Stopped(_)) => return Err(self.log_stopped_error()),
             }
         }
-        if self.unsent.is_empty() {
+        if self.unsent_requests.is_empty() {
             self.ready_to_read.append(&mut self.stalled);
         }
         Ok(())
     }
 
-    fn take_deliveries(&mut self, now: Now) -> Result<(), WorkerError> {
-        self.more_deliveries = true;
-        for _ in 0..DELIVERIES_PER_TURN {
-            if self.turn_began.elapsed() > BUSY_TURN {
+    fn process_deliveries(&mut self, now: Now) -> Result<(), WorkerError> {
+        self.has_pending_deliveries = true;
+        for _ in 0..MAX_DELIVERIES_PER_ITERATION {
+            if self.iteration_started_at.elapsed() > DELIVERY_TIME_BUDGET {
                 break;
             }
             let waker = self.waker.clone();
             match self.setup.subscriber.poll_next(&mut Context::from_waker(&waker)) {
                 TaskPoll::Ready(Some(delivery)) => self.on_delivery(delivery, now)?,
-                TaskPoll::Ready(None) => return Err(self.log_stopped()),
+                TaskPoll::Ready(None) => return Err(self.log_stopped_error()),
                 TaskPoll::Pending => {
-                    self.more_deliveries = false;
+                    self.has_pending_deliveries = false;
                     break;
                 }
             }
@@ -429,30 +432,32 @@ impl WorkerThread {
                 let arrived = Instant::now();
                 let delivered = self.core.counters().deliveries;
                 for (shard, entry) in batch.iter() {
-                    self.latency.committed(*shard, entry, arrived);
-                    self.core.committed(*shard, entry, now);
+                    self.latency.on_committed(*shard, entry, arrived);
+                    self.core.on_committed(*shard, entry, now);
                 }
-                if std::mem::take(&mut self.is_next_late) {
+                if std::mem::take(&mut self.is_next_batch_late) {
                     let late = self.core.counters().deliveries - delivered;
                     self.inbox.stats.late_deliveries.fetch_add(late, Ordering::Relaxed);
                 }
             }
-            Delivery::FoundByTimer => self.is_next_late = true,
-            Delivery::Refused { shard, request, reason } => {
-                self.latency.refused(shard, request.origin);
+            Delivery::FoundByPolling => self.is_next_batch_late = true,
+            Delivery::Rejected { shard, request, reason } => {
+                self.latency.on_rejected(shard, request.origin);
                 if let Some(job_runner) = &mut self.setup.job_runner {
-                    job_runner.refused(&request);
+                    job_runner.on_rejected(&request);
                 }
-                self.core.refused(request.origin, &request.command, &reason.to_string(), now);
+                self.core.on_request_rejected(request.origin, &request.command, &reason.to_string(), now);
             }
             Delivery::InDoubt { request, .. } => {
-                self.core.in_doubt(request.origin, &request.command, now);
+                self.core.on_request_in_doubt(request.origin, &request.command, now);
             }
             Delivery::ReadOnly(read_only) => {
-                self.inbox.stats.refusing.store(read_only.is_some(), Ordering::Relaxed);
+                self.inbox.stats.is_read_only.store(read_only.is_some(), Ordering::Relaxed);
                 self.core.set_read_only(read_only.map(|reason| reason.to_string()));
             }
-            Delivery::SnapshotWanted { shard } if self.own_shards()(shard) => self.snapshots.add(shard),
+            Delivery::SnapshotWanted { shard } if self.owned_shard_filter()(shard) => {
+                self.snapshots.add(shard)
+            }
             Delivery::SnapshotWanted { .. } => {}
             Delivery::Fatal(reason) => return Err(WorkerError::Log(reason)),
         }
@@ -460,24 +465,31 @@ impl WorkerThread {
     }
 
     /// Returns a predicate that tests whether this worker is responsible for a shard's snapshots.
-    fn own_shards(&self) -> impl Fn(ShardId) -> bool + use<> {
-        let WorkerSetup { number, workers, .. } = self.setup;
+    fn owned_shard_filter(&self) -> impl Fn(ShardId) -> bool + use<> {
+        let WorkerSetup { index: number, worker_count: workers, .. } = self.setup;
         move |shard| shard.0 % workers == number
     }
 
     /// Drops stored messages from memory, and starts the next snapshot if one is due.
-    fn store_history(&mut self, now: Now) -> Result<(), WorkerError> {
+    fn trim_and_snapshot(&mut self, now: Now) -> Result<(), WorkerError> {
         // Check for a running snapshot before trimming. If it finished after the trim, the tails would still
         // be large and would trigger another snapshot.
-        let (is_own, is_writing) = (self.own_shards(), self.snapshots.is_writing());
+        let (is_own, is_writing) = (self.owned_shard_filter(), self.snapshots.is_writing());
         let WorkerSetup { tails, log, job_runner, snapshot_queue, .. } = &mut self.setup;
         tails.trim(&mut self.core)?;
         if let Some(job_runner) = job_runner {
-            job_runner.want_sweeps(snapshot_queue.take_wanted_sweeps());
+            job_runner.force_snapshots(snapshot_queue.take_forced_snapshots());
         }
         if !is_writing {
-            let due = || tails.due(&self.core, is_own, || log.writes_snapshots(), now.monotonic_ms);
-            self.snapshots.take_next(snapshot_queue, (&self.core, &self.waker), due);
+            let due = || {
+                tails.next_shard_to_snapshot(
+                    &self.core,
+                    is_own,
+                    || log.is_snapshot_writer(),
+                    now.monotonic_ms,
+                )
+            };
+            self.snapshots.start_next_snapshot(snapshot_queue, (&self.core, &self.waker), due);
         }
         Ok(())
     }
@@ -489,29 +501,32 @@ impl WorkerThread {
         }
         self.inbox.stats.publish(Totals {
             counters: self.core.counters(),
-            acknowledge: self.latency.durations,
-            turns: self.turns,
+            commit_latency: self.latency.durations,
+            iteration_durations: self.iteration_durations,
         });
-        self.inbox.stats.newcomers.store(self.newcomers.waiting(), Ordering::Relaxed);
-        self.inbox.stats.newcomers_wait_ms.store(self.newcomers.wait_ms(now.monotonic_ms), Ordering::Relaxed);
+        self.inbox.stats.queued_connections.store(self.newcomers.waiting_count(), Ordering::Relaxed);
+        self.inbox
+            .stats
+            .queue_wait_ms
+            .store(self.newcomers.estimated_wait_ms(now.monotonic_ms), Ordering::Relaxed);
         let movable = u32::try_from(self.core.movable_clients()).unwrap_or(u32::MAX);
-        self.inbox.stats.movable.store(movable, Ordering::Relaxed);
-        let is_crowd = self.newcomers.is_crowd(now.monotonic_ms);
-        self.inbox.stats.is_crowd.store(is_crowd, Ordering::Relaxed);
+        self.inbox.stats.movable_clients.store(movable, Ordering::Relaxed);
+        let is_crowd = self.newcomers.is_connection_storm(now.monotonic_ms);
+        self.inbox.stats.is_connection_surge.store(is_crowd, Ordering::Relaxed);
         if is_crowd {
-            self.core.keep_clients();
+            self.core.cancel_rebalance();
         }
-        let deliveries = self.deliveries.measure(self.core.counters().deliveries, now.monotonic_ms);
+        let deliveries = self.delivery_rate.measure(self.core.counters().deliveries, now.monotonic_ms);
         self.inbox.stats.deliveries_per_second.store(deliveries, Ordering::Relaxed);
-        let has_started = now.monotonic_ms >= STARTED_AFTER_MS;
+        let has_started = now.monotonic_ms >= LOAD_REPORTING_DELAY_MS;
         if has_started {
-            self.inbox.stats.late_ms.store(self.lateness.measure(late_ms), Ordering::Relaxed);
+            self.inbox.stats.loop_lag_ms.store(self.loop_lag.measure(late_ms), Ordering::Relaxed);
         }
-        if self.setup.number == 0 && has_started {
+        if self.setup.index == 0 && has_started {
             let cpu = self.cpu.measure(cpu_time_ms(), now.monotonic_ms);
             self.inbox.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
         }
-        self.inbox.stats.set_overload(self.core.overload());
+        self.inbox.stats.set_overload(self.core.overload_reason());
         self.remove_closed(|socket| {
             socket.closing.is_some_and(|closing| now.monotonic_ms >= closing.deadline_ms)
         });
@@ -531,14 +546,14 @@ impl WorkerThread {
     /// Closes all connections and queues the final snapshots. Each client gets an ERROR line if its socket
     /// accepts the line without blocking.
     fn stop(&mut self, now: Now) {
-        self.setup.snapshot_queue.stop_soon();
+        self.setup.snapshot_queue.begin_shutdown();
         let open: Vec<_> = (0..self.sockets.len())
             .filter(|slot| self.sockets[*slot].is_some())
             .map(|slot| ConnectionId(u32::try_from(slot).expect("slots are connection numbers")))
             .collect();
         for id in open {
             if let Some(socket) = self.socket(id) {
-                socket.finish(
+                socket.close_gracefully(
                     CloseCode::ServiceRestart.into(),
                     "This server is being stopped, please reconnect",
                     now,
@@ -547,18 +562,18 @@ impl WorkerThread {
             }
             self.remove(id);
         }
-        if !self.setup.log.wants_last_snapshots() {
+        if !self.setup.log.should_snapshot_on_shutdown() {
             return;
         }
         let shards = self.core.channels().len();
         for shard in (0..=shards).filter_map(|shard| u16::try_from(shard).ok()).map(ShardId) {
-            if self.own_shards()(shard) {
-                self.setup.snapshot_queue.push_last(&self.core, shard);
+            if self.owned_shard_filter()(shard) {
+                self.setup.snapshot_queue.queue_final_snapshot(&self.core, shard);
             }
         }
     }
 
-    fn log_stopped(&self) -> WorkerError {
+    fn log_stopped_error(&self) -> WorkerError {
         self.setup.log.status().fatal.map_or(WorkerError::LogStopped, WorkerError::Log)
     }
 

@@ -15,7 +15,7 @@ use crate::worker::{pool::WorkerCommand, waker::WorkerWaker};
 ///
 /// After a restart, all clients that cannot resume their session sign in again. Ten times as many iterations
 /// would keep them waiting for minutes.
-pub(crate) const ITERATIONS: u32 = 100_000;
+pub(crate) const PBKDF2_ITERATIONS: u32 = 100_000;
 
 /// A handle for sending a job's result back to the worker that submitted the job.
 #[derive(Clone)]

@@ -21,7 +21,7 @@ use crate::{
 
 /// An accepted client connection that has not been registered with a worker yet.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingConnection {
     pub(crate) stream: std::net::TcpStream,
     /// The TLS state, or `None` for a plaintext connection. The handshake may still be in progress.
     pub(crate) tls: Option<Box<ServerConnection>>,
@@ -37,7 +37,7 @@ pub(crate) struct Incoming {
 /// A command that another thread sends to a worker.
 #[derive(Debug)]
 pub(crate) enum WorkerCommand {
-    Connect(Incoming),
+    Connect(IncomingConnection),
     /// Disconnects all clients gradually before shutdown, at most `per_second` clients per second.
     Drain {
         per_second: u32,
@@ -55,8 +55,8 @@ pub(crate) enum WorkerCommand {
     /// Delivers the result of hashing a client's password.
     PasswordHashed(HashedPassword),
     /// Delivers the result of a client's history query.
-    HistoryRead(chat_session::ReadHistory),
-    Searched(chat_session::Searched),
+    HistoryRead(chat_session::HistoryJobResult),
+    Searched(chat_session::SearchJobResult),
     MemoryPressure(chat_session::MemoryPressure),
     /// Applies a reloaded configuration file.
     Reconfigure(Arc<contract::config::NodeConfig>),
@@ -97,7 +97,7 @@ impl WorkerPool {
     ///
     /// One `SO_REUSEPORT` listener per worker would assign by hash instead. That spreads a small number of
     /// connections unevenly, and the imbalance persists.
-    pub(crate) fn assign(&self, incoming: Incoming) {
+    pub(crate) fn assign(&self, incoming: IncomingConnection) {
         let first = self.next.fetch_add(1, Ordering::Relaxed);
         let count = self.workers.len();
         let worker = (0..count)
@@ -142,10 +142,10 @@ impl WorkerPool {
     ///
     /// Returns `None` during a connection surge, for example after another node has failed. No clients are
     /// moved during a surge.
-    pub(crate) fn movable(&self) -> Option<u32> {
+    pub(crate) fn movable_client_count(&self) -> Option<u32> {
         let stats = || self.workers.iter().map(|worker| &worker.stats);
-        let is_crowd = stats().any(|stats| stats.is_crowd.load(Ordering::Relaxed));
-        (!is_crowd).then(|| stats().map(|stats| stats.movable.load(Ordering::Relaxed)).sum())
+        let is_crowd = stats().any(|stats| stats.is_connection_surge.load(Ordering::Relaxed));
+        (!is_crowd).then(|| stats().map(|stats| stats.movable_clients.load(Ordering::Relaxed)).sum())
     }
 
     pub(crate) fn deliveries_per_second(&self) -> u32 {
@@ -159,20 +159,20 @@ impl WorkerPool {
 
     /// Returns how long a new connection would wait in the queue of the busiest worker.
     pub(crate) fn expected_wait(&self) -> Duration {
-        let waits = self.workers.iter().map(|worker| worker.stats.newcomers_wait_ms.load(Ordering::Relaxed));
+        let waits = self.workers.iter().map(|worker| worker.stats.queue_wait_ms.load(Ordering::Relaxed));
         Duration::from_millis(waits.max().unwrap_or_default())
     }
 
     /// Returns the number of new connections that are queued for login.
-    pub(crate) fn newcomers(&self) -> u32 {
-        self.workers.iter().map(|worker| worker.stats.newcomers.load(Ordering::Relaxed)).sum()
+    pub(crate) fn queued_connection_count(&self) -> u32 {
+        self.workers.iter().map(|worker| worker.stats.queued_connections.load(Ordering::Relaxed)).sum()
     }
 
     /// Returns the highest event loop lag of any worker, in milliseconds.
-    pub(crate) fn late_ms(&self) -> u32 {
+    pub(crate) fn max_loop_lag_ms(&self) -> u32 {
         self.workers
             .iter()
-            .map(|worker| worker.stats.late_ms.load(Ordering::Relaxed))
+            .map(|worker| worker.stats.loop_lag_ms.load(Ordering::Relaxed))
             .max()
             .unwrap_or_default()
     }
@@ -205,13 +205,13 @@ mod tests {
     fn a_connection_goes_to_the_worker_with_the_fewest() {
         let (inboxes, handles): (Vec<_>, Vec<_>) =
             (0..2).map(|_| WorkerInbox::new().expect("an epoll instance")).unzip();
-        handles[0].stats.tcp.store(2, Ordering::Relaxed);
+        handles[0].stats.tcp_connections.store(2, Ordering::Relaxed);
         let worker_pool = WorkerPool::new(handles);
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         let admission = Admission::new(10, 10);
         for _ in 0..4 {
-            worker_pool.assign(Incoming {
+            worker_pool.assign(IncomingConnection {
                 is_gateway: false,
                 stream: TcpStream::connect(address).expect("connected"),
                 tls: None,

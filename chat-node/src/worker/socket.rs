@@ -9,21 +9,21 @@ use mio::net::TcpStream;
 use crate::{
     listeners::admission::Permit,
     worker::{
-        transport::{Transport, TransportError, acknowledge_now},
+        transport::{Transport, TransportError, set_quick_ack},
         websocket::{self, Decoder, Received},
     },
 };
 
 /// Maximum number of bytes read from one socket at a time.
-const READ_BYTES: usize = 16 * 1024;
+const READ_BUFFER_BYTES: usize = 16 * 1024;
 
 /// Maximum time to flush the remaining output of a closing connection.
-const FLUSH_MS: u64 = 5_000;
+const FLUSH_TIMEOUT_MS: u64 = 5_000;
 /// Maximum time to wait for the client to close its side after all output has been sent.
-const LINGER_MS: u64 = 2_000;
+const LINGER_TIMEOUT_MS: u64 = 2_000;
 /// Maximum size of the WebSocket pongs buffered for a client that does not read them. Further pongs are
 /// dropped.
-const MAX_TAIL_BYTES: usize = 1024;
+const MAX_BUFFERED_PONG_BYTES: usize = 1024;
 /// Number of initial writes on a connection after which `TCP_QUICKACK` is set again.
 ///
 /// This is enough for a handshake, the welcome messages and the replies to a short script.
@@ -31,23 +31,23 @@ const QUICK_ACK_WRITES: u8 = 8;
 /// The first byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// Reply to a client that connects to a TLS port without TLS.
-const NOT_TLS: &str =
+const TLS_REQUIRED_REPLY: &str =
     "ERROR :This port is for TLS: turn it on in your client, or use the port without it\r\n";
 
 /// The QUIT reason for a client whose connection was reset.
-const RESET: &str = "Connection reset by peer";
+const RESET_REASON: &str = "Connection reset by peer";
 
 /// Read buffers, shared by all sockets of a worker.
 pub(crate) struct Buffers {
     wire: Box<[u8]>,
     /// The buffer for decrypted bytes.
-    plain: Box<[u8]>,
+    plaintext: Box<[u8]>,
 }
 
 impl Buffers {
     pub(crate) fn new() -> Self {
-        let buffer = || vec![0; READ_BYTES].into_boxed_slice();
-        Self { wire: buffer(), plain: buffer() }
+        let buffer = || vec![0; READ_BUFFER_BYTES].into_boxed_slice();
+        Self { wire: buffer(), plaintext: buffer() }
     }
 }
 
@@ -58,24 +58,24 @@ pub(crate) struct Socket {
     /// Output that the socket generates itself, such as WebSocket pong and close frames.
     ///
     /// It is sent after the session layer's output, so that it never interrupts a message.
-    tail: Vec<u8>,
-    tail_written: usize,
+    control_output: Vec<u8>,
+    control_output_written: usize,
     /// Whether the kernel's send buffer is full. Writing resumes when epoll reports the socket as writable.
-    pub(crate) blocked: bool,
+    pub(crate) is_write_blocked: bool,
     /// Whether the socket may have unread input that edge-triggered epoll will not report again.
-    pub(crate) unread: bool,
+    pub(crate) has_unread_input: bool,
     /// Whether the client has closed its side of the connection. Input that it sent earlier may still be
     /// unread.
     pub(crate) hung_up: bool,
     /// Whether a write has failed. All further output is discarded, but the remaining input is still read.
     is_broken: bool,
     /// Number of remaining writes after which `TCP_QUICKACK` is set again. Starts at [`QUICK_ACK_WRITES`].
-    quick_ack_writes: u8,
+    quick_ack_writes_left: u8,
     /// Whether the client's input has ended. The socket stays open until the session layer has processed the
     /// remaining lines.
-    pub(crate) has_ended: bool,
+    pub(crate) has_input_ended: bool,
     /// The WebSocket close code to send once the client's remaining lines have been processed.
-    due_code: Option<u16>,
+    pending_close_code: Option<u16>,
     pub(crate) closing: Option<Closing>,
     pub(crate) permit: Permit,
 }
@@ -91,7 +91,7 @@ pub(crate) struct Closing {
     /// The connection is dropped at this time, even if output remains.
     pub(crate) deadline_ms: u64,
     /// Whether all output has been sent and the write side has been shut down.
-    shut: bool,
+    is_shut_down: bool,
 }
 
 /// The outcome of reading from a client socket.
@@ -103,7 +103,7 @@ pub(crate) enum ReadResult {
     /// again.
     More,
     /// The connection was closed or has failed. Contains the reason for the client's QUIT message.
-    Gone(&'static str),
+    Disconnected(&'static str),
 }
 
 /// The outcome of writing to a client socket.
@@ -115,7 +115,7 @@ pub(crate) enum WriteResult {
     Blocked,
     /// The write failed, and the client cannot receive any more output. The socket may still have unread
     /// input.
-    Gone,
+    Disconnected,
 }
 
 impl Socket {
@@ -128,15 +128,15 @@ impl Socket {
             transport,
             framing,
             input,
-            tail: Vec::new(),
-            tail_written: 0,
-            blocked: false,
-            unread: false,
+            control_output: Vec::new(),
+            control_output_written: 0,
+            is_write_blocked: false,
+            has_unread_input: false,
             hung_up: false,
             is_broken: false,
-            quick_ack_writes: QUICK_ACK_WRITES,
-            has_ended: false,
-            due_code: None,
+            quick_ack_writes_left: QUICK_ACK_WRITES,
+            has_input_ended: false,
+            pending_close_code: None,
             closing: None,
             permit,
         }
@@ -150,39 +150,41 @@ impl Socket {
         buffers: &mut Buffers,
         now: Now,
     ) -> ReadResult {
-        let Buffers { wire, plain } = buffers;
+        let Buffers { wire, plaintext: plain } = buffers;
         let count = loop {
             match self.transport.read(wire) {
                 // The failed write has already consumed the socket error.
-                Ok(0) if self.is_broken => return ReadResult::Gone(RESET),
+                Ok(0) if self.is_broken => return ReadResult::Disconnected(RESET_REASON),
                 Ok(0) => {
                     // A pending error means that the client's host rejected output written after the client's
                     // EOF.
                     if matches!(self.transport.stream.take_error(), Ok(Some(_))) {
-                        core.left_unread(id);
+                        core.mark_output_unread(id);
                     }
-                    return ReadResult::Gone("Connection closed");
+                    return ReadResult::Disconnected("Connection closed");
                 }
                 Ok(count) => break count,
                 Err(error) => match error.kind() {
                     io::ErrorKind::Interrupted => {}
-                    io::ErrorKind::WouldBlock if self.is_broken => return ReadResult::Gone(RESET),
+                    io::ErrorKind::WouldBlock if self.is_broken => {
+                        return ReadResult::Disconnected(RESET_REASON);
+                    }
                     io::ErrorKind::WouldBlock => {
                         self.hung_up = false;
                         return ReadResult::Drained;
                     }
                     io::ErrorKind::ConnectionReset => {
-                        core.left_unread(id);
-                        return ReadResult::Gone(RESET);
+                        core.mark_output_unread(id);
+                        return ReadResult::Disconnected(RESET_REASON);
                     }
-                    io::ErrorKind::TimedOut => return ReadResult::Gone("Connection timed out"),
-                    _ => return ReadResult::Gone("Read error"),
+                    io::ErrorKind::TimedOut => return ReadResult::Disconnected("Connection timed out"),
+                    _ => return ReadResult::Disconnected("Read error"),
                 },
             }
         };
-        if self.hung_up && self.transport.expects_hello() && wire[0] == TLS_HANDSHAKE {
+        if self.hung_up && self.transport.expects_client_hello() && wire[0] == TLS_HANDSHAKE {
             // The client has already hung up, so skip the expensive TLS handshake.
-            return ReadResult::Gone("Connection closed");
+            return ReadResult::Disconnected("Connection closed");
         }
         if self.transport.is_tls() {
             self.decrypt(id, core, &wire[..count], plain, now);
@@ -194,7 +196,7 @@ impl Socket {
 
     /// Processes input that arrived before the worker took over the connection, including input buffered by
     /// TLS.
-    pub(crate) fn begin(
+    pub(crate) fn process_initial_input(
         &mut self,
         id: ConnectionId,
         core: &mut Worker,
@@ -203,11 +205,11 @@ impl Socket {
         now: Now,
     ) {
         self.receive(id, core, received, now);
-        self.decrypt(id, core, &[], &mut buffers.plain, now);
+        self.decrypt(id, core, &[], &mut buffers.plaintext, now);
     }
 
     fn decrypt(&mut self, id: ConnectionId, core: &mut Worker, mut wire: &[u8], plain: &mut [u8], now: Now) {
-        while self.closing.is_none() && !self.has_ended {
+        while self.closing.is_none() && !self.has_input_ended {
             let decrypted = self.transport.decrypt(&mut wire, plain);
             if let Some(certificate) = self.transport.take_certificate() {
                 core.set_certificate(id, certificate);
@@ -221,22 +223,22 @@ impl Socket {
                 Err(TransportError::Closed) => "Connection closed",
                 Err(TransportError::Tls) => "TLS error",
                 Err(TransportError::NotTls) => {
-                    self.tail.extend_from_slice(NOT_TLS.as_bytes());
+                    self.control_output.extend_from_slice(TLS_REQUIRED_REPLY.as_bytes());
                     "No TLS"
                 }
             };
             if !core.disconnect(id, reason, now) {
-                self.has_ended = true;
+                self.has_input_ended = true;
                 return;
             }
-            self.end(now);
+            self.start_closing(now);
         }
     }
 
     /// Splits plaintext input into lines and passes them to the session layer. Discards the input if the
     /// connection is closing.
     pub(crate) fn receive(&mut self, id: ConnectionId, core: &mut Worker, bytes: &mut [u8], now: Now) {
-        if self.closing.is_some() || self.has_ended {
+        if self.closing.is_some() || self.has_input_ended {
             return;
         }
         match &mut self.input {
@@ -270,7 +272,7 @@ impl Socket {
                 }
                 Ok(Some(Received::TooLong)) => core.receive_too_long(id, now),
                 // Replying to the latest ping is sufficient (RFC 6455 section 5.5.3).
-                Ok(Some(Received::Ping(payload))) => pongs = websocket::pong(payload),
+                Ok(Some(Received::Ping(payload))) => pongs = websocket::encode_pong(payload),
                 Ok(Some(Received::Pong)) => {}
                 Ok(Some(Received::Close(code))) => {
                     break Some((code.unwrap_or(CloseCode::Normal.into()), "Connection closed".to_owned()));
@@ -279,47 +281,48 @@ impl Socket {
             }
         };
         if !pongs.is_empty() {
-            self.append(&pongs);
+            self.queue_pongs(&pongs);
         }
         if let Some((code, reason)) = close {
             if core.disconnect(id, &reason, now) {
-                self.finish(code, &reason, now);
+                self.close_gracefully(code, &reason, now);
             } else {
-                self.has_ended = true;
-                self.due_code = Some(code);
+                self.has_input_ended = true;
+                self.pending_close_code = Some(code);
             }
         }
     }
 
     /// Closes the connection gracefully, after the remaining output has been sent. `code` and `reason` are
     /// used for the WebSocket close frame.
-    pub(crate) fn finish(&mut self, code: u16, reason: &str, now: Now) {
+    pub(crate) fn close_gracefully(&mut self, code: u16, reason: &str, now: Now) {
         if self.closing.is_none() {
             if self.framing != Framing::Tcp {
-                let frame = websocket::close(self.due_code.unwrap_or(code), reason);
-                self.tail.extend_from_slice(&frame);
+                let frame = websocket::encode_close(self.pending_close_code.unwrap_or(code), reason);
+                self.control_output.extend_from_slice(&frame);
             }
-            self.end(now);
+            self.start_closing(now);
         }
     }
 
-    fn end(&mut self, now: Now) {
-        self.closing = Some(Closing { deadline_ms: now.monotonic_ms + FLUSH_MS, shut: false });
+    fn start_closing(&mut self, now: Now) {
+        self.closing =
+            Some(Closing { deadline_ms: now.monotonic_ms + FLUSH_TIMEOUT_MS, is_shut_down: false });
     }
 
-    fn append(&mut self, pongs: &[u8]) {
-        if self.tail_written == 0 {
-            self.tail.clear();
+    fn queue_pongs(&mut self, pongs: &[u8]) {
+        if self.control_output_written == 0 {
+            self.control_output.clear();
         }
-        if self.tail.len() + pongs.len() <= MAX_TAIL_BYTES {
-            self.tail.extend_from_slice(pongs);
+        if self.control_output.len() + pongs.len() <= MAX_BUFFERED_PONG_BYTES {
+            self.control_output.extend_from_slice(pongs);
         }
     }
 
     /// Returns whether the socket has pending output of its own, such as TLS records or WebSocket control
     /// frames.
     pub(crate) fn wants_write(&self) -> bool {
-        !self.tail.is_empty() || self.transport.wants_write()
+        !self.control_output.is_empty() || self.transport.wants_write()
     }
 
     pub(crate) fn stream(&self) -> &TcpStream {
@@ -328,18 +331,18 @@ impl Socket {
 
     /// Returns whether application data can be written, which is the case unless a TLS handshake is in
     /// progress.
-    pub(crate) fn is_open(&self) -> bool {
-        self.transport.is_open()
+    pub(crate) fn is_established(&self) -> bool {
+        self.transport.is_established()
     }
 
     /// Writes as much pending output as the kernel accepts. After a failed write, all output is discarded.
     pub(crate) fn write(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
-        let result = if self.is_broken { WriteResult::Gone } else { self.send(id, core, now) };
-        if result == WriteResult::Gone {
+        let result = if self.is_broken { WriteResult::Disconnected } else { self.send(id, core, now) };
+        if result == WriteResult::Disconnected {
             self.is_broken = true;
             core.consume(id, core.output(id).len());
         } else {
-            self.keep_acknowledging();
+            self.renew_quick_ack();
         }
         result
     }
@@ -349,54 +352,54 @@ impl Socket {
     /// Linux delays ACKs by 40 ms once a socket has replied quickly. A script that writes line by line then
     /// has its last line held back by Nagle's algorithm. That line is lost if the script closes the socket
     /// with unread replies.
-    fn keep_acknowledging(&mut self) {
-        if let Some(left) = self.quick_ack_writes.checked_sub(1) {
-            self.quick_ack_writes = left;
-            acknowledge_now(self.stream());
+    fn renew_quick_ack(&mut self) {
+        if let Some(left) = self.quick_ack_writes_left.checked_sub(1) {
+            self.quick_ack_writes_left = left;
+            set_quick_ack(self.stream());
         }
     }
 
     fn send(&mut self, id: ConnectionId, core: &mut Worker, now: Now) -> WriteResult {
-        if self.blocked {
+        if self.is_write_blocked {
             return WriteResult::Blocked;
         }
         loop {
-            let from_core = self.tail_written == 0 && !core.output(id).is_empty();
-            let bytes = match (self.transport.is_open(), from_core) {
+            let from_core = self.control_output_written == 0 && !core.output(id).is_empty();
+            let bytes = match (self.transport.is_established(), from_core) {
                 // Only TLS itself can write before the handshake is complete.
                 (false, _) => &[],
                 (true, true) => core.output(id),
-                (true, false) => &self.tail[self.tail_written..],
+                (true, false) => &self.control_output[self.control_output_written..],
             };
             let wanted = bytes.len();
             let written =
                 if wanted == 0 { self.transport.flush().map(|()| 0) } else { self.transport.write(bytes) };
             match written {
-                Ok(0) if wanted == 0 => return self.written(now),
-                Ok(0) => return WriteResult::Gone,
+                Ok(0) if wanted == 0 => return self.on_output_flushed(now),
+                Ok(0) => return WriteResult::Disconnected,
                 Ok(count) => {
                     if from_core {
                         core.consume(id, count);
                     } else {
-                        self.tail_written += count;
-                        if self.tail_written == self.tail.len() {
-                            self.tail = Vec::new();
-                            self.tail_written = 0;
+                        self.control_output_written += count;
+                        if self.control_output_written == self.control_output.len() {
+                            self.control_output = Vec::new();
+                            self.control_output_written = 0;
                         }
                     }
                     // After a short write the send buffer is full, so another attempt would fail.
                     if count < wanted && !self.transport.is_tls() {
-                        self.blocked = true;
+                        self.is_write_blocked = true;
                         return WriteResult::Blocked;
                     }
                 }
                 Err(error) => match error.kind() {
                     io::ErrorKind::Interrupted => {}
                     io::ErrorKind::WouldBlock => {
-                        self.blocked = true;
+                        self.is_write_blocked = true;
                         return WriteResult::Blocked;
                     }
-                    _ => return WriteResult::Gone,
+                    _ => return WriteResult::Disconnected,
                 },
             }
         }
@@ -406,16 +409,19 @@ impl Socket {
     ///
     /// The socket then waits for the client to close its side. Closing immediately with unread input would
     /// send a TCP reset, which could overtake the last lines.
-    fn written(&mut self, now: Now) -> WriteResult {
+    fn on_output_flushed(&mut self, now: Now) -> WriteResult {
         let Some(closing) = &mut self.closing else { return WriteResult::Done };
-        if !closing.shut {
-            match self.transport.shut() {
-                Ok(()) => *closing = Closing { deadline_ms: now.monotonic_ms + LINGER_MS, shut: true },
+        if !closing.is_shut_down {
+            match self.transport.shutdown() {
+                Ok(()) => {
+                    *closing =
+                        Closing { deadline_ms: now.monotonic_ms + LINGER_TIMEOUT_MS, is_shut_down: true }
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.blocked = true;
+                    self.is_write_blocked = true;
                     return WriteResult::Blocked;
                 }
-                Err(_) => return WriteResult::Gone,
+                Err(_) => return WriteResult::Disconnected,
             }
         }
         WriteResult::Done

@@ -13,20 +13,20 @@ use chat_session::{Counters, Framing};
 
 /// Upper bounds of the [`DurationHistogram`] buckets, in seconds. An additional bucket counts all longer
 /// durations.
-pub(crate) const BUCKETS: [f64; 15] =
+pub(crate) const BUCKET_BOUNDS_SECONDS: [f64; 15] =
     [0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
 /// A histogram of durations.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DurationHistogram {
-    pub(crate) counts: [u64; BUCKETS.len() + 1],
+    pub(crate) counts: [u64; BUCKET_BOUNDS_SECONDS.len() + 1],
     pub(crate) sum_seconds: f64,
 }
 
 impl DurationHistogram {
     pub(crate) fn observe(&mut self, duration: Duration) {
         let seconds = duration.as_secs_f64();
-        self.counts[BUCKETS.partition_point(|bound| *bound < seconds)] += 1;
+        self.counts[BUCKET_BOUNDS_SECONDS.partition_point(|bound| *bound < seconds)] += 1;
         self.sum_seconds += seconds;
     }
 
@@ -44,7 +44,7 @@ pub(crate) struct RateMeter {
     /// The time in milliseconds and the counter value at the last update.
     last: Option<(u64, u64)>,
     /// The smoothed rate per second, multiplied by 1000 for precision.
-    per_second: u64,
+    scaled_rate: u64,
 }
 
 impl RateMeter {
@@ -56,10 +56,10 @@ impl RateMeter {
         if elapsed_ms >= 1000 {
             let latest = count.saturating_sub(before).saturating_mul(1_000_000) / elapsed_ms;
             // A single second would show every burst, and a longer average would react too slowly.
-            self.per_second = (2 * self.per_second + latest) / 3;
+            self.scaled_rate = (2 * self.scaled_rate + latest) / 3;
             self.last = Some((now_ms, count));
         }
-        u32::try_from(self.per_second.div_ceil(1000)).unwrap_or(u32::MAX)
+        u32::try_from(self.scaled_rate.div_ceil(1000)).unwrap_or(u32::MAX)
     }
 }
 
@@ -67,19 +67,19 @@ impl RateMeter {
 ///
 /// Clients see the same delay when the worker is busy or starved of CPU.
 #[derive(Debug, Default)]
-pub(crate) struct Lateness {
+pub(crate) struct LoopLagMeter {
     /// The most recent lag samples, in milliseconds.
     recent: VecDeque<u32>,
 }
 
-impl Lateness {
+impl LoopLagMeter {
     /// Number of samples retained. At ten samples per second, they cover ten seconds.
-    const COUNT: usize = 100;
+    const MAX_SAMPLES: usize = 100;
 
     /// Records a lag sample, and returns the 99th percentile of the recent samples in milliseconds. This is
     /// the second-highest sample.
     pub(crate) fn measure(&mut self, lag_ms: u64) -> u32 {
-        if self.recent.len() == Self::COUNT {
+        if self.recent.len() == Self::MAX_SAMPLES {
             self.recent.pop_front();
         }
         self.recent.push_back(u32::try_from(lag_ms).unwrap_or(u32::MAX));
@@ -102,31 +102,31 @@ pub(crate) fn cpu_time_ms() -> u64 {
 #[derive(Debug, Default)]
 pub(crate) struct WorkerStats {
     /// Monotonic time in milliseconds at which the event loop last ran.
-    turned_ms: AtomicU64,
+    last_iteration_ms: AtomicU64,
     /// Number of open connections assigned to the worker, excluding WebSocket connections.
-    pub(crate) tcp: AtomicU32,
-    pub(crate) websocket: AtomicU32,
+    pub(crate) tcp_connections: AtomicU32,
+    pub(crate) websocket_connections: AtomicU32,
     /// Number of clients that can move to another node without losing messages.
-    pub(crate) movable: AtomicU32,
+    pub(crate) movable_clients: AtomicU32,
     /// Whether a connection surge is in progress or has just ended. In a surge, clients connect faster than
     /// the worker admits them.
-    pub(crate) is_crowd: AtomicBool,
+    pub(crate) is_connection_surge: AtomicBool,
     /// Number of new connections that are queued for login.
-    pub(crate) newcomers: AtomicU32,
+    pub(crate) queued_connections: AtomicU32,
     /// Estimated time that a new connection would wait in the login queue, in milliseconds.
-    pub(crate) newcomers_wait_ms: AtomicU64,
+    pub(crate) queue_wait_ms: AtomicU64,
     pub(crate) deliveries_per_second: AtomicU32,
     /// CPU usage of the whole process, in millicores. Only the first worker sets this value.
     pub(crate) cpu_millicores: AtomicU32,
     /// The 99th percentile of the worker's recent event loop lag, in milliseconds. See [`LoopLagMeter`].
-    pub(crate) late_ms: AtomicU32,
+    pub(crate) loop_lag_ms: AtomicU32,
     /// Number of messages delivered late, because a fallback timer discovered their log entry instead of a
     /// notification.
     pub(crate) late_deliveries: AtomicU64,
     /// Whether the worker rejects client requests because the log is read-only.
-    pub(crate) refusing: AtomicBool,
+    pub(crate) is_read_only: AtomicBool,
     /// The reason why the worker rejects messages due to overload, or `None` if it is not overloaded.
-    overload: Mutex<Option<&'static str>>,
+    overload_reason: Mutex<Option<&'static str>>,
     totals: Mutex<Totals>,
 }
 
@@ -135,9 +135,9 @@ pub(crate) struct WorkerStats {
 pub(crate) struct Totals {
     pub(crate) counters: Counters,
     /// Time from receiving a chat message to its commit.
-    pub(crate) acknowledge: DurationHistogram,
+    pub(crate) commit_latency: DurationHistogram,
     /// Durations of event loop iterations.
-    pub(crate) turns: DurationHistogram,
+    pub(crate) iteration_durations: DurationHistogram,
 }
 
 impl Totals {
@@ -164,37 +164,37 @@ impl Totals {
         self.counters.resumed_after_loss += resumed_after_loss;
         self.counters.events_read += events_read;
         self.counters.left_early += left_early;
-        self.acknowledge.add(&other.acknowledge);
-        self.turns.add(&other.turns);
+        self.commit_latency.add(&other.commit_latency);
+        self.iteration_durations.add(&other.iteration_durations);
     }
 }
 
 impl WorkerStats {
-    pub(crate) fn record_turn(&self, monotonic_ms: u64) {
-        self.turned_ms.store(monotonic_ms, Ordering::Relaxed);
+    pub(crate) fn record_iteration(&self, monotonic_ms: u64) {
+        self.last_iteration_ms.store(monotonic_ms, Ordering::Relaxed);
     }
 
-    pub(crate) fn last_turn_ms(&self) -> u64 {
-        self.turned_ms.load(Ordering::Relaxed)
+    pub(crate) fn last_iteration_ms(&self) -> u64 {
+        self.last_iteration_ms.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_overload(&self, reason: Option<&'static str>) {
-        *self.overload.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.overload_reason.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
     pub(crate) fn overload(&self) -> Option<&'static str> {
-        *self.overload.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.overload_reason.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn connections(&self) -> u32 {
-        self.tcp.load(Ordering::Relaxed) + self.websocket.load(Ordering::Relaxed)
+        self.tcp_connections.load(Ordering::Relaxed) + self.websocket_connections.load(Ordering::Relaxed)
     }
 
     /// Returns the gauge that counts open connections of the given kind, TCP or WebSocket.
     pub(crate) fn connection_gauge(&self, framing: Framing) -> &AtomicU32 {
         match framing {
-            Framing::Tcp => &self.tcp,
-            Framing::WebSocketText | Framing::WebSocketBinary => &self.websocket,
+            Framing::Tcp => &self.tcp_connections,
+            Framing::WebSocketText | Framing::WebSocketBinary => &self.websocket_connections,
         }
     }
 
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_single_pause_does_not_count_as_lag() {
-        let mut lateness = Lateness::default();
+        let mut lateness = LoopLagMeter::default();
         assert_eq!([3, 700, 2, 5].map(|late| lateness.measure(late)), [0, 3, 3, 5]);
         assert_eq!(lateness.measure(90), 90);
         assert_eq!((0..100).map(|_| lateness.measure(1)).last(), Some(1));

@@ -14,15 +14,15 @@ use chat_state::{
 use crate::memory::budget::MemoryBudget;
 
 /// Delay before requesting another snapshot of a shard if the previous request stored no messages.
-const ASK_AGAIN_MS: u64 = 1_000;
+const SNAPSHOT_RETRY_MS: u64 = 1_000;
 
 /// Limits the memory that a worker uses for messages that are not yet stored in segments.
-pub(crate) struct Tails {
+pub(crate) struct TailLimiter {
     store: Arc<SegmentStore>,
     /// The size of a shard's unstored messages at which the worker stops accepting new messages.
     pub(crate) limit_bytes: u64,
     /// The size of a shard's unstored messages at which a snapshot is triggered.
-    snapshot_bytes: u64,
+    snapshot_threshold_bytes: u64,
     /// The latest snapshot request for each shard.
     last_requests: BTreeMap<ShardId, LastRequest>,
 }
@@ -33,12 +33,12 @@ struct LastRequest {
     stored_through: Position,
 }
 
-impl Tails {
+impl TailLimiter {
     pub(crate) fn new(store: Arc<SegmentStore>, budget: &MemoryBudget) -> Self {
         Self {
             store,
-            limit_bytes: budget.tail_bytes,
-            snapshot_bytes: budget.tail_snapshot_bytes,
+            limit_bytes: budget.max_tail_bytes,
+            snapshot_threshold_bytes: budget.tail_snapshot_threshold_bytes,
             last_requests: BTreeMap::new(),
         }
     }
@@ -49,7 +49,7 @@ impl Tails {
         for (at, shard) in self.store.shards().enumerate() {
             let catalog = self.store.catalog(shard);
             check_catalog_reaches(&catalog, shard, worker.channels()[at].stored_through())?;
-            worker.history_stored(shard, catalog.lineage, catalog.through);
+            worker.on_history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())
     }
@@ -59,19 +59,19 @@ impl Tails {
     ///
     /// The threshold is 50 % higher on a node that does not normally write snapshots. Usually the leader
     /// saves a snapshot before that threshold is reached.
-    pub(crate) fn due(
+    pub(crate) fn next_shard_to_snapshot(
         &mut self,
         worker: &Worker,
         is_own: impl Fn(ShardId) -> bool,
         writes_snapshots: impl Fn() -> bool,
         now_ms: u64,
     ) -> Option<ShardId> {
-        let threshold = self.snapshot_bytes;
+        let threshold = self.snapshot_threshold_bytes;
         let follower_threshold = threshold + threshold / 2;
         let is_large = |bytes: u64| bytes >= threshold && (bytes >= follower_threshold || writes_snapshots());
         let is_due = |shard: &&ChannelShard| {
             let is_in_backoff = |request: &LastRequest| {
-                request.stored_through == shard.stored_through() && now_ms < request.at_ms + ASK_AGAIN_MS
+                request.stored_through == shard.stored_through() && now_ms < request.at_ms + SNAPSHOT_RETRY_MS
             };
             is_own(shard.shard())
                 && is_large(shard.tail_bytes())

@@ -52,12 +52,12 @@ impl Transport {
 
     /// Returns whether application data can be written, which is the case unless a TLS handshake is in
     /// progress.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_established(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking())
     }
 
     /// Returns whether this is a TLS connection that is still waiting for the ClientHello.
-    pub(crate) fn expects_hello(&self) -> bool {
+    pub(crate) fn expects_client_hello(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.negotiated_cipher_suite().is_none())
     }
 
@@ -94,7 +94,7 @@ impl Transport {
             let processed = tls.process_new_packets();
             if was_handshaking && !tls.is_handshaking() {
                 // The client's last handshake message gets no reply that could carry the ACK.
-                acknowledge_now(&self.stream);
+                set_quick_ack(&self.stream);
                 let presented = tls.peer_certificates().and_then(|chain| chain.first());
                 self.certificate =
                     presented.map(|certificate| Fingerprint(Sha256::digest(certificate).into()));
@@ -134,7 +134,7 @@ impl Transport {
     }
 
     /// Shuts down the write side of the connection, after sending a TLS `close_notify` if applicable.
-    pub(crate) fn shut(&mut self) -> io::Result<()> {
+    pub(crate) fn shutdown(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
         }
@@ -147,7 +147,7 @@ impl Transport {
 ///
 /// Many clients send a line only after their previous bytes were acknowledged (Nagle's algorithm). A delayed
 /// ACK would stall them for 40 ms.
-pub(super) fn acknowledge_now(stream: &TcpStream) {
+pub(super) fn set_quick_ack(stream: &TcpStream) {
     // If this fails, the line arrives a little later.
     let _ = SockRef::from(stream).set_tcp_quickack(true);
 }

@@ -4,16 +4,16 @@
 //! `tungstenite` is not used because it keeps a read buffer for every connection, and cannot skip a message
 //! that is too long.
 
-use chat_protocol::wire_sizes::CLIENT_LINE_BYTES;
+use chat_protocol::wire_sizes::MAX_CLIENT_LINE_BYTES;
 use chat_session::CloseCode;
 
 /// Maximum length of an accepted message: one IRC line, plus the CR LF that some clients append.
-const MAX_LINE_BYTES: usize = CLIENT_LINE_BYTES + 2;
+const MAX_LINE_BYTES: usize = MAX_CLIENT_LINE_BYTES + 2;
 /// Maximum message length before the connection is closed. A message within this limit but above
 /// `MAX_LINE_BYTES` is only dropped.
 const MAX_MESSAGE_BYTES: u64 = 64 * 1024;
 /// Maximum payload size of a control frame (RFC 6455 section 5.5).
-const CONTROL_BYTES: usize = 125;
+const MAX_CONTROL_PAYLOAD_BYTES: usize = 125;
 /// Maximum size of a frame header: 2 bytes for opcode and length, 8 for the extended length, and 4 for the
 /// mask.
 const MAX_HEADER_BYTES: usize = 14;
@@ -87,7 +87,7 @@ pub(crate) struct Decoder {
     /// The payload received so far of a message that spans several frames or reads.
     partial_message: Vec<u8>,
     /// The payload received so far of a control frame, which may arrive between the fragments of a message.
-    control: Vec<u8>,
+    partial_control: Vec<u8>,
     returned: ReturnedBuffer,
 }
 
@@ -114,8 +114,8 @@ struct Frame {
 /// A data message that is being received.
 #[derive(Clone, Copy, Debug)]
 struct Message {
-    text: bool,
-    total: u64,
+    is_text: bool,
+    total_bytes: u64,
 }
 
 impl Decoder {
@@ -129,7 +129,7 @@ impl Decoder {
         match std::mem::take(&mut self.returned) {
             ReturnedBuffer::None => {}
             ReturnedBuffer::Message => self.partial_message = Vec::new(),
-            ReturnedBuffer::Control => self.control = Vec::new(),
+            ReturnedBuffer::Control => self.partial_control = Vec::new(),
         }
         loop {
             let frame = match self.frame {
@@ -147,13 +147,13 @@ impl Decoder {
             self.frame = (remaining > 0).then_some(Frame { remaining, mask, ..frame });
             let is_frame_complete = remaining == 0;
             if frame.opcode & 0x8 != 0 {
-                if is_frame_complete && self.control.is_empty() {
-                    return control(frame.opcode, payload).map(Some);
+                if is_frame_complete && self.partial_control.is_empty() {
+                    return parse_control_frame(frame.opcode, payload).map(Some);
                 }
-                self.control.extend_from_slice(payload);
+                self.partial_control.extend_from_slice(payload);
                 if is_frame_complete {
                     self.returned = ReturnedBuffer::Control;
-                    return control(frame.opcode, &self.control).map(Some);
+                    return parse_control_frame(frame.opcode, &self.partial_control).map(Some);
                 }
             } else if is_frame_complete
                 && frame.fin
@@ -162,19 +162,19 @@ impl Decoder {
             {
                 // The message is complete in this input, unless earlier parts of it were dropped.
                 let message = self.message.take().expect("a data frame belongs to a message");
-                if message.total > payload.len() as u64 {
+                if message.total_bytes > payload.len() as u64 {
                     return Ok(Some(Received::TooLong));
                 }
-                return finish(message, payload).map(Some);
+                return validate_message(message, payload).map(Some);
             } else {
                 self.buffer_payload(payload);
                 if is_frame_complete && frame.fin {
                     let message = self.message.take().expect("a data frame belongs to a message");
                     self.returned = ReturnedBuffer::Message;
-                    if message.total > MAX_LINE_BYTES as u64 {
+                    if message.total_bytes > MAX_LINE_BYTES as u64 {
                         return Ok(Some(Received::TooLong));
                     }
-                    return finish(message, &self.partial_message).map(Some);
+                    return validate_message(message, &self.partial_message).map(Some);
                 }
             }
             if input.is_empty() {
@@ -186,7 +186,7 @@ impl Decoder {
     /// Returns the total capacity of the buffers for incomplete messages, in bytes.
     #[cfg(test)]
     fn buffer_capacity(&self) -> usize {
-        self.partial_message.capacity() + self.control.capacity()
+        self.partial_message.capacity() + self.partial_control.capacity()
     }
 
     /// Reads and validates a frame header, and adds its payload length to the current message. Returns `None`
@@ -194,7 +194,7 @@ impl Decoder {
     fn read_header(&mut self, input: &mut &mut [u8]) -> Result<Option<Frame>, Violation> {
         loop {
             let have = usize::from(self.header_bytes);
-            let need = header_bytes(&self.header[..have]);
+            let need = header_length(&self.header[..have]);
             if have == need {
                 break;
             }
@@ -213,21 +213,21 @@ impl Decoder {
         if frame.opcode & 0x8 == 0 {
             let message = match (frame.opcode, self.message) {
                 (CONTINUATION, Some(message)) => message,
-                (TEXT | BINARY, None) => Message { text: frame.opcode == TEXT, total: 0 },
+                (TEXT | BINARY, None) => Message { is_text: frame.opcode == TEXT, total_bytes: 0 },
                 _ => return Err(Violation::Fragments),
             };
-            let total = message.total.saturating_add(frame.remaining);
+            let total = message.total_bytes.saturating_add(frame.remaining);
             if total > MAX_MESSAGE_BYTES {
                 return Err(Violation::TooBig);
             }
-            self.message = Some(Message { total, ..message });
+            self.message = Some(Message { total_bytes: total, ..message });
         }
         Ok(Some(frame))
     }
 
     /// Buffers part of a message's payload. Discards the payload if the message is too long.
     fn buffer_payload(&mut self, payload: &[u8]) {
-        let total = self.message.map_or(0, |message| message.total);
+        let total = self.message.map_or(0, |message| message.total_bytes);
         if total > MAX_LINE_BYTES as u64 {
             self.partial_message = Vec::new();
         } else {
@@ -238,7 +238,7 @@ impl Decoder {
 
 /// Returns the length of the frame header that starts with `prefix`. Returns the minimum length, 2, if
 /// `prefix` is too short to tell.
-fn header_bytes(prefix: &[u8]) -> usize {
+fn header_length(prefix: &[u8]) -> usize {
     let Some(second) = prefix.get(1) else { return 2 };
     let extended = match second & 0x7f {
         126 => 2,
@@ -273,7 +273,7 @@ fn parse_header(bytes: &[u8]) -> Result<Frame, Violation> {
     if !shortest {
         return Err(Violation::Length);
     }
-    if opcode & 0x8 != 0 && (!fin || length > CONTROL_BYTES as u64) {
+    if opcode & 0x8 != 0 && (!fin || length > MAX_CONTROL_PAYLOAD_BYTES as u64) {
         return Err(Violation::Control);
     }
     let mask = mask.try_into().expect("the header ends with four bytes of mask");
@@ -297,22 +297,22 @@ fn unmask(payload: &mut [u8], mask: [u8; 4]) -> [u8; 4] {
     next
 }
 
-fn finish(message: Message, payload: &[u8]) -> Result<Received<'_>, Violation> {
-    if message.text && std::str::from_utf8(payload).is_err() {
+fn validate_message(message: Message, payload: &[u8]) -> Result<Received<'_>, Violation> {
+    if message.is_text && std::str::from_utf8(payload).is_err() {
         return Err(Violation::Utf8);
     }
     Ok(Received::Message(payload))
 }
 
-fn control(opcode: u8, payload: &[u8]) -> Result<Received<'_>, Violation> {
+fn parse_control_frame(opcode: u8, payload: &[u8]) -> Result<Received<'_>, Violation> {
     match opcode {
         PING => Ok(Received::Ping(payload)),
         PONG => Ok(Received::Pong),
-        _ => close_code(payload).map(Received::Close),
+        _ => parse_close_code(payload).map(Received::Close),
     }
 }
 
-fn close_code(payload: &[u8]) -> Result<Option<u16>, Violation> {
+fn parse_close_code(payload: &[u8]) -> Result<Option<u16>, Violation> {
     let (code, reason) = match payload {
         [] => return Ok(None),
         [high, low, reason @ ..] => (u16::from_be_bytes([*high, *low]), reason),
@@ -330,18 +330,18 @@ fn close_code(payload: &[u8]) -> Result<Option<u16>, Violation> {
 }
 
 /// Encodes a pong frame that echoes the payload of a ping.
-pub(crate) fn pong(payload: &[u8]) -> Vec<u8> {
-    server_control(PONG, payload)
+pub(crate) fn encode_pong(payload: &[u8]) -> Vec<u8> {
+    encode_control_frame(PONG, payload)
 }
 
 /// Encodes a close frame. A reason that is too long is truncated at a character boundary.
-pub(crate) fn close(code: u16, reason: &str) -> Vec<u8> {
-    let reason = &reason[..reason.floor_char_boundary(CONTROL_BYTES - 2)];
-    server_control(CLOSE, &[&code.to_be_bytes(), reason.as_bytes()].concat())
+pub(crate) fn encode_close(code: u16, reason: &str) -> Vec<u8> {
+    let reason = &reason[..reason.floor_char_boundary(MAX_CONTROL_PAYLOAD_BYTES - 2)];
+    encode_control_frame(CLOSE, &[&code.to_be_bytes(), reason.as_bytes()].concat())
 }
 
-fn server_control(opcode: u8, payload: &[u8]) -> Vec<u8> {
-    assert!(payload.len() <= CONTROL_BYTES, "control frames are short");
+fn encode_control_frame(opcode: u8, payload: &[u8]) -> Vec<u8> {
+    assert!(payload.len() <= MAX_CONTROL_PAYLOAD_BYTES, "control frames are short");
     [&[FIN | opcode, payload.len() as u8], payload].concat()
 }
 
@@ -389,7 +389,7 @@ mod tests {
                 });
             }
             assert!(
-                decoder.buffer_capacity() <= 2 * (MAX_LINE_BYTES + CONTROL_BYTES + 1),
+                decoder.buffer_capacity() <= 2 * (MAX_LINE_BYTES + MAX_CONTROL_PAYLOAD_BYTES + 1),
                 "memory is bounded"
             );
         }
@@ -397,7 +397,7 @@ mod tests {
     }
 
     /// Decodes `bytes` in chunks of several sizes, and asserts that the result is always the same.
-    fn all_cuts(bytes: &[u8]) -> Result<Vec<String>, Violation> {
+    fn decode_in_all_chunk_sizes(bytes: &[u8]) -> Result<Vec<String>, Violation> {
         let whole = decode(bytes, bytes.len().max(1));
         for chunk in [1, 2, 3, 5, 7, 64] {
             assert_eq!(decode(bytes, chunk), whole, "in chunks of {chunk}");
@@ -409,13 +409,16 @@ mod tests {
     fn the_example_of_the_specification() {
         // Section 5.7: a single-frame masked text message.
         let hello = [0x81, 0x85, 0x37, 0xfa, 0x21, 0x3d, 0x7f, 0x9f, 0x4d, 0x51, 0x58];
-        assert_eq!(all_cuts(&hello).expect("legal"), ["message Hello"]);
+        assert_eq!(decode_in_all_chunk_sizes(&hello).expect("legal"), ["message Hello"]);
     }
 
     #[test]
     fn messages_follow_each_other() {
         let bytes = [frame(0x81, b"NICK a"), frame(0x82, b"USER a 0 * :a"), frame(0x81, b"")].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["message NICK a", "message USER a 0 * :a", "message "]);
+        assert_eq!(
+            decode_in_all_chunk_sizes(&bytes).expect("legal"),
+            ["message NICK a", "message USER a 0 * :a", "message "]
+        );
     }
 
     #[test]
@@ -431,7 +434,7 @@ mod tests {
         ]
         .concat();
         assert_eq!(
-            all_cuts(&bytes).expect("legal"),
+            decode_in_all_chunk_sizes(&bytes).expect("legal"),
             ["ping still there?", "pong", "message PRIVMSG #x :hi", "message QUIT"]
         );
     }
@@ -440,20 +443,20 @@ mod tests {
     fn a_character_may_be_split_between_fragments() {
         let crab = "🦀".as_bytes();
         let bytes = [frame(0x01, &crab[..1]), frame(0x80, &crab[1..])].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["message 🦀"]);
+        assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["message 🦀"]);
     }
 
     #[test]
     fn an_over_long_line_is_dropped_and_the_next_is_read() {
         let long = vec![b'x'; MAX_LINE_BYTES + 1];
         let bytes = [frame(0x81, &long), frame(0x81, b"ok")].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["too long", "message ok"]);
+        assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
         let bytes = [frame(0x01, &long), frame(0x80, b"tail"), frame(0x81, b"ok")].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["too long", "message ok"]);
+        assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
         let bytes = [frame(0x01, b"head"), frame(0x80, &long), frame(0x81, b"ok")].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["too long", "message ok"]);
+        assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
         let fits = vec![b'x'; MAX_LINE_BYTES];
-        assert_eq!(all_cuts(&frame(0x81, &fits)).expect("legal").len(), 1);
+        assert_eq!(decode_in_all_chunk_sizes(&frame(0x81, &fits)).expect("legal").len(), 1);
     }
 
     #[test]
@@ -461,7 +464,7 @@ mod tests {
         let mut announced = vec![0x81, MASKED | 127];
         announced.extend_from_slice(&(1_u64 << 40).to_be_bytes());
         announced.extend_from_slice(&MASK);
-        assert_eq!(all_cuts(&announced), Err(Violation::TooBig));
+        assert_eq!(decode_in_all_chunk_sizes(&announced), Err(Violation::TooBig));
         let fragments = frame(0x01, &[b'x'; 60_000]).into_iter().chain(frame(0x00, &[b'x'; 60_000]));
         assert_eq!(decode(&fragments.collect::<Vec<_>>(), 4096), Err(Violation::TooBig));
         assert_eq!(Violation::TooBig.code(), 1009);
@@ -497,20 +500,23 @@ mod tests {
             ("text", frame(0x81, b"\xff\xfe"), Violation::Utf8),
         ];
         for (name, bytes, violation) in cases {
-            assert_eq!(all_cuts(&bytes), Err(violation), "{name}");
+            assert_eq!(decode_in_all_chunk_sizes(&bytes), Err(violation), "{name}");
         }
-        assert_eq!(all_cuts(&frame(0x82, b"\xff")).expect("binary may be anything").len(), 1);
+        assert_eq!(
+            decode_in_all_chunk_sizes(&frame(0x82, b"\xff")).expect("binary may be anything").len(),
+            1
+        );
     }
 
     #[test]
     fn closing() {
         let bytes = [frame(0x88, &[0x03, 0xe8, b'b', b'y', b'e'])].concat();
-        assert_eq!(all_cuts(&bytes).expect("legal"), ["close Some(1000)"]);
-        assert_eq!(all_cuts(&frame(0x88, b"")).expect("legal"), ["close None"]);
-        assert_eq!(close(1012, "restart"), b"\x88\x09\x03\xf4restart");
-        let long = close(1000, &"é".repeat(100));
+        assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["close Some(1000)"]);
+        assert_eq!(decode_in_all_chunk_sizes(&frame(0x88, b"")).expect("legal"), ["close None"]);
+        assert_eq!(encode_close(1012, "restart"), b"\x88\x09\x03\xf4restart");
+        let long = encode_close(1000, &"é".repeat(100));
         assert_eq!(long.len(), 2 + 124, "cut at a character");
-        assert_eq!(pong(b"abc"), b"\x8a\x03abc");
+        assert_eq!(encode_pong(b"abc"), b"\x8a\x03abc");
     }
 
     proptest! {

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::ChannelShard,
-    clock::DoubtedJump,
+    clock::UnconfirmedJump,
     command::{Command, CommonCommand},
-    deletions::{self, Grace, GracePeriod, HeldLimits, HistoryLimits},
+    deletions::{self, GracePeriod, GracePeriodState, HeldLimits, HistoryLimits},
     directory::Directory,
     entry::{Entry, Proposal},
     event::{Event, EventKind},
@@ -35,11 +35,11 @@ pub(crate) struct CommonState {
     /// A forward clock jump that is not confirmed yet. Snapshots encode it separately, from feature level
     /// [`UnconfirmedJump::SINCE`] on.
     #[serde(skip)]
-    pub(crate) doubted_jump: DoubtedJump,
+    pub(crate) unconfirmed_jump: UnconfirmedJump,
     /// State for deletions that wait for a grace period. Snapshots encode it separately, from feature level
     /// [`deletions::SINCE`] on.
     #[serde(skip)]
-    pub(crate) grace: Grace,
+    pub(crate) grace: GracePeriodState,
     /// Limit on the number of events in the room's replay buffers. Snapshots encode it separately, from
     /// feature level [`ReplayBudget::SINCE`] on.
     #[serde(skip)]
@@ -57,13 +57,13 @@ impl CommonState {
             settings: Arc::default(),
             level: FeatureLevel::default(),
             producers: Producers::default(),
-            doubted_jump: DoubtedJump::default(),
-            grace: Grace::default(),
+            unconfirmed_jump: UnconfirmedJump::default(),
+            grace: GracePeriodState::default(),
             replay_budget: ReplayBudget::FULL,
         }
     }
 
-    pub(crate) fn begin(&mut self, entry: &Entry) {
+    pub(crate) fn begin_entry(&mut self, entry: &Entry) {
         assert!(
             entry.index > self.index,
             "shard {}: entry {} was delivered after entry {}, but the log must deliver each entry once and in order",
@@ -72,8 +72,8 @@ impl CommonState {
             self.index
         );
         self.index = entry.index;
-        self.time_ms = if self.level >= DoubtedJump::SINCE {
-            self.doubted_jump.advance(self.time_ms, entry.time_ms)
+        self.time_ms = if self.level >= UnconfirmedJump::SINCE {
+            self.unconfirmed_jump.advance(self.time_ms, entry.time_ms)
         } else {
             self.time_ms.max(entry.time_ms)
         };
@@ -84,14 +84,14 @@ impl CommonState {
     /// This is the log time minus any unconfirmed clock jump, so a wrong clock does not expire data early. It
     /// never goes backwards.
     pub(crate) fn age_ms(&self) -> u64 {
-        self.doubted_jump.age_ms(self.time_ms)
+        self.unconfirmed_jump.corrected_time_ms(self.time_ms)
     }
 
     pub(crate) fn next_position(&self) -> Position {
         Position(self.position.0 + 1)
     }
 
-    pub(crate) fn number(
+    pub(crate) fn create_event(
         &mut self,
         time_ms: u64,
         directory_position: Position,
@@ -114,7 +114,7 @@ impl CommonState {
     /// Applies a `BeginLineage` proposal, or returns `None` for any other command.
     ///
     /// This command has no sequence number, so it bypasses the per-node duplicate detection.
-    pub(crate) fn apply_lineage(&mut self, proposal: &Proposal) -> Option<Result<EventKind, Outcome>> {
+    pub(crate) fn apply_begin_lineage(&mut self, proposal: &Proposal) -> Option<Result<EventKind, Outcome>> {
         let Command::Common(CommonCommand::BeginLineage(lineage)) = proposal.command else { return None };
         if proposal.producer.incarnation != Incarnation(0) {
             return Some(Err(Outcome::Refused(Refusal::Malformed)));
@@ -169,7 +169,7 @@ impl CommonState {
         // The first settings of a new room do not count as lowering the limits. A restored room also has
         // revision 0, but is not empty.
         if self.settings.revision > 0 || !is_empty {
-            self.hold_history_limits(settings);
+            self.defer_lower_history_limits(settings);
         }
         self.settings = Arc::clone(settings);
         Ok(())
@@ -229,7 +229,7 @@ macro_rules! common_queries {
 
             /// Returns the size in milliseconds of a forward clock jump that may still be a clock error, or 0
             /// if there is none.
-            pub fn doubted_jump_ms(&self) -> u64 {
+            pub fn unconfirmed_jump_ms(&self) -> u64 {
                 self.time_ms() - self.age_ms()
             }
 
@@ -255,11 +255,11 @@ macro_rules! common_queries {
 
             /// Returns the log time in milliseconds since the last [`CommonCommand::Sweep`], the periodic
             /// command that triggers a snapshot.
-            pub fn unswept_ms(&self) -> u64 {
+            pub fn ms_since_forced_snapshot(&self) -> u64 {
                 self.time_ms().abs_diff(self.state.common.grace.swept_ms)
             }
 
-            pub fn held_limits(&self) -> Option<HeldLimits> {
+            pub fn deferred_history_limits(&self) -> Option<HeldLimits> {
                 self.state.common.grace.held
             }
 

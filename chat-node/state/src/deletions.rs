@@ -6,7 +6,7 @@
 //! An expired deadline deletes nothing by itself: a background job must propose
 //! [`CommonCommand::Delete`](crate::command::CommonCommand::Delete).
 
-pub use chat_entry::deletions::{Deletion, GracePeriod, INITIAL_GRACE_PERIOD_MS, SINCE, Subject};
+pub use chat_entry::deletions::{Deletion, DeletionTarget, GracePeriod, INITIAL_GRACE_PERIOD_MS, SINCE};
 use serde::{Deserialize, Serialize};
 
 use crate::{common::CommonState, event::EventKind, outcome::Refusal, settings::Settings};
@@ -44,7 +44,7 @@ pub struct HistoryLimits {
 }
 
 impl HistoryLimits {
-    pub fn of(settings: &Settings) -> Self {
+    pub fn from_settings(settings: &Settings) -> Self {
         Self {
             max_age_ms: settings.history_max_age_ms,
             max_messages: settings.history_max_messages,
@@ -53,7 +53,7 @@ impl HistoryLimits {
     }
 
     /// Returns the field-wise maximum of `self` and `other`.
-    pub fn highest(self, other: Self) -> Self {
+    pub fn max_per_field(self, other: Self) -> Self {
         Self {
             max_age_ms: self.max_age_ms.max(other.max_age_ms),
             max_messages: self.max_messages.max(other.max_messages),
@@ -62,8 +62,8 @@ impl HistoryLimits {
     }
 
     /// Returns whether every limit in `self` is at least as high as in `other`.
-    fn covers(self, other: Self) -> bool {
-        self.highest(other) == self
+    fn is_at_least(self, other: Self) -> bool {
+        self.max_per_field(other) == self
     }
 }
 
@@ -77,7 +77,7 @@ pub struct HeldLimits {
 
 /// Per-shard state for deletions that wait for a grace period. Stored from feature level [`SINCE`] on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Grace {
+pub(crate) struct GracePeriodState {
     pub(crate) period: GracePeriod,
     pub(crate) held: Option<HeldLimits>,
     /// Log time of the last `Sweep` command, which triggers a periodic snapshot. Initially the time at which
@@ -125,33 +125,33 @@ impl CommonState {
         if pending.is_some_and(may_delete) { Ok(()) } else { Err(Refusal::NoChange) }
     }
 
-    pub(crate) fn sweep(&mut self) -> Refusal {
+    pub(crate) fn record_sweep(&mut self) -> Refusal {
         self.grace.swept_ms = self.time_ms;
         Refusal::NoChange
     }
 
     /// Returns the effective history limits. Recently lowered limits only take effect after the grace period.
     pub(crate) fn history_limits(&self) -> HistoryLimits {
-        let wanted = HistoryLimits::of(&self.settings);
-        self.grace.held.map_or(wanted, |held| held.limits.highest(wanted))
+        let wanted = HistoryLimits::from_settings(&self.settings);
+        self.grace.held.map_or(wanted, |held| held.limits.max_per_field(wanted))
     }
 
     /// Keeps the current history limits in effect for a grace period if the `next` settings lower any of
     /// them. Lowering a limit again restarts the period.
-    pub(crate) fn hold_history_limits(&mut self, next: &Settings) {
-        let wanted = HistoryLimits::of(next);
-        if !wanted.covers(HistoryLimits::of(&self.settings))
+    pub(crate) fn defer_lower_history_limits(&mut self, next: &Settings) {
+        let wanted = HistoryLimits::from_settings(next);
+        if !wanted.is_at_least(HistoryLimits::from_settings(&self.settings))
             && let Some(deadline) = self.new_deadline()
         {
             let earlier_due_ms = self.grace.held.map_or(0, |held| held.deadline.due_ms);
             let deadline = Deadline { due_ms: deadline.due_ms.max(earlier_due_ms), ..deadline };
             self.grace.held = Some(HeldLimits { limits: self.history_limits(), deadline });
         }
-        self.grace.held.take_if(|held| wanted.covers(held.limits));
+        self.grace.held.take_if(|held| wanted.is_at_least(held.limits));
     }
 
     /// Ends the grace period for lowered history limits, so that the configured limits take effect.
-    pub(crate) fn release_history_limits(&mut self, deletion: &Deletion) -> Result<EventKind, Refusal> {
+    pub(crate) fn apply_lower_history_limits(&mut self, deletion: &Deletion) -> Result<EventKind, Refusal> {
         self.check_deletion(deletion, self.grace.held.map(|held| held.deadline))?;
         self.grace.held = None;
         Ok(EventKind::DeletionsChanged)

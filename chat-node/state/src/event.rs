@@ -302,7 +302,7 @@ impl Event {
     /// Returns the sender if this event is a message.
     pub fn author(&self) -> Option<PersonId> {
         let EventKind::Message { message, .. } = &self.kind else { return None };
-        Some(PersonId::of(self.actor?, message.author().map(|account| account.number)))
+        Some(PersonId::new(self.actor?, message.author().map(|account| account.number)))
     }
 }
 
@@ -311,7 +311,7 @@ impl EventKind {
     /// account.
     ///
     /// These events are shown to everyone who shares a channel with that user.
-    pub fn changes_user(&self) -> Option<UserId> {
+    pub fn changed_user(&self) -> Option<UserId> {
         match self {
             Self::NickChanged { user, .. }
             | Self::AwayChanged { user, .. }

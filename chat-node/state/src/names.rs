@@ -3,7 +3,7 @@
 
 pub(crate) use chat_protocol::{
     mask::{Mask, glob},
-    name::{is_channel, is_key, is_nick},
+    name::{is_valid_channel, is_valid_key, is_valid_nick},
 };
 
 /// Maximum length of a user name, host or real name, in bytes. The limits advertised to clients are lower.
@@ -16,7 +16,7 @@ pub(crate) fn folded(name: &str) -> String {
 
 /// Returns whether `part` is a valid component of a `nick!user@host` prefix. It must be non-empty, within the
 /// length limit, and free of separators and control characters.
-pub(crate) fn is_prefix_part(part: &str) -> bool {
+pub(crate) fn is_valid_prefix_part(part: &str) -> bool {
     !part.is_empty()
         && part.len() <= MAX_USER_FIELD_BYTES
         && !part.chars().any(|c| c.is_control() || c == ' ' || c == '!' || c == '@')
@@ -25,6 +25,6 @@ pub(crate) fn is_prefix_part(part: &str) -> bool {
 /// Truncates `text` to at most `max_bytes` bytes.
 ///
 /// The session layer already truncates text before proposing it, but the limit may have changed since then.
-pub(crate) fn cut(text: &str, max_bytes: u16) -> &str {
-    chat_protocol::name::cut(text, usize::from(max_bytes))
+pub(crate) fn truncate(text: &str, max_bytes: u16) -> &str {
+    chat_protocol::name::truncate(text, usize::from(max_bytes))
 }

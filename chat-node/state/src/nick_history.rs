@@ -9,7 +9,7 @@ use crate::{
     directory::Directory,
     event::EventKind,
     ids::{Position, UserId},
-    replay_buffer::{Concern, Found},
+    replay_buffer::{Audience, FoundEvent},
 };
 
 /// The former `nick!user@host` prefixes of users who changed their nick or quit, taken from the directory's
@@ -25,8 +25,8 @@ impl NickHistory {
     /// Collects the prefixes that were replaced or released after the directory event at `position`.
     pub fn since(directory: &Directory, position: Position) -> Self {
         let mut nick_history = Self::default();
-        let changes = BTreeSet::from([Concern::Acquaintances]);
-        for Found { event, .. } in directory.replay_buffer().concerning(position, &changes) {
+        let changes = BTreeSet::from([Audience::ChannelPeers]);
+        for FoundEvent { event, .. } in directory.replay_buffer().events_for(position, &changes) {
             if let EventKind::NickChanged { user, prefix, .. }
             | EventKind::NickReleased { user, prefix, .. } = &event.kind
             {
@@ -51,7 +51,7 @@ mod tests {
     use crate::ids::Lineage;
 
     #[test]
-    fn a_prefix_holds_until_it_ends() {
+    fn a_prefix_is_valid_until_the_next_nick_change() {
         let end = |position, prefix: &str| (Position(position), Arc::from(prefix));
         let nick_history = NickHistory(BTreeMap::from([(UserId(1), vec![end(5, "a!u@h"), end(9, "b!u@h")])]));
         let directory = Directory::new(Lineage(1));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    entry::Stamp,
+    entry::ProducerStamp,
     ids::{Incarnation, Position},
     outcome::{Outcome, Refusal},
 };
@@ -16,7 +16,7 @@ use crate::{
 /// with the same number. A retry can therefore neither overtake earlier proposals nor be applied twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producers {
-    open: BTreeMap<Incarnation, Producer>,
+    active: BTreeMap<Incarnation, Producer>,
     /// The highest node incarnation (process run) that was dropped. All incarnations up to this one are
     /// rejected unless they are in `active`, even if they never proposed to this shard.
     dropped_through: Incarnation,
@@ -33,9 +33,13 @@ pub struct Producer {
 impl Producers {
     /// Accepts a proposal if its sequence number is the next one expected from its node. An unknown node is
     /// added with its first proposal.
-    pub(crate) fn admit(&mut self, stamp: Stamp, directory_position: Position) -> Result<(), Outcome> {
-        if !self.open.contains_key(&stamp.incarnation) {
-            if self.is_ended(stamp.incarnation) {
+    pub(crate) fn admit(
+        &mut self,
+        stamp: ProducerStamp,
+        directory_position: Position,
+    ) -> Result<(), Outcome> {
+        if !self.active.contains_key(&stamp.incarnation) {
+            if self.is_too_old(stamp.incarnation) {
                 return Err(Outcome::Refused(Refusal::UnknownNode));
             }
             if stamp.sequence != 1 {
@@ -43,10 +47,10 @@ impl Producers {
             }
         }
         let producer = self
-            .open
+            .active
             .entry(stamp.incarnation)
             .or_insert(Producer { last_sequence: 0, directory_seen: Position(0) });
-        next_in_stream(producer.last_sequence, stamp.sequence)?;
+        check_sequence_number(producer.last_sequence, stamp.sequence)?;
         producer.last_sequence = stamp.sequence;
         producer.directory_seen = producer.directory_seen.max(directory_position);
         Ok(())
@@ -56,10 +60,10 @@ impl Producers {
     /// nodes register explicitly.
     pub(crate) fn admit_registered(
         &mut self,
-        stamp: Stamp,
+        stamp: ProducerStamp,
         directory_position: Position,
     ) -> Result<(), Outcome> {
-        if self.open.contains_key(&stamp.incarnation) {
+        if self.active.contains_key(&stamp.incarnation) {
             self.admit(stamp, directory_position)
         } else {
             Err(Outcome::Refused(Refusal::UnknownNode))
@@ -67,39 +71,39 @@ impl Producers {
     }
 
     pub(crate) fn register(&mut self, incarnation: Incarnation) {
-        self.open.insert(incarnation, Producer { last_sequence: 0, directory_seen: Position(0) });
+        self.active.insert(incarnation, Producer { last_sequence: 0, directory_seen: Position(0) });
     }
 
     /// Stops accepting proposals from a node incarnation. Returns `false` if it was already dropped.
     pub(crate) fn drop_node(&mut self, incarnation: Incarnation) -> bool {
-        let was_dropped = self.is_ended(incarnation) && !self.open.contains_key(&incarnation);
-        self.open.remove(&incarnation);
+        let was_dropped = self.is_too_old(incarnation) && !self.active.contains_key(&incarnation);
+        self.active.remove(&incarnation);
         self.dropped_through = self.dropped_through.max(incarnation);
         !was_dropped
     }
 
     /// Returns whether `incarnation` is too old to be added as a new producer. Incarnation 0 identifies no
     /// node and is never added.
-    fn is_ended(&self, incarnation: Incarnation) -> bool {
+    fn is_too_old(&self, incarnation: Incarnation) -> bool {
         incarnation <= self.dropped_through || incarnation == Incarnation(0)
     }
 
     /// Returns the highest position of the directory shard that all active nodes have reported seeing, or 0
     /// if no node is active.
     pub fn min_directory_seen(&self) -> Position {
-        self.open.values().map(|producer| producer.directory_seen).min().unwrap_or(Position(0))
+        self.active.values().map(|producer| producer.directory_seen).min().unwrap_or(Position(0))
     }
 
-    pub fn open(&self) -> impl Iterator<Item = (Incarnation, Producer)> + '_ {
-        self.open.iter().map(|(incarnation, producer)| (*incarnation, *producer))
+    pub fn active(&self) -> impl Iterator<Item = (Incarnation, Producer)> + '_ {
+        self.active.iter().map(|(incarnation, producer)| (*incarnation, *producer))
     }
 
     pub fn get(&self, incarnation: Incarnation) -> Option<Producer> {
-        self.open.get(&incarnation).copied()
+        self.active.get(&incarnation).copied()
     }
 }
 
-fn next_in_stream(last: u64, sequence: u64) -> Result<(), Outcome> {
+fn check_sequence_number(last: u64, sequence: u64) -> Result<(), Outcome> {
     if sequence <= last {
         Err(Outcome::Repeated)
     } else if sequence == last + 1 {
@@ -113,8 +117,8 @@ fn next_in_stream(last: u64, sequence: u64) -> Result<(), Outcome> {
 mod tests {
     use super::*;
 
-    fn stamp(incarnation: u64, sequence: u64) -> Stamp {
-        Stamp { incarnation: Incarnation(incarnation), sequence }
+    fn stamp(incarnation: u64, sequence: u64) -> ProducerStamp {
+        ProducerStamp { incarnation: Incarnation(incarnation), sequence }
     }
 
     #[test]

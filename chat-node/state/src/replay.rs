@@ -7,35 +7,35 @@ use std::{
 
 use crate::{
     channels::{ChannelShard, Forgotten, Member, Ranks},
-    command::{MemberPrefix, ModeChange, Target},
-    directory::{Directory, is_mailbox},
+    command::{MemberRank, ModeChange, Target},
+    directory::{Directory, is_mailbox_prefix},
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId, UserId},
-    replay_buffer::{Concern, Found},
+    replay_buffer::{Audience, FoundEvent},
 };
 
 /// Member count above which a channel is considered large. Every join, part or quit in a channel costs one
 /// line per member.
-pub const LARGE_CHANNEL: usize = 1_000;
+pub const LARGE_CHANNEL_THRESHOLD: usize = 1_000;
 /// Approximate limit on the joins and parts that are replayed for a large channel. Above the limit, they are
 /// all omitted.
-const MAX_SHOWN_IN_LARGE: usize = 1_000;
+const MAX_REPLAYED_MEMBERSHIP_CHANGES: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
     pub gaps: Vec<Gap>,
     /// The missed events, in the order in which they must be sent to the client.
-    pub events: Vec<Replayed>,
+    pub events: Vec<ReplayedEvent>,
     /// Users who shared a channel with the client and have disconnected, but whose QUIT has not been sent
     /// yet. The QUIT follows when their nick is released.
     pub pending_quits: BTreeSet<UserId>,
     /// Number of events that were read from the replay buffers, including those that are not shown to the
     /// client.
-    pub read: usize,
+    pub events_read: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Replayed {
+pub struct ReplayedEvent {
     pub shard: ShardId,
     pub event: Arc<Event>,
     /// Position in the directory shard that the client has reached at this event. The event is rendered with
@@ -92,8 +92,9 @@ pub fn replay<'a>(
     shards: impl IntoIterator<Item = &'a ChannelShard>,
     seen: &BTreeMap<ShardId, Position>,
 ) -> Replay {
-    let (mut view, mut gaps) = View::before_replay(user, directory, shards, seen);
-    let read = view.changes.len() + view.shards.values().map(|view| view.events.len()).sum::<usize>();
+    let (mut view, mut gaps) = ReplayState::new(user, directory, shards, seen);
+    let read =
+        view.directory_events.len() + view.shards.values().map(|view| view.events.len()).sum::<usize>();
     #[cfg(feature = "mutations")]
     let read = if crate::known_bugs::is_active(crate::known_bugs::Mutation::ReplayReadsAll) {
         view.shards.values().map(|view| view.shard.replay_buffer().len()).sum()
@@ -108,8 +109,8 @@ pub fn replay<'a>(
     {
         gaps.insert(Gap::Direct { shard: ShardId::DIRECTORY, oldest: directory.replay_buffer().oldest() });
     }
-    view.add_forgotten_before(directory);
-    Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, read }
+    view.add_earlier_pending_quits(directory);
+    Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read: read }
 }
 
 /// Returns only the gaps that [`replay`] would report.
@@ -119,7 +120,7 @@ pub fn gaps<'a>(
     shards: &'a [ChannelShard],
     seen: &BTreeMap<ShardId, Position>,
 ) -> Vec<Gap> {
-    let (view, gaps) = View::before_replay(user, directory, shards, seen);
+    let (view, gaps) = ReplayState::new(user, directory, shards, seen);
     if view.is_own_change_evicted(directory) {
         return replay(user, directory, shards, seen).gaps;
     }
@@ -130,20 +131,26 @@ pub fn gaps<'a>(
 /// `after` and `up_to`.
 ///
 /// Also returns `true` if events after `after` were evicted, since they may have included such a change.
-pub fn names_changed(directory: &Directory, after: Position, up_to: Position) -> bool {
+pub fn may_have_user_changes(directory: &Directory, after: Position, up_to: Position) -> bool {
     let replay_buffer = directory.replay_buffer();
-    after.0 + 1 < replay_buffer.oldest().0 || replay_buffer.has_change(after, up_to)
+    after.0 + 1 < replay_buffer.oldest().0 || replay_buffer.has_user_change(after, up_to)
 }
 
 /// Returns whether `channel` is large and had too many joins and parts after `after` to replay them.
-fn is_busy(shard: &ChannelShard, channel: ChannelId, after: Position) -> bool {
-    let is_large = shard.channel(channel).is_some_and(|channel| channel.members.len() > LARGE_CHANNEL);
-    is_large && shard.replay_buffer().has_more_than(MAX_SHOWN_IN_LARGE, after, Concern::Members(channel))
+fn has_too_many_membership_changes(shard: &ChannelShard, channel: ChannelId, after: Position) -> bool {
+    let is_large =
+        shard.channel(channel).is_some_and(|channel| channel.members.len() > LARGE_CHANNEL_THRESHOLD);
+    is_large
+        && shard.replay_buffer().has_more_events_than(
+            MAX_REPLAYED_MEMBERSHIP_CHANGES,
+            after,
+            Audience::ChannelMembership(channel),
+        )
 }
 
 /// Returns whether a nick change or the QUIT of `user`, a former channel member, may have been evicted after
 /// the directory position `seen`.
-fn is_leaver_change_evicted(directory: &Directory, user: UserId, seen: Position) -> bool {
+fn is_former_member_change_evicted(directory: &Directory, user: UserId, seen: Position) -> bool {
     last_evicted_change_of(directory, user).is_none_or(|last_evicted_change| last_evicted_change > seen)
 }
 
@@ -160,37 +167,37 @@ struct ReplayMember(Member);
 
 impl ReplayMember {
     fn joined(operator: bool) -> Self {
-        let ranks = Ranks::only(operator.then_some(MemberPrefix::Operator));
+        let ranks = Ranks::only(operator.then_some(MemberRank::Operator));
         Self(Member { ranks, joined: Position(0), joined_directory_position: Position(0) })
     }
 }
 
 /// A point at which a user joined or left a channel.
-struct Change {
+struct MembershipChange {
     position: Position,
-    is_in: bool,
+    is_join: bool,
 }
 
-struct ShardView<'a> {
+struct ShardReplayState<'a> {
     shard: &'a ChannelShard,
     after: Position,
     /// The events after position `after` that affect the resuming user or one of its channels.
-    events: Vec<Found<'a>>,
+    events: Vec<FoundEvent<'a>>,
     /// Current position of the replay in this shard: the position just before the next event to replay.
     cursor: Position,
     /// Joins and parts of other users by user and channel, oldest first. Only covers users who appear in the
     /// missed directory events.
-    changes: BTreeMap<(UserId, ChannelId), Vec<Change>>,
+    membership_changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>>,
 }
 
 /// The state of a replay in progress for one resuming user.
-struct View<'a> {
+struct ReplayState<'a> {
     user: UserId,
     /// Position in the directory shard after which the replay starts.
     directory_seen: Position,
     /// The missed events of the directory shard that may have to be shown to the user.
-    changes: Vec<Found<'a>>,
-    shards: BTreeMap<ShardId, ShardView<'a>>,
+    directory_events: Vec<FoundEvent<'a>>,
+    shards: BTreeMap<ShardId, ShardReplayState<'a>>,
     membership: BTreeMap<ChannelId, ReplayMember>,
     /// Users who have disconnected from a shared channel and whose QUIT has not been replayed yet.
     pending_quits: BTreeSet<UserId>,
@@ -209,10 +216,10 @@ fn membership_changes(event: &Event) -> Vec<(UserId, ChannelId, bool)> {
     }
 }
 
-impl<'a> View<'a> {
+impl<'a> ReplayState<'a> {
     /// Creates the replay state for a client that has seen the positions in `seen`. Also returns the gaps
     /// caused by evicted events.
-    fn before_replay(
+    fn new(
         user: UserId,
         directory: &'a Directory,
         shards: impl IntoIterator<Item = &'a ChannelShard>,
@@ -226,16 +233,17 @@ impl<'a> View<'a> {
             .iter()
             .filter_map(|shard| shard.replay_buffer().directory_position(seen_of(shard.shard())));
         let directory_seen = implied_seen.fold(seen_of(ShardId::DIRECTORY).max(Position(user.0)), Ord::max);
-        let concerned = BTreeSet::from([Concern::Acquaintances, Concern::User(user)]);
+        let concerned = BTreeSet::from([Audience::ChannelPeers, Audience::User(user)]);
         let mut view = Self {
             user,
             directory_seen,
-            changes: directory.replay_buffer().concerning(directory_seen, &concerned),
+            directory_events: directory.replay_buffer().events_for(directory_seen, &concerned),
             shards: BTreeMap::new(),
             membership: BTreeMap::new(),
             pending_quits: BTreeSet::new(),
         };
-        let changed = view.changes.iter().filter_map(|found| found.event.kind.changes_user()).collect();
+        let changed =
+            view.directory_events.iter().filter_map(|found| found.event.kind.changed_user()).collect();
         let mut gaps = BTreeSet::new();
         for shard in shards {
             view.rewind(shard, seen_of(shard.shard()), &changed);
@@ -264,31 +272,31 @@ impl<'a> View<'a> {
             }
         }
         let replay_buffer = shard.replay_buffer();
-        let mut concerned = BTreeSet::from([Concern::User(self.user)]);
-        let own = replay_buffer.concerning(after, &concerned);
+        let mut concerned = BTreeSet::from([Audience::User(self.user)]);
+        let own = replay_buffer.events_for(after, &concerned);
         let left = own.iter().flat_map(|found| membership_changes(found.event));
         let left = left.filter(|(who, ..)| *who == self.user).map(|(_, channel, _)| channel);
         for channel in shard.channels_of(self.user).chain(left) {
-            concerned.insert(Concern::Channel(channel));
-            if !is_busy(shard, channel, after) {
-                concerned.insert(Concern::Members(channel));
+            concerned.insert(Audience::Channel(channel));
+            if !has_too_many_membership_changes(shard, channel, after) {
+                concerned.insert(Audience::ChannelMembership(channel));
             }
         }
-        let events = replay_buffer.concerning(after, &concerned);
-        let mut changes: BTreeMap<(UserId, ChannelId), Vec<Change>> = BTreeMap::new();
-        for Found { event, .. } in events.iter().rev() {
+        let events = replay_buffer.events_for(after, &concerned);
+        let mut changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
+        for FoundEvent { event, .. } in events.iter().rev() {
             for (who, channel, is_in) in membership_changes(event) {
                 if who == self.user {
                     if is_in {
                         self.membership.remove(&channel);
-                    } else if let Some(member) = shard.departed(event.position) {
+                    } else if let Some(member) = shard.departed_member(event.position) {
                         self.membership.insert(channel, ReplayMember(*member));
                     }
                 } else if changed_users.contains(&who) {
                     changes
                         .entry((who, channel))
                         .or_default()
-                        .push(Change { position: event.position, is_in });
+                        .push(MembershipChange { position: event.position, is_join: is_in });
                 }
             }
             self.apply_mode_change(event, true);
@@ -296,19 +304,24 @@ impl<'a> View<'a> {
         for list in changes.values_mut() {
             list.reverse();
         }
-        let cursor = before_next(events.first(), shard);
-        self.shards.insert(shard.shard(), ShardView { shard, after, events, cursor, changes });
+        let cursor = position_before(events.first(), shard);
+        self.shards.insert(
+            shard.shard(),
+            ShardReplayState { shard, after, events, cursor, membership_changes: changes },
+        );
     }
 
     /// Adds a gap to `gaps` for each of the user's channels in this shard that has evicted events. Adds
     /// another if events addressed to the user were evicted.
-    fn find_gaps(&self, directory: &Directory, view: &ShardView<'_>, gaps: &mut BTreeSet<Gap>) {
-        let ShardView { shard, after, .. } = *view;
+    fn find_gaps(&self, directory: &Directory, view: &ShardReplayState<'_>, gaps: &mut BTreeSet<Gap>) {
+        let ShardReplayState { shard, after, .. } = *view;
         let directory_seen = self.directory_seen;
         let oldest = shard.replay_buffer().oldest();
         let oldest_in_directory = directory.replay_buffer().oldest();
-        let quits: Vec<&Forgotten> =
-            directory.evicted_releases(directory_seen).filter_map(|user| shard.forgotten(user)).collect();
+        let quits: Vec<&Forgotten> = directory
+            .users_with_evicted_quit(directory_seen)
+            .filter_map(|user| shard.forgotten_user(user))
+            .collect();
         for (id, ReplayMember(own)) in self.membership.iter().filter(|(id, _)| id.shard == shard.shard()) {
             let events_evicted =
                 shard.last_evicted_in_channel(*id).is_some_and(|last| last > after && last >= own.joined);
@@ -320,7 +333,9 @@ impl<'a> View<'a> {
             };
             let names_evicted = || {
                 shard.channel(*id).is_some_and(|channel| channel.members.iter().any(is_name_evicted))
-                    || view.leavers(*id).any(|user| is_leaver_change_evicted(directory, user, shown))
+                    || view
+                        .former_members(*id)
+                        .any(|user| is_former_member_change_evicted(directory, user, shown))
             };
             // The member was removed (`Forgotten`) before the replay starts, and the QUIT that followed was
             // evicted.
@@ -329,7 +344,8 @@ impl<'a> View<'a> {
             let quits_evicted = || quits.iter().any(is_quit_evicted);
             let directory_events_evicted = directory_seen.0 + 1 < oldest_in_directory.0;
             if events_evicted || (directory_events_evicted && (names_evicted() || quits_evicted())) {
-                let name = view.name_of(*id).expect("the channel exists, or the replay buffer has the leave");
+                let name =
+                    view.channel_name(*id).expect("the channel exists, or the replay buffer has the leave");
                 gaps.insert(Gap::Channel { channel: *id, name, oldest });
             }
         }
@@ -362,25 +378,24 @@ impl<'a> View<'a> {
 
     /// Adds to `pending_quits` the users who left a shared channel before the replay starts and whose nick is
     /// not released yet.
-    fn add_forgotten_before(&mut self, directory: &Directory) {
+    fn add_earlier_pending_quits(&mut self, directory: &Directory) {
         for (user, closing) in directory.closing() {
-            let forgotten = closing
-                .user
-                .reach
-                .iter()
-                .filter_map(|shard| Some((*shard, self.shards.get(shard)?.shard.forgotten(user)?.at)));
+            let forgotten =
+                closing.user.shards.iter().filter_map(|shard| {
+                    Some((*shard, self.shards.get(shard)?.shard.forgotten_user(user)?.at))
+                });
             let mut forgotten: Vec<(ShardId, Position)> = forgotten.collect();
-            forgotten.retain(|(shard, at)| self.shared_before_replay(user, *shard, *at));
+            forgotten.retain(|(shard, at)| self.shared_channel_before_replay(user, *shard, *at));
             if !forgotten.is_empty() {
                 self.pending_quits.insert(user);
             }
         }
     }
 
-    fn merge(&mut self) -> Vec<Replayed> {
+    fn merge(&mut self) -> Vec<ReplayedEvent> {
         let mut shown = Vec::new();
         let mut passed = self.directory_seen;
-        let mut changes = std::mem::take(&mut self.changes).into_iter().peekable();
+        let mut changes = std::mem::take(&mut self.directory_events).into_iter().peekable();
         let mut streams: Vec<_> = self
             .shards
             .iter_mut()
@@ -389,12 +404,12 @@ impl<'a> View<'a> {
         loop {
             let directory_at = changes.peek().map_or(Position(u64::MAX), |found| found.event.position);
             let heads = streams.iter_mut().enumerate().filter_map(|(n, (shard, events))| {
-                let Found { event, directory_position } = events.peek()?;
+                let FoundEvent { event, directory_position } = events.peek()?;
                 // The directory events that the proposer of this event had seen come first.
                 let waits = *directory_position >= directory_at;
                 Some(((waits, event.time_ms, *shard), Some(n)))
             });
-            let directory_head = changes.peek().map(|Found { event, .. }| {
+            let directory_head = changes.peek().map(|FoundEvent { event, .. }| {
                 ((self.waits_for_shards(event), event.time_ms, ShardId::DIRECTORY), None)
             });
             // If every event is waiting for another one, the oldest comes next.
@@ -405,23 +420,23 @@ impl<'a> View<'a> {
                 Some(n) => (streams[n].0, streams[n].1.next()),
                 None => (ShardId::DIRECTORY, changes.next()),
             };
-            let Found { event, directory_position } = found.expect("the event was peeked");
+            let FoundEvent { event, directory_position } = found.expect("the event was peeked");
             passed = passed.max(match next {
                 None => event.position,
                 // Directory events that are still waiting for this event have not been passed yet.
                 Some(_) => directory_position.min(Position(directory_at.0 - 1)),
             });
             let visible = match next {
-                None => self.shows_directory(event),
+                None => self.process_directory_event(event),
                 Some(n) => {
                     if let Some(view) = self.shards.get_mut(&shard) {
-                        view.cursor = before_next(streams[n].1.peek(), view.shard);
+                        view.cursor = position_before(streams[n].1.peek(), view.shard);
                     }
-                    self.shows(event)
+                    self.process_shard_event(event)
                 }
             };
             if visible {
-                shown.push(Replayed { shard, event: Arc::clone(event), directory_at: passed });
+                shown.push(ReplayedEvent { shard, event: Arc::clone(event), directory_at: passed });
             }
         }
     }
@@ -436,7 +451,7 @@ impl<'a> View<'a> {
     }
 
     /// Advances the replay past an event of a channel shard. Returns whether the event is shown to the user.
-    fn shows(&mut self, event: &Event) -> bool {
+    fn process_shard_event(&mut self, event: &Event) -> bool {
         let own = event.actor == Some(self.user);
         match &event.kind {
             EventKind::Joined { channel, created, .. } => {
@@ -467,7 +482,7 @@ impl<'a> View<'a> {
             EventKind::Invited { channel, target, .. } => {
                 *target == self.user || self.membership.contains_key(channel)
             }
-            EventKind::Message { target: Target::Channel { channel, at_least }, .. } => {
+            EventKind::Message { target: Target::Channel { channel, min_rank: at_least }, .. } => {
                 own || self
                     .membership
                     .get(channel)
@@ -487,16 +502,18 @@ impl<'a> View<'a> {
         }
     }
 
-    fn shows_directory(&mut self, event: &Event) -> bool {
+    fn process_directory_event(&mut self, event: &Event) -> bool {
         match &event.kind {
             EventKind::UserModesChanged { user, .. } => *user == self.user,
             // A mailbox is never in a channel.
-            EventKind::NickReleased { prefix, .. } if is_mailbox(prefix) => false,
+            EventKind::NickReleased { prefix, .. } if is_mailbox_prefix(prefix) => false,
             EventKind::NickReleased { user, forgotten, .. } => {
                 self.pending_quits.remove(user)
-                    || forgotten.iter().any(|(shard, at)| self.shared_before_replay(*user, *shard, *at))
+                    || forgotten
+                        .iter()
+                        .any(|(shard, at)| self.shared_channel_before_replay(*user, *shard, *at))
             }
-            kind => kind.changes_user().is_some_and(|other| other == self.user || self.shares_channel(other)),
+            kind => kind.changed_user().is_some_and(|other| other == self.user || self.shares_channel(other)),
         }
     }
 
@@ -511,7 +528,7 @@ impl<'a> View<'a> {
     ///
     /// Returns `false` if the removal is part of the replay itself, and `true` if the removal event was
     /// evicted.
-    fn shared_before_replay(&self, other: UserId, shard: ShardId, at: Position) -> bool {
+    fn shared_channel_before_replay(&self, other: UserId, shard: ShardId, at: Position) -> bool {
         let Some(view) = self.shards.get(&shard) else { return false };
         if at > view.after && at >= view.shard.replay_buffer().oldest() {
             // The `Forgotten` event is part of the replay, which has already handled it.
@@ -519,7 +536,7 @@ impl<'a> View<'a> {
         }
         match view.shard.replay_buffer().get(at).map(|event| &event.kind) {
             Some(EventKind::Forgotten { user, channels }) if *user == other => {
-                channels.iter().any(|channel| self.was_in(view.shard, *channel, at))
+                channels.iter().any(|channel| self.was_in_channel(view.shard, *channel, at))
             }
             // `at` is a later position than that of the `Forgotten` event.
             Some(_) => false,
@@ -528,8 +545,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns whether the resuming user was in `channel` at position `at`, which precedes the replay.
-    fn was_in(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
-        let own = shard.replay_buffer().concerning(at, &BTreeSet::from([Concern::User(self.user)]));
+    fn was_in_channel(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
+        let own = shard.replay_buffer().events_for(at, &BTreeSet::from([Audience::User(self.user)]));
         let next_change = own
             .iter()
             .flat_map(|found| membership_changes(found.event))
@@ -542,13 +559,13 @@ impl<'a> View<'a> {
 }
 
 /// Returns the position just before `next`, or the shard's latest position if there is no next event.
-fn before_next(next: Option<&Found<'_>>, shard: &ChannelShard) -> Position {
+fn position_before(next: Option<&FoundEvent<'_>>, shard: &ChannelShard) -> Position {
     next.map_or(shard.position(), |next| Position(next.event.position.0 - 1))
 }
 
-impl ShardView<'_> {
+impl ShardReplayState<'_> {
     /// Returns the users who left `channel` during the replayed period.
-    fn leavers(&self, channel: ChannelId) -> impl Iterator<Item = UserId> + '_ {
+    fn former_members(&self, channel: ChannelId) -> impl Iterator<Item = UserId> + '_ {
         self.events
             .iter()
             .flat_map(|found| membership_changes(found.event))
@@ -558,7 +575,7 @@ impl ShardView<'_> {
 
     /// Returns the name of `channel`. If the channel no longer exists, takes the name from a replayed PART or
     /// KICK.
-    fn name_of(&self, channel: ChannelId) -> Option<Arc<str>> {
+    fn channel_name(&self, channel: ChannelId) -> Option<Arc<str>> {
         let present = self.shard.channel(channel).map(|channel| &channel.name);
         let left = || {
             self.events.iter().find_map(|found| match &found.event.kind {
@@ -572,13 +589,13 @@ impl ShardView<'_> {
 
     /// Returns whether `user` was a member of `channel` at the current point of the replay.
     fn was_member(&self, user: UserId, channel: ChannelId) -> bool {
-        let changes = self.changes.get(&(user, channel)).map_or(&[][..], Vec::as_slice);
+        let changes = self.membership_changes.get(&(user, channel)).map_or(&[][..], Vec::as_slice);
         let next = changes.partition_point(|change| change.position <= self.cursor);
         if let Some(last) = next.checked_sub(1).and_then(|last| changes.get(last)) {
-            return last.is_in;
+            return last.is_join;
         }
         match changes.get(next) {
-            Some(change) => !change.is_in,
+            Some(change) => !change.is_join,
             None => self.shard.channel(channel).is_some_and(|channel| channel.member(user).is_some()),
         }
     }

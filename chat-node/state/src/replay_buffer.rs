@@ -22,11 +22,11 @@ use crate::{
 pub const MAX_REPLAY_EVENTS: usize = 65_536;
 /// Average number of bytes allowed per event. A buffer's byte limit is this value times its event limit, so
 /// it holds fewer events if they are large.
-const BYTES_PER_EVENT: usize = 512;
+const BYTE_BUDGET_PER_EVENT: usize = 512;
 
 /// Returns the maximum number of events in the replay buffer of `shard`, in a room with `shard_count` channel
 /// shards.
-fn share_of_budget(budget: ReplayBudget, shard: ShardId, shard_count: u16) -> usize {
+fn max_events_for_shard(budget: ReplayBudget, shard: ShardId, shard_count: u16) -> usize {
     let parts = if shard == ShardId::DIRECTORY { 2 } else { shard_count.clamp(1, 16) };
     (budget.0 as usize / usize::from(parts)).min(MAX_REPLAY_EVENTS)
 }
@@ -38,46 +38,46 @@ pub(crate) struct ReplayLimits {
     pub(crate) window_ms: u64,
     /// How far an event's timestamp may be ahead of the log time, in milliseconds, before it is attributed to
     /// a wrong clock.
-    pub(crate) lead_ms: u64,
-    events: usize,
+    pub(crate) max_lead_ms: u64,
+    max_events: usize,
 }
 
 impl ReplayLimits {
     /// Returns the current limits for a shard. `shard_count` is the number of channel shards in the room, and
     /// is ignored for the directory shard.
-    pub(crate) fn of(common: &CommonState, shard_count: u16) -> Self {
+    pub(crate) fn for_shard(common: &CommonState, shard_count: u16) -> Self {
         let (now_ms, window_ms) = (common.time_ms, common.settings.resume_window_ms);
-        let share = share_of_budget(common.replay_budget, common.shard, shard_count);
+        let share = max_events_for_shard(common.replay_budget, common.shard, shard_count);
         let events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
-        Self { now_ms, window_ms, lead_ms: 0, events }
+        Self { now_ms, window_ms, max_lead_ms: 0, max_events: events }
     }
 }
 
 /// Number of events per block. Cloning the buffer copies one pointer per block, and the next push copies at
 /// most one block.
-const BLOCK: usize = 256;
+const EVENTS_PER_BLOCK: usize = 256;
 /// Maximum number of events that one index covers.
-const MAX_INDEXED: usize = 64 * BLOCK;
+const MAX_EVENTS_PER_INDEX: usize = 64 * EVENTS_PER_BLOCK;
 
 /// A group of clients that an event is relevant to. It is the key of the replay buffer's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Concern {
+pub enum Audience {
     /// The members of this channel, for all channel events except joins, parts and quits.
     Channel(ChannelId),
     /// The members of this channel, for joins, parts and quits.
-    Members(ChannelId),
+    ChannelMembership(ChannelId),
     /// This user, as the actor or the target of the event.
     User(UserId),
     /// Everyone who shares a channel with the affected user. Used for QUITs and for changes of nick, away
     /// status, real name or account.
-    Acquaintances,
+    ChannelPeers,
     /// Everyone who may have seen messages that have since been erased.
     Erasures,
 }
 
 /// An event returned by a lookup in the replay buffer.
 #[derive(Clone, Copy, Debug)]
-pub struct Found<'a> {
+pub struct FoundEvent<'a> {
     pub event: &'a Arc<Event>,
     /// The highest position of the directory shard that this event or any earlier event depends on.
     pub directory_position: Position,
@@ -89,7 +89,7 @@ struct Block {
     /// For each event, the running maximum of `Event::directory_position` up to and including that event.
     directory_positions: Vec<Position>,
     /// Whether the block contains a QUIT or a change of nick, away status, real name or account.
-    has_changes: bool,
+    has_user_changes: bool,
 }
 
 impl Block {
@@ -106,7 +106,7 @@ impl Block {
 
     fn push_at(&mut self, reached: Position, event: Arc<Event>) {
         self.directory_positions.push(reached.max(event.directory_position));
-        self.has_changes |= event.kind.changes_user().is_some();
+        self.has_user_changes |= event.kind.changed_user().is_some();
         self.events.push(event);
     }
 
@@ -118,22 +118,22 @@ impl Block {
 
 /// An inverted index from audiences to events. It covers one or more complete blocks.
 #[derive(Debug)]
-struct Index {
+struct AudienceIndex {
     /// Position of the first indexed event.
     first: Position,
     /// Number of indexed events.
     len: usize,
     /// The audiences in sorted order, each with the end of its range in `offsets`.
-    concerns: Vec<(Concern, u32)>,
+    audiences: Vec<(Audience, u32)>,
     /// Event positions as offsets from `first`, grouped by audience and ascending within each group.
-    events: Vec<u16>,
+    offsets: Vec<u16>,
 }
 
-impl Index {
-    fn of(block: &Block) -> Self {
-        let mut entries = Vec::with_capacity(2 * BLOCK);
+impl AudienceIndex {
+    fn from_block(block: &Block) -> Self {
+        let mut entries = Vec::with_capacity(2 * EVENTS_PER_BLOCK);
         for (nth, event) in (0..).zip(&block.events) {
-            concerns(event, |concern| entries.push((concern, nth)));
+            for_each_audience(event, |concern| entries.push((concern, nth)));
         }
         // The sort is stable, so each audience's events stay in order. It needs few passes if the block has
         // few audiences.
@@ -146,37 +146,38 @@ impl Index {
 
     /// Returns an index that combines this index with `next`, which must cover the events that directly
     /// follow.
-    fn with(&self, next: &Self) -> Self {
+    fn merge(&self, next: &Self) -> Self {
         let shift = u16::try_from(self.len).expect("only small indexes are merged");
-        let mut index = Self::empty(self.first, self.len + next.len, self.events.len() + next.events.len());
+        let mut index = Self::empty(self.first, self.len + next.len, self.offsets.len() + next.offsets.len());
         let mut parts: Vec<_> = self.parts(0).chain(next.parts(shift)).collect();
         // Both halves are already sorted, so this only merges them.
         parts.sort_by_key(|(concern, ..)| *concern);
         for (concern, events, shift) in parts {
             index.add(concern, events.iter().map(|nth| nth + shift));
         }
-        index.concerns.shrink_to_fit();
+        index.audiences.shrink_to_fit();
         index
     }
 
     fn empty(first: Position, len: usize, entries: usize) -> Self {
-        Self { first, len, concerns: Vec::new(), events: Vec::with_capacity(entries) }
+        Self { first, len, audiences: Vec::new(), offsets: Vec::with_capacity(entries) }
     }
 
     /// Appends event offsets for an audience. Audiences must be added in ascending order.
-    fn add(&mut self, audience: Concern, events: impl IntoIterator<Item = u16>) {
-        self.events.extend(events);
-        self.concerns.pop_if(|(last, _)| *last == audience);
-        self.concerns.push((audience, u32::try_from(self.events.len()).expect("an event has few audiences")));
+    fn add(&mut self, audience: Audience, events: impl IntoIterator<Item = u16>) {
+        self.offsets.extend(events);
+        self.audiences.pop_if(|(last, _)| *last == audience);
+        self.audiences
+            .push((audience, u32::try_from(self.offsets.len()).expect("an event has few audiences")));
     }
 
-    fn parts(&self, shift: u16) -> impl Iterator<Item = (Concern, &[u16], u16)> {
-        (0..self.concerns.len()).map(move |at| (self.concerns[at].0, self.part(at), shift))
+    fn parts(&self, shift: u16) -> impl Iterator<Item = (Audience, &[u16], u16)> {
+        (0..self.audiences.len()).map(move |at| (self.audiences[at].0, self.part(at), shift))
     }
 
     fn part(&self, at: usize) -> &[u16] {
-        let start = at.checked_sub(1).map_or(0, |before| self.concerns[before].1);
-        &self.events[start as usize..self.concerns[at].1 as usize]
+        let start = at.checked_sub(1).map_or(0, |before| self.audiences[before].1);
+        &self.offsets[start as usize..self.audiences[at].1 as usize]
     }
 
     fn end(&self) -> Position {
@@ -188,42 +189,42 @@ impl Index {
     }
 
     /// Returns the offsets of the events after `position` that are relevant to `audience`.
-    fn find(&self, position: Position, audience: Concern) -> &[u16] {
-        let at = self.concerns.binary_search_by_key(&audience, |(other, _)| *other);
+    fn find(&self, position: Position, audience: Audience) -> &[u16] {
+        let at = self.audiences.binary_search_by_key(&audience, |(other, _)| *other);
         let events = at.map_or(&[][..], |at| self.part(at));
         &events[events.partition_point(|nth| self.position(*nth) <= position)..]
     }
 }
 
 /// Calls `call` for each audience that `event` is relevant to.
-fn concerns(event: &Event, mut call: impl FnMut(Concern)) {
+fn for_each_audience(event: &Event, mut call: impl FnMut(Audience)) {
     if let Some(actor) = event.actor {
-        call(Concern::User(actor));
+        call(Audience::User(actor));
     }
     match &event.kind {
         EventKind::Joined { channel, .. } | EventKind::Parted { channel, .. } => {
-            call(Concern::Members(*channel));
+            call(Audience::ChannelMembership(*channel));
         }
         EventKind::TopicChanged { channel, .. }
         | EventKind::ModeChanged { channel, .. }
         | EventKind::Message { target: Target::Channel { channel, .. }, .. } => {
-            call(Concern::Channel(*channel));
+            call(Audience::Channel(*channel));
         }
         EventKind::Kicked { channel, target, .. } | EventKind::Invited { channel, target, .. } => {
-            call(Concern::Channel(*channel));
-            call(Concern::User(*target));
+            call(Audience::Channel(*channel));
+            call(Audience::User(*target));
         }
-        EventKind::Message { target: Target::User { user }, .. } => call(Concern::User(*user)),
+        EventKind::Message { target: Target::User { user }, .. } => call(Audience::User(*user)),
         EventKind::Settings { topics, .. } => {
-            topics.iter().for_each(|(channel, _)| call(Concern::Channel(*channel)));
+            topics.iter().for_each(|(channel, _)| call(Audience::Channel(*channel)));
         }
         EventKind::Forgotten { user, channels } => {
-            call(Concern::User(*user));
-            channels.iter().for_each(|channel| call(Concern::Members(*channel)));
+            call(Audience::User(*user));
+            channels.iter().for_each(|channel| call(Audience::ChannelMembership(*channel)));
         }
-        EventKind::UserModesChanged { user, .. } => call(Concern::User(*user)),
-        EventKind::MessagesErased { .. } => call(Concern::Erasures),
-        kind if kind.changes_user().is_some() => call(Concern::Acquaintances),
+        EventKind::UserModesChanged { user, .. } => call(Audience::User(*user)),
+        EventKind::MessagesErased { .. } => call(Audience::Erasures),
+        kind if kind.changed_user().is_some() => call(Audience::ChannelPeers),
         _ => {}
     }
 }
@@ -234,9 +235,9 @@ pub struct ReplayBuffer {
     blocks: VecDeque<Arc<Block>>,
     /// Indexes that cover all blocks except the last. Indexes of equal size are merged, so that a lookup
     /// searches only a few.
-    indexes: VecDeque<Arc<Index>>,
+    indexes: VecDeque<Arc<AudienceIndex>>,
     /// Number of evicted events at the start of the first block.
-    skipped: usize,
+    evicted_slots: usize,
     len: usize,
     bytes: usize,
     /// Position of the oldest event, or of the next event if the buffer is empty.
@@ -245,28 +246,28 @@ pub struct ReplayBuffer {
 
 impl ReplayBuffer {
     pub(crate) fn starting_at(oldest: Position) -> Self {
-        Self { blocks: VecDeque::new(), indexes: VecDeque::new(), skipped: 0, len: 0, bytes: 0, oldest }
+        Self { blocks: VecDeque::new(), indexes: VecDeque::new(), evicted_slots: 0, len: 0, bytes: 0, oldest }
     }
 
     /// Rebuilds the buffer from a snapshot. `events` must cover the positions from `oldest` to `newest`
     /// without gaps.
-    pub(crate) fn refill(
+    pub(crate) fn restore(
         oldest: Position,
         events: Vec<Arc<Event>>,
         newest: Position,
     ) -> Result<Self, RestoreError> {
         if oldest == Position(0) {
-            return Err(RestoreError::Contradiction("the replay buffer starts before the first event"));
+            return Err(RestoreError::Inconsistent("the replay buffer starts before the first event"));
         }
         let mut replay_buffer = Self::starting_at(oldest);
         for event in events {
-            if event.position != replay_buffer.next() {
-                return Err(RestoreError::Contradiction("the replay buffer has a gap"));
+            if event.position != replay_buffer.next_position() {
+                return Err(RestoreError::Inconsistent("the replay buffer has a gap"));
             }
             replay_buffer.push(event);
         }
-        if replay_buffer.next().0.checked_sub(1) != Some(newest.0) {
-            return Err(RestoreError::Contradiction(
+        if replay_buffer.next_position().0.checked_sub(1) != Some(newest.0) {
+            return Err(RestoreError::Inconsistent(
                 "the replay buffer does not end at the snapshot's position",
             ));
         }
@@ -274,33 +275,33 @@ impl ReplayBuffer {
     }
 
     /// Returns the position that the next pushed event must have.
-    fn next(&self) -> Position {
+    fn next_position(&self) -> Position {
         Position(self.oldest.0.saturating_add(self.len as u64))
     }
 
     /// Appends an event. Its position must directly follow that of the previous event.
     pub(crate) fn push(&mut self, event: Arc<Event>) {
-        debug_assert_eq!(event.position, self.next(), "positions have no gaps");
-        self.bytes += weight(&event);
+        debug_assert_eq!(event.position, self.next_position(), "positions have no gaps");
+        self.bytes += estimated_size(&event);
         self.len += 1;
         match self.blocks.back_mut() {
-            Some(block) if block.events.len() < BLOCK => Arc::make_mut(block).push(event),
+            Some(block) if block.events.len() < EVENTS_PER_BLOCK => Arc::make_mut(block).push(event),
             last => {
                 let block = Block::after(last.as_deref().map(Arc::as_ref), event);
-                self.index_last();
+                self.index_last_block();
                 self.blocks.push_back(Arc::new(block));
             }
         }
     }
 
     /// Adds the last block, which must be full, to the indexes.
-    fn index_last(&mut self) {
+    fn index_last_block(&mut self) {
         let Some(block) = self.blocks.back() else { return };
-        let mut index = Index::of(block);
+        let mut index = AudienceIndex::from_block(block);
         while let Some(last) =
-            self.indexes.pop_back_if(|last| last.len == index.len && last.len < MAX_INDEXED)
+            self.indexes.pop_back_if(|last| last.len == index.len && last.len < MAX_EVENTS_PER_INDEX)
         {
-            index = last.with(&index);
+            index = last.merge(&index);
         }
         self.indexes.push_back(Arc::new(index));
     }
@@ -308,11 +309,11 @@ impl ReplayBuffer {
     /// Evicts and returns the oldest event if it has expired or the buffer exceeds a size limit. Call this
     /// repeatedly until it returns `None`.
     pub(crate) fn pop_expired(&mut self, limits: ReplayLimits) -> Option<Arc<Event>> {
-        let ReplayLimits { now_ms, window_ms, lead_ms, events } = limits;
+        let ReplayLimits { now_ms, window_ms, max_lead_ms: lead_ms, max_events: events } = limits;
         let time_ms = self.get(self.oldest)?.time_ms;
         // An event far in the future was timestamped by a wrong clock, and also counts as expired.
         let is_recent = time_ms.abs_diff(time_ms.clamp(now_ms, now_ms.saturating_add(lead_ms))) <= window_ms;
-        if is_recent && self.len <= events && self.bytes <= events * BYTES_PER_EVENT {
+        if is_recent && self.len <= events && self.bytes <= events * BYTE_BUDGET_PER_EVENT {
             return None;
         }
         self.pop_oldest()
@@ -320,13 +321,13 @@ impl ReplayBuffer {
 
     pub(crate) fn pop_oldest(&mut self) -> Option<Arc<Event>> {
         let event = Arc::clone(self.get(self.oldest)?);
-        self.bytes -= weight(&event);
+        self.bytes -= estimated_size(&event);
         self.len -= 1;
-        self.skipped += 1;
+        self.evicted_slots += 1;
         self.oldest = Position(event.position.0 + 1);
-        if self.skipped == self.blocks[0].events.len() {
+        if self.evicted_slots == self.blocks[0].events.len() {
             self.blocks.pop_front();
-            self.skipped = 0;
+            self.evicted_slots = 0;
             let oldest = self.oldest;
             self.indexes.pop_front_if(|index| index.end() <= oldest);
         }
@@ -348,9 +349,10 @@ impl ReplayBuffer {
             return;
         }
         let slot = self.slot_after(position) - 1;
-        let event = &mut Arc::make_mut(&mut self.blocks[slot / BLOCK]).events[slot % BLOCK];
+        let event =
+            &mut Arc::make_mut(&mut self.blocks[slot / EVENTS_PER_BLOCK]).events[slot % EVENTS_PER_BLOCK];
         let blank = Event { actor: None, kind: EventKind::Erased, ..**event };
-        self.bytes = self.bytes - weight(event) + weight(&blank);
+        self.bytes = self.bytes - estimated_size(event) + estimated_size(&blank);
         *event = Arc::new(blank);
     }
 
@@ -365,7 +367,7 @@ impl ReplayBuffer {
 
     /// Returns the estimated total size of the buffered events, in bytes. The estimate exceeds their encoded
     /// size.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn estimated_bytes(&self) -> usize {
         self.bytes
     }
 
@@ -378,8 +380,8 @@ impl ReplayBuffer {
         if offset >= self.len {
             return None;
         }
-        let slot = self.skipped + offset;
-        self.blocks.get(slot / BLOCK)?.events.get(slot % BLOCK)
+        let slot = self.evicted_slots + offset;
+        self.blocks.get(slot / EVENTS_PER_BLOCK)?.events.get(slot % EVENTS_PER_BLOCK)
     }
 
     /// Returns the highest position of the directory shard that any event up to `position` depends on.
@@ -389,28 +391,31 @@ impl ReplayBuffer {
     pub fn directory_position(&self, position: Position) -> Option<Position> {
         self.get(position)?;
         let slot = self.slot_after(position) - 1;
-        Some(self.blocks[slot / BLOCK].directory_positions[slot % BLOCK])
+        Some(self.blocks[slot / EVENTS_PER_BLOCK].directory_positions[slot % EVENTS_PER_BLOCK])
     }
 
     /// Returns the buffered events after `position`, oldest first.
     pub fn after(&self, position: Position) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
-        (self.slot_after(position)..self.skipped + self.len)
-            .map(|slot| &self.blocks[slot / BLOCK].events[slot % BLOCK])
+        (self.slot_after(position)..self.evicted_slots + self.len)
+            .map(|slot| &self.blocks[slot / EVENTS_PER_BLOCK].events[slot % EVENTS_PER_BLOCK])
     }
 
     fn slot_after(&self, position: Position) -> usize {
         let offset = (position.0 + 1).saturating_sub(self.oldest.0);
-        self.skipped + usize::try_from(offset).unwrap_or(usize::MAX).min(self.len)
+        self.evicted_slots + usize::try_from(offset).unwrap_or(usize::MAX).min(self.len)
     }
 
     /// Returns whether a user quit or changed visibly (nick, away status, real name, account) after position
     /// `after`, up to and including `up_to`.
-    pub fn has_change(&self, after: Position, up_to: Position) -> bool {
+    pub fn has_user_change(&self, after: Position, up_to: Position) -> bool {
         let (mut slot, end) = (self.slot_after(after), self.slot_after(up_to));
         while slot < end {
-            let (block, next) = (&self.blocks[slot / BLOCK], end.min((slot / BLOCK + 1) * BLOCK));
-            let mut events = block.events[slot % BLOCK..].iter().take(next - slot);
-            if block.has_changes && events.any(|event| event.kind.changes_user().is_some()) {
+            let (block, next) = (
+                &self.blocks[slot / EVENTS_PER_BLOCK],
+                end.min((slot / EVENTS_PER_BLOCK + 1) * EVENTS_PER_BLOCK),
+            );
+            let mut events = block.events[slot % EVENTS_PER_BLOCK..].iter().take(next - slot);
+            if block.has_user_changes && events.any(|event| event.kind.changed_user().is_some()) {
                 return true;
             }
             slot = next;
@@ -420,7 +425,7 @@ impl ReplayBuffer {
 
     /// Returns the events after `position` that are relevant to any of `audiences`, oldest first. Uses the
     /// indexes to avoid a full scan.
-    pub fn concerning(&self, position: Position, audiences: &BTreeSet<Concern>) -> Vec<Found<'_>> {
+    pub fn events_for(&self, position: Position, audiences: &BTreeSet<Audience>) -> Vec<FoundEvent<'_>> {
         let mut positions = BTreeSet::new();
         for index in self.indexes_after(position) {
             let found = audiences.iter().flat_map(|concern| index.find(position, *concern));
@@ -428,7 +433,7 @@ impl ReplayBuffer {
         }
         // The last block has no index.
         for event in self.blocks.back().into_iter().flat_map(|block| &block.events) {
-            concerns(event, |concern| {
+            for_each_audience(event, |concern| {
                 if audiences.contains(&concern) {
                     positions.insert(event.position);
                 }
@@ -437,10 +442,10 @@ impl ReplayBuffer {
         let first = self.oldest.max(Position(position.0 + 1));
         let found = positions.range(first..).map(|position| {
             let slot = self.slot_after(*position) - 1;
-            let block = &self.blocks[slot / BLOCK];
-            Found {
-                event: &block.events[slot % BLOCK],
-                directory_position: block.directory_positions[slot % BLOCK],
+            let block = &self.blocks[slot / EVENTS_PER_BLOCK];
+            FoundEvent {
+                event: &block.events[slot % EVENTS_PER_BLOCK],
+                directory_position: block.directory_positions[slot % EVENTS_PER_BLOCK],
             }
         });
         found.collect()
@@ -449,14 +454,14 @@ impl ReplayBuffer {
     /// Returns whether more than `limit` events after `position` are relevant to `audience`.
     ///
     /// Only the indexes are consulted, so up to [`EVENTS_PER_BLOCK`] of the latest events are not counted.
-    pub fn has_more_than(&self, limit: usize, position: Position, audience: Concern) -> bool {
+    pub fn has_more_events_than(&self, limit: usize, position: Position, audience: Audience) -> bool {
         let position = position.max(Position(self.oldest.0.saturating_sub(1)));
         let found = self.indexes_after(position).map(|index| index.find(position, audience).len());
         found.sum::<usize>() > limit
     }
 
     /// Returns the indexes that cover events after `position`, latest first.
-    fn indexes_after(&self, position: Position) -> impl Iterator<Item = &Arc<Index>> {
+    fn indexes_after(&self, position: Position) -> impl Iterator<Item = &Arc<AudienceIndex>> {
         self.indexes.iter().rev().take_while(move |index| index.end().0 > position.0 + 1)
     }
 
@@ -473,7 +478,7 @@ impl ReplayBuffer {
 /// Returns the estimated size of an event in bytes: its text plus a fixed overhead.
 ///
 /// The estimate decides which events are evicted, so it must be the same on all replicas.
-pub(crate) fn weight(event: &Event) -> usize {
+pub(crate) fn estimated_size(event: &Event) -> usize {
     const OVERHEAD_BYTES: usize = 160;
     OVERHEAD_BYTES
         + match &event.kind {
@@ -505,7 +510,7 @@ mod tests {
     use super::*;
 
     fn channel(n: u64) -> ChannelId {
-        ChannelId { shard: ShardId(1), created: Position(n), nth: 0 }
+        ChannelId { shard: ShardId(1), created: Position(n), ordinal: 0 }
     }
 
     /// Returns a pseudo-random event at position `n`, involving one of seven users and five channels.
@@ -551,7 +556,7 @@ mod tests {
         for after in [0, 9, 10, 255, 256, 1_024, 1_199, 1_200, 1_500] {
             for up_to in [0, 9, 10, 256, 257, 1_199, 1_200, 1_280, 1_500, 2_000] {
                 let expected = [10, 1_200].iter().any(|change| (after + 1..=up_to).contains(change));
-                let found = replay_buffer.has_change(Position(after), Position(up_to));
+                let found = replay_buffer.has_user_change(Position(after), Position(up_to));
                 assert_eq!(found, expected, "after {after}, up to {up_to}");
             }
         }
@@ -562,15 +567,16 @@ mod tests {
         const EVENTS: u64 = 40_000;
         let mut replay_buffer = ReplayBuffer::starting_at(Position(1));
         (1..=EVENTS).for_each(|n| replay_buffer.push(event(n)));
-        let limits = ReplayLimits { now_ms: 400, window_ms: 100, lead_ms: 0, events: MAX_REPLAY_EVENTS };
+        let limits =
+            ReplayLimits { now_ms: 400, window_ms: 100, max_lead_ms: 0, max_events: MAX_REPLAY_EVENTS };
         while replay_buffer.pop_expired(limits).is_some() {}
         assert_eq!(replay_buffer.oldest(), Position(300));
         assert!(replay_buffer.indexes.len() < 10, "{} indexes", replay_buffer.indexes.len());
         let concerned = [
-            Concern::User(UserId(3)),
-            Concern::Members(channel(4)),
-            Concern::Channel(channel(2)),
-            Concern::Acquaintances,
+            Audience::User(UserId(3)),
+            Audience::ChannelMembership(channel(4)),
+            Audience::Channel(channel(2)),
+            Audience::ChannelPeers,
         ];
         for count in 0..=concerned.len() {
             let concerned = BTreeSet::from_iter(concerned[..count].iter().copied());
@@ -580,18 +586,22 @@ mod tests {
                 for event in (1..=EVENTS).map(event) {
                     reached = reached.max(event.directory_position);
                     let mut is_found = false;
-                    concerns(&event, |concern| is_found |= concerned.contains(&concern));
+                    for_each_audience(&event, |concern| is_found |= concerned.contains(&concern));
                     is_found &= event.position >= replay_buffer.oldest() && event.position.0 > position;
                     expected.extend(is_found.then_some((event.position, reached)));
                 }
-                let found = replay_buffer.concerning(Position(position), &concerned);
+                let found = replay_buffer.events_for(Position(position), &concerned);
                 let found: Vec<_> =
                     found.iter().map(|found| (found.event.position, found.directory_position)).collect();
                 assert_eq!(found, expected, "{concerned:?} after {position}");
                 if let [concern] = Vec::from_iter(concerned.iter().copied())[..] {
-                    let is_more = |limit| replay_buffer.has_more_than(limit, Position(position), concern);
+                    let is_more =
+                        |limit| replay_buffer.has_more_events_than(limit, Position(position), concern);
                     assert!(!is_more(found.len()), "{position}");
-                    assert!(found.len() <= BLOCK || is_more(found.len() - BLOCK), "{position}");
+                    assert!(
+                        found.len() <= EVENTS_PER_BLOCK || is_more(found.len() - EVENTS_PER_BLOCK),
+                        "{position}"
+                    );
                 }
                 assert_eq!(expected.is_empty(), count == 0 || position >= EVENTS);
             }

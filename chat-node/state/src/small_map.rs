@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_has_the_bytes_of_the_standard_collections() {
+    fn encodes_like_the_standard_collections() {
         let (mut small, mut keys, mut map) = (SmallMap::default(), SmallMap::default(), BTreeMap::new());
         for (key, value) in [(300_u32, 'a'), (7, 'b'), (300, 'c'), (9, 'd'), (1, 'e')] {
             small.insert(key, value);

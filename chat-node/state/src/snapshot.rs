@@ -13,7 +13,7 @@ const VERSION: u8 = 3;
 /// The kind of data in a snapshot, stored in its second byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Content {
+pub(crate) enum ContentType {
     Directory = 1,
     Channels = 2,
     History = 3,
@@ -39,12 +39,12 @@ pub enum RestoreError {
     )]
     MissingMessage { shard: ShardId, position: Position },
     #[error("the snapshot is inconsistent ({0}): remove it and let the node get the state from another node")]
-    Contradiction(&'static str),
+    Inconsistent(&'static str),
 }
 
 /// Encodes `value` with a snapshot header. Preallocates `expected_bytes` to avoid reallocating a large
 /// buffer.
-pub(crate) fn encode(content: Content, value: &impl Serialize, expected_bytes: usize) -> Vec<u8> {
+pub(crate) fn encode(content: ContentType, value: &impl Serialize, expected_bytes: usize) -> Vec<u8> {
     let mut start = Vec::with_capacity(expected_bytes);
     start.extend([VERSION, content as u8]);
     postcard::to_extend(value, start).expect("writing to memory does not fail")
@@ -53,7 +53,7 @@ pub(crate) fn encode(content: Content, value: &impl Serialize, expected_bytes: u
 /// Appends state that a later feature level introduced to an encoded snapshot.
 ///
 /// This needs no new format version, because binaries that do not support the level never read the snapshot.
-pub(crate) fn encode_added(bytes: &mut Vec<u8>, value: &impl Serialize) {
+pub(crate) fn encode_extension(bytes: &mut Vec<u8>, value: &impl Serialize) {
     *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("writing to memory does not fail");
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn encode_added(bytes: &mut Vec<u8>, value: &impl Serialize) {
 ///
 /// Returns the default value if `is_present` is false, which means that the snapshot's feature level predates
 /// the value.
-pub(crate) fn take_added<T: DeserializeOwned + Default>(
+pub(crate) fn decode_extension<T: DeserializeOwned + Default>(
     is_present: bool,
     remaining: &mut &[u8],
 ) -> Result<T, RestoreError> {
@@ -76,29 +76,29 @@ pub(crate) fn take_added<T: DeserializeOwned + Default>(
 /// Decodes a snapshot that starts with a shard's [`CommonState`]. Also returns the trailing bytes that
 /// [`encode_extension`] appended.
 pub(crate) fn decode_state<T: DeserializeOwned>(
-    wanted: Content,
+    wanted: ContentType,
     bytes: &[u8],
 ) -> Result<(T, &[u8]), RestoreError> {
     // Check the feature level first: the rest may contain data that this binary cannot decode.
     let (common, _): (CommonState, _) =
-        postcard::take_from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)?;
+        postcard::take_from_bytes(strip_header(wanted, bytes)?).map_err(RestoreError::Unreadable)?;
     if common.level > FeatureLevel::SUPPORTED {
         return Err(RestoreError::Level { found: common.level.0 });
     }
     if common.lineages.is_empty() {
-        return Err(RestoreError::Contradiction("it has no lineage"));
+        return Err(RestoreError::Inconsistent("it has no lineage"));
     }
     if common.index.0.max(common.position.0) > MAX_COUNTER {
-        return Err(RestoreError::Contradiction("its index or position is out of range"));
+        return Err(RestoreError::Inconsistent("its index or position is out of range"));
     }
-    postcard::take_from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)
+    postcard::take_from_bytes(strip_header(wanted, bytes)?).map_err(RestoreError::Unreadable)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(wanted: Content, bytes: &[u8]) -> Result<T, RestoreError> {
-    postcard::from_bytes(content(wanted, bytes)?).map_err(RestoreError::Unreadable)
+pub(crate) fn decode<T: DeserializeOwned>(wanted: ContentType, bytes: &[u8]) -> Result<T, RestoreError> {
+    postcard::from_bytes(strip_header(wanted, bytes)?).map_err(RestoreError::Unreadable)
 }
 
-fn content(wanted: Content, bytes: &[u8]) -> Result<&[u8], RestoreError> {
+fn strip_header(wanted: ContentType, bytes: &[u8]) -> Result<&[u8], RestoreError> {
     match bytes {
         [] | [_] => Err(RestoreError::Empty),
         [VERSION, found, rest @ ..] if *found == wanted as u8 => Ok(rest),
@@ -113,11 +113,11 @@ mod tests {
     use crate::ids::Lineage;
 
     #[test]
-    fn a_snapshot_of_a_newer_level_is_not_called_damaged() {
+    fn a_snapshot_of_a_newer_level_is_not_reported_as_corrupt() {
         let mut common = CommonState::new(ShardId(1), Lineage(0));
         common.level = FeatureLevel(u16::MAX);
-        let bytes = encode(Content::Channels, &(common, "data of an unknown level"), 0);
-        let restored = decode_state::<(CommonState, [u64; 32])>(Content::Channels, &bytes);
+        let bytes = encode(ContentType::Channels, &(common, "data of an unknown level"), 0);
+        let restored = decode_state::<(CommonState, [u64; 32])>(ContentType::Channels, &bytes);
         assert_eq!(restored.err(), Some(RestoreError::Level { found: u16::MAX }));
     }
 }

@@ -5,25 +5,25 @@ use std::sync::Arc;
 use chat_state::{
     channels::history::{self, ConversationKey},
     command::{
-        AccountId, AttachSession, Attestation, AttestedPerson, Attribution, ChannelCommand, ChannelFlag,
-        Command, CommonCommand, Credentials, DirectoryCommand, EndedAccount, Entrant, Fact, Fingerprint,
-        FloodLimit, HostKey, Identity, IdentityHash, Invitee, ListKind, MemberPrefix, Message, MessageKind,
-        ModeChange, NameSource, NamedAccount, OpenSession, PasswordKeys, Period, Preference, Proof,
-        ProviderCommand, SignedIn, Target, TokenHash, UserModes,
+        AccountId, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag,
+        Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, Fact, Fingerprint, FloodLimit,
+        HostKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, Message, MessageKind,
+        ModeChange, NameSource, NamedAccount, OpenSession, PasswordKeys, Period, Preference, ProviderCommand,
+        SignInProof, SignedIn, Target, TokenHash, UserModes,
     },
-    deletions::{Deletion, GracePeriod, Subject},
-    entry::{Entry, Origin, Proposal, Stamp},
+    deletions::{Deletion, DeletionTarget, GracePeriod},
+    entry::{Entry, Origin, ProducerStamp, Proposal},
     ids::{
         AccountNumber, ChannelId, FeatureLevel, Generation, Incarnation, Index, Lineage, MemberId, PersonId,
         Position, SessionId, ShardId, UserId,
     },
     replay_buffer::ReplayBudget,
-    settings::{Bounds, DeclaredChannel, Limits, Settings},
+    settings::{DeclaredChannel, Limits, ResourceBounds, Settings},
 };
 
-use crate::list::List;
+use crate::list::SampleList;
 
-pub(crate) const CHANNEL: ChannelId = ChannelId { shard: ShardId(1), created: Position(2), nth: 3 };
+pub(crate) const CHANNEL: ChannelId = ChannelId { shard: ShardId(1), created: Position(2), ordinal: 3 };
 
 pub(crate) const ACCOUNT: AccountNumber = AccountNumber(6);
 
@@ -44,12 +44,16 @@ pub(crate) fn message() -> Arc<Message> {
 }
 
 fn redaction() -> ChannelCommand {
-    let stamp =
-        history::Stamp { at: Position(1), number: 2, time_ms: 3, author: Some(PersonId::Account(ACCOUNT)) };
+    let stamp = history::MessageStamp {
+        at: Position(1),
+        number: 2,
+        time_ms: 3,
+        author: Some(PersonId::Account(ACCOUNT)),
+    };
     ChannelCommand::Redact {
         original: Box::new((ConversationKey::Channel(CHANNEL), stamp)),
         is_own: true,
-        target: Target::Channel { channel: CHANNEL, at_least: None },
+        target: Target::Channel { channel: CHANNEL, min_rank: None },
         message: message(),
     }
 }
@@ -61,12 +65,7 @@ pub(crate) fn mode_changes() -> Vec<ModeChange> {
         ModeChange::Key { key: Some("sesame".into()) },
         ModeChange::Limit { limit: Some(25) },
         ModeChange::List { list: ListKind::Exception, mask: "*!*@host".into(), set: true },
-        ModeChange::Member {
-            prefix: MemberPrefix::Operator,
-            user: UserId(5),
-            nick: "bob".into(),
-            set: false,
-        },
+        ModeChange::Member { prefix: MemberRank::Operator, user: UserId(5), nick: "bob".into(), set: false },
     ]
 }
 
@@ -88,7 +87,7 @@ fn settings() -> Settings {
             key_length: 11,
             list_entries: 12,
         },
-        bounds: Bounds {
+        bounds: ResourceBounds {
             detached_per_address: 13,
             detached_sessions: 14,
             history_bytes: 15,
@@ -101,7 +100,7 @@ fn account(name: &str) -> AccountId {
     AccountId { name: name.into(), registered_at_ms: 5 }
 }
 
-fn common() -> Vec<CommonCommand> {
+fn common_commands() -> Vec<CommonCommand> {
     vec![
         CommonCommand::Settings(Arc::new(settings())),
         CommonCommand::RaiseLevel(FeatureLevel(2)),
@@ -109,16 +108,16 @@ fn common() -> Vec<CommonCommand> {
         CommonCommand::BeginLineage(Lineage(4)),
         CommonCommand::SetGracePeriod(GracePeriod { revision: 1, period_ms: 2 }),
         CommonCommand::Delete(Deletion {
-            subject: Subject::Channel(CHANNEL),
+            subject: DeletionTarget::Channel(CHANNEL),
             since_ms: 3,
             is_confirmed: true,
         }),
-        CommonCommand::Sweep,
+        CommonCommand::ForceSnapshot,
         CommonCommand::SetReplayBudget(ReplayBudget(5)),
     ]
 }
 
-fn directory() -> Vec<DirectoryCommand> {
+fn directory_commands() -> Vec<DirectoryCommand> {
     let (session, generation) = (SessionId(1), Generation(2));
     let open = OpenSession {
         request: 1,
@@ -130,8 +129,12 @@ fn directory() -> Vec<DirectoryCommand> {
         token: Some(TokenHash([7; 32])),
         shards: 4,
     };
-    let attach =
-        AttachSession { request: 1, shown: TokenHash([8; 32]), token: TokenHash([9; 32]), secure: true };
+    let attach = AttachSession {
+        request: 1,
+        presented_token: TokenHash([8; 32]),
+        new_token: TokenHash([9; 32]),
+        secure: true,
+    };
     vec![
         DirectoryCommand::RegisterNode { member: MemberId(1), nonce: 2, level: FeatureLevel(3) },
         DirectoryCommand::Open(Box::new(open.clone())),
@@ -142,21 +145,21 @@ fn directory() -> Vec<DirectoryCommand> {
             set: UserModes { invisible: true, bot: false },
             clear: UserModes { invisible: false, bot: true },
         },
-        DirectoryCommand::Reach { shards: vec![ShardId(1), ShardId(2)] },
+        DirectoryCommand::AllowShards { shards: vec![ShardId(1), ShardId(2)] },
         DirectoryCommand::Detach { session, generation, reason: "gone".into() },
         DirectoryCommand::Attach(Box::new(attach)),
         DirectoryCommand::ConfirmToken { session, generation },
         DirectoryCommand::Close { session, generation, reason: "gone".into() },
         DirectoryCommand::Expire { session, generation },
         DirectoryCommand::ReleaseNick { user: UserId(1), forgotten: vec![(ShardId(2), Position(3))] },
-        DirectoryCommand::SetTolerance { revision: 1, node_failures: 2 },
-        DirectoryCommand::SendAway { session, generation, reason: "moved".into() },
+        DirectoryCommand::SetFaultTolerance { revision: 1, node_failures: 2 },
+        DirectoryCommand::DetachForRelocation { session, generation, reason: "moved".into() },
         DirectoryCommand::RegisterAccount { password: password() },
         DirectoryCommand::SignIn(SignedIn {
             account: "ann".into(),
-            proof: Proof::Identity(IdentityHash([7; 32])),
+            proof: SignInProof::Identity(IdentityHash([7; 32])),
         }),
-        DirectoryCommand::OpenAs {
+        DirectoryCommand::OpenWithIdentity {
             signed_in: Some(signed_in()),
             host_key: Some(HostKey([5; 32])),
             open: Box::new(open.clone()),
@@ -170,7 +173,7 @@ fn directory() -> Vec<DirectoryCommand> {
                 certificates: [Fingerprint([6; 32])].into(),
             }),
         },
-        DirectoryCommand::ServerOperator { is_operator: true },
+        DirectoryCommand::SetServerOperator { is_operator: true },
         DirectoryCommand::Kill { user: UserId(1), reason: "spam".into() },
         DirectoryCommand::BanFromServer {
             mask: "*!*@192.0.2.0/24".into(),
@@ -179,48 +182,52 @@ fn directory() -> Vec<DirectoryCommand> {
         },
         DirectoryCommand::UnbanFromServer { mask: "*!*@192.0.2.0/24".into() },
         DirectoryCommand::SetAlwaysOn { is_on: true },
-        DirectoryCommand::EndAbsence { user: UserId(1) },
+        DirectoryCommand::CloseAbsentUser { user: UserId(1) },
         DirectoryCommand::ModerateAccount { account: "ann".into(), password: None },
         DirectoryCommand::MarkRead { target: "#lounge".into(), at_ms: 1 },
         DirectoryCommand::Announce { text: "restart at noon".into() },
-        DirectoryCommand::Erased { users: [UserId(1)].into() },
+        DirectoryCommand::ConfirmErasure { users: [UserId(1)].into() },
         DirectoryCommand::SetCertificate { certificate: Fingerprint([6; 32]), signs_in: true },
-        DirectoryCommand::RememberDevice { signed_in: signed_in(), token: TokenHash([7; 32]), most: 20 },
+        DirectoryCommand::RememberDevice {
+            signed_in: signed_in(),
+            token: TokenHash([7; 32]),
+            max_devices: 20,
+        },
         DirectoryCommand::ForgetDevice { account: "ann".into(), token: TokenHash([7; 32]) },
         DirectoryCommand::SignOutEverywhere,
         DirectoryCommand::OpenMailbox { account: "ann".into(), shards: 8 },
         DirectoryCommand::RegisterBeforeOpen { request: 1, account: "ann".into(), password: password() },
-        DirectoryCommand::Provider(ProviderCommand::EndServerOperator { user: UserId(1) }),
+        DirectoryCommand::Provider(ProviderCommand::RevokeServerOperator { user: UserId(1) }),
         DirectoryCommand::ForgetAccount { account: ACCOUNT },
         DirectoryCommand::AnnounceAway { user: UserId(1) },
         DirectoryCommand::SetPreference { preference: Preference::AccountsOnly, is_set: true },
     ]
 }
 
-fn add_provider(list: &mut List) {
+fn add_identity_provider_samples(list: &mut SampleList) {
     let identity = IdentityHash([7; 32]);
     let attestation = Attestation { facts: [Fact([8; 32])].into(), issued_at_s: 9 };
     let commands = vec![
         ProviderCommand::Attest { identity, attestation: attestation.clone() },
-        ProviderCommand::ServerOperator { account: "ann".into() },
-        ProviderCommand::EndServerOperator { user: UserId(1) },
+        ProviderCommand::GrantServerOperator { account: "ann".into() },
+        ProviderCommand::RevokeServerOperator { user: UserId(1) },
     ];
-    list.variants("provider-command", commands);
-    list.variants("name-source", vec![NameSource::Username, NameSource::Address, NameSource::Link]);
+    list.add_variants("provider-command", commands);
+    list.add_variants("name-source", vec![NameSource::Username, NameSource::EmailAddress, NameSource::Link]);
     let aliases = vec![IdentityHash([6; 32])];
-    let person = AttestedPerson { identity, aliases, name_source: NameSource::Address, attestation };
-    list.value("attested-proof", &Proof::Attested(Box::new(person)));
+    let person = AttestedUser { identity, aliases, name_source: NameSource::EmailAddress, attestation };
+    list.add_value("attested-proof", &SignInProof::Attested(Box::new(person)));
 }
 
 fn signed_in() -> SignedIn {
-    SignedIn { account: "ann".into(), proof: Proof::PasswordSetAt(Position(3)) }
+    SignedIn { account: "ann".into(), proof: SignInProof::PasswordSetAt(Position(3)) }
 }
 
 fn password() -> PasswordKeys {
     PasswordKeys { salt: [1; 16], iterations: 2, stored_key: [3; 32], server_key: [4; 32] }
 }
 
-fn channels() -> Vec<ChannelCommand> {
+fn channel_commands() -> Vec<ChannelCommand> {
     let (channel, prefix) = (CHANNEL, Arc::<str>::from("ann!~a@host"));
     let (target, target_nick) = (UserId(5), "bob".to_owned());
     vec![
@@ -232,7 +239,7 @@ fn channels() -> Vec<ChannelCommand> {
         },
         ChannelCommand::Part { channel, reason: Some("so long".into()), prefix: Arc::clone(&prefix) },
         ChannelCommand::Message {
-            target: Target::Channel { channel, at_least: Some(MemberPrefix::Operator) },
+            target: Target::Channel { channel, min_rank: Some(MemberRank::Operator) },
             message: message(),
         },
         ChannelCommand::Topic { channel, topic: "Everything".into(), prefix: Arc::clone(&prefix) },
@@ -245,8 +252,8 @@ fn channels() -> Vec<ChannelCommand> {
         },
         ChannelCommand::Mode { channel, changes: mode_changes(), prefix: Arc::clone(&prefix) },
         ChannelCommand::Invite { channel, target, target_nick, prefix: Arc::clone(&prefix) },
-        ChannelCommand::Forget { user: UserId(1), closing: Position(2), prefix, reason: "gone".into() },
-        ChannelCommand::Copy {
+        ChannelCommand::ForgetUser { user: UserId(1), closing: Position(2), prefix, reason: "gone".into() },
+        ChannelCommand::CopyDirectMessage {
             source: ShardId(1),
             lineage: Lineage(2),
             position: Position(3),
@@ -260,11 +267,11 @@ fn channels() -> Vec<ChannelCommand> {
             topic: "Everything".into(),
             prefix: "ann!~a@host".into(),
         })),
-        ChannelCommand::Grant {
+        ChannelCommand::GrantRank {
             channel,
             user: target,
             nick: "bob".into(),
-            rank: MemberPrefix::Voice,
+            rank: MemberRank::Voice,
             by: "irc.example".into(),
         },
         ChannelCommand::SetModes {
@@ -279,18 +286,18 @@ fn channels() -> Vec<ChannelCommand> {
             channel,
             by: account("ann"),
             account: account("bob"),
-            rank: Some(MemberPrefix::Voice),
+            rank: Some(MemberRank::Voice),
         },
         ChannelCommand::Unregister { channel, by: account("ann") },
-        ChannelCommand::Abandon { channel },
-        ChannelCommand::ForgetSignedIn {
+        ChannelCommand::UnregisterOrphaned { channel },
+        ChannelCommand::ForgetSignedInUser {
             user: UserId(1),
             closing: Position(2),
             prefix: "ann!~a@host".into(),
             reason: "gone".into(),
         },
         ChannelCommand::Erase { users: [UserId(1)].into() },
-        ChannelCommand::JoinAs {
+        ChannelCommand::JoinWithIdentity {
             identity: Identity { address: Some("192.0.2.7".into()), account: Some("ann".into()) },
             join: Box::new(ChannelCommand::Join {
                 name: "#lounge".into(),
@@ -299,7 +306,7 @@ fn channels() -> Vec<ChannelCommand> {
                 real_name: "Ann".into(),
             }),
         },
-        ChannelCommand::LendRank {
+        ChannelCommand::SetProviderRank {
             channel,
             user: UserId(5),
             nick: "bob".into(),
@@ -308,36 +315,36 @@ fn channels() -> Vec<ChannelCommand> {
         },
         ChannelCommand::ShedHistory { through: Position(1), until_ms: 2 },
         ChannelCommand::JoinAsAccount {
-            entrant: Entrant {
+            entrant: JoiningAccount {
                 account: ACCOUNT,
-                rank: Some(MemberPrefix::Voice),
-                inherited: Some(Period { from_ms: 7, until_ms: 8 }),
+                rank: Some(MemberRank::Voice),
+                previous_owner_period: Some(Period { from_ms: 7, until_ms: 8 }),
             },
-            join: Box::new(ChannelCommand::Abandon { channel }),
+            join: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
         },
-        ChannelCommand::InviteAs {
+        ChannelCommand::InviteWithIdentity {
             invitee: Invitee { prefix: "ann!~a@host".into(), account: Some(named_account()) },
-            invite: Box::new(ChannelCommand::Abandon { channel }),
+            invite: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
         },
-        ChannelCommand::Introduce { user: UserId(1), account: ACCOUNT },
-        ChannelCommand::Dismiss { channel, account: ACCOUNT },
-        ChannelCommand::ForgetAs {
+        ChannelCommand::LinkAccount { user: UserId(1), account: ACCOUNT },
+        ChannelCommand::KickAccount { channel, account: ACCOUNT },
+        ChannelCommand::ForgetUserOfAccount {
             account: ACCOUNT,
             user: UserId(1),
             closing: Position(2),
             prefix: "ann!~a@host".into(),
             reason: "gone".into(),
         },
-        ChannelCommand::EndAccount {
+        ChannelCommand::RemoveAccount {
             account: ACCOUNT,
-            ended: EndedAccount {
+            ended: DeletedAccount {
                 name: "ann".into(),
-                had_name: Period { from_ms: 7, until_ms: 8 },
+                name_period: Period { from_ms: 7, until_ms: 8 },
                 nicks: vec!["annie".into()],
-                erased: Some([UserId(1)].into()),
+                users_to_erase: Some([UserId(1)].into()),
             },
         },
-        ChannelCommand::Unlist { account: ACCOUNT, name: "#lounge".into() },
+        ChannelCommand::PartAccount { account: ACCOUNT, name: "#lounge".into() },
         redaction(),
     ]
 }
@@ -356,7 +363,7 @@ fn entry() -> Entry {
     .into_iter()
     .zip(5..)
     .map(|(command, sequence)| Proposal {
-        producer: Stamp { incarnation: Incarnation(9), sequence },
+        producer: ProducerStamp { incarnation: Incarnation(9), sequence },
         origin: Some(origin),
         directory_position: Position(8),
         command,
@@ -364,66 +371,73 @@ fn entry() -> Entry {
     Entry { index: Index(10), time_ms: 11, proposals: proposals.collect() }
 }
 
-pub(crate) fn add(list: &mut List) {
+pub(crate) fn add_samples(list: &mut SampleList) {
     let entry = entry();
     let mut bytes = Vec::new();
     entry.encode(&mut bytes);
     assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&entry));
-    list.bytes("entry", &bytes, &entry);
+    list.add_bytes("entry", &bytes, &entry);
     let bytes = Entry::encode_proposals(&entry.proposals);
     assert_eq!(Entry::decode_proposals(entry.index, entry.time_ms, &bytes).as_ref(), Ok(&entry));
-    list.bytes("proposals", &bytes, &entry.proposals);
+    list.add_bytes("proposals", &bytes, &entry.proposals);
 
     let attribution = Attribution {
         author: Some(named_account()),
         is_bot: true,
         recipient: Some(AccountNumber(7)),
-        follows_ms: 8,
+        previous_message_ms: 8,
     };
-    list.value(
+    list.add_value(
         "attributed-message",
         &Message { attribution: Some(attribution), ..Message::clone(&message()) },
     );
-    list.variants("person", vec![PersonId::Guest(UserId(1)), PersonId::Account(ACCOUNT)]);
-    list.variants(
+    list.add_variants("person", vec![PersonId::Guest(UserId(1)), PersonId::Account(ACCOUNT)]);
+    list.add_variants(
         "deletion-subject",
-        vec![Subject::Account("ann".into()), Subject::Channel(CHANNEL), Subject::History],
-    );
-    list.variants(
-        "command",
         vec![
-            Command::Common(common().remove(1)),
-            Command::Directory(directory().remove(2)),
-            Command::Channel(channels().remove(1)),
+            DeletionTarget::Account("ann".into()),
+            DeletionTarget::Channel(CHANNEL),
+            DeletionTarget::History,
         ],
     );
-    list.variants("common-command", common());
-    list.variants("directory-command", directory());
-    list.variants("channel-command", channels());
-    add_provider(list);
-    list.variants(
-        "target",
-        vec![Target::Channel { channel: CHANNEL, at_least: None }, Target::User { user: UserId(5) }],
+    list.add_variants(
+        "command",
+        vec![
+            Command::Common(common_commands().remove(1)),
+            Command::Directory(directory_commands().remove(2)),
+            Command::Channel(channel_commands().remove(1)),
+        ],
     );
-    list.variants(
+    list.add_variants("common-command", common_commands());
+    list.add_variants("directory-command", directory_commands());
+    list.add_variants("channel-command", channel_commands());
+    add_identity_provider_samples(list);
+    list.add_variants(
+        "target",
+        vec![Target::Channel { channel: CHANNEL, min_rank: None }, Target::User { user: UserId(5) }],
+    );
+    list.add_variants(
         "message-kind",
         vec![MessageKind::Privmsg, MessageKind::Notice, MessageKind::Tagmsg, MessageKind::Redact],
     );
     let (silence, mute) = (Preference::Silence("~a:bob".into()), Preference::Mute("#lounge".into()));
-    list.variants("preference", vec![Preference::AccountsOnly, Preference::Accept(UserId(5)), silence, mute]);
-    list.variants(
+    list.add_variants(
+        "preference",
+        vec![Preference::AccountsOnly, Preference::Accept(UserId(5)), silence, mute],
+    );
+    list.add_variants(
         "member-prefix",
         vec![
-            MemberPrefix::Voice,
-            MemberPrefix::Operator,
-            MemberPrefix::HalfOperator,
-            MemberPrefix::Admin,
-            MemberPrefix::Founder,
+            MemberRank::Voice,
+            MemberRank::Operator,
+            MemberRank::HalfOperator,
+            MemberRank::Admin,
+            MemberRank::Founder,
         ],
     );
     let flood = ModeChange::Flood { limit: Some(FloodLimit { messages: 5, seconds: 10 }) };
-    list.variants("mode-change", mode_changes().into_iter().chain([flood]).collect());
-    list.variants(
+    list.add_variants("mode-change", mode_changes().into_iter().chain([flood]).collect());
+    list.add_variants(
         "channel-flag",
         vec![
             ChannelFlag::InviteOnly,
@@ -436,5 +450,5 @@ pub(crate) fn add(list: &mut List) {
             ChannelFlag::OnlyAccountsSpeak,
         ],
     );
-    list.variants("list", vec![ListKind::Ban, ListKind::Exception, ListKind::Invitation]);
+    list.add_variants("list", vec![ListKind::Ban, ListKind::Exception, ListKind::Invitation]);
 }

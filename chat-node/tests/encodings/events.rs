@@ -10,10 +10,10 @@ use chat_state::{
 
 use crate::{
     commands::{ACCOUNT, CHANNEL, message, mode_changes},
-    list::List,
+    list::SampleList,
 };
 
-fn kinds() -> Vec<EventKind> {
+fn event_kinds() -> Vec<EventKind> {
     let (user, session, channel) = (UserId(1), SessionId(2), CHANNEL);
     let (name, prefix) = (Arc::<str>::from("#lounge"), Arc::<str>::from("ann!~a@host"));
     let (target, target_nick) = (UserId(5), "bob".to_owned());
@@ -100,7 +100,7 @@ fn kinds() -> Vec<EventKind> {
     ]
 }
 
-pub(crate) fn add(list: &mut List) {
+pub(crate) fn add_samples(list: &mut SampleList) {
     let kind = EventKind::TokenConfirmed { session: SessionId(5) };
     let event = Event {
         position: Position(1),
@@ -109,6 +109,6 @@ pub(crate) fn add(list: &mut List) {
         actor: Some(UserId(4)),
         kind,
     };
-    list.value("event", &event);
-    list.variants("event-kind", kinds());
+    list.add_value("event", &event);
+    list.add_variants("event-kind", event_kinds());
 }

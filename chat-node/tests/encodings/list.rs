@@ -6,20 +6,24 @@ use std::fmt::{self, Debug, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 #[derive(Default)]
-pub(crate) struct List(Vec<Sample>);
+pub(crate) struct SampleList(Vec<Sample>);
 
 struct Sample {
     /// Name that identifies the sample in all versions. It must not depend on the names of Rust types.
     name: String,
-    bytes: String,
+    hex: String,
     /// The value's `Debug` output. It is not compared, since names in it may change.
-    meaning: String,
+    debug_text: String,
 }
 
-impl List {
+impl SampleList {
     /// Adds a sample for each variant of an enum. `values` must contain every variant once, in declaration
     /// order.
-    pub(crate) fn variants<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, values: Vec<T>) {
+    pub(crate) fn add_variants<T: Serialize + DeserializeOwned + Debug>(
+        &mut self,
+        name: &str,
+        values: Vec<T>,
+    ) {
         let count = u8::try_from(values.len()).expect("few variants");
         for (number, value) in (0..count).zip(values) {
             let bytes = postcard::to_allocvec(&value).expect("encoded");
@@ -27,7 +31,7 @@ impl List {
                 bytes[0], number,
                 "{name}: a variant is missing in the list or in the wrong position: {value:?}"
             );
-            self.value(&format!("{name}.{number}"), &value);
+            self.add_value(&format!("{name}.{number}"), &value);
         }
         // Any field can be decoded from zeros, so decoding fails only if there is no such variant.
         let mut next = vec![0; 256];
@@ -36,7 +40,7 @@ impl List {
         assert!(next.is_none(), "{name}: a variant has no sample; add one at the end of the list: {next:?}");
     }
 
-    pub(crate) fn value<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, value: &T) {
+    pub(crate) fn add_value<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, value: &T) {
         let bytes = postcard::to_allocvec(value).expect("encoded");
         let read: T = postcard::from_bytes(&bytes).expect("decoded");
         assert_eq!(
@@ -44,15 +48,15 @@ impl List {
             format!("{value:?}"),
             "{name} changes when it is encoded and decoded"
         );
-        self.bytes(name, &bytes, value);
+        self.add_bytes(name, &bytes, value);
     }
 
-    pub(crate) fn bytes(&mut self, name: &str, bytes: &[u8], meaning: &dyn Debug) {
+    pub(crate) fn add_bytes(&mut self, name: &str, bytes: &[u8], meaning: &dyn Debug) {
         let hexadecimal = bytes.iter().fold(String::new(), |mut text, byte| {
             write!(text, "{byte:02x}").expect("writing to memory does not fail");
             text
         });
-        self.0.push(Sample { name: name.to_owned(), bytes: hexadecimal, meaning: format!("{meaning:?}") });
+        self.0.push(Sample { name: name.to_owned(), hex: hexadecimal, debug_text: format!("{meaning:?}") });
     }
 
     /// Returns a description of each released sample that is missing or is encoded differently in this
@@ -66,8 +70,8 @@ impl List {
             let (name, bytes) = (parts.next()?, parts.next()?);
             let meaning = parts.next().unwrap_or_default();
             match self.0.iter().find(|sample| sample.name == name) {
-                Some(sample) if sample.bytes == bytes => None,
-                Some(Sample { bytes: now, meaning: today, .. }) => {
+                Some(sample) if sample.hex == bytes => None,
+                Some(Sample { hex: now, debug_text: today, .. }) => {
                     Some(format!("{name} was {bytes} {meaning}\n{name} is  {now} {today}"))
                 }
                 None => Some(format!("{name}: the sample is missing now: {meaning}")),
@@ -77,8 +81,10 @@ impl List {
     }
 }
 
-impl fmt::Display for List {
+impl fmt::Display for SampleList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|Sample { name, bytes, meaning }| writeln!(f, "{name} {bytes} {meaning}"))
+        self.0.iter().try_for_each(|Sample { name, hex: bytes, debug_text: meaning }| {
+            writeln!(f, "{name} {bytes} {meaning}")
+        })
     }
 }

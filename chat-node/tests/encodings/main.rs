@@ -17,23 +17,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use list::List;
-use text::Texts;
+use list::SampleList;
+use text::TextSamples;
 
 const ENCODINGS: &str = "encodings.txt";
 const TEXTS: &str = "texts.json";
 
-fn today() -> List {
-    let mut list = List::default();
-    commands::add(&mut list);
-    events::add(&mut list);
-    raft::add(&mut list);
-    peers::add(&mut list);
-    connection::add(&mut list);
+fn current_samples() -> SampleList {
+    let mut list = SampleList::default();
+    commands::add_samples(&mut list);
+    events::add_samples(&mut list);
+    raft::add_samples(&mut list);
+    peers::add_samples(&mut list);
+    connection::add_samples(&mut list);
     list
 }
 
-fn releases() -> PathBuf {
+fn releases_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
 }
 
@@ -42,7 +42,7 @@ fn releases() -> PathBuf {
 /// `changes` receives the contents of the file. At least one release must have the file.
 fn assert_unchanged(name: &str, changes: impl Fn(&str) -> Vec<String>) {
     let mut versions = 0;
-    for version in fs::read_dir(releases()).expect("the samples") {
+    for version in fs::read_dir(releases_dir()).expect("the samples") {
         let file = version.expect("a file").path().join(name);
         let Ok(released) = fs::read_to_string(&file) else { continue };
         versions += 1;
@@ -54,21 +54,21 @@ fn assert_unchanged(name: &str, changes: impl Fn(&str) -> Vec<String>) {
 
 #[test]
 fn released_encodings_are_unchanged() {
-    let current = today();
+    let current = current_samples();
     assert_unchanged(ENCODINGS, |released| current.changes_since(released));
 }
 
 #[test]
 fn released_keys_are_still_read_and_written() {
-    assert_unchanged(TEXTS, text::misread);
+    assert_unchanged(TEXTS, text::incompatible_keys);
 }
 
 #[test]
 #[ignore = "writes the encodings of a new release; see chat-node/tests/releases/README.md"]
 fn write_encodings() {
-    let release_dir = releases().join(env!("CARGO_PKG_VERSION"));
+    let release_dir = releases_dir().join(env!("CARGO_PKG_VERSION"));
     fs::create_dir_all(&release_dir).expect("a directory");
-    fs::write(release_dir.join(ENCODINGS), today().to_string()).expect("written");
-    let texts = serde_json::to_string_pretty(&Texts::today()).expect("JSON");
+    fs::write(release_dir.join(ENCODINGS), current_samples().to_string()).expect("written");
+    let texts = serde_json::to_string_pretty(&TextSamples::current()).expect("JSON");
     fs::write(release_dir.join(TEXTS), texts + "\n").expect("written");
 }

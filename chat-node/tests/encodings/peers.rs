@@ -7,18 +7,18 @@ use chat_history::Cutoff;
 use chat_log::snapshot::{ChunkRef, SnapshotMeta};
 use chat_raft::{
     messages::{
-        Announcement, Answer, Directive, Heartbeat, Holding, Holdings, LiveMembers, LogEnd, Refusal, Request,
-        Role, SnapshotOffer, SnapshotPiece, Welcome,
+        Announcement, Heartbeat, HistoryAction, HistoryDirective, HistoryInventory, JoinResponse,
+        LiveMembers, LogEnd, RejectReason, Request, Response, ShardInventory, SnapshotOffer, SnapshotPiece,
     },
     record::log_id,
     types::{Entry, TypeConfig, Vote},
-    wire::AppendAnswer,
+    wire::AppendResponse,
 };
 use chat_state::ids::{Incarnation, Index, Lineage, Position, ShardId};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::{
-    list::List,
+    list::SampleList,
     raft::{payloads, peer_node},
 };
 
@@ -46,7 +46,7 @@ fn requests() -> Vec<Request> {
     };
     let meta =
         SnapshotMeta { shard: ShardId(1), lineage: Lineage(2), index: Index(3), position: Position(4) };
-    let offer = SnapshotOffer { meta, place: b"place".to_vec(), chunks: vec![CHUNK], state_bytes: 5 };
+    let offer = SnapshotOffer { meta, last_included: b"place".to_vec(), chunks: vec![CHUNK], state_bytes: 5 };
     let announcement = Announcement { node: peer_node(), shards: 4, cluster: Some(5), has_log: true };
     vec![
         Request::Append(1, append.clone().into()),
@@ -58,7 +58,7 @@ fn requests() -> Vec<Request> {
         Request::Leave(Incarnation(1)),
         Request::Announce(announcement),
         Request::RemoveMember(1),
-        Request::Committed(1),
+        Request::GetCommitIndex(1),
         Request::SnapshotOffer(1, offer),
         Request::SnapshotPiece(
             1,
@@ -66,15 +66,20 @@ fn requests() -> Vec<Request> {
         ),
         Request::InstallSnapshot(1, vote().into()),
         Request::CanLead(1),
-        Request::LogEnds,
+        Request::GetLogEnds,
         Request::MakeSoleVoter(1),
-        Request::Clock,
-        Request::Acknowledged,
-        Request::Catalog(1),
+        Request::GetTime,
+        Request::GetAcknowledged,
+        Request::GetCatalog(1),
         Request::ReadChunk(1, CHUNK, 2, 3),
-        Request::Holdings {
+        Request::GetHistoryInventory {
             is_split: true,
-            directives: vec![Directive { shard: 1, version: (2, 3), role: Role::Hold, mark: CUTOFF }],
+            directives: vec![HistoryDirective {
+                shard: 1,
+                version: (2, 3),
+                action: HistoryAction::Hold,
+                replicated_up_to: CUTOFF,
+            }],
         },
         Request::ProposeWithHint(1, Bytes::from_static(b"proposals"), vec![2, 3]),
         Request::LazyAppend(1, append.into()),
@@ -85,64 +90,69 @@ fn live_members() -> LiveMembers {
     LiveMembers { incarnations: BTreeMap::from([(1, Incarnation(2))]), members: BTreeSet::from([1, 3]) }
 }
 
-fn answers() -> Vec<Answer> {
-    let welcome = Welcome { cluster: 1, members: vec![(2, peer_node())], live_members: live_members() };
+fn responses() -> Vec<Response> {
+    let welcome = JoinResponse { cluster: 1, members: vec![(2, peer_node())], live_members: live_members() };
     vec![
-        Answer::Append(AppendAnswer::Conflict),
-        Answer::Vote(
+        Response::Append(AppendResponse::Conflict),
+        Response::Vote(
             VoteResponse { vote: vote(), vote_granted: true, last_log_id: Some(log_id(1, 2)) }.into(),
         ),
-        Answer::TransferLeader(Err("no".into())),
-        Answer::Appended(Index(1)),
-        Answer::Heartbeat(live_members()),
-        Answer::Done,
-        Answer::Welcome(welcome),
-        Answer::Committed(1),
-        Answer::MissingChunks(vec![CHUNK]),
-        Answer::SnapshotInstalled(vote().into()),
-        Answer::NotLeader(Some(1)),
-        Answer::Redirect("lounge-1.peers:7000".into()),
-        Answer::Refused(Refusal::Removed),
-        Answer::Failed("no".into()),
-        Answer::LogEnds(vec![LogEnd { term: 1, length: 2 }]),
-        Answer::AlreadyDone,
-        Answer::HeartbeatDiskFull(live_members()),
-        Answer::Clock(1),
-        Answer::Acknowledged {
+        Response::TransferLeader(Err("no".into())),
+        Response::Appended(Index(1)),
+        Response::Heartbeat(live_members()),
+        Response::Done,
+        Response::Welcome(welcome),
+        Response::CommitIndex(1),
+        Response::MissingChunks(vec![CHUNK]),
+        Response::SnapshotInstalled(vote().into()),
+        Response::NotLeader(Some(1)),
+        Response::Redirect("lounge-1.peers:7000".into()),
+        Response::Rejected(RejectReason::Removed),
+        Response::Failed("no".into()),
+        Response::LogEnds(vec![LogEnd { term: 1, length: 2 }]),
+        Response::AlreadyDone,
+        Response::HeartbeatDiskFull(live_members()),
+        Response::Time(1),
+        Response::Acknowledged {
             by_member: vec![LogEnd { term: 1, length: 2 }],
             committed: vec![LogEnd { term: 3, length: 4 }],
             terms: vec![5],
         },
-        Answer::Catalog(Some(CHUNK)),
-        Answer::ChunkBytes(Bytes::from_static(b"block")),
-        Answer::Holdings(Holdings {
+        Response::Catalog(Some(CHUNK)),
+        Response::ChunkBytes(Bytes::from_static(b"block")),
+        Response::HistoryInventory(HistoryInventory {
             free_bytes: 1,
-            shards: vec![Holding {
+            shards: vec![ShardInventory {
                 cutoff: Cutoff::default(),
                 end: CUTOFF,
                 bytes: 2,
-                follows: (3, 4),
+                directive_version: (3, 4),
                 has_import: true,
             }],
         }),
     ]
 }
 
-pub(crate) fn add(list: &mut List) {
-    list.variants("peer-request", requests());
-    list.variants("peer-answer", answers());
-    list.variants("history-role", vec![Role::Keep, Role::Hold, Role::Release]);
-    list.variants(
+pub(crate) fn add_samples(list: &mut SampleList) {
+    list.add_variants("peer-request", requests());
+    list.add_variants("peer-answer", responses());
+    list.add_variants("history-role", vec![HistoryAction::Keep, HistoryAction::Hold, HistoryAction::Release]);
+    list.add_variants(
         "peer-refusal",
-        vec![Refusal::DiskFull, Refusal::Removed, Refusal::NoSuchMember, Refusal::Other("no".into())],
+        vec![
+            RejectReason::DiskFull,
+            RejectReason::Removed,
+            RejectReason::NoSuchMember,
+            RejectReason::Other("no".into()),
+        ],
     );
-    list.variants::<AppendAnswer>(
+    list.add_variants::<AppendResponse>(
         "raft-append-answer",
         vec![
-            AppendAnswer::Success,
-            AppendAnswer::PartialSuccess(Some(log_id(1, 2).into())),
-            AppendAnswer::Conflict,
-            AppendAnswer::HigherVote(vote().into()),
+            AppendResponse::Success,
+            AppendResponse::PartialSuccess(Some(log_id(1, 2).into())),
+            AppendResponse::Conflict,
+            AppendResponse::HigherVote(vote().into()),
         ],
     );
 }

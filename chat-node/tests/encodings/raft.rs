@@ -9,7 +9,7 @@ use chat_raft::{
     types::{Batch, Membership, Payload, PeerNode, StoredMembership, Vote},
 };
 
-use crate::list::List;
+use crate::list::SampleList;
 
 pub(crate) fn peer_node() -> PeerNode {
     PeerNode {
@@ -34,17 +34,17 @@ pub(crate) fn payloads() -> [(&'static str, Payload); 3] {
     ]
 }
 
-pub(crate) fn add(list: &mut List) {
+pub(crate) fn add_samples(list: &mut SampleList) {
     for (name, payload) in payloads() {
         let mut bytes = Vec::new();
         encode(&payload, &mut bytes);
         assert_eq!(decode(&bytes).expect("decoded"), payload);
-        list.bytes(&format!("record-{name}"), &bytes, &payload);
+        list.add_bytes(&format!("record-{name}"), &bytes, &payload);
     }
-    list.value("vote", &Vote::new_committed(1, 2));
+    list.add_value("vote", &Vote::new_committed(1, 2));
     let last_included = LastIncluded {
         last: log_id(1, 2),
         membership: StoredMembership::new(Some(log_id(3, 4)), membership()),
     };
-    list.value("snapshot-place", &last_included);
+    list.add_value("snapshot-place", &last_included);
 }

@@ -9,8 +9,8 @@ use contract::{
     duration::Span,
     split_history::{StoredHistory, StoredShard},
     status::{
-        BootstrapRequest, Cluster, Durability, Failover, Group, Member, Membership, NodeState, NodeStatus,
-        QuorumLoss, ShardLoss, ShardStatus, UnsafeRecoveryRequest,
+        BootstrapRequest, Cluster, Durability, Failover, Member, Membership, NodeState, NodeStatus,
+        QuorumLoss, RaftGroup, ShardLoss, ShardStatus, UnsafeRecoveryRequest,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -18,15 +18,15 @@ use serde_json::Value;
 
 /// Samples of the configuration file, the status and the control requests, with their optional keys set.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Texts {
+pub(crate) struct TextSamples {
     configurations: Vec<NodeConfig>,
     status: NodeStatus,
     bootstrap: BootstrapRequest,
     recovery: UnsafeRecoveryRequest,
 }
 
-impl Texts {
-    pub(crate) fn today() -> Self {
+impl TextSamples {
+    pub(crate) fn current() -> Self {
         let id = "00000000000000a1".to_owned();
         Self {
             configurations: configurations(),
@@ -145,18 +145,18 @@ fn status(id: &str) -> NodeStatus {
         leaving: false,
         alive: true,
     };
-    let group = Group {
+    let group = RaftGroup {
         shard: 0,
         leader: id.clone(),
         term: 3,
         voters: vec![id.clone()],
         learners: vec![other.clone()],
-        current: vec![id.clone()],
+        caught_up: vec![id.clone()],
         failover: Some(Failover { from: other.clone(), at_ms: 1, leaderless_ms: 2 }),
     };
     let loss = QuorumLoss {
-        silent: vec![other],
-        better: id.clone(),
+        unreachable_members: vec![other],
+        preferred_member: id.clone(),
         shards: vec![ShardLoss { shard: 1, last_ms: 2 }],
         history_elsewhere: vec![1],
         history_lost: vec![2],
@@ -206,13 +206,13 @@ fn status(id: &str) -> NodeStatus {
 
 /// Returns a description of each key in a release's JSON that this version cannot read, or writes back
 /// differently.
-pub(crate) fn misread(released: &str) -> Vec<String> {
+pub(crate) fn incompatible_keys(released: &str) -> Vec<String> {
     let released: Value = serde_json::from_str(released).expect("JSON");
-    let read: Result<Texts, _> = serde_path_to_error::deserialize(&released);
+    let read: Result<TextSamples, _> = serde_path_to_error::deserialize(&released);
     match read {
         Ok(texts) => {
             let mut missing = Vec::new();
-            compare("", &released, &serde_json::to_value(texts).expect("JSON"), &mut missing);
+            collect_differences("", &released, &serde_json::to_value(texts).expect("JSON"), &mut missing);
             missing
         }
         Err(error) => vec![error.to_string()],
@@ -221,11 +221,11 @@ pub(crate) fn misread(released: &str) -> Vec<String> {
 
 /// Appends a description of each difference between two JSON values to `differences`. Keys that only
 /// `current` has are ignored.
-fn compare(path: &str, released: &Value, current: &Value, differences: &mut Vec<String>) {
+fn collect_differences(path: &str, released: &Value, current: &Value, differences: &mut Vec<String>) {
     match (released, current) {
         (Value::Object(released), Value::Object(current)) => {
             for (key, value) in released {
-                compare(
+                collect_differences(
                     &format!("{path}.{key}"),
                     value,
                     current.get(key).unwrap_or(&Value::Null),
@@ -235,7 +235,7 @@ fn compare(path: &str, released: &Value, current: &Value, differences: &mut Vec<
         }
         (Value::Array(released), Value::Array(current)) if released.len() == current.len() => {
             for (n, (released, current)) in released.iter().zip(current).enumerate() {
-                compare(&format!("{path}[{n}]"), released, current, differences);
+                collect_differences(&format!("{path}[{n}]"), released, current, differences);
             }
         }
         _ if released == current => {}

@@ -58,10 +58,10 @@ fn a_stateful_room_has_one_set_of_accounts() {
 #[test]
 fn a_stateless_room_has_one_set_of_accounts() {
     let mut room = store::Room::new();
-    let (one, two) = (room.node(), room.node());
+    let (one, two) = (room.start_node(), room.start_node());
     use_account_on_two_nodes(&one, &two);
     drop((one, two));
-    let three = room.node();
+    let three = room.start_node();
     sign_in(&three, "ann2", "ann:correct-horse").wait(" 001 ");
 }
 

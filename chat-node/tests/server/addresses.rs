@@ -12,9 +12,9 @@ use seccompiler::{
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, program},
+    node::{NO_RATE_LIMIT, node_command},
     pki,
-    tls::{Fixture, NAME},
+    tls::{Fixture, SERVER_NAME},
 };
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
@@ -29,44 +29,45 @@ fn start(command: Command, address: &str) -> Fixture {
 }
 
 /// Returns the address of the node's TLS listener on `ip`.
-fn at(fixture: &Fixture, ip: IpAddr) -> SocketAddr {
+fn listener_address(fixture: &Fixture, ip: IpAddr) -> SocketAddr {
     SocketAddr::new(ip, fixture.node.address("ircs").port())
 }
 
 /// Connects to the node on `ip`, and returns the host that WHOIS shows for the client.
-fn host(fixture: &Fixture, ip: IpAddr) -> String {
+fn whois_host(fixture: &Fixture, ip: IpAddr) -> String {
     let mut client =
-        Client::tls(pki::connect(at(fixture, ip), &fixture.trusting, NAME)).register("somebody", "");
+        Client::tls(pki::connect(listener_address(fixture, ip), &fixture.client_config, SERVER_NAME))
+            .register("somebody", "");
     client.send("WHOIS somebody");
     let line = client.wait(" 311 ");
     line.split(' ').nth(5).expect("nick, user name, host").to_owned()
 }
 
 #[test]
-fn any_address_of_ipv4_is_widened_by_the_environment_alone() {
-    let fixture = start(program(), "0.0.0.0:0");
-    assert_eq!(LOOPBACK.map(|ip| TcpStream::connect(at(&fixture, ip)).is_ok()), [true, false]);
+fn ipv4_wildcard_accepts_ipv6_only_with_the_environment_variable() {
+    let fixture = start(node_command(), "0.0.0.0:0");
+    assert_eq!(LOOPBACK.map(|ip| TcpStream::connect(listener_address(&fixture, ip)).is_ok()), [true, false]);
 
-    let mut command = program();
+    let mut command = node_command();
     command.env(ANY_ADDRESS_VARIABLE, "::");
     let fixture = start(command, "0.0.0.0:0");
-    assert_eq!(LOOPBACK.map(|ip| host(&fixture, ip)), ["127.0.0.1", "0::1"]);
+    assert_eq!(LOOPBACK.map(|ip| whois_host(&fixture, ip)), ["127.0.0.1", "0::1"]);
 }
 
 #[test]
 fn a_kernel_without_ipv6_serves_ipv4() {
     // The seccomp filter applies only to this thread and to the processes that it starts.
     let fixture = std::thread::spawn(|| {
-        refuse_ipv6_sockets();
-        start(program(), "[::]:0")
+        disable_ipv6_sockets();
+        start(node_command(), "[::]:0")
     });
     let fixture = fixture.join().expect("the node starts");
     assert_eq!(fixture.node.address("ircs").ip(), IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    assert_eq!(host(&fixture, LOOPBACK[0]), "127.0.0.1");
+    assert_eq!(whois_host(&fixture, LOOPBACK[0]), "127.0.0.1");
 }
 
 /// Makes the `socket` system call fail for IPv6 in this thread, as on a kernel booted with `ipv6.disable=1`.
-fn refuse_ipv6_sockets() {
+fn disable_ipv6_sockets() {
     let ipv6 = u64::try_from(libc::AF_INET6).expect("positive");
     let condition = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, ipv6);
     let rule = SeccompRule::new(vec![condition.expect("an argument")]).expect("a condition");

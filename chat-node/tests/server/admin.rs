@@ -7,7 +7,7 @@ use harness::admin::Method;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, admin, eventually, program, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, admin_client, eventually, node_command, temp_dir, wait_until},
 };
 
 #[test]
@@ -22,21 +22,21 @@ fn status_reports_state_and_counts() {
     assert_eq!((status.settings_revision, status.durability), (7, Durability::LocalFsync));
     assert_eq!(status.shards.iter().map(|shard| shard.shard).collect::<Vec<_>>(), [0, 1, 2]);
     assert_eq!(status.member.len(), 16);
-    assert_eq!(node.ask("/readyz"), (200, "ok\n".to_owned()));
-    assert_eq!(node.ask("/livez"), (200, "ok\n".to_owned()));
-    assert_eq!(node.ask("/v2").0, 404);
-    assert_eq!(admin(node.admin).request(Method::POST, "/v1/status", "").expect("an answer").0, 405);
+    assert_eq!(node.admin_get("/readyz"), (200, "ok\n".to_owned()));
+    assert_eq!(node.admin_get("/livez"), (200, "ok\n".to_owned()));
+    assert_eq!(node.admin_get("/v2").0, 404);
+    assert_eq!(admin_client(node.admin).request(Method::POST, "/v1/status", "").expect("an answer").0, 405);
 }
 
 #[test]
 fn a_status_watch_streams_changes() {
     let node = Node::temporary();
-    let watch = admin(node.admin).send(Method::GET, "/v1/status?watch", "").expect("an answer");
+    let watch = admin_client(node.admin).send(Method::GET, "/v1/status?watch", "").expect("an answer");
     let mut lines = BufReader::new(watch).lines().map(|line| line.expect("a line"));
     let mut next = || serde_json::from_str::<NodeStatus>(&lines.next().expect("endless")).expect("a status");
     assert_eq!(next().users, 0);
     let _client = Client::registered(&node, "watched");
-    until("the watch reports the new user", || next().users == 1);
+    wait_until("the watch reports the new user", || next().users == 1);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn metrics_count_messages_and_deliveries() {
     assert!(node.metric("chat_log_flush_seconds_count") > 0.0);
     assert_eq!(node.metric("chat_connections{kind=\"tcp\"}"), 4.0);
     assert_eq!(node.metric("chat_read_only"), 0.0);
-    let (_, text) = node.ask("/metrics");
+    let (_, text) = node.admin_get("/metrics");
     assert!(
         !text.contains("speaker") && !text.contains("#lounge"),
         "the metrics contain the name of a user or a channel"
@@ -68,15 +68,15 @@ fn metrics_count_messages_and_deliveries() {
 fn only_a_node_of_an_experiment_can_be_made_to_crash() {
     let data = temp_dir();
     let ordinary = Node::start(&data.path().join("node"));
-    assert_eq!(admin(ordinary.admin).request(Method::POST, "/crash", "").expect("an answer").0, 404);
-    assert!(!admin(ordinary.admin).crash());
-    assert!(ordinary.ask("/metrics").1.contains("chat_build_info{version=\"0."));
+    assert_eq!(admin_client(ordinary.admin).request(Method::POST, "/crash", "").expect("an answer").0, 404);
+    assert!(!admin_client(ordinary.admin).crash());
+    assert!(ordinary.admin_get("/metrics").1.contains("chat_build_info{version=\"0."));
     ordinary.kill();
 
-    let mut command = program();
-    command.env(contract::process::MAY_CRASH_VARIABLE, "true");
+    let mut command = node_command();
+    command.env(contract::process::ALLOW_CRASH_VARIABLE, "true");
     let mut node = Node::spawn(command, &data.path().join("node"), "");
-    assert!(admin(node.admin).crash(), "it does not answer");
+    assert!(admin_client(node.admin).crash(), "it does not answer");
     assert_eq!(node.wait().code(), Some(137));
     assert!(!node.log_output().contains("draining"), "{}", node.log_output());
 }

@@ -2,10 +2,10 @@
 
 pub(crate) mod commands;
 pub(crate) mod encryption;
-mod folders;
+mod listing;
 mod lost_data;
 mod object_store;
-mod s3_answers;
+mod s3_responses;
 
 use std::{
     fs,
@@ -13,28 +13,28 @@ use std::{
 };
 
 use chat_valkey::test_server::TestServer;
-use fixtures::{StoreServer, copy_folder};
+use fixtures::{StoreServer, copy_directory};
 use tempfile::TempDir;
 
 use crate::{
     client::{Client, tag},
-    cluster::{run_reported_command, run_rescue_command},
-    community,
-    node::{Node, Signal, Starting, eventually, temp_dir, until},
-    room::{Room, join, status},
-    store::{self, RESUMABLE, resume, stream, token},
+    cluster::{run_rescue_command, run_suggested_command},
+    node::{Node, Signal, StartingNode, eventually, temp_dir, wait_until},
+    persistent_data,
+    room::{Room, join_lounge, try_status},
+    store::{self, RESUMABLE, msgid_stream, read_resume_token, resume},
 };
 
 /// A point-in-time copy of a node's data directory, like a volume snapshot.
-struct Snapshot(TempDir);
+struct VolumeSnapshot(TempDir);
 
-impl Snapshot {
+impl VolumeSnapshot {
     fn take(node: &Node, data: &Path) -> Self {
         let copy = temp_dir();
         let pid = node.pid().to_string();
         node.signal(Signal::STOP);
-        until("every thread of the node is stopped", || all_threads_stopped(&pid));
-        copy_folder(data, &copy.path().join("data"));
+        wait_until("every thread of the node is stopped", || all_threads_stopped(&pid));
+        copy_directory(data, &copy.path().join("data"));
         node.signal(Signal::CONT);
         Self(copy)
     }
@@ -42,7 +42,7 @@ impl Snapshot {
     /// Replaces the data directory `data` with this snapshot. No process may be using the directory.
     fn restore(self, data: &Path) {
         fs::remove_dir_all(data).expect("the lost data is removed");
-        copy_folder(&self.0.path().join("data"), data);
+        copy_directory(&self.0.path().join("data"), data);
     }
 }
 
@@ -64,22 +64,22 @@ fn say(client: &mut Client, text: &str) -> String {
 
 /// A client that was connected when the backup was taken, and afterwards saw messages that are not in the
 /// backup.
-struct Witness {
+struct BackupWitness {
     /// The client's resume token.
     token: String,
     /// The msgid of the first message sent before the backup.
-    kept: String,
+    kept_msgid: String,
     /// The msgid of the last message sent after the backup.
-    lost: String,
+    lost_msgid: String,
 }
 
-impl Witness {
+impl BackupWitness {
     /// Populates the room, and sends messages before and after calling `back_up`. Returns the witness and the
     /// result of `back_up`.
-    fn of<T>(node: &Node, back_up: impl FnOnce() -> T) -> (Self, T) {
-        community::found(node);
+    fn write_around_backup<T>(node: &Node, back_up: impl FnOnce() -> T) -> (Self, T) {
+        persistent_data::populate(node);
         let mut ann = Client::tcp(node).register("ann", RESUMABLE);
-        let token = token(&mut ann);
+        let token = read_resume_token(&mut ann);
         ann.join("#lounge");
         let kept = say(&mut ann, "kept 0");
         (1..20).for_each(|n| drop(say(&mut ann, &format!("kept {n}"))));
@@ -88,29 +88,29 @@ impl Witness {
         for n in 0..10 {
             lost = say(&mut ann, &format!("lost {n}"));
         }
-        (Self { token, kept, lost }, backup)
+        (Self { token, kept_msgid: kept, lost_msgid: lost }, backup)
     }
 
     /// Resumes the session in the restored room, and asserts that exactly the messages after the backup are
     /// lost.
     ///
     /// Another client first sends more messages than were lost, so that the lost log positions are reused.
-    fn resumes(self, node: &Node) {
-        let mut bob = join(node, "bob");
+    fn assert_resumes(self, node: &Node) {
+        let mut bob = join_lounge(node, "bob");
         let new: Vec<_> = (0..30).map(|n| say(&mut bob, &format!("new {n}"))).collect();
-        assert_ne!(stream(&self.lost), stream(&new[29]), "msgids are used twice");
-        let mut ann = resume(node, &self.token, &[&self.lost]);
+        assert_ne!(msgid_stream(&self.lost_msgid), msgid_stream(&new[29]), "msgids are used twice");
+        let mut ann = resume(node, &self.token, &[&self.lost_msgid]);
         ann.wait("RESUME SUCCESS ann");
         ann.wait("RESUME GAP #lounge ");
         ann.wait("BATCH -");
         // The msgids from before the backup are still valid.
-        ann.send(&format!("CHATHISTORY AFTER #lounge msgid={} 100", self.kept));
+        ann.send(&format!("CHATHISTORY AFTER #lounge msgid={} 100", self.kept_msgid));
         for n in 1..20 {
             ann.wait(&format!(":kept {n}."));
         }
         let next = ann.wait_any(&[":lost", ":new"]);
         assert!(next.contains(":new 0."), "a lost message is back: {next}");
-        community::is_whole(node);
+        persistent_data::assert_intact(node);
     }
 }
 
@@ -119,10 +119,10 @@ fn a_room_of_one_node_continues_from_a_snapshot() {
     let room = Room::new(1);
     let node = room.run().remove(0);
     let data = &room.node_specs[0].data;
-    let (ann, snapshot) = Witness::of(&node, || Snapshot::take(&node, data));
+    let (ann, snapshot) = BackupWitness::write_around_backup(&node, || VolumeSnapshot::take(&node, data));
     node.kill();
     snapshot.restore(data);
-    ann.resumes(&room.start(0).ready());
+    ann.assert_resumes(&room.start(0).wait_until_ready());
 }
 
 #[test]
@@ -130,10 +130,10 @@ fn a_node_without_a_cluster_continues_from_a_snapshot() {
     let dir = temp_dir();
     let data = dir.path().join("data");
     let node = Node::start(&data);
-    let (ann, snapshot) = Witness::of(&node, || Snapshot::take(&node, &data));
+    let (ann, snapshot) = BackupWitness::write_around_backup(&node, || VolumeSnapshot::take(&node, &data));
     node.kill();
     snapshot.restore(&data);
-    ann.resumes(&Node::start(&data));
+    ann.assert_resumes(&Node::start(&data));
 }
 
 #[test]
@@ -141,12 +141,12 @@ fn a_room_of_three_nodes_continues_from_a_snapshot_of_one() {
     let room = Room::new(3);
     let nodes = room.run();
     let positions = |n: usize| {
-        let shards = status(room.node_specs[n].admin).expect("a status").shards;
+        let shards = try_status(room.node_specs[n].admin).expect("a status").shards;
         shards.into_iter().map(|shard| shard.position).collect::<Vec<_>>()
     };
-    let (ann, snapshot) = Witness::of(&nodes[0], || {
-        until("the node has everything", || positions(0) == positions(1));
-        Snapshot::take(&nodes[1], &room.node_specs[1].data)
+    let (ann, snapshot) = BackupWitness::write_around_backup(&nodes[0], || {
+        wait_until("the node has everything", || positions(0) == positions(1));
+        VolumeSnapshot::take(&nodes[1], &room.node_specs[1].data)
     });
     nodes.into_iter().for_each(Node::kill);
     for lost in [0, 2] {
@@ -157,52 +157,52 @@ fn a_room_of_three_nodes_continues_from_a_snapshot_of_one() {
     let starting = [0, 1, 2].map(|n| room.start(n));
     let admin = room.node_specs[1].admin;
     let report = eventually("the node reports what would be lost", || {
-        status(admin)?.cluster?.loss?;
+        try_status(admin)?.cluster?.loss?;
         Some(run_rescue_command(&[&admin.to_string()]).1)
     });
-    run_reported_command(&report);
-    let nodes = starting.map(Starting::ready);
-    ann.resumes(&nodes[2]);
+    run_suggested_command(&report);
+    let nodes = starting.map(StartingNode::wait_until_ready);
+    ann.assert_resumes(&nodes[2]);
 }
 
 /// Starts a new Valkey server with the contents of an RDB file.
-fn restored_store(rdb: &Path) -> TestServer {
+fn start_store_from_rdb(rdb: &Path) -> TestServer {
     // With `appendonly yes`, a server ignores an RDB file.
     let mut server = TestServer::start_with(&["--appendonly", "no", "--appendfsync", "always"]);
     server.kill();
     fs::copy(rdb, server.directory().join("dump.rdb")).expect("copied");
-    server.run();
-    server.set("appendonly", "yes");
+    server.start_and_wait();
+    server.set_config("appendonly", "yes");
     server
 }
 
 #[test]
 fn a_room_continues_in_a_new_store_with_a_backup() {
     let mut room = store::Room::new();
-    let mut node = room.node();
+    let mut node = room.start_node();
     let rdb = room.server.directory().join("dump.rdb");
-    let (ann, ()) = Witness::of(&node, || room.server.save());
+    let (ann, ()) = BackupWitness::write_around_backup(&node, || room.server.save());
     room.server.kill();
 
-    let restored = restored_store(&rdb);
+    let restored = start_store_from_rdb(&rdb);
     room.server.write_url(&format!("redis://{}", restored.address()));
     // The node has applied entries that are not in the backup, so it exits. A new node starts from the
     // restored data.
     assert!(!node.wait().success());
     assert!(node.log_output().contains("came back with another history"), "{}", node.log_output());
-    ann.resumes(&room.node());
+    ann.assert_resumes(&room.start_node());
 }
 
 #[test]
 fn a_room_continues_with_a_replica_that_was_behind() {
     let mut room = store::Room::new();
-    let mut node = room.node();
+    let mut node = room.start_node();
     let replica = TestServer::start();
-    replica.follow(&room.server);
-    let (ann, ()) = Witness::of(&node, || replica.replace(&room.server));
+    replica.replicate_from(&room.server);
+    let (ann, ()) = BackupWitness::write_around_backup(&node, || replica.take_over_from(&room.server));
     room.server.kill();
 
     room.server.write_url(&format!("redis://{}", replica.address()));
     assert!(!node.wait().success());
-    ann.resumes(&room.node());
+    ann.assert_resumes(&room.start_node());
 }

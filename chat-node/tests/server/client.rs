@@ -16,28 +16,28 @@ use tungstenite::{
 use self::retry::RetryState;
 use crate::{
     node::{Node, TIMEOUT},
-    pki::Secure,
+    pki::TlsStream,
 };
 
 /// Maximum number of received lines that are shown when a wait times out.
-const LINES_IN_A_FAILURE: usize = 50;
+const MAX_LINES_IN_TIMEOUT_MESSAGE: usize = 50;
 
 /// A blocking IRC client for tests. Its methods panic on errors and timeouts.
 pub(crate) struct Client {
-    wire: Wire,
+    transport: Transport,
     /// Timeout of a whole wait. Lines that arrive during the wait do not extend it.
     timeout: Duration,
     retry: RetryState,
 }
 
-enum Wire {
+enum Transport {
     Tcp(BufReader<Stream>),
     WebSocket(Box<WebSocket<Stream>>),
 }
 
 pub(crate) enum Stream {
     Plain(TcpStream),
-    Tls(Box<Secure>),
+    Tls(Box<TlsStream>),
 }
 
 impl Stream {
@@ -76,16 +76,16 @@ impl Write for Stream {
 
 /// The way in which the server closed a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Disconnect {
     /// The connection was closed without a WebSocket close code.
     Closed,
     /// The server sent a WebSocket close frame with this code and reason.
-    Code(u16, String),
+    CloseFrame(u16, String),
 }
 
 impl Client {
-    fn over(wire: Wire) -> Self {
-        let mut client = Self { wire, timeout: TIMEOUT, retry: RetryState::default() };
+    fn new(wire: Transport) -> Self {
+        let mut client = Self { transport: wire, timeout: TIMEOUT, retry: RetryState::default() };
         client.stream().set_write_timeout(Some(TIMEOUT)).expect("set");
         client
     }
@@ -102,24 +102,24 @@ impl Client {
 
     /// Creates a client that speaks plaintext IRC over an open TCP connection.
     pub(crate) fn plain(stream: TcpStream) -> Self {
-        Self::over(Wire::Tcp(BufReader::new(Stream::Plain(stream))))
+        Self::new(Transport::Tcp(BufReader::new(Stream::Plain(stream))))
     }
 
     /// Creates a client that speaks IRC over a TLS connection.
-    pub(crate) fn tls(stream: Secure) -> Self {
-        Self::over(Wire::Tcp(BufReader::new(Stream::Tls(Box::new(stream)))))
+    pub(crate) fn tls(stream: TlsStream) -> Self {
+        Self::new(Transport::Tcp(BufReader::new(Stream::Tls(Box::new(stream)))))
     }
 
     pub(crate) fn websocket(node: &Node, protocol: &'static str) -> Self {
         let stream = TcpStream::connect(node.web).expect("connected");
         stream.set_read_timeout(Some(TIMEOUT)).expect("set");
-        Self::upgraded(Stream::Plain(stream), &format!("ws://{}/irc", node.web), protocol)
+        Self::open_websocket(Stream::Plain(stream), &format!("ws://{}/irc", node.web), protocol)
     }
 
     /// Opens a WebSocket over a TCP connection, with extra `headers` in the upgrade request.
     ///
     /// Returns the HTTP status code as the error if the server rejects the upgrade.
-    pub(crate) fn websocket_with(
+    pub(crate) fn websocket_with_headers(
         stream: TcpStream,
         headers: &[(&'static str, &'static str)],
     ) -> Result<Self, u16> {
@@ -129,23 +129,23 @@ impl Client {
             request.headers_mut().insert(*name, HeaderValue::from_static(value));
         }
         match tungstenite::client(request, Stream::Plain(stream)) {
-            Ok((socket, _)) => Ok(Self::over(Wire::WebSocket(Box::new(socket)))),
+            Ok((socket, _)) => Ok(Self::new(Transport::WebSocket(Box::new(socket)))),
             Err(HandshakeError::Failure(tungstenite::Error::Http(answer))) => Err(answer.status().as_u16()),
             Err(error) => panic!("no answer to the handshake: {error}"),
         }
     }
 
     /// Opens a WebSocket with the given subprotocol over a TLS connection.
-    pub(crate) fn secure_websocket(stream: Secure, protocol: &'static str) -> Self {
-        Self::upgraded(Stream::Tls(Box::new(stream)), "wss://chat.test/irc", protocol)
+    pub(crate) fn secure_websocket(stream: TlsStream, protocol: &'static str) -> Self {
+        Self::open_websocket(Stream::Tls(Box::new(stream)), "wss://chat.test/irc", protocol)
     }
 
-    fn upgraded(stream: Stream, address: &str, protocol: &'static str) -> Self {
+    fn open_websocket(stream: Stream, address: &str, protocol: &'static str) -> Self {
         let mut request = address.into_client_request().expect("a valid address");
         request.headers_mut().insert("sec-websocket-protocol", HeaderValue::from_static(protocol));
         let (socket, response) = tungstenite::client(request, stream).expect("a WebSocket");
         assert_eq!(response.headers()["sec-websocket-protocol"], protocol);
-        Self::over(Wire::WebSocket(Box::new(socket)))
+        Self::new(Transport::WebSocket(Box::new(socket)))
     }
 
     /// Connects by TCP and registers without capabilities.
@@ -186,20 +186,20 @@ impl Client {
     }
 
     fn write(&mut self, line: &str) {
-        match &mut self.wire {
-            Wire::Tcp(stream) => {
+        match &mut self.transport {
+            Transport::Tcp(stream) => {
                 stream.get_mut().write_all(format!("{line}\r\n").as_bytes()).expect("sent");
                 stream.get_mut().flush().expect("sent");
             }
-            Wire::WebSocket(socket) => socket.send(Message::text(line)).expect("sent"),
+            Transport::WebSocket(socket) => socket.send(Message::text(line)).expect("sent"),
         }
     }
 
     /// Sends a WebSocket close frame, or a TLS `close_notify` alert. Panics on a plain TCP connection.
-    pub(crate) fn say_goodbye(&mut self) {
-        match &mut self.wire {
-            Wire::WebSocket(socket) => socket.close(None).expect("sent"),
-            Wire::Tcp(stream) => {
+    pub(crate) fn send_close(&mut self) {
+        match &mut self.transport {
+            Transport::WebSocket(socket) => socket.close(None).expect("sent"),
+            Transport::Tcp(stream) => {
                 let Stream::Tls(stream) = stream.get_mut() else { panic!("plain TCP has no goodbye") };
                 stream.conn.send_close_notify();
                 stream.flush().expect("sent");
@@ -213,16 +213,16 @@ impl Client {
     }
 
     pub(crate) fn stream(&mut self) -> &mut TcpStream {
-        match &mut self.wire {
-            Wire::Tcp(stream) => stream.get_mut().tcp(),
-            Wire::WebSocket(socket) => socket.get_mut().tcp(),
+        match &mut self.transport {
+            Transport::Tcp(stream) => stream.get_mut().tcp(),
+            Transport::WebSocket(socket) => socket.get_mut().tcp(),
         }
     }
 
     pub(crate) fn socket(&mut self) -> &mut WebSocket<Stream> {
-        match &mut self.wire {
-            Wire::WebSocket(socket) => socket,
-            Wire::Tcp(_) => panic!("the client is not connected over a WebSocket"),
+        match &mut self.transport {
+            Transport::WebSocket(socket) => socket,
+            Transport::Tcp(_) => panic!("the client is not connected over a WebSocket"),
         }
     }
 
@@ -231,7 +231,7 @@ impl Client {
     /// To wait for a specific line, use [`Self::read_until`] instead of a loop: each call of this function
     /// starts a new timeout.
     #[track_caller]
-    pub(crate) fn receive(&mut self) -> Result<String, End> {
+    pub(crate) fn receive(&mut self) -> Result<String, Disconnect> {
         let (mut lines, end) = self.read("a line", |_, _| true);
         end.map_or_else(|| Ok(lines.remove(0)), Err)
     }
@@ -257,7 +257,7 @@ impl Client {
         let (lines, end) = self.read(what, |client, line| {
             let is_last = is_last(line);
             if !is_last {
-                client.answer_ping(line);
+                client.reply_to_ping(line);
             }
             is_last
         });
@@ -266,7 +266,7 @@ impl Client {
     }
 
     /// Sends a PONG if `line` is a PING.
-    pub(crate) fn answer_ping(&mut self, line: &str) {
+    pub(crate) fn reply_to_ping(&mut self, line: &str) {
         if let Some(token) = line.strip_prefix("PING ") {
             self.send(&format!("PONG {token}"));
         }
@@ -275,7 +275,7 @@ impl Client {
     /// Reads until the server closes the connection. Returns the remaining lines and the way in which it was
     /// closed.
     #[track_caller]
-    pub(crate) fn rest(&mut self) -> (Vec<String>, End) {
+    pub(crate) fn read_until_closed(&mut self) -> (Vec<String>, Disconnect) {
         let (lines, end) = self.read("the end of the connection", |_, _| false);
         (lines, end.expect("no line is the last"))
     }
@@ -288,7 +288,7 @@ impl Client {
         &mut self,
         what: &str,
         mut is_last: impl FnMut(&mut Self, &str) -> bool,
-    ) -> (Vec<String>, Option<End>) {
+    ) -> (Vec<String>, Option<Disconnect>) {
         let deadline = Instant::now() + self.timeout;
         let mut lines = Vec::new();
         while Instant::now() < deadline {
@@ -304,7 +304,7 @@ impl Client {
                 Err(end) => return (lines, Some(end)),
             }
         }
-        let last = &lines[lines.len().saturating_sub(LINES_IN_A_FAILURE)..];
+        let last = &lines[lines.len().saturating_sub(MAX_LINES_IN_TIMEOUT_MESSAGE)..];
         panic!(
             "timed out after {:?} waiting for {what}; {} lines came, the last: {last:#?}",
             self.timeout,
@@ -313,31 +313,31 @@ impl Client {
     }
 
     /// Returns the next line on the connection, or `None` at the deadline.
-    fn read_from_wire(&mut self, deadline: Instant) -> Result<Option<String>, End> {
+    fn read_from_transport(&mut self, deadline: Instant) -> Result<Option<String>, Disconnect> {
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return Ok(None);
             }
             self.stream().set_read_timeout(Some(remaining)).expect("set");
-            if let Some(line) = self.wire.next()? {
+            if let Some(line) = self.transport.read_line()? {
                 return Ok(Some(line));
             }
         }
     }
 }
 
-impl Wire {
+impl Transport {
     /// Reads the next line. Returns `None` if the read times out or a WebSocket control frame arrives.
-    fn next(&mut self) -> Result<Option<String>, End> {
+    fn read_line(&mut self) -> Result<Option<String>, Disconnect> {
         match self {
             Self::Tcp(stream) => {
                 let mut line = String::new();
                 match stream.read_line(&mut line) {
-                    Ok(0) => Err(End::Closed),
+                    Ok(0) => Err(Disconnect::Closed),
                     Ok(_) => Ok(Some(line.trim_end().to_owned())),
                     Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
-                    Err(error) if error.kind() == ErrorKind::ConnectionReset => Err(End::Closed),
+                    Err(error) if error.kind() == ErrorKind::ConnectionReset => Err(Disconnect::Closed),
                     Err(error) => panic!("cannot read a line: {error}"),
                 }
             }
@@ -351,11 +351,11 @@ impl Wire {
                 }
                 Ok(Message::Binary(bytes)) => Ok(Some(String::from_utf8(bytes.to_vec()).expect("UTF-8"))),
                 Ok(Message::Close(Some(frame))) => {
-                    Err(End::Code(CloseCode::into(frame.code), frame.reason.to_string()))
+                    Err(Disconnect::CloseFrame(CloseCode::into(frame.code), frame.reason.to_string()))
                 }
                 Ok(Message::Close(None))
                 | Err(tungstenite::Error::ConnectionClosed | tungstenite::Error::AlreadyClosed) => {
-                    Err(End::Closed)
+                    Err(Disconnect::Closed)
                 }
                 Ok(_) => Ok(None),
                 Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => Ok(None),

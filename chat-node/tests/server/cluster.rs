@@ -10,21 +10,25 @@ use harness::admin::Method;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir, until},
-    room::{Room, join, status},
-    store::{RESUMABLE, resume, token},
+    node::{NO_RATE_LIMIT, Node, StartingNode, admin_client, eventually, node_command, temp_dir, wait_until},
+    room::{Room, join_lounge, try_status},
+    store::{RESUMABLE, read_resume_token, resume},
 };
 
 /// Asks a node to remove a Raft member, and returns the HTTP status code.
-fn remove(node: SocketAddr, member: &str) -> u16 {
-    admin(node).request(Method::DELETE, &format!("/v1/members/{member}"), "").expect("an answer").0.as_u16()
+fn remove_member(node: SocketAddr, member: &str) -> u16 {
+    admin_client(node)
+        .request(Method::DELETE, &format!("/v1/members/{member}"), "")
+        .expect("an answer")
+        .0
+        .as_u16()
 }
 
 /// Waits until `shard` has a leader, and returns the leader's index in `room.node_specs`.
-fn leader(room: &Room, shard: usize) -> usize {
+fn leader_index(room: &Room, shard: usize) -> usize {
     let node_specs = &room.node_specs;
     eventually("the shard has a leader", || {
-        let cluster = node_specs.iter().find_map(|spec| status(spec.admin)?.cluster)?;
+        let cluster = node_specs.iter().find_map(|spec| try_status(spec.admin)?.cluster)?;
         let leader = &cluster.groups[shard].leader;
         let name = &cluster.members.iter().find(|member| member.id == *leader)?.name;
         node_specs.iter().position(|spec| spec.name == *name)
@@ -44,7 +48,7 @@ fn no_message_is_lost_when_a_leader_is_killed() {
     let mut nodes: Vec<_> = room.run().into_iter().map(Some).collect();
     eventually("every node reports a replicated log", || {
         let is_replicated = |admin| {
-            let NodeStatus { durability, cluster, .. } = status(admin)?;
+            let NodeStatus { durability, cluster, .. } = try_status(admin)?;
             let is_member = cluster?.membership == Membership::Member;
             (is_member && durability == Durability::QuorumFsync).then_some(())
         };
@@ -53,13 +57,13 @@ fn no_message_is_lost_when_a_leader_is_killed() {
 
     for round in 0..2 {
         // The channel is in one of the two shards, and each of them loses its leader once.
-        let victim = leader(&room, round + 1);
+        let victim = leader_index(&room, round + 1);
         let [one, two] = [(victim + 1) % 3, (victim + 2) % 3];
         let node = |nodes: &[Option<Node>], n: usize| Client::tcp(nodes[n].as_ref().expect("it runs"));
         let mut bob = node(&nodes, one).register("bob", "message-tags echo-message");
         let mut cyd = node(&nodes, two).register("cyd", "message-tags echo-message");
         let mut ann = node(&nodes, victim).register("ann", RESUMABLE);
-        let token = token(&mut ann);
+        let token = read_resume_token(&mut ann);
         for client in [&mut bob, &mut cyd, &mut ann] {
             client.join("#lounge");
         }
@@ -86,9 +90,9 @@ fn no_message_is_lost_when_a_leader_is_killed() {
         bob.wait(":back");
         for mut client in [ann, bob, cyd] {
             client.send("QUIT");
-            client.rest();
+            client.read_until_closed();
         }
-        nodes[victim] = Some(room.start(victim).ready());
+        nodes[victim] = Some(room.start(victim).wait_until_ready());
     }
 }
 
@@ -96,28 +100,28 @@ fn no_message_is_lost_when_a_leader_is_killed() {
 fn without_quorum_the_room_is_read_only() {
     let room = Room::new(3);
     let mut nodes: Vec<_> = room.run().into_iter().map(Some).collect();
-    let mut ann = join(nodes[0].as_ref().expect("it runs"), "ann");
+    let mut ann = join_lounge(nodes[0].as_ref().expect("it runs"), "ann");
     ann.send("PRIVMSG #lounge :before");
     ann.wait(":before");
     for node in &mut nodes[1..] {
         node.take().expect("it runs").kill();
     }
     let alone = eventually("the node is read-only", || {
-        status(room.node_specs[0].admin).filter(|status| status.state == NodeState::ReadOnly)
+        try_status(room.node_specs[0].admin).filter(|status| status.state == NodeState::ReadOnly)
     });
     assert!(alone.reason.contains("most of the nodes"), "{}", alone.reason);
     ann.send("NAMES #lounge");
     ann.wait(" 366 ");
     ann.send("PRIVMSG #lounge :during");
     ann.wait_for_refusal();
-    let one = room.start(1).ready();
+    let one = room.start(1).wait_until_ready();
     eventually("the node serves again", || {
-        status(room.node_specs[0].admin).filter(|status| status.state == NodeState::Serving)
+        try_status(room.node_specs[0].admin).filter(|status| status.state == NodeState::Serving)
     });
     ann.send("PRIVMSG #lounge :after");
     let line = ann.wait_any(&[":during", ":after"]);
     assert!(line.contains(":after"), "a refused message was stored: {line}");
-    let mut bob = join(&one, "bob");
+    let mut bob = join_lounge(&one, "bob");
     bob.send("PRIVMSG ann :here");
     ann.wait(":here");
 }
@@ -127,19 +131,19 @@ fn a_removed_member_rejoins_under_a_new_id() {
     let room = Room::new(3);
     let mut nodes = room.run();
     let mut clients: Vec<_> =
-        nodes.iter().zip(["ann", "bob", "cyd"]).map(|(node, nick)| join(node, nick)).collect();
+        nodes.iter().zip(["ann", "bob", "cyd"]).map(|(node, nick)| join_lounge(node, nick)).collect();
     clients[0].wait("cyd!");
     exchange_message(&mut clients, 0, "all here");
 
-    let id = status(room.node_specs[2].admin).expect("a status").member;
+    let id = try_status(room.node_specs[2].admin).expect("a status").member;
     let admin = room.node_specs[0].admin;
-    assert_eq!(remove(admin, "beef"), 404);
-    assert_eq!(remove(admin, &id), 202);
+    assert_eq!(remove_member(admin, "beef"), 404);
+    assert_eq!(remove_member(admin, &id), 202);
     let mut gone = nodes.pop().expect("the third");
     assert!(gone.wait().success(), "{}", gone.log_output());
-    clients.pop().expect("cyd").rest();
+    clients.pop().expect("cyd").read_until_closed();
     eventually("the member is removed from every shard", || {
-        let cluster = status(admin)?.cluster?;
+        let cluster = try_status(admin)?.cluster?;
         let out = |ids: &[String]| !ids.contains(&id);
         let out = cluster.members.iter().all(|member| member.id != id)
             && cluster.groups.iter().all(|group| out(&group.voters) && out(&group.learners));
@@ -149,9 +153,9 @@ fn a_removed_member_rejoins_under_a_new_id() {
 
     // Without its data directory, the node rejoins as a new member.
     fs::remove_dir_all(&room.node_specs[2].data).expect("removed");
-    let again = room.start(2).ready();
-    assert_ne!(status(room.node_specs[2].admin).expect("a status").member, id);
-    clients.push(join(&again, "dan"));
+    let again = room.start(2).wait_until_ready();
+    assert_ne!(try_status(room.node_specs[2].admin).expect("a status").member, id);
+    clients.push(join_lounge(&again, "dan"));
     clients[0].wait("dan!");
     clients[1].wait("dan!");
     exchange_message(&mut clients, 2, "three again");
@@ -161,26 +165,27 @@ fn a_removed_member_rejoins_under_a_new_id() {
 fn a_leaving_voter_stays_while_quorum_needs_it() {
     let room = Room::new(3);
     let mut nodes = room.run();
-    let mut clients: Vec<_> = nodes.iter().zip(["ann", "bob"]).map(|(node, nick)| join(node, nick)).collect();
+    let mut clients: Vec<_> =
+        nodes.iter().zip(["ann", "bob"]).map(|(node, nick)| join_lounge(node, nick)).collect();
     clients[0].wait("bob!");
     nodes.pop().expect("the third").kill();
     let (admin, leaving) = (room.node_specs[0].admin, room.node_specs[1].admin);
-    let id = status(leaving).expect("a status").member;
-    until("the node accepts the removal", || matches!(remove(admin, &id), 200 | 202));
+    let id = try_status(leaving).expect("a status").member;
+    wait_until("the node accepts the removal", || matches!(remove_member(admin, &id), 200 | 202));
     eventually("the member is leaving", || {
-        status(leaving)?.cluster.filter(|cluster| cluster.membership == Membership::Leaving)
+        try_status(leaving)?.cluster.filter(|cluster| cluster.membership == Membership::Leaving)
     });
-    assert_eq!(remove(admin, &id), 200, "a repeated removal must succeed");
+    assert_eq!(remove_member(admin, &id), 200, "a repeated removal must succeed");
     // The leaving node must stay, because there is no quorum without it. Wait longer than a membership change
     // takes.
     std::thread::sleep(std::time::Duration::from_secs(2));
     exchange_message(&mut clients, 0, "two are a majority of three");
     exchange_message(&mut clients, 1, "this one as well");
 
-    let _third = room.start(2).ready();
+    let _third = room.start(2).wait_until_ready();
     let mut gone = nodes.pop().expect("the second");
     assert!(gone.wait().success(), "{}", gone.log_output());
-    clients.pop().expect("bob").rest();
+    clients.pop().expect("bob").read_until_closed();
     exchange_message(&mut clients, 0, "the third took its place");
 }
 
@@ -189,7 +194,7 @@ fn bootstrap_keeps_the_data_of_a_local_node() {
     let room = Room::new(3);
     let yaml = format!("{NO_RATE_LIMIT}network: lounge\nlog: {{local: {{shards: 2}}}}\n");
     let lone = Node::start_with(&room.node_specs[0].data, &yaml);
-    let mut ann = join(&lone, "ann");
+    let mut ann = join_lounge(&lone, "ann");
     ann.send("PRIVMSG #lounge :from before");
     ann.wait(":from before");
     lone.kill();
@@ -203,13 +208,13 @@ fn bootstrap_keeps_the_data_of_a_local_node() {
 
 /// Runs `chat-node rescue`; returns whether it succeeded, and its output.
 pub(crate) fn run_rescue_command(arguments: &[&str]) -> (bool, String) {
-    let output = fixtures::output(program().arg("rescue").args(arguments));
+    let output = fixtures::output(node_command().arg("rescue").args(arguments));
     let output_text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8(output_text).expect("text"))
 }
 
 /// Runs the command that is suggested at the end of the report of `chat-node rescue`.
-pub(crate) fn run_reported_command(report: &str) {
+pub(crate) fn run_suggested_command(report: &str) {
     let command = report.lines().find_map(|line| line.strip_prefix("  chat-node rescue "));
     let command = command.unwrap_or_else(|| panic!("no command in {report}"));
     let (done, ordered) = run_rescue_command(&command.split(' ').collect::<Vec<_>>());
@@ -220,9 +225,9 @@ pub(crate) fn run_reported_command(report: &str) {
 fn unsafe_recovery_from_one_node_reports_lost_messages() {
     let room = Room::new(3);
     let mut nodes = room.run();
-    let mut bob = join(&nodes[0], "bob");
+    let mut bob = join_lounge(&nodes[0], "bob");
     let mut ann = Client::tcp(&nodes[1]).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :kept");
     bob.wait(":kept");
@@ -239,7 +244,7 @@ fn unsafe_recovery_from_one_node_reports_lost_messages() {
 
     let alone = room.start(0);
     let output_text = eventually("the node reports what would be lost", || {
-        status(room.node_specs[0].admin)?.cluster?.loss?;
+        try_status(room.node_specs[0].admin)?.cluster?.loss?;
         Some(run_rescue_command(&[&admin]).1)
     });
     assert!(
@@ -248,15 +253,15 @@ fn unsafe_recovery_from_one_node_reports_lost_messages() {
     );
     let (done, refused) = run_rescue_command(&[&admin, "--member", "beef", "--gives-up", "beef"]);
     assert!(!done && refused.contains("409"), "{refused}");
-    run_reported_command(&output_text);
+    run_suggested_command(&output_text);
 
-    let alone = alone.ready();
+    let alone = alone.wait_until_ready();
     let mut ann = resume(&alone, &token, &[&lost]);
     ann.wait("RESUME SUCCESS ann");
     ann.wait("RESUME GAP #lounge ");
     ann.wait("BATCH -");
-    let others = [room.start(1), room.start(2)].map(Starting::ready);
-    let mut bob = join(&others[0], "bea");
+    let others = [room.start(1), room.start(2)].map(StartingNode::wait_until_ready);
+    let mut bob = join_lounge(&others[0], "bea");
     ann.send("PRIVMSG #lounge :new");
     bob.wait(":new");
     ann.send("CHATHISTORY LATEST #lounge * 50");
@@ -269,7 +274,7 @@ fn a_node_before_bootstrap_refuses_clients() {
     let (mut room, irc) = (Room::new(1), harness::reserve());
     room.node_specs[0].irc = irc;
     let _node = room.start(0);
-    eventually("the node waits for the bootstrap", || admin(room.node_specs[0].admin).member());
+    eventually("the node waits for the bootstrap", || admin_client(room.node_specs[0].admin).member_id());
     let connected = TcpStream::connect(irc).map_err(|error| error.kind());
     assert_eq!(connected.map(drop), Err(io::ErrorKind::ConnectionRefused));
 }
@@ -280,7 +285,7 @@ fn incomplete_raft_configuration_is_rejected() {
     let refused = |yaml: &str, arguments: &[&str]| -> String {
         let config = dir.path().join("node.yaml");
         fs::write(&config, yaml).expect("written");
-        let output = fixtures::output(program().arg("--config").arg(&config).args(arguments));
+        let output = fixtures::output(node_command().arg("--config").arg(&config).args(arguments));
         assert_eq!(output.status.code(), Some(2));
         String::from_utf8(output.stderr).expect("text")
     };

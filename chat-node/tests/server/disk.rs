@@ -6,14 +6,14 @@ use contract::status::NodeState;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, eventually, program, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, eventually, node_command, temp_dir, wait_until},
 };
 
 /// Returns a command that runs the node with a small tmpfs mounted at `data_dir`.
 ///
 /// The mount is in a mount namespace that disappears with the process. Without root, a user namespace is
 /// created as well.
-pub(crate) fn on_small_disk(data_dir: &Path, megabytes: u32) -> Command {
+pub(crate) fn command_with_small_disk(data_dir: &Path, megabytes: u32) -> Command {
     let namespaces = [&["--mount"][..], &["--map-root-user", "--mount"]]
         .into_iter()
         .find(|flags| harness::process::run(Command::new("unshare").args(*flags).arg("true"), "").is_ok())
@@ -25,7 +25,7 @@ pub(crate) fn on_small_disk(data_dir: &Path, megabytes: u32) -> Command {
         .args(["sh", "-c"])
         .arg(format!("mount -t tmpfs -o size={megabytes}m tmpfs \"$0\" && exec \"$@\""))
         .arg(data_dir)
-        .arg(program().get_program());
+        .arg(node_command().get_program());
     command
 }
 
@@ -43,7 +43,7 @@ fn a_small_disk_recovers_as_well() {
 fn fill_and_free(megabytes: u32) {
     let data = temp_dir();
     let data_dir = data.path().join("node");
-    let node = Node::spawn(on_small_disk(&data_dir, megabytes), &data_dir, NO_RATE_LIMIT);
+    let node = Node::spawn(command_with_small_disk(&data_dir, megabytes), &data_dir, NO_RATE_LIMIT);
     let mut client =
         Client::tcp(&node).register("client", "message-tags echo-message batch draft/chathistory");
     client.join("#lounge");
@@ -92,9 +92,9 @@ fn fill_and_free(megabytes: u32) {
     client.wait(" 366 ");
 
     fs::remove_file(&filler).expect("removed");
-    until("the node serves again", || node.status().state == NodeState::Serving);
+    wait_until("the node serves again", || node.status().state == NodeState::Serving);
     // Retry until the message is stored, as a real client would.
-    until("a message is stored again", || {
+    wait_until("a message is stored again", || {
         client.send("PRIVMSG #lounge :after");
         let answer = client.wait_any(&[":after", "READ_ONLY"]);
         !answer.contains("READ_ONLY")

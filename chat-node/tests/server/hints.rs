@@ -2,10 +2,10 @@
 //! stateless room sleep, and no client may notice.
 
 use crate::{
-    backup::commands::{backup, outcome, restore},
+    backup::commands::{backup_command, restore_command, run_command},
     client::{Client, tag},
-    node::{Node, Signal, temp_dir, until},
-    store::{RESUMABLE, Room, RoomOn, Store, resume, token},
+    node::{Node, Signal, temp_dir, wait_until},
+    store::{RESUMABLE, Room, Store, StoreRoom, read_resume_token, resume},
 };
 
 macro_rules! on_stores_with_hints {
@@ -25,33 +25,33 @@ on_stores_with_hints! {
     the_backup_of_a_sleeping_node_has_the_last_message
 }
 
-const LATE: &str = "chat_late_deliveries_total";
+const LATE_DELIVERIES_METRIC: &str = "chat_late_deliveries_total";
 const CAPABILITIES: &str = "message-tags batch echo-message server-time draft/chathistory";
 
 /// A client that has an account and talks in `#busy`.
 struct Talker {
     client: Client,
-    said: u32,
+    sent_count: u32,
     last_msgid: String,
 }
 
 impl Talker {
-    fn on(node: &Node, nick: &str) -> Self {
+    fn new(node: &Node, nick: &str) -> Self {
         let mut client = Client::tcp(node).register(nick, CAPABILITIES);
         client.send("REGISTER * * correct-horse");
         client.wait("REGISTER SUCCESS");
         client.join("#busy");
-        Self { client, said: 0, last_msgid: String::new() }
+        Self { client, sent_count: 0, last_msgid: String::new() }
     }
 
-    fn last(&self) -> String {
-        format!("number {}.", self.said)
+    fn last_text(&self) -> String {
+        format!("number {}.", self.sent_count)
     }
 
     fn say(&mut self, target: &str) {
-        self.said += 1;
-        self.client.send(&format!("PRIVMSG {target} :{}", self.last()));
-        let echo = self.client.wait(&self.last());
+        self.sent_count += 1;
+        self.client.send(&format!("PRIVMSG {target} :{}", self.last_text()));
+        let echo = self.client.wait(&self.last_text());
         tag(&echo, "msgid").expect("a msgid").clone_into(&mut self.last_msgid);
     }
 
@@ -59,7 +59,7 @@ impl Talker {
     /// message.
     fn put_to_sleep(&mut self, node: &Node) {
         let turns = || node.metric("chat_turn_seconds_count");
-        until("a node without a reader sleeps", || {
+        wait_until("a node without a reader sleeps", || {
             let before = turns();
             (0..60).for_each(|_| self.say("#busy"));
             turns() - before < 30.0
@@ -69,51 +69,51 @@ impl Talker {
 }
 
 /// Signs in to Ann's account with a second client.
-fn phone(node: &Node) -> Client {
+fn connect_anns_phone(node: &Node) -> Client {
     let mut client = Client::tcp(node);
     client.send("PASS correct-horse");
     client.register("ann", CAPABILITIES)
 }
 
 fn every_reader_wakes_its_node<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let nodes = [room.node(), room.node(), room.node(), room.node()];
+    let mut room = StoreRoom::<S>::new();
+    let nodes = [room.start_node(), room.start_node(), room.start_node(), room.start_node()];
     let [of_ann, of_bob, of_phone, unused] = &nodes;
-    let mut ann = Talker::on(of_ann, "ann");
-    let (mut bob, mut phone) = (Client::registered(of_bob, "bob"), phone(of_phone));
-    let mut others = Talker::on(of_ann, "cat");
+    let mut ann = Talker::new(of_ann, "ann");
+    let (mut bob, mut phone) = (Client::registered(of_bob, "bob"), connect_anns_phone(of_phone));
+    let mut others = Talker::new(of_ann, "cat");
     ann.client.send("PART #busy");
     ann.client.join("#team");
     bob.join("#team");
     ann.client.wait("bob!");
-    let late = || nodes.iter().map(|node| node.metric(LATE)).sum::<f64>();
+    let late = || nodes.iter().map(|node| node.metric(LATE_DELIVERIES_METRIC)).sum::<f64>();
     // The fallback timer may fire just before a hint arrives, so the round is repeated until no delivery is
     // late.
-    until("no reader waits for the timer", || {
+    wait_until("no reader waits for the timer", || {
         let before = late();
         for target in ["#team", "bob", "#team", "bob"] {
             [unused, of_bob, of_phone].into_iter().for_each(|node| others.put_to_sleep(node));
             ann.say(target);
-            bob.wait(&ann.last());
-            phone.wait(&ann.last());
+            bob.wait(&ann.last_text());
+            phone.wait(&ann.last_text());
         }
         late() == before
     });
 }
 
 fn a_client_that_arrives_at_a_sleeping_node_misses_nothing<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node());
-    let mut ann = Talker::on(&one, "ann");
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node());
+    let mut ann = Talker::new(&one, "ann");
 
     let mut bob = Client::tcp(&two).register("bob", CAPABILITIES);
     ann.put_to_sleep(&two);
     bob.join("#busy");
-    assert_eq!(bob.history("#busy").last(), Some(&ann.last()));
+    assert_eq!(bob.history("#busy").last(), Some(&ann.last_text()));
     bob.send("PART #busy");
 
     let mut cat = Client::tcp(&one).register("cat", RESUMABLE);
-    let token = token(&mut cat);
+    let token = read_resume_token(&mut cat);
     cat.join("#busy");
     ann.put_to_sleep(&two);
     let seen = ann.last_msgid.clone();
@@ -121,7 +121,7 @@ fn a_client_that_arrives_at_a_sleeping_node_misses_nothing<S: Store>() {
     let mut cat = resume(&two, &token, &[&seen]);
     let mut replayed = cat.read_until("the end of the replay", |line| line.contains("BATCH -"));
     replayed.retain(|line| line.contains("PRIVMSG"));
-    assert!(matches!(&replayed[..], [line] if line.ends_with(&ann.last())), "{replayed:#?}");
+    assert!(matches!(&replayed[..], [line] if line.ends_with(&ann.last_text())), "{replayed:#?}");
     cat.send("PART #busy");
 
     // The password is checked first. The query runs as soon as the session is open.
@@ -133,25 +133,25 @@ fn a_client_that_arrives_at_a_sleeping_node_misses_nothing<S: Store>() {
     ann.put_to_sleep(&two);
     phone.send("NICK ann\r\nUSER test 0 * :A test\r\nCAP END\r\nCHATHISTORY LATEST #busy * 1");
     let first = phone.wait("PRIVMSG #busy");
-    assert!(first.ends_with(&ann.last()) && tag(&first, "batch").is_some(), "{first}");
+    assert!(first.ends_with(&ann.last_text()) && tag(&first, "batch").is_some(), "{first}");
 }
 
 fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
     const LOCAL: &str = "log: {local: {shards: 2}}\n";
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node_with("listeners: {backupsOnAdmin: true}\n"));
-    let mut ann = Talker::on(&one, "ann");
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node_with("listeners: {backupsOnAdmin: true}\n"));
+    let mut ann = Talker::new(&one, "ann");
     // Repeat the check, because the fallback timer may deliver the message before the backup starts.
     for _ in 0..3 {
         let directory = temp_dir();
         let (folder, data) = (directory.path().join("backups"), directory.path().join("data"));
         ann.put_to_sleep(&two);
-        outcome(&mut backup(&two, &folder)).expect("a backup");
-        outcome(&mut restore(&folder, &data, LOCAL)).expect("restored");
+        run_command(&mut backup_command(&two, &folder)).expect("a backup");
+        run_command(&mut restore_command(&folder, &data, LOCAL)).expect("restored");
         let restored = Node::start_with(&data, LOCAL);
         let mut bob = Client::tcp(&restored).register("bob", CAPABILITIES);
         bob.join("#busy");
-        assert_eq!(bob.history("#busy").last(), Some(&ann.last()));
+        assert_eq!(bob.history("#busy").last(), Some(&ann.last_text()));
     }
 }
 
@@ -159,50 +159,50 @@ fn the_backup_of_a_sleeping_node_has_the_last_message<S: Store>() {
 ///
 /// The order matters: a node that has registered Ann has read the directory shard up to her entry, so it also
 /// knows Bob.
-fn ann_and_bob(of_ann: &Node, of_bob: &Node) -> (Talker, Client) {
+fn register_ann_and_bob(of_ann: &Node, of_bob: &Node) -> (Talker, Client) {
     let bob = Client::registered(of_bob, "bob");
-    (Talker::on(of_ann, "ann"), bob)
+    (Talker::new(of_ann, "ann"), bob)
 }
 
-fn streams(room: &Room) -> Vec<String> {
+fn hint_streams(room: &Room) -> Vec<String> {
     room.server.execute("KEYS", &["*:hints:*"])
 }
 
 #[test]
 fn a_message_whose_hint_is_lost_arrives_and_is_counted() {
     let mut room = Room::new();
-    let (one, mut two) = (room.node(), room.node());
-    let (mut ann, mut bob) = ann_and_bob(&one, &two);
-    until("both nodes can get hints", || streams(&room).len() == 3);
+    let (one, mut two) = (room.start_node(), room.start_node());
+    let (mut ann, mut bob) = register_ann_and_bob(&one, &two);
+    wait_until("both nodes can get hints", || hint_streams(&room).len() == 3);
     // Block the hints: a Valkey stream rejects all appends once it has an entry with the highest possible ID.
-    let all = streams(&room).into_iter().find(|key| key.ends_with("all")).expect("a stream for all");
+    let all = hint_streams(&room).into_iter().find(|key| key.ends_with("all")).expect("a stream for all");
     let _: String = room.server.execute("XADD", &[&all, &format!("{0}-{0}", u64::MAX), "", ""]);
-    until("a late delivery is counted", || {
+    wait_until("a late delivery is counted", || {
         ann.put_to_sleep(&two);
         ann.say("bob");
-        bob.wait(&ann.last());
-        two.metric(LATE) > 0.0
+        bob.wait(&ann.last_text());
+        two.metric(LATE_DELIVERIES_METRIC) > 0.0
     });
     drop(bob);
     two.signal(Signal::TERM);
     two.wait();
-    assert_eq!(streams(&room).len(), 2, "a node that leaves removes its stream");
+    assert_eq!(hint_streams(&room).len(), 2, "a node that leaves removes its stream");
 }
 
 #[test]
-fn no_node_waits_for_hints_that_an_older_one_would_not_send() {
+fn hints_are_disabled_while_a_node_has_an_older_feature_level() {
     let mut room = Room::new();
-    let (one, two) = (room.node_with("featureLevel: 4\n"), room.node());
-    let (mut ann, mut bob) = ann_and_bob(&one, &two);
+    let (one, two) = (room.start_node_with("featureLevel: 4\n"), room.start_node());
+    let (mut ann, mut bob) = register_ann_and_bob(&one, &two);
     let heartbeats = || -> u64 {
         let values: Vec<u64> = room.server.execute("HVALS", &["chatroom:{lounge/0}:nodes"]);
         values.iter().sum()
     };
     let before = heartbeats();
-    until("the nodes have sent several heartbeats", || {
+    wait_until("the nodes have sent several heartbeats", || {
         (0..20).for_each(|_| ann.say("bob"));
-        bob.wait(&ann.last());
+        bob.wait(&ann.last_text());
         heartbeats() > before + 6
     });
-    assert_eq!((streams(&room), two.metric(LATE)), (Vec::new(), 0.0));
+    assert_eq!((hint_streams(&room), two.metric(LATE_DELIVERIES_METRIC)), (Vec::new(), 0.0));
 }

@@ -19,18 +19,18 @@ use fixtures::{StoreServer, relay};
 use tempfile::TempDir;
 
 use crate::{
-    backup::commands::{backup, outcome, restore},
+    backup::commands::{backup_command, restore_command, run_command},
     client::{Client, tag},
-    node::{ANY_PORT, Node, Signal, program, temp_dir, until},
+    node::{ANY_PORT, Node, Signal, node_command, temp_dir, wait_until},
     room::Room,
-    store::{RoomOn, Store, on_every_store},
+    store::{Store, StoreRoom, on_every_store},
 };
 
 const CAPABILITIES: &str =
     "message-tags echo-message batch draft/chathistory labeled-response standard-replies";
 /// Number of messages to send. They fill a history segment of several chunks, which a node that is not the
 /// leader must also notice.
-const MESSAGES: usize = 6_500;
+const MESSAGE_COUNT: usize = 6_500;
 
 on_every_store! {
     history_segments_are_readable_on_every_node_and_after_a_restore
@@ -39,8 +39,8 @@ on_every_store! {
     a_busy_room_upgrades_to_segments_without_rejecting_messages
 }
 
-fn member(node: &Node, nick: &str) -> Client {
-    until("the room has segments", || node.status().feature_level >= 5);
+fn join_lounge(node: &Node, nick: &str) -> Client {
+    wait_until("the room has segments", || node.status().feature_level >= 5);
     let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
     client
@@ -48,7 +48,7 @@ fn member(node: &Node, nick: &str) -> Client {
 
 /// Sends a message to `#lounge` for each of `numbers`. Each message has 4 KB, of which a quarter is
 /// incompressible.
-fn talk(client: &mut Client, numbers: std::ops::Range<usize>) {
+fn send_large_messages(client: &mut Client, numbers: std::ops::Range<usize>) {
     let (mut random, padding) = (numbers.start as u64, "x".repeat(3_000));
     for n in numbers.clone() {
         let mut noise = String::new();
@@ -64,7 +64,7 @@ fn talk(client: &mut Client, numbers: std::ops::Range<usize>) {
 }
 
 /// Pages backwards through the whole history of `#lounge`, and returns the message numbers, oldest first.
-fn read_all(node: &Node, nick: &str) -> Vec<usize> {
+fn read_message_numbers(node: &Node, nick: &str) -> Vec<usize> {
     let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
     let (mut numbers, mut request) = (Vec::new(), "LATEST #lounge *".to_owned());
@@ -81,57 +81,58 @@ fn read_all(node: &Node, nick: &str) -> Vec<usize> {
 }
 
 #[track_caller]
-fn assert_has_all(node: &Node, nick: &str, count: usize) {
-    let read = read_all(node, nick);
+fn assert_history_complete(node: &Node, nick: &str, count: usize) {
+    let read = read_message_numbers(node, nick);
     assert!(read.iter().copied().eq(0..count), "{} messages from {:?} on", read.len(), read.first());
 }
 
 const LOUNGE_YAML: &str = "chat: {channels: [{name: '#lounge'}]}\n";
 
 fn history_segments_are_readable_on_every_node_and_after_a_restore<S: Store>() {
-    let (mut room, folder) = (RoomOn::<S>::new(), temp_dir());
+    let (mut room, folder) = (StoreRoom::<S>::new(), temp_dir());
     let lines = format!("{LOUNGE_YAML}listeners: {{backupsOnAdmin: true}}\n");
-    let (one, two) = (room.node_with(&lines), room.node_with(&lines));
-    let mut ann = member(&two, "ann");
-    talk(&mut ann, 0..MESSAGES);
+    let (one, two) = (room.start_node_with(&lines), room.start_node_with(&lines));
+    let mut ann = join_lounge(&two, "ann");
+    send_large_messages(&mut ann, 0..MESSAGE_COUNT);
     for (node, nick) in [(&one, "bob"), (&two, "cyd")] {
-        until("messages have left memory", || node.metric("chat_history_stored_bytes") > 2e6);
-        assert_has_all(node, nick, MESSAGES);
+        wait_until("messages have left memory", || node.metric("chat_history_stored_bytes") > 2e6);
+        assert_history_complete(node, nick, MESSAGE_COUNT);
     }
-    assert_has_all(&room.node_with(&lines), "dan", MESSAGES);
-    let mut script = member(&one, "script");
+    assert_history_complete(&room.start_node_with(&lines), "dan", MESSAGE_COUNT);
+    let mut script = join_lounge(&one, "script");
     script.send("CHATHISTORY AFTER #lounge timestamp=2000-01-01T00:00:00.000Z 1");
     script.stream().shutdown(Shutdown::Write).expect("half closed");
     script.wait(" :0.");
-    outcome(&mut backup(&two, folder.path().join("backups"))).expect("a backup");
+    run_command(&mut backup_command(&two, folder.path().join("backups"))).expect("a backup");
 
     room.server.kill();
     ann.send("CHATHISTORY AFTER #lounge timestamp=2000-01-01T00:00:00.000Z 1");
     assert!(ann.wait_any(&["FAIL", " PRIVMSG "]).ends_with(":0."), "recent segments are in memory");
 
-    let mut restored = RoomOn::<S>::new();
-    let was_cut = cut_once(&restored.server, 1 << 20);
-    let mut command = restore(folder.path().join("backups"), &folder.path().join("data"), &restored.config());
-    outcome(&mut command).expect("restored");
+    let mut restored = StoreRoom::<S>::new();
+    let was_cut = drop_first_large_connection(&restored.server, 1 << 20);
+    let mut command =
+        restore_command(folder.path().join("backups"), &folder.path().join("data"), &restored.config());
+    run_command(&mut command).expect("restored");
     assert!(was_cut.load(Ordering::Relaxed), "the restore has lost its connection");
-    assert_has_all(&restored.node_with(LOUNGE_YAML), "eve", MESSAGES);
+    assert_history_complete(&restored.start_node_with(LOUNGE_YAML), "eve", MESSAGE_COUNT);
 }
 
-fn with_small_segments<S: Store>(room: &RoomOn<S>) -> (Node, TempDir) {
-    let (mut command, data) = (program(), temp_dir());
+fn start_with_small_segments<S: Store>(room: &StoreRoom<S>) -> (Node, TempDir) {
+    let (mut command, data) = (node_command(), temp_dir());
     command.env("CHAT_TEST_SMALL_SEGMENTS", "1");
     (Node::spawn(command, &data.path().join("node"), &format!("{LOUNGE_YAML}{}", room.config())), data)
 }
 
 fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (node, _data) = with_small_segments(&room);
-    talk(&mut member(&node, "ann"), 0..100);
-    until("more is stored than memory keeps", || node.metric("chat_history_stored_bytes") > 40e3);
+    let mut room = StoreRoom::<S>::new();
+    let (node, _data) = start_with_small_segments(&room);
+    send_large_messages(&mut join_lounge(&node, "ann"), 0..100);
+    wait_until("more is stored than memory keeps", || node.metric("chat_history_stored_bytes") > 40e3);
     // Restart the node, because its worker may still have the stored messages in memory.
     stop(node);
-    let (node, _data) = with_small_segments(&room);
-    let mut bob = member(&node, "bob");
+    let (node, _data) = start_with_small_segments(&room);
+    let mut bob = join_lounge(&node, "bob");
     let mut oldest = || {
         bob.send("CHATHISTORY AFTER #lounge timestamp=2000-01-01T00:00:00.000Z 1");
         bob.wait_any(&["FAIL", " PRIVMSG "])
@@ -139,15 +140,15 @@ fn older_pages_fail_visibly_until_the_store_is_back<S: Store>() {
     room.server.kill();
     let answer = oldest();
     assert!(answer.contains("MESSAGE_ERROR AFTER #lounge :Older messages cannot be read at the"), "{answer}");
-    room.server.run();
-    until("the page is back", || oldest().ends_with(":0."));
+    room.server.start_and_wait();
+    wait_until("the page is back", || oldest().ends_with(":0."));
     assert_eq!(node.metric("chat_history_damaged_chunks"), 0.0);
 }
 
 fn a_busy_room_upgrades_to_segments_without_rejecting_messages<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let earlier = room.node_with(&format!("{LOUNGE_YAML}featureLevel: 4\n"));
-    let (node, _data) = with_small_segments(&room);
+    let mut room = StoreRoom::<S>::new();
+    let earlier = room.start_node_with(&format!("{LOUNGE_YAML}featureLevel: 4\n"));
+    let (node, _data) = start_with_small_segments(&room);
     let mut ann = Client::tcp(&node).register("ann", CAPABILITIES);
     ann.join("#lounge");
     ann.disable_retries();
@@ -160,36 +161,36 @@ fn a_busy_room_upgrades_to_segments_without_rejecting_messages<S: Store>() {
         assert!(!answer.contains("FAIL"), "{answer}");
     };
     (0..6).for_each(|_| say(50));
-    until("the room is held back", || node.status().feature_level == 4);
+    wait_until("the room is held back", || node.status().feature_level == 4);
     earlier.signal(Signal::TERM);
-    until("the messages of before are in a segment", || {
+    wait_until("the messages of before are in a segment", || {
         say(2);
         node.metric("chat_history_stored_bytes") > 0.0
     });
     say(50);
-    assert_has_all(&node, "bob", count);
-    assert_has_all(&room.node_with(LOUNGE_YAML), "cyd", count);
+    assert_history_complete(&node, "bob", count);
+    assert_history_complete(&room.start_node_with(LOUNGE_YAML), "cyd", count);
 }
 
 fn corruption_in_a_store_is_logged_and_fails_only_the_affected_pages<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (node, _data) = with_small_segments(&room);
-    let mut away = member(&node, "away");
+    let mut room = StoreRoom::<S>::new();
+    let (node, _data) = start_with_small_segments(&room);
+    let mut away = join_lounge(&node, "away");
     away.send("REGISTER * * correct-horse");
     away.wait("REGISTER SUCCESS");
     away.send("NICKSERV SET ALWAYS-ON ON");
     away.wait("you stay in your channels");
     away.send("QUIT");
     away.wait("ERROR ");
-    talk(&mut member(&node, "ann"), 0..10);
-    until("messages have left memory", || node.metric("chat_history_stored_bytes") > 0.0);
+    send_large_messages(&mut join_lounge(&node, "ann"), 0..10);
+    wait_until("messages have left memory", || node.metric("chat_history_stored_bytes") > 0.0);
     stop(node);
-    room.server.damage_history();
-    let node = room.node_with(LOUNGE_YAML);
-    until("the damage is named", || node.log_output().contains("history is damaged"));
-    until("it is counted", || node.metric("chat_history_damaged_chunks") > 0.0);
-    let mut bob = member(&node, "bob");
-    talk(&mut bob, 99..100);
+    room.server.corrupt_history();
+    let node = room.start_node_with(LOUNGE_YAML);
+    wait_until("the damage is named", || node.log_output().contains("history is damaged"));
+    wait_until("it is counted", || node.metric("chat_history_damaged_chunks") > 0.0);
+    let mut bob = join_lounge(&node, "bob");
+    send_large_messages(&mut bob, 99..100);
     for (page, expected) in [
         (
             "AFTER #lounge timestamp=2000-01-01T00:00:00.000Z",
@@ -215,7 +216,7 @@ fn corruption_in_a_store_is_logged_and_fails_only_the_affected_pages<S: Store>()
 /// Puts a proxy in front of the store that closes the first connection to send `bytes` bytes.
 ///
 /// The returned flag is set once a connection has been closed.
-fn cut_once(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
+fn drop_first_large_connection(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
     let (address, was_cut) = (server.address(), Arc::new(AtomicBool::new(false)));
     let cut = Arc::clone(&was_cut);
     let requests = move |from: &TcpStream, mut to: &TcpStream| {
@@ -223,16 +224,20 @@ fn cut_once(server: &impl StoreServer, bytes: u64) -> Arc<AtomicBool> {
         if is_large && !cut.swap(true, Ordering::Relaxed) {
             return from.shutdown(Shutdown::Both);
         }
-        relay::unchanged(from, to)
+        relay::forward_unchanged(from, to)
     };
-    let relay =
-        relay::start(ANY_PORT.parse().expect("an address"), move || address, requests, relay::unchanged);
+    let relay = relay::start(
+        ANY_PORT.parse().expect("an address"),
+        move || address,
+        requests,
+        relay::forward_unchanged,
+    );
     server.write_url(&server.url_at(relay));
     was_cut
 }
 
 /// Returns the paths of the chunk files in which node `n` stores the messages of `#lounge`.
-fn chunks(room: &Room, n: usize) -> BTreeSet<PathBuf> {
+fn chunk_files(room: &Room, n: usize) -> BTreeSet<PathBuf> {
     let prefix = format!("chunk-{:05}-", channel_shard("#lounge", 2).0);
     let files = fs::read_dir(&room.config(n).data).expect("listed").map(|file| file.expect("a file"));
     let large = files.filter(|file| file.metadata().is_ok_and(|metadata| metadata.len() > 100_000));
@@ -249,10 +254,10 @@ fn stop(mut node: Node) {
 
 fn replicated_room() -> (Room, Vec<Node>, Client) {
     let mut room = Room::new(3);
-    room.shared = crate::room::config_with(&format!("network: lounge\n{LOUNGE_YAML}"));
+    room.shared_config = crate::room::config_with(&format!("network: lounge\n{LOUNGE_YAML}"));
     let nodes = room.run();
-    let mut ann = member(&nodes[0], "ann");
-    talk(&mut ann, 0..1_000);
+    let mut ann = join_lounge(&nodes[0], "ann");
+    send_large_messages(&mut ann, 0..1_000);
     (room, nodes, ann)
 }
 
@@ -260,12 +265,12 @@ fn replicated_room() -> (Room, Vec<Node>, Client) {
 fn a_member_that_was_away_keeps_its_segments_and_gets_the_later_ones() {
     let (room, mut nodes, mut ann) = replicated_room();
     stop(nodes.pop().expect("three"));
-    let own = chunks(&room, 2);
+    let own = chunk_files(&room, 2);
     assert!(!own.is_empty());
     // Write more entries than the other members retain in their logs.
-    talk(&mut ann, 1_000..10_000);
-    let node = room.start(2).ready();
-    assert_has_all(&node, "bob", 10_000);
+    send_large_messages(&mut ann, 1_000..10_000);
+    let node = room.start(2).wait_until_ready();
+    assert_history_complete(&node, "bob", 10_000);
     let store = chat_log::snapshot::SnapshotStore::new(Arc::new(
         chat_log::disk::FileDisk::open(&room.config(2).data).expect("opened"),
     ));
@@ -277,15 +282,15 @@ fn a_member_that_was_away_keeps_its_segments_and_gets_the_later_ones() {
 }
 
 #[test]
-fn a_member_finds_damage_by_itself_and_repairs_it_from_another() {
+fn a_member_detects_a_corrupt_chunk_and_repairs_it_from_a_peer() {
     let (room, mut nodes, _ann) = replicated_room();
     stop(nodes.pop().expect("three"));
-    let file = chunks(&room, 2).pop_first().expect("a chunk");
+    let file = chunk_files(&room, 2).pop_first().expect("a chunk");
     let mut bytes = fs::read(&file).expect("read");
     bytes[50_000] ^= 1;
     fs::write(&file, bytes).expect("written");
-    let node = room.start(2).ready();
-    until("the damage is named", || node.log_output().contains("history is damaged"));
+    let node = room.start(2).wait_until_ready();
+    wait_until("the damage is named", || node.log_output().contains("history is damaged"));
     node.wait_for_metric("chat_history_damaged_chunks", 0.0);
-    assert_has_all(&node, "bob", 1_000);
+    assert_history_complete(&node, "bob", 1_000);
 }

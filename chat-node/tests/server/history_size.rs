@@ -7,7 +7,7 @@ use contract::history_size::{HistorySize, MIB};
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, eventually, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, eventually, temp_dir, wait_until},
 };
 
 fn config(max_bytes: &str, more: &str) -> String {
@@ -16,21 +16,21 @@ fn config(max_bytes: &str, more: &str) -> String {
     )
 }
 
-fn size(node: &Node) -> HistorySize {
+fn history_size(node: &Node) -> HistorySize {
     node.status().history.expect("reported")
 }
 
-fn has_first(client: &mut Client) -> bool {
+fn has_first_message(client: &mut Client) -> bool {
     client.send("CHATHISTORY AFTER #a timestamp=2000-01-01T00:00:00.000Z 1");
     client.wait("BATCH +");
     client.wait("PRIVMSG").ends_with(":0.")
 }
 
 #[test]
-fn one_channel_may_take_all_of_the_limit_and_a_lower_one_waits() {
+fn one_channel_may_use_the_whole_limit_and_a_lowered_limit_is_deferred() {
     let folder = temp_dir();
     let node = Node::start_with(&folder.path().join("node"), &config("12Mi", ""));
-    until("the room has no limit of its own on a channel", || node.status().feature_level >= 5);
+    wait_until("the room has no limit of its own on a channel", || node.status().feature_level >= 5);
     let mut ben = Client::tcp(&node).register("ben", "message-tags echo-message batch draft/chathistory");
     ben.join("#a");
     let filler = "x".repeat(4000);
@@ -38,17 +38,21 @@ fn one_channel_may_take_all_of_the_limit_and_a_lower_one_waits() {
         (0..100).for_each(|n| ben.send(&format!("@+filler={filler} PRIVMSG #a :{}.", hundred * 100 + n)));
         ben.wait(&format!(":{}.", hundred * 100 + 99));
     }
-    assert!(has_first(&mut ben));
-    until("the status has all messages", || size(&node).bytes > 9 * MIB);
-    assert_eq!((size(&node).max_bytes, size(&node).full_shards), (12 * MIB, 0));
+    assert!(has_first_message(&mut ben));
+    wait_until("the status has all messages", || history_size(&node).bytes > 9 * MIB);
+    assert_eq!((history_size(&node).max_bytes, history_size(&node).full_shards), (12 * MIB, 0));
 
     let file = folder.path().join("node.yaml");
     fs::write(&file, config("2Mi", "")).expect("written");
     let pending = eventually("the lower limit waits", || node.status().pending_deletions);
-    assert!(pending.describe().contains("maxBytes 12Mi") && has_first(&mut ben), "{}", pending.describe());
+    assert!(
+        pending.describe().contains("maxBytes 12Mi") && has_first_message(&mut ben),
+        "{}",
+        pending.describe()
+    );
 
     fs::write(&file, config("2Mi", &format!("deleteNow: ['{}']", pending.all))).expect("written");
     node.wait_for_metric("chat_history_full_shards", 1.0);
-    assert!(!has_first(&mut ben));
-    assert!((2 * MIB - 5_000..=2 * MIB).contains(&size(&node).bytes), "{:?}", size(&node));
+    assert!(!has_first_message(&mut ben));
+    assert!((2 * MIB - 5_000..=2 * MIB).contains(&history_size(&node).bytes), "{:?}", history_size(&node));
 }

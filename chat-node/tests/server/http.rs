@@ -1,15 +1,18 @@
 //! HTTP on the web port, and on the IRC port, which must reject it.
 
 use crate::{
-    client::{Client, End},
-    node::{Node, http},
+    client::{Client, Disconnect},
+    node::{Node, raw_http_request},
 };
 
 #[test]
-fn the_page_and_its_parts_are_served_strictly() {
+fn the_web_client_is_served_with_a_content_security_policy_and_etags() {
     let node = Node::temporary();
     let get = |path: &str, extra: &str| {
-        http(node.web, &format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{extra}\r\n"))
+        raw_http_request(
+            node.web,
+            &format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{extra}\r\n"),
+        )
     };
     let (status, head, page) = get("/", "");
     assert_eq!(status, 200);
@@ -31,7 +34,7 @@ fn the_page_and_its_parts_are_served_strictly() {
 #[test]
 fn a_page_of_another_origin_cannot_open_a_websocket() {
     let node = Node::temporary();
-    let (status, _, body) = http(
+    let (status, _, body) = raw_http_request(
         node.web,
         "GET /irc HTTP/1.1\r\nHost: chat.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
@@ -42,12 +45,12 @@ fn a_page_of_another_origin_cannot_open_a_websocket() {
 }
 
 #[test]
-fn a_web_request_to_the_irc_port_ends_there() {
+fn an_http_request_to_the_irc_port_closes_the_connection() {
     let node = Node::temporary();
     let mut client = Client::tcp(&node);
     client.send_raw(b"POST / HTTP/1.1\r\nHost: a\r\n\r\nNICK evil\r\nUSER a 0 * :b\r\nJOIN #x\r\n");
-    let (lines, end) = client.rest();
-    assert_eq!(end, End::Closed);
+    let (lines, end) = client.read_until_closed();
+    assert_eq!(end, Disconnect::Closed);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].starts_with("ERROR :") && lines[0].contains("not a web server"), "{lines:?}");
 }

@@ -24,13 +24,13 @@ use rustls::{
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, temp_dir, until},
-    pki::{Authority, Pair},
+    node::{NO_RATE_LIMIT, Node, temp_dir, wait_until},
+    pki::{CertificateAndKey, CertificateAuthority},
 };
 
 /// A mock OpenID Connect provider. It signs tokens, and serves its discovery document, keys and endpoints
 /// over HTTPS.
-pub(crate) struct Provider {
+pub(crate) struct MockProvider {
     pub(crate) issuer: String,
     /// The published keys. Tokens are signed with the last key.
     keys: Arc<Mutex<Vec<EcdsaKeyPair>>>,
@@ -41,7 +41,7 @@ pub(crate) struct Provider {
 ///
 /// Like Okta, the endpoint requires the client ID in either the `Authorization` header or the form, but not
 /// in both.
-fn tokens_for(head: &str, form: &str) -> String {
+fn token_response(head: &str, form: &str) -> String {
     let code = form.split('&').find_map(|pair| pair.strip_prefix("code=")).unwrap_or_default();
     if head.contains("authorization: Basic ") == form.contains("client_id=chat") {
         return r#"{"error":"invalid_request"}"#.to_owned();
@@ -59,13 +59,13 @@ fn new_key() -> EcdsaKeyPair {
 }
 
 /// Returns the public key as a JSON Web Key (RFC 7517), with `number` as its key ID.
-fn public_key(number: usize, key: &EcdsaKeyPair) -> String {
+fn public_jwk(number: usize, key: &EcdsaKeyPair) -> String {
     let [x, y] = [1..33, 33..65].map(|part| URL_SAFE_NO_PAD.encode(&key.public_key().as_ref()[part]));
     format!(r#"{{"kty":"EC","crv":"P-256","kid":"{number}","use":"sig","alg":"ES256","x":"{x}","y":"{y}"}}"#)
 }
 
-impl Provider {
-    pub(crate) fn start(certificate: &Pair) -> Self {
+impl MockProvider {
+    pub(crate) fn start(certificate: &CertificateAndKey) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let issuer =
             format!("https://localhost:{}/company", listener.local_addr().expect("an address").port());
@@ -76,7 +76,7 @@ impl Provider {
     pub(crate) fn serve(
         connections: impl Iterator<Item = TcpStream> + Send + 'static,
         issuer: String,
-        certificate: &Pair,
+        certificate: &CertificateAndKey,
     ) -> Self {
         let keys = Arc::new(Mutex::new(vec![new_key()]));
         let chain = vec![CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).expect("PEM")];
@@ -109,7 +109,7 @@ impl Provider {
                         let mut form =
                             vec![0; length.and_then(|length| length.parse().ok()).expect("a length")];
                         stream.read_exact(&mut form).expect("a form");
-                        tokens_for(&request, &String::from_utf8_lossy(&form))
+                        token_response(&request, &String::from_utf8_lossy(&form))
                     }
                     Some("/company/me") if request.contains("authorization: Bearer opaque\r\n") => {
                         claims.lock().expect("not poisoned").clone()
@@ -120,7 +120,7 @@ impl Provider {
                     Some("/company/keys") => {
                         let keys = known.lock().expect("not poisoned");
                         let keys: Vec<_> =
-                            keys.iter().enumerate().map(|(n, key)| public_key(n, key)).collect();
+                            keys.iter().enumerate().map(|(n, key)| public_jwk(n, key)).collect();
                         format!(r#"{{"keys":[{}]}}"#, keys.join(","))
                     }
                     _ => continue,
@@ -194,10 +194,10 @@ pub(crate) fn authenticate(client: &mut Client, token: &str) -> String {
 }
 
 #[test]
-fn people_sign_in_with_tokens_of_an_identity_provider() {
+fn users_sign_in_with_tokens_of_an_identity_provider() {
     let dir = temp_dir();
-    let authority = Authority::default();
-    let provider = Provider::start(&authority.issue("localhost"));
+    let authority = CertificateAuthority::default();
+    let provider = MockProvider::start(&authority.issue("localhost"));
     let ca = dir.path().join("ca.crt");
     std::fs::write(&ca, &authority.certificate).expect("written");
     let (issuer, ca) = (&provider.issuer, ca.display());
@@ -234,7 +234,7 @@ fn people_sign_in_with_tokens_of_an_identity_provider() {
 
     // The provider signs with a new key from now on.
     provider.keys.lock().expect("not poisoned").push(new_key());
-    until("the node knows the new key", || {
+    wait_until("the node knows the new key", || {
         let (_, reply) = sign_in(&node, &provider.token("2", "ben", 300));
         reply.contains(" 900 ")
     });
@@ -242,8 +242,8 @@ fn people_sign_in_with_tokens_of_an_identity_provider() {
 
 #[test]
 fn a_provider_may_have_a_self_signed_certificate() {
-    let (dir, pair) = (temp_dir(), Pair::self_signed("localhost"));
-    let provider = Provider::start(&pair);
+    let (dir, pair) = (temp_dir(), CertificateAndKey::self_signed("localhost"));
+    let provider = MockProvider::start(&pair);
     let ca = fixtures::replace_file(dir.path().join("ca.crt"), &pair.certificate);
     let yaml =
         format!("accounts: {{oidc: {{issuer: '{}', clientId: chat, caFile: {ca:?}}}}}\n", provider.issuer);
@@ -253,11 +253,13 @@ fn a_provider_may_have_a_self_signed_certificate() {
 }
 
 #[test]
-fn without_its_identity_provider_a_node_serves_others() {
+fn a_node_serves_guests_while_its_identity_provider_is_unreachable() {
     let oidc = "accounts: {oidc: {issuer: 'http://127.0.0.1:9', clientId: chat}}\n";
     let node = Node::temporary_with(&format!("{NO_RATE_LIMIT}{oidc}"));
     Client::tcp(&node).register("ann", "");
-    let (_, reply) =
-        sign_in(&node, &Provider::start(&Authority::default().issue("localhost")).token("1", "ann", 300));
+    let (_, reply) = sign_in(
+        &node,
+        &MockProvider::start(&CertificateAuthority::default().issue("localhost")).token("1", "ann", 300),
+    );
     assert!(reply.contains("The identity provider does not answer at the moment"), "{reply}");
 }

@@ -7,8 +7,8 @@ use contract::status::NodeState;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::{
-    client::{Client, End, tag},
-    node::{NO_RATE_LIMIT, Node, Signal, http, temp_dir, until},
+    client::{Client, Disconnect, tag},
+    node::{NO_RATE_LIMIT, Node, Signal, raw_http_request, temp_dir, wait_until},
 };
 
 const RESUMABLE: &str =
@@ -23,11 +23,11 @@ fn a_drain_disconnects_clients_and_exits_with_zero() {
     let mut web = Client::websocket(&node, "text.ircv3.net").register("web", "");
     node.signal(Signal::TERM);
 
-    let (lines, _) = plain.rest();
+    let (lines, _) = plain.read_until_closed();
     assert!(lines.iter().any(|line| line.starts_with("ERROR") && line.contains("reconnect")), "{lines:?}");
-    let (lines, _) = resumable.rest();
+    let (lines, _) = resumable.read_until_closed();
     assert!(lines.iter().any(|line| line.contains(" RECONNECT ")), "{lines:?}");
-    assert!(matches!(web.rest().1, End::Code(1012, _)));
+    assert!(matches!(web.read_until_closed().1, Disconnect::CloseFrame(1012, _)));
     assert_eq!(node.wait().code(), Some(0));
 }
 
@@ -40,13 +40,13 @@ fn a_draining_node_refuses_clients_and_is_not_ready() {
     let many: Vec<_> = (0..3_000).map(|_| TcpStream::connect(node.irc).expect("connected")).collect();
     node.wait_for_metric("chat_connections{kind=\"tcp\"}", 3_000.0);
     node.signal(Signal::TERM);
-    until("the node is draining", || node.ask("/readyz").0 == 503);
+    wait_until("the node is draining", || node.admin_get("/readyz").0 == 503);
     let status = node.status();
     assert_eq!(status.state, NodeState::Draining);
     assert!(!status.reason.is_empty());
-    let (lines, _) = Client::tcp(&node).rest();
+    let (lines, _) = Client::tcp(&node).read_until_closed();
     assert!(lines.iter().any(|line| line.starts_with("ERROR")), "{lines:?}");
-    assert_eq!(http(node.web, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").0, 503);
+    assert_eq!(raw_http_request(node.web, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").0, 503);
     drop(many);
     assert_eq!(node.wait().code(), Some(0));
 }
@@ -136,7 +136,7 @@ fn a_stopped_node_restarts_from_snapshots() {
         client.send(&format!("PRIVMSG #lounge :round {round}"));
         client.wait(&format!(":round {round}"));
         client.send("QUIT :bye");
-        client.rest();
+        client.read_until_closed();
         node.signal(Signal::TERM);
         assert_eq!(node.wait().code(), Some(0));
         let snapshots = std::fs::read_dir(&data_dir).expect("a directory").filter(|file| {

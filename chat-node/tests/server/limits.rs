@@ -3,23 +3,23 @@
 use socket2::SockRef;
 
 use crate::{
-    client::{Client, End},
-    node::{Node, eventually, http, limits, until},
-    store::{RESUMABLE, resume, token},
+    client::{Client, Disconnect},
+    node::{Node, eventually, limits_yaml, raw_http_request, wait_until},
+    store::{RESUMABLE, read_resume_token, resume},
 };
 
 #[test]
 fn a_full_node_refuses_clients_until_one_leaves() {
-    let node = Node::temporary_with(&limits("maxConnections: 2"));
+    let node = Node::temporary_with(&limits_yaml("maxConnections: 2"));
     let first = Client::registered(&node, "first");
     let _second = Client::registered(&node, "second");
     // The last connection slot is reserved for clients that resume. The node cannot know yet that this client
     // will not.
     let mut newcomer = Client::tcp(&node);
-    let (lines, end) = Client::tcp(&node).rest();
-    assert_eq!(end, End::Closed);
+    let (lines, end) = Client::tcp(&node).read_until_closed();
+    assert_eq!(end, Disconnect::Closed);
     assert!(lines.len() == 1 && lines[0].starts_with("ERROR :") && lines[0].contains("full"), "{lines:?}");
-    let (status, _, body) = http(node.web, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    let (status, _, body) = raw_http_request(node.web, "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     assert!(status == 503 && body.contains("full"), "{status} {body}");
     assert!(node.metric("chat_connections_closed_total{reason=\"node_full\"}") >= 2.0);
 
@@ -46,9 +46,9 @@ fn a_full_node_refuses_clients_until_one_leaves() {
 
 #[test]
 fn a_client_that_lost_its_connection_returns_to_a_full_node() {
-    let node = Node::temporary_with(&limits("maxConnections: 1"));
+    let node = Node::temporary_with(&limits_yaml("maxConnections: 1"));
     let mut ann = Client::tcp(&node).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     drop(ann);
     let mut other = eventually("another client takes the place", || {
@@ -87,7 +87,7 @@ fn a_flood_ends_the_connection() {
             .is_ok()
         {}
     });
-    let (lines, _) = client.rest();
+    let (lines, _) = client.read_until_closed();
     assert!(lines.iter().any(|line| line.contains("Excess Flood")), "{:?}", lines.last());
     flood.join().expect("it ends");
     node.wait_for_metric("chat_connections_closed_total{reason=\"excess_flood\"}", 1.0);
@@ -95,17 +95,17 @@ fn a_flood_ends_the_connection() {
 
 #[test]
 fn a_slow_reader_is_closed_without_affecting_others() {
-    let node = Node::temporary_with(&limits("maxWaitingOutput: 65536"));
+    let node = Node::temporary_with(&limits_yaml("maxWaitingOutput: 65536"));
     let mut slow = Client::registered(&node, "slow");
     SockRef::from(&*slow.stream()).set_recv_buffer_size(4096).expect("set");
-    is_closed_for_reading_slowly(&node, slow);
+    assert_slow_reader_is_disconnected(&node, slow);
 }
 
 /// Floods `#lounge` until the node disconnects the client `slow`, and asserts that other clients are still
 /// served.
 ///
 /// The client must be registered with the nick `slow`.
-pub(crate) fn is_closed_for_reading_slowly(node: &Node, mut slow: Client) {
+pub(crate) fn assert_slow_reader_is_disconnected(node: &Node, mut slow: Client) {
     slow.join("#lounge");
     let mut speaker = Client::tcp(node).register("speaker", "echo-message");
     speaker.join("#lounge");
@@ -123,7 +123,7 @@ pub(crate) fn is_closed_for_reading_slowly(node: &Node, mut slow: Client) {
         speaker.wait(&format!(":{sent} "));
         quick.wait(&format!(":{sent} "));
     }
-    until("the slow reader has left the channel", || {
+    wait_until("the slow reader has left the channel", || {
         quick.send("NAMES #lounge");
         !quick.wait(" 353 ").contains("slow")
     });
@@ -131,13 +131,13 @@ pub(crate) fn is_closed_for_reading_slowly(node: &Node, mut slow: Client) {
 
 #[test]
 fn a_late_reader_gets_everything_in_order() {
-    let node = Node::temporary_with(&limits("maxWaitingOutput: 67108864"));
+    let node = Node::temporary_with(&limits_yaml("maxWaitingOutput: 67108864"));
     let mut late = Client::registered(&node, "late");
     SockRef::from(&*late.stream()).set_recv_buffer_size(64 * 1024).expect("set");
-    reads_a_flood_late(&node, late);
+    assert_late_reader_gets_all_messages(&node, late);
 }
 
-pub(crate) fn reads_a_flood_late(node: &Node, mut late: Client) {
+pub(crate) fn assert_late_reader_gets_all_messages(node: &Node, mut late: Client) {
     const MESSAGES: usize = 20_000;
     late.join("#lounge");
     let mut speaker = Client::tcp(node).register("speaker", "echo-message");
@@ -178,6 +178,6 @@ fn an_unregistered_connection_times_out() {
     let node = Node::temporary_with("limits: {registration: 1s}");
     let mut client = Client::tcp(&node);
     client.send("NICK half");
-    let (lines, end) = client.rest();
-    assert!(end == End::Closed && lines.iter().any(|line| line.starts_with("ERROR")), "{lines:?}");
+    let (lines, end) = client.read_until_closed();
+    assert!(end == Disconnect::Closed && lines.iter().any(|line| line.starts_with("ERROR")), "{lines:?}");
 }

@@ -2,18 +2,18 @@
 
 use std::{fs, thread, time::Duration};
 
-use crate::{client::Client, node::until, room::Room};
+use crate::{client::Client, node::wait_until, room::Room};
 
 #[test]
-fn a_change_of_members_in_a_quiet_shard_keeps_no_file() {
+fn a_membership_change_in_an_idle_shard_does_not_retain_a_wal_file() {
     let room = Room::new(2);
     let first = room.start(0);
     room.bootstrap(0);
-    let node = first.ready();
-    until("the room has segments", || node.status().feature_level >= 5);
+    let node = first.wait_until_ready();
+    wait_until("the room has segments", || node.status().feature_level >= 5);
     // The channel shards reach the directory shard's feature level at the next run of the background jobs.
     thread::sleep(Duration::from_secs(3));
-    let _second = room.start(1).ready();
+    let _second = room.start(1).wait_until_ready();
 
     let files = fs::read_dir(&room.node_specs[0].data).expect("a folder").map(|file| file.expect("a file"));
     let of_log = files.filter(|file| file.file_name().to_string_lossy().starts_with("wal-"));
@@ -25,5 +25,5 @@ fn a_change_of_members_in_a_quiet_shard_keeps_no_file() {
         (0..16).for_each(|_| ben.send(&line));
         (0..16).for_each(|_| drop(ben.wait(":more")));
     }
-    until("the full file is removed", || !file.exists());
+    wait_until("the full file is removed", || !file.exists());
 }

@@ -12,27 +12,27 @@ use socket2::SockRef;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, limits, program, temp_dir, until},
-    store::{RESUMABLE, resume, token},
+    node::{NO_RATE_LIMIT, Node, limits_yaml, node_command, temp_dir, wait_until},
+    store::{RESUMABLE, read_resume_token, resume},
 };
 
-fn limit(mib: u64) -> MemoryLimit {
-    MemoryLimit::new(Path::new(program().get_program()), mib)
+fn memory_limit(mib: u64) -> MemoryLimit {
+    MemoryLimit::new(Path::new(node_command().get_program()), mib)
         .expect("this test creates a cgroup: run it as root")
 }
 
-fn speaker(node: &Node) -> Client {
+fn connect_speaker(node: &Node) -> Client {
     let mut speaker = Client::tcp(node).register("speaker", "message-tags echo-message standard-replies");
     speaker.join("#lounge");
     speaker
 }
 
 #[test]
-fn slow_readers_are_disconnected_and_the_others_go_on() {
-    let (limit, data) = (limit(256), temp_dir());
-    let yaml = limits("maxWaitingOutput: 268435456");
-    let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), &yaml);
-    let mut speaker = speaker(&node);
+fn slow_readers_are_disconnected_when_memory_is_low() {
+    let (limit, data) = (memory_limit(256), temp_dir());
+    let yaml = limits_yaml("maxWaitingOutput: 268435456");
+    let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), &yaml);
+    let mut speaker = connect_speaker(&node);
     let slow = |n| {
         let mut slow = Client::tcp(&node).register(&format!("slow{n}"), "message-tags");
         slow.join("#lounge");
@@ -54,47 +54,47 @@ fn slow_readers_are_disconnected_and_the_others_go_on() {
 }
 
 #[test]
-fn a_node_without_memory_refuses_with_the_reason_and_recovers() {
+fn a_node_out_of_memory_rejects_writes_with_the_reason_and_recovers() {
     const MIB: u64 = 512;
-    let (limit, data) = (limit(MIB), temp_dir());
-    let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
-    let mut speaker = speaker(&node);
+    let (limit, data) = (memory_limit(MIB), temp_dir());
+    let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), NO_RATE_LIMIT);
+    let mut speaker = connect_speaker(&node);
 
     // Another process in the same cgroup holds the memory until its stdout is closed.
     let script = "echo $$ >\"$0/cgroup.procs\" && exec dd if=/dev/zero count=1 bs=\"$1\"";
-    let bytes = (MIB << 20) / 100 * 98 - limit.usage_of(node.pid()).expect("read");
+    let bytes = (MIB << 20) / 100 * 98 - limit.usage_bytes(node.pid()).expect("read");
     let mut other = Command::new("sh");
     other.args(["-c", script]).arg(limit.cgroup_of(node.pid())).arg(bytes.to_string());
     let mut other = other.stdout(Stdio::piped()).spawn().expect("started");
-    until("the node notices", || node.log_output().contains("out of memory"));
+    wait_until("the node notices", || node.log_output().contains("out of memory"));
     Client::tcp(&node).wait("This server is low on memory");
-    until("it is read-only", || node.status().state == NodeState::ReadOnly);
+    wait_until("it is read-only", || node.status().state == NodeState::ReadOnly);
     assert!(node.status().reason.contains("raise its memory limit"));
     assert_eq!(node.metric("chat_read_only"), 1.0);
-    assert_eq!(node.ask("/readyz").0, 200, "a rollout can replace it");
+    assert_eq!(node.admin_get("/readyz").0, 200, "a rollout can replace it");
     speaker.send("PRIVMSG #lounge :refused");
     assert!(speaker.wait_for_refusal().contains("READ_ONLY :this node is out of memory"));
 
     drop(other.stdout.take());
     other.wait().expect("it ends");
-    until("it serves again", || node.status().state == NodeState::Serving);
+    wait_until("it serves again", || node.status().state == NodeState::Serving);
     speaker.send("PRIVMSG #lounge :accepted");
     speaker.wait(":accepted");
-    until("it admits clients again", || node.log_output().contains("enough memory again"));
+    wait_until("it admits clients again", || node.log_output().contains("enough memory again"));
     Client::registered(&node, "newcomer").join("#lounge");
 }
 
 #[test]
-fn the_events_for_resumes_follow_the_limit_in_both_directions() {
+fn the_replay_buffer_size_follows_the_memory_limit() {
     const MISSED: usize = 6_000;
     let data = temp_dir();
     // The replay buffer holds a quarter of 16,384 events under the first limit, and a quarter of 65,536 under
     // the second.
     for (mib, has_gap) in [(64, true), (256, false)] {
-        let limit = limit(mib);
-        let node = Node::spawn(Command::new(limit.program()), &data.path().join("node"), NO_RATE_LIMIT);
+        let limit = memory_limit(mib);
+        let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), NO_RATE_LIMIT);
         let mut away = Client::tcp(&node).register(&format!("away{mib}"), RESUMABLE);
-        let token = token(&mut away);
+        let token = read_resume_token(&mut away);
         away.join("#lounge");
         away.send("PRIVMSG #lounge :last seen");
         let seen = away.wait(":last seen");
@@ -115,13 +115,14 @@ fn the_events_for_resumes_follow_the_limit_in_both_directions() {
 }
 
 #[test]
-fn a_node_starts_with_what_it_wrote_under_a_far_higher_limit() {
+fn a_node_restarts_under_a_much_lower_memory_limit() {
     let (data, yaml) = (temp_dir(), format!("{NO_RATE_LIMIT}log: {{local: {{shards: 4}}}}\n"));
-    let start =
-        |limit: &MemoryLimit| Node::spawn(Command::new(limit.program()), &data.path().join("node"), &yaml);
-    let (high, low) = (limit(2_048), limit(128));
+    let start = |limit: &MemoryLimit| {
+        Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), &yaml)
+    };
+    let (high, low) = (memory_limit(2_048), memory_limit(128));
     let node = start(&high);
-    let mut writer = speaker(&node);
+    let mut writer = connect_speaker(&node);
     let channel = |shard| (0..).map(|n| format!("#c{n}")).find(|name| channel_shard(name, 4).0 == shard);
     let channels: Vec<_> = (1..=4).filter_map(channel).collect();
     channels.iter().for_each(|name| writer.join(name));
@@ -135,7 +136,7 @@ fn a_node_starts_with_what_it_wrote_under_a_far_higher_limit() {
     node.kill();
 
     let node = start(&low);
-    until("it serves", || node.status().state == NodeState::Serving);
+    wait_until("it serves", || node.status().state == NodeState::Serving);
     let mut newcomer = Client::tcp(&node).register("newcomer", "echo-message");
     newcomer.join("#lounge");
     newcomer.send("PRIVMSG #lounge :still here");

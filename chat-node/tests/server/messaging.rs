@@ -46,7 +46,7 @@ fn clients_of_different_workers_talk_to_each_other() {
 }
 
 #[test]
-fn everybody_sees_the_same_order() {
+fn all_clients_see_messages_in_the_same_order() {
     const EACH: usize = 200;
     let node = Node::temporary_with(&format!("workers: 2\n{NO_RATE_LIMIT}"));
     let capabilities = "message-tags echo-message";
@@ -79,7 +79,7 @@ fn everybody_sees_the_same_order() {
 }
 
 #[test]
-fn a_notifier_that_ends_lines_with_cr_alone_is_answered_and_heard() {
+fn lines_terminated_by_a_bare_cr_are_processed() {
     let node = Node::temporary();
     let mut bob = Client::registered(&node, "bob");
     let mut hook = Client::tcp(&node);
@@ -92,7 +92,7 @@ fn a_notifier_that_ends_lines_with_cr_alone_is_answered_and_heard() {
 }
 
 #[test]
-fn half_a_line_and_many_lines_at_once_are_both_lines() {
+fn lines_are_parsed_regardless_of_write_boundaries() {
     let node = Node::temporary();
     let mut client = Client::tcp(&node);
     for part in ["NI", "CK pieces\r", "\nUSER a 0 * :b\r\nPING one\nPING two\r\n\r\n"] {

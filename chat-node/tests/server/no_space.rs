@@ -7,16 +7,16 @@ use contract::status::NodeState;
 
 use crate::{
     client::Client,
-    disk::on_small_disk,
-    node::{NO_RATE_LIMIT, Node, Signal, Starting, eventually, temp_dir, until},
+    disk::command_with_small_disk,
+    node::{NO_RATE_LIMIT, Node, Signal, StartingNode, eventually, temp_dir, wait_until},
     room::{self, config_with},
-    store::{self, RoomOn},
+    store::{self, StoreRoom},
 };
 
 const DEFAULT_LIMITS_YAML: &str = "chat: {channels: [{name: '#ops'}]}\n";
 const LOWERED_LIMIT_YAML: &str = "chat: {channels: [{name: '#ops'}], history: {maxMessages: 10}}\n";
 
-fn writer(node: &Node) -> Client {
+fn connect_writer(node: &Node) -> Client {
     let capabilities = "message-tags echo-message batch draft/chathistory standard-replies";
     let mut ben = Client::tcp(node).register("ben", capabilities);
     ben.join("#ops");
@@ -25,13 +25,13 @@ fn writer(node: &Node) -> Client {
 }
 
 /// Sends a message of 4 kB, and returns whether the log accepted it.
-fn write(client: &mut Client, number: usize) -> bool {
+fn try_send(client: &mut Client, number: usize) -> bool {
     client.send(&format!("@+filler={} PRIVMSG #ops :{number}.", "x".repeat(4000)));
     !client.wait_any(&[&format!(":{number}."), "READ_ONLY"]).contains("READ_ONLY")
 }
 
 /// Returns the number of messages that have been removed from the start of the history.
-fn removed(client: &mut Client) -> usize {
+fn removed_count(client: &mut Client) -> usize {
     client.send("CHATHISTORY AFTER #ops timestamp=2000-01-01T00:00:00.000Z 1");
     client.wait("BATCH +");
     let line = client.wait("PRIVMSG");
@@ -42,14 +42,16 @@ fn removed(client: &mut Client) -> usize {
 /// Waits until `has_space` returns `true`. The timeout restarts whenever more messages are removed.
 fn wait_for_space(client: &mut Client, has_space: impl Fn() -> bool) {
     while !has_space() {
-        let before = removed(client);
-        until("messages are removed, or there is space", || has_space() || removed(client) > before);
+        let before = removed_count(client);
+        wait_until("messages are removed, or there is space", || {
+            has_space() || removed_count(client) > before
+        });
     }
 }
 
 fn assert_serves_with_newer_messages(node: &Node, client: &mut Client, at_most: usize) {
     wait_for_space(client, || node.status().state == NodeState::Serving);
-    let removed = removed(client);
+    let removed = removed_count(client);
     assert!(removed > 0 && removed <= at_most, "{removed} messages were removed, and not up to {at_most}");
     assert!(node.log_output().contains("removing the oldest messages"), "no other limit has removed them");
     assert!(node.status().pending_deletions.is_some(), "the others wait for the deadline");
@@ -57,29 +59,29 @@ fn assert_serves_with_newer_messages(node: &Node, client: &mut Client, at_most: 
 
 /// Sends messages until Valkey is full and the node is read-only. Returns the number of accepted messages.
 fn fill_valkey(room: &store::Room, node: &Node, client: &mut Client) -> usize {
-    room.server.set("maxmemory", "6mb");
-    let sent = (1..10_000).take_while(|number| write(client, *number)).count();
+    room.server.set_config("maxmemory", "6mb");
+    let sent = (1..10_000).take_while(|number| try_send(client, *number)).count();
     // Lower the limit further, so that compaction cannot free enough space.
-    room.server.set("maxmemory", "4mb");
-    until("the store is full", || node.status().state == NodeState::ReadOnly);
+    room.server.set_config("maxmemory", "4mb");
+    wait_until("the store is full", || node.status().state == NodeState::ReadOnly);
     sent
 }
 
 #[test]
 fn valkey_writes_again() {
     let mut room = store::Room::new();
-    let node = room.node_with(DEFAULT_LIMITS_YAML);
-    let mut ben = writer(&node);
+    let node = room.start_node_with(DEFAULT_LIMITS_YAML);
+    let mut ben = connect_writer(&node);
     let sent = fill_valkey(&room, &node, &mut ben);
     room.reconfigure(1, LOWERED_LIMIT_YAML);
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
 }
 
 /// Sends messages until the log stays full even after compaction. Returns the number of accepted messages.
-fn fill_for_good(node: &Node, client: &mut Client) -> usize {
+fn fill_permanently(node: &Node, client: &mut Client) -> usize {
     let (mut sent, mut refused) = (0, 0);
     while refused < 50 {
-        if write(client, sent + 1) {
+        if try_send(client, sent + 1) {
             (sent, refused) = (sent + 1, 0);
         } else {
             refused += 1;
@@ -95,30 +97,34 @@ fn fill_for_good(node: &Node, client: &mut Client) -> usize {
 /// deleted before a snapshot fits.
 #[test]
 fn jetstream_writes_again() {
-    let mut room = RoomOn::<chat_jetstream::test_server::TestServer>::new();
+    let mut room = StoreRoom::<chat_jetstream::test_server::TestServer>::new();
     // Set the stream's limit while no node runs. A running node would learn of it only at its next heartbeat,
     // and the writer would reach the limit before that.
-    let mut creator = room.node_with(DEFAULT_LIMITS_YAML);
+    let mut creator = room.start_node_with(DEFAULT_LIMITS_YAML);
     creator.signal(Signal::TERM);
     creator.wait();
     room.server.edit_stream(|config| config.max_bytes = 2 << 20);
-    let node = room.node_with(DEFAULT_LIMITS_YAML);
-    let mut ben = writer(&node);
-    let sent = fill_for_good(&node, &mut ben);
+    let node = room.start_node_with(DEFAULT_LIMITS_YAML);
+    let mut ben = connect_writer(&node);
+    let sent = fill_permanently(&node, &mut ben);
     // Shorten the resume window too, because a snapshot also contains the messages in that window.
     let lowered = LOWERED_LIMIT_YAML.replace("history:", "deletionGracePeriod: 0s, history:");
     room.reconfigure(2, &format!("resumeWindow: 1s\n{lowered}"));
-    until("there is space", || node.status().state == NodeState::Serving);
-    until("the lower limit applies", || removed(&mut ben) == sent - 10);
+    wait_until("there is space", || node.status().state == NodeState::Serving);
+    wait_until("the lower limit applies", || removed_count(&mut ben) == sent - 10);
 }
 
 #[test]
 fn a_local_log_writes_again() {
     let folder = temp_dir();
     let data = folder.path().join("node");
-    let node = Node::spawn(on_small_disk(&data, 16), &data, &format!("{NO_RATE_LIMIT}{DEFAULT_LIMITS_YAML}"));
-    let mut ben = writer(&node);
-    let sent = fill_for_good(&node, &mut ben);
+    let node = Node::spawn(
+        command_with_small_disk(&data, 16),
+        &data,
+        &format!("{NO_RATE_LIMIT}{DEFAULT_LIMITS_YAML}"),
+    );
+    let mut ben = connect_writer(&node);
+    let sent = fill_permanently(&node, &mut ben);
     fs::write(folder.path().join("node.yaml"), format!("{NO_RATE_LIMIT}{LOWERED_LIMIT_YAML}"))
         .expect("written");
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
@@ -127,8 +133,8 @@ fn a_local_log_writes_again() {
 #[test]
 fn a_lower_size_limit_makes_space_too() {
     let mut room = store::Room::new();
-    let node = room.node_with(DEFAULT_LIMITS_YAML);
-    let mut ben = writer(&node);
+    let node = room.start_node_with(DEFAULT_LIMITS_YAML);
+    let mut ben = connect_writer(&node);
     let sent = fill_valkey(&room, &node, &mut ben);
     room.reconfigure(1, &LOWERED_LIMIT_YAML.replace("maxMessages: 10", "maxBytes: 1Mi"));
     assert_serves_with_newer_messages(&node, &mut ben, sent * 3 / 4);
@@ -137,15 +143,15 @@ fn a_lower_size_limit_makes_space_too() {
 #[test]
 fn a_replicated_log_does_not_become_full() {
     let mut room = room::Room::new(1);
-    (room.shared, room.tolerate) = (config_with(DEFAULT_LIMITS_YAML), 0);
+    (room.shared_config, room.tolerate) = (config_with(DEFAULT_LIMITS_YAML), 0);
     let config = room.config(0);
     let data = config.data.clone();
-    let starting = Starting::with_config(on_small_disk(&data, 16), &config);
+    let starting = StartingNode::with_config(command_with_small_disk(&data, 16), &config);
     room.bootstrap(0);
-    let node = starting.ready();
-    let mut ben = writer(&node);
-    until("the log has grace periods", || node.status().feature_level >= 5);
-    room.shared = config_with(LOWERED_LIMIT_YAML);
+    let node = starting.wait_until_ready();
+    let mut ben = connect_writer(&node);
+    wait_until("the log has grace periods", || node.status().feature_level >= 5);
+    room.shared_config = config_with(LOWERED_LIMIT_YAML);
     let lowered = serde_yaml::to_string(&room.config(0)).expect("YAML");
     fs::write(data.with_extension("yaml"), lowered).expect("written");
     eventually("the lower limit waits", || node.status().pending_deletions);
@@ -158,7 +164,7 @@ fn a_replicated_log_does_not_become_full() {
     // in an instant.
     let sent = 3_500;
     for number in 1..=sent {
-        assert!(write(&mut ben, number), "message {number} was refused");
+        assert!(try_send(&mut ben, number), "message {number} was refused");
         std::thread::sleep(Duration::from_millis(2));
         wait_for_space(&mut ben, has_space);
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use contract::{config::NodeConfig, status::NodeStatus};
-pub(crate) use fixtures::{TIMEOUT, eventually, until};
+pub(crate) use fixtures::{TIMEOUT, eventually, wait_until};
 use harness::admin::{Admin, Method};
 pub(crate) use harness::process::Signal;
 use tempfile::TempDir;
@@ -19,12 +19,12 @@ pub(crate) const NO_RATE_LIMIT: &str =
     "limits: {commandBurst: 1000000, commandsPerSecond: 1000000, registration: 10m, pingAfter: 10m}\n";
 
 /// Returns [`NO_RATE_LIMIT`] with the keys in `more` added to the `limits` section.
-pub(crate) fn limits(more: &str) -> String {
+pub(crate) fn limits_yaml(more: &str) -> String {
     NO_RATE_LIMIT.replace('}', &format!(", {more}}}"))
 }
 
 /// Returns a command that runs the `chat-node` binary under test.
-pub(crate) fn program() -> Command {
+pub(crate) fn node_command() -> Command {
     Command::new(env!("CARGO_BIN_EXE_chat-node"))
 }
 
@@ -33,15 +33,15 @@ pub(crate) fn temp_dir() -> TempDir {
 }
 
 /// Returns a client for the admin port at `address`, with the tests' standard timeout.
-pub(crate) fn admin(address: SocketAddr) -> Admin {
-    Admin::at(address).within(TIMEOUT)
+pub(crate) fn admin_client(address: SocketAddr) -> Admin {
+    Admin::at(address).with_timeout(TIMEOUT)
 }
 
 /// A node process that may not be ready yet. If it is dropped during a panic, it prints the node's log
 /// output.
-pub(crate) struct Starting(harness::node::Node);
+pub(crate) struct StartingNode(harness::node::Node);
 
-impl Starting {
+impl StartingNode {
     /// Starts a node without waiting for it to become ready.
     ///
     /// `command` runs the binary, directly or through a wrapper. `yaml` is the configuration, without the
@@ -61,18 +61,18 @@ impl Starting {
     }
 
     /// Waits until the node serves clients.
-    pub(crate) fn ready(mut self) -> Node {
+    pub(crate) fn wait_until_ready(mut self) -> Node {
         let ready = eventually("the node is ready", || {
             assert_eq!(self.0.process.exit_status(), None, "the node ended before it was ready");
             let is_ready = |line: &&str| line.contains(" ready ") && line.ends_with('\n');
             self.log_output().split_inclusive('\n').find(is_ready).map(str::to_owned)
         });
-        let [irc, web, admin] = ["irc", "web", "admin"].map(|name| address(&ready, name));
-        Node { started: self, ready, irc, web, admin, _directory: None }
+        let [irc, web, admin] = ["irc", "web", "admin"].map(|name| parse_listener_address(&ready, name));
+        Node { started: self, ready_line: ready, irc, web, admin, _directory: None }
     }
 }
 
-impl Drop for Starting {
+impl Drop for StartingNode {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("log output of the node:\n{}", self.log_output());
@@ -86,9 +86,9 @@ pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
 
 /// A running node that has become ready. The process is killed when this value is dropped.
 pub(crate) struct Node {
-    started: Starting,
+    started: StartingNode,
     /// The log line that reports that the node is ready, with the addresses of all listeners.
-    ready: String,
+    ready_line: String,
     pub(crate) irc: SocketAddr,
     pub(crate) web: SocketAddr,
     pub(crate) admin: SocketAddr,
@@ -115,16 +115,16 @@ impl Node {
 
     /// Starts a node with the data directory `data` and the configuration `yaml`. See [`StartingNode::new`].
     pub(crate) fn start_with(data: &Path, yaml: &str) -> Self {
-        Self::spawn(program(), data, yaml)
+        Self::spawn(node_command(), data, yaml)
     }
 
     pub(crate) fn spawn(command: Command, data: &Path, yaml: &str) -> Self {
-        Starting::new(command, data, yaml, ANY_PORT.parse().expect("an address")).ready()
+        StartingNode::new(command, data, yaml, ANY_PORT.parse().expect("an address")).wait_until_ready()
     }
 
     /// Returns the address of the listener called `name`, such as `ircs`.
     pub(crate) fn address(&self, name: &str) -> SocketAddr {
-        address(&self.ready, name)
+        parse_listener_address(&self.ready_line, name)
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -150,36 +150,36 @@ impl Node {
     }
 
     /// Sends a GET request for `path` to the admin port, and returns the status code and the body.
-    pub(crate) fn ask(&self, path: &str) -> (u16, String) {
-        let (status, body) = admin(self.admin).request(Method::GET, path, "").expect("an answer");
+    pub(crate) fn admin_get(&self, path: &str) -> (u16, String) {
+        let (status, body) = admin_client(self.admin).request(Method::GET, path, "").expect("an answer");
         (status.as_u16(), body)
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        admin(self.admin).status().expect("a status")
+        admin_client(self.admin).status().expect("a status")
     }
 
     /// Returns the value of a metric from `/metrics`. `name` must include the metric's labels.
     pub(crate) fn metric(&self, name: &str) -> f64 {
-        let text = admin(self.admin).metrics().expect("the metrics");
+        let text = admin_client(self.admin).metrics().expect("the metrics");
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_else(|| panic!("there is no metric {name} in\n{text}")).parse().expect("a number")
     }
 
     #[track_caller]
     pub(crate) fn wait_for_metric(&self, name: &str, value: f64) {
-        until(&format!("{name} is {value}"), || self.metric(name) == value);
+        wait_until(&format!("{name} is {value}"), || self.metric(name) == value);
     }
 }
 
-fn address(line: &str, name: &str) -> SocketAddr {
+fn parse_listener_address(line: &str, name: &str) -> SocketAddr {
     let start = line.find(&format!(" {name}=")).expect("named in the line") + name.len() + 2;
     let text = line[start..].split(' ').next().expect("a word").trim_matches('"');
     text.parse().unwrap_or_else(|_| panic!("{name} in {line}"))
 }
 
 /// Sends a raw HTTP request. Returns the status code, the response head in lowercase, and the body.
-pub(crate) fn http(address: SocketAddr, request: &str) -> (u16, String, String) {
+pub(crate) fn raw_http_request(address: SocketAddr, request: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     stream.write_all(request.as_bytes()).expect("sent");

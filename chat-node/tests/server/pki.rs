@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-pub(crate) use fixtures::{Authority, Pair};
+pub(crate) use fixtures::{CertificateAndKey, CertificateAuthority};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
     crypto::ring,
@@ -17,28 +17,28 @@ use rustls::{
 
 use crate::node::TIMEOUT;
 
-pub(crate) type Secure = StreamOwned<ClientConnection, TcpStream>;
+pub(crate) type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// A directory of PEM files laid out like a mounted Kubernetes Secret. The files are symbolic links into a
 /// directory that is replaced atomically.
-pub(crate) struct Mount {
+pub(crate) struct SecretMount {
     path: PathBuf,
     version: u32,
 }
 
-impl Mount {
-    pub(crate) fn new(path: PathBuf, pair: &Pair) -> Self {
+impl SecretMount {
+    pub(crate) fn new(path: PathBuf, pair: &CertificateAndKey) -> Self {
         fs::create_dir(&path).expect("made");
         let mut mount = Self { path, version: 0 };
         for name in ["tls.crt", "tls.key", "ca.crt"] {
             std::os::unix::fs::symlink(Path::new("..data").join(name), mount.path.join(name))
                 .expect("linked");
         }
-        mount.swap(pair);
+        mount.replace_certificate(pair);
         mount
     }
 
-    pub(crate) fn swap(&mut self, pair: &Pair) {
+    pub(crate) fn replace_certificate(&mut self, pair: &CertificateAndKey) {
         self.version += 1;
         let folder = format!("..{}", self.version);
         fs::create_dir(self.path.join(&folder)).expect("made");
@@ -54,7 +54,7 @@ impl Mount {
     }
 
     /// Returns the `certificateFile` and `keyFile` settings of a listener as YAML.
-    pub(crate) fn keys(&self) -> String {
+    pub(crate) fn listener_yaml(&self) -> String {
         format!(
             "certificateFile: '{}', keyFile: '{}'",
             self.file("tls.crt").display(),
@@ -65,11 +65,15 @@ impl Mount {
 
 /// Returns a TLS client configuration that trusts the PEM certificate `authority` and presents
 /// `client_certificate`, if given.
-pub(crate) fn client_config(authority: &str, client_certificate: Option<&Pair>) -> Arc<ClientConfig> {
-    let builder = chat_trust::Trust::Only(&chat_trust::certificates_in(authority.as_bytes())).client_config();
+pub(crate) fn client_config(
+    authority: &str,
+    client_certificate: Option<&CertificateAndKey>,
+) -> Arc<ClientConfig> {
+    let builder =
+        chat_trust::Trust::Only(&chat_trust::parse_pem_certificates(authority.as_bytes())).client_config();
     Arc::new(match client_certificate {
         None => builder.with_no_client_auth(),
-        Some(Pair { certificate, key }) => {
+        Some(CertificateAndKey { certificate, key }) => {
             let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("PEM")];
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("PEM");
             builder.with_client_auth_cert(chain, key).expect("a pair")
@@ -79,7 +83,7 @@ pub(crate) fn client_config(authority: &str, client_certificate: Option<&Pair>) 
 
 /// Returns a TLS client configuration that trusts the PEM certificate `authority` and supports only one TLS
 /// version.
-pub(crate) fn client_config_of(
+pub(crate) fn client_config_for_version(
     authority: &str,
     version: &'static SupportedProtocolVersion,
 ) -> Arc<ClientConfig> {
@@ -96,26 +100,30 @@ fn roots(authority: &str) -> RootCertStore {
 }
 
 /// Opens a TLS connection to `address`. The handshake happens on the first read or write.
-pub(crate) fn connect(address: SocketAddr, config: &Arc<ClientConfig>, name: &str) -> Secure {
-    over(TcpStream::connect(address).expect("connected"), config, name)
+pub(crate) fn connect(address: SocketAddr, config: &Arc<ClientConfig>, name: &str) -> TlsStream {
+    wrap_stream(TcpStream::connect(address).expect("connected"), config, name)
 }
 
 /// Wraps an open TCP connection in TLS. The handshake happens on the first read or write.
-pub(crate) fn over(stream: TcpStream, config: &Arc<ClientConfig>, name: &str) -> Secure {
+pub(crate) fn wrap_stream(stream: TcpStream, config: &Arc<ClientConfig>, name: &str) -> TlsStream {
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     StreamOwned::new(ClientConnection::new(Arc::clone(config), name).expect("valid"), stream)
 }
 
 /// Opens a new connection and returns the server's certificate, or `None` if the handshake fails.
-pub(crate) fn shown(address: SocketAddr, config: &Arc<ClientConfig>, name: &str) -> Option<Vec<u8>> {
+pub(crate) fn server_certificate(
+    address: SocketAddr,
+    config: &Arc<ClientConfig>,
+    name: &str,
+) -> Option<Vec<u8>> {
     let mut stream = connect(address, config, name);
     stream.conn.complete_io(&mut stream.sock).ok()?;
     Some(stream.conn.peer_certificates()?.first()?.to_vec())
 }
 
 /// Sends one HTTP request over TLS; returns the status code and the whole response.
-pub(crate) fn https(mut stream: Secure, path: &str) -> std::io::Result<(u16, String)> {
+pub(crate) fn https_get(mut stream: TlsStream, path: &str) -> std::io::Result<(u16, String)> {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: chat.test\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;

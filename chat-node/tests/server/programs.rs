@@ -17,7 +17,7 @@ use harness::process::Process;
 
 use crate::{
     client::{Client, tag},
-    node::{Node, temp_dir, until},
+    node::{Node, temp_dir, wait_until},
     room, store,
 };
 
@@ -28,25 +28,30 @@ struct Service {
 }
 
 impl Service {
-    fn of(node: SocketAddr) -> Self {
+    fn new(node: SocketAddr) -> Self {
         let node = Arc::new(Mutex::new(node));
         let target = Arc::clone(&node);
         let target = move || *target.lock().expect("not poisoned");
-        let address = relay::start(([127, 0, 0, 1], 0).into(), target, relay::unchanged, relay::unchanged);
+        let address = relay::start(
+            ([127, 0, 0, 1], 0).into(),
+            target,
+            relay::forward_unchanged,
+            relay::forward_unchanged,
+        );
         Self { port: address.port(), node }
     }
 }
 
 /// A client process that runs until this value is dropped.
-struct Running {
+struct ClientProcess {
     _process: Process,
     input: ChildStdin,
 }
 
-fn run(command: &mut Command, package: &str) -> Running {
+fn spawn_client(command: &mut Command, package: &str) -> ClientProcess {
     let quiet = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut process = Process::spawn(quiet).unwrap_or_else(|error| panic!("{error:#}. Install {package}"));
-    Running { input: process.take_pipes().0.expect("it is piped"), _process: process }
+    ClientProcess { input: process.take_pipes().0.expect("it is piped"), _process: process }
 }
 
 /// Returns the channels that every client joins. Messages are sent in the last channel, `#lounge`.
@@ -55,7 +60,7 @@ fn channels() -> Vec<String> {
 }
 
 /// Starts irssi under `script`, which provides the terminal that irssi requires.
-fn irssi(home: &Path, port: u16) -> Running {
+fn start_irssi(home: &Path, port: u16) -> ClientProcess {
     fs::create_dir(home).expect("created");
     let (path, port) = (home.display().to_string(), port.to_string());
     let joins: Vec<String> = channels()
@@ -68,10 +73,10 @@ fn irssi(home: &Path, port: u16) -> Running {
     fs::write(home.join("config"), config).expect("written");
     let mut command = Command::new("script");
     command.env("TERM", "xterm").args(["--quiet", "--command", &format!("exec irssi --home={path}")]);
-    run(command.arg("/dev/null"), "irssi")
+    spawn_client(command.arg("/dev/null"), "irssi")
 }
 
-fn weechat(home: &Path, port: u16) -> Running {
+fn start_weechat(home: &Path, port: u16) -> ClientProcess {
     let log = format!("/set logger.file.path {}/log; /set logger.file.flush_delay 0", home.display());
     let server = format!(
         "/server add chat 127.0.0.1/{port} -notls -nicks=ben -username=ben -autojoin={} \
@@ -81,16 +86,16 @@ fn weechat(home: &Path, port: u16) -> Running {
     let mut command = Command::new("weechat-headless");
     command.args(["--dir", &home.display().to_string()]);
     command.args([&*log, &server, "/connect chat"].iter().flat_map(|line| ["--run-command", line]));
-    run(&mut command, "weechat-headless")
+    spawn_client(&mut command, "weechat-headless")
 }
 
 /// Writes a line at the prompt of irssi.
-fn type_in(irssi: &mut Running, line: &str) {
+fn send_to_irssi(irssi: &mut ClientProcess, line: &str) {
     writeln!(irssi.input, "{line}").expect("irssi runs");
 }
 
 /// Sends a command to WeeChat through its FIFO.
-fn tell_weechat(home: &Path, line: &str) {
+fn send_to_weechat(home: &Path, line: &str) {
     let files = fs::read_dir(home).expect("its folder").map_while(Result::ok);
     let mut pipes = files.filter(|file| file.file_name().to_string_lossy().starts_with("weechat_fifo"));
     let pipe = pipes.next().expect("WeeChat runs").path();
@@ -108,7 +113,7 @@ fn register_accounts(node: &Node) {
 }
 
 /// Connects a test client that joins all channels before the real clients do, in order to observe them.
-fn witness(node: &Node) -> Client {
+fn connect_witness(node: &Node) -> Client {
     let mut witness = Client::tcp(node).register("witness", "account-tag");
     // WHOIS shows only the channels that the real clients share with the witness.
     channels().iter().for_each(|channel| witness.join(channel));
@@ -117,62 +122,68 @@ fn witness(node: &Node) -> Client {
 
 /// Asserts that the real clients are signed in, have joined for the `nth` time, and can send and receive
 /// messages.
-fn talk(witness: &mut Client, irssi: &mut Running, dir: &Path, nth: usize) {
+fn assert_clients_can_talk(witness: &mut Client, irssi: &mut ClientProcess, dir: &Path, nth: usize) {
     let (ann, ben) = (dir.join("irssi/log"), dir.join("weechat/log"));
     // Read the clients' own logs. Other users see no JOIN if the room has not yet noticed the lost
     // connection.
     let joined = |log: &Path, nick: &str| {
-        until(&format!("{nick} joins"), || count(log, &[&format!("{nick} ["), "#lounge"]) >= nth);
+        wait_until(&format!("{nick} joins"), || {
+            count_matching_lines(log, &[&format!("{nick} ["), "#lounge"]) >= nth
+        });
     };
     joined(&ann, "ann");
     joined(&ben, "ben");
-    type_in(irssi, "/msg #lounge hello from irssi");
+    send_to_irssi(irssi, "/msg #lounge hello from irssi");
     let line = witness.wait("PRIVMSG #lounge :hello from irssi");
     assert_eq!(tag(&line, "account"), Some("ann"));
-    tell_weechat(&dir.join("weechat"), "/msg -server chat #lounge hello from weechat");
+    send_to_weechat(&dir.join("weechat"), "/msg -server chat #lounge hello from weechat");
     let line = witness.wait("PRIVMSG #lounge :hello from weechat");
     assert_eq!(tag(&line, "account"), Some("ben"));
-    until("the bot answers", || {
+    wait_until("the bot answers", || {
         witness.send("PRIVMSG #lounge :!ping");
         thread::sleep(Duration::from_secs(1));
-        [&ann, &ben].iter().all(|log| count(log, &["pong"]) >= nth)
+        [&ann, &ben].iter().all(|log| count_matching_lines(log, &["pong"]) >= nth)
     });
     let line = witness.wait("PRIVMSG #lounge :pong");
     assert_eq!(tag(&line, "account"), Some("bot"));
     for nick in ["ann", "ben", "bot"] {
-        until(&format!("{nick} is in all channels"), || channels_of(witness, nick) == channels().len());
+        wait_until(&format!("{nick} is in all channels"), || {
+            channel_count(witness, nick) == channels().len()
+        });
     }
 }
 
-fn channels_of(witness: &mut Client, nick: &str) -> usize {
+fn channel_count(witness: &mut Client, nick: &str) -> usize {
     witness.send(&format!("WHOIS {nick}"));
     let lines = witness.read_until("the end of WHOIS", |line| line.contains(" 318 "));
     lines.iter().filter(|line| line.contains(" 319 ")).map(|line| line.matches('#').count()).sum()
 }
 
 /// Counts the lines that contain all of `texts`, in the file at `path` or in all files below that directory.
-fn count(path: &Path, texts: &[&str]) -> usize {
+fn count_matching_lines(path: &Path, texts: &[&str]) -> usize {
     let has_all = |line: &&str| texts.iter().all(|text| line.contains(text));
     match fs::read_dir(path) {
-        Ok(entries) => entries.map_while(Result::ok).map(|entry| count(&entry.path(), texts)).sum(),
+        Ok(entries) => {
+            entries.map_while(Result::ok).map(|entry| count_matching_lines(&entry.path(), texts)).sum()
+        }
         Err(_) => fs::read_to_string(path).map_or(0, |found| found.lines().filter(has_all).count()),
     }
 }
 
 /// The three real IRC clients: irssi, WeeChat and the Python bot.
-struct Programs {
-    irssi: Running,
-    _weechat: Running,
-    _bot: Running,
+struct RealClients {
+    irssi: ClientProcess,
+    _weechat: ClientProcess,
+    _bot: ClientProcess,
 }
 
-impl Programs {
+impl RealClients {
     fn start(dir: &Path, port: u16) -> Self {
         let bot = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/programs/bot.py");
         Self {
-            irssi: irssi(&dir.join("irssi"), port),
-            _weechat: weechat(&dir.join("weechat"), port),
-            _bot: run(
+            irssi: start_irssi(&dir.join("irssi"), port),
+            _weechat: start_weechat(&dir.join("weechat"), port),
+            _bot: spawn_client(
                 Command::new("/usr/bin/python3").args([bot, &port.to_string(), &channels().join(",")]),
                 "python3-irc",
             ),
@@ -181,31 +192,31 @@ impl Programs {
 }
 
 #[test]
-fn people_and_bots_return_after_a_crash() {
+fn real_clients_reconnect_after_a_crash() {
     let dir = temp_dir();
     let data = dir.path().join("data");
     let node = Node::start_with(&data, "");
     register_accounts(&node);
-    let service = Service::of(node.irc);
-    let mut early = witness(&node);
-    let mut programs = Programs::start(dir.path(), service.port);
-    talk(&mut early, &mut programs.irssi, dir.path(), 1);
+    let service = Service::new(node.irc);
+    let mut early = connect_witness(&node);
+    let mut programs = RealClients::start(dir.path(), service.port);
+    assert_clients_can_talk(&mut early, &mut programs.irssi, dir.path(), 1);
 
     node.kill();
     thread::sleep(Duration::from_millis(100));
     let node = Node::start_with(&data, "");
-    let mut early = witness(&node);
+    let mut early = connect_witness(&node);
     *service.node.lock().expect("not poisoned") = node.irc;
-    talk(&mut early, &mut programs.irssi, dir.path(), 2);
+    assert_clients_can_talk(&mut early, &mut programs.irssi, dir.path(), 2);
 }
 
 #[test]
-fn people_with_terminal_clients_follow_a_modern_conversation() {
+fn terminal_clients_show_multiline_messages_and_redactions_as_plain_text() {
     let (dir, node) = (temp_dir(), Node::temporary());
     register_accounts(&node);
-    let mut witness = witness(&node);
-    let mut programs = Programs::start(dir.path(), node.irc.port());
-    talk(&mut witness, &mut programs.irssi, dir.path(), 1);
+    let mut witness = connect_witness(&node);
+    let mut programs = RealClients::start(dir.path(), node.irc.port());
+    assert_clients_can_talk(&mut witness, &mut programs.irssi, dir.path(), 1);
     witness.send("CAP REQ :batch message-tags echo-message draft/multiline draft/message-redaction");
     witness.send("@+typing=active TAGMSG #lounge\r\nBATCH +b draft/multiline #lounge");
     witness.send("@batch=b PRIVMSG #lounge :Traceback\r\n@batch=b PRIVMSG #lounge :\r\n@batch=b PRIVMSG #lounge :  in main\r\nBATCH -b");
@@ -216,16 +227,16 @@ fn people_with_terminal_clients_follow_a_modern_conversation() {
         for text in
             ["Traceback", "  in main", "wrong channel", "(deleted their own message from a moment ago)"]
         {
-            until(&format!("{} has {text}", log.display()), || count(&log, &[text]) == 1);
+            wait_until(&format!("{} has {text}", log.display()), || count_matching_lines(&log, &[text]) == 1);
         }
         for raw in ["BATCH ", "TAGMSG ", "REDACT "] {
-            assert_eq!(count(&log, &[raw]), 0, "{} shows {raw}", log.display());
+            assert_eq!(count_matching_lines(&log, &[raw]), 0, "{} shows {raw}", log.display());
         }
     }
-    type_in(&mut programs.irssi, "/mode ann +R");
-    tell_weechat(&dir.path().join("weechat"), "/quote -server chat SILENCE +witness");
+    send_to_irssi(&mut programs.irssi, "/mode ann +R");
+    send_to_weechat(&dir.path().join("weechat"), "/quote -server chat SILENCE +witness");
     for (nick, numeric) in [("ann", " 486 "), ("ben", " 531 ")] {
-        until(&format!("{nick} is left in peace"), || {
+        wait_until(&format!("{nick} is left in peace"), || {
             witness.send(&format!("PRIVMSG {nick} :hello"));
             witness.wait_any(&[numeric, &format!("PRIVMSG {nick} :hello")]).contains(numeric)
         });
@@ -234,29 +245,29 @@ fn people_with_terminal_clients_follow_a_modern_conversation() {
 
 /// Kills the node `one` while the real clients are connected to it, and asserts that they reconnect to
 /// `other`.
-fn return_to_another_node(one: Node, other: &Node) {
+fn assert_clients_fail_over(one: Node, other: &Node) {
     let dir = temp_dir();
     register_accounts(&one);
-    let service = Service::of(one.irc);
-    let mut witness = witness(other);
-    let mut programs = Programs::start(dir.path(), service.port);
-    talk(&mut witness, &mut programs.irssi, dir.path(), 1);
+    let service = Service::new(one.irc);
+    let mut witness = connect_witness(other);
+    let mut programs = RealClients::start(dir.path(), service.port);
+    assert_clients_can_talk(&mut witness, &mut programs.irssi, dir.path(), 1);
     one.kill();
     *service.node.lock().expect("not poisoned") = other.irc;
-    talk(&mut witness, &mut programs.irssi, dir.path(), 2);
+    assert_clients_can_talk(&mut witness, &mut programs.irssi, dir.path(), 2);
 }
 
 #[test]
-fn people_and_bots_return_to_another_node_of_a_stateful_room() {
+fn real_clients_reconnect_to_another_node_of_a_stateful_room() {
     let room = room::Room::new(3);
     let mut nodes = room.run();
     let one = nodes.remove(0);
-    return_to_another_node(one, &nodes[0]);
+    assert_clients_fail_over(one, &nodes[0]);
 }
 
 #[test]
-fn people_and_bots_return_to_another_node_of_a_stateless_room() {
+fn real_clients_reconnect_to_another_node_of_a_stateless_room() {
     let mut room = store::Room::new();
-    let (one, other) = (room.node(), room.node());
-    return_to_another_node(one, &other);
+    let (one, other) = (room.start_node(), room.start_node());
+    assert_clients_fail_over(one, &other);
 }

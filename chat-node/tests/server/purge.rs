@@ -7,9 +7,9 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, Starting, program, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, StartingNode, node_command, temp_dir, wait_until},
     room::{Room, config_with},
-    store::{RoomOn, Store, on_every_store},
+    store::{Store, StoreRoom, on_every_store},
 };
 
 /// Text that must be purged. Like `KEPT`, it is short enough to be stored uncompressed in a history segment.
@@ -26,18 +26,18 @@ on_every_store! {
 }
 
 /// A node, and a function that reads all raw data of its room from the disks or the store.
-struct Stored<'a> {
+struct StoredRoom<'a> {
     node: &'a Node,
     values: &'a dyn Fn() -> Vec<Vec<u8>>,
 }
 
-impl Stored<'_> {
-    fn has(&self, text: &str) -> bool {
+impl StoredRoom<'_> {
+    fn contains(&self, text: &str) -> bool {
         (self.values)().iter().any(|value| value.windows(text.len()).any(|found| found == text.as_bytes()))
     }
 
-    fn member(&self, nick: &str) -> Client {
-        until("the room has segments", || self.node.status().feature_level >= 5);
+    fn join_lounge(&self, nick: &str) -> Client {
+        wait_until("the room has segments", || self.node.status().feature_level >= 5);
         let mut client =
             Client::tcp(self.node).register(nick, "echo-message batch message-tags draft/chathistory");
         client.join("#lounge");
@@ -48,39 +48,39 @@ impl Stored<'_> {
     /// segments.
     ///
     /// Returns `TARGET MSGID` for each message.
-    fn write(&self, client: &mut Client, to: &str) -> [String; 2] {
+    fn send_text_to_remove(&self, client: &mut Client, to: &str) -> [String; 2] {
         let written = ["#lounge", to].map(|target| {
             let before = self.node.metric("chat_history_stored_bytes");
             client.send(&format!("PRIVMSG {target} :{REMOVED}"));
             let echo = client.wait(&format!("PRIVMSG {target} :{REMOVED}"));
-            until("it is in a segment", || self.node.metric("chat_history_stored_bytes") > before);
+            wait_until("it is in a segment", || self.node.metric("chat_history_stored_bytes") > before);
             format!("{target} {}", tag(&echo, "msgid").expect("a msgid"))
         });
-        until("the search finds it", || self.has(REMOVED));
+        wait_until("the search finds it", || self.contains(REMOVED));
         written
     }
 
     fn wait_until_purged(&self) {
         // Check three times, because a value may be rewritten while the other values are being read.
-        until("the text has left", || (0..3).all(|_| !self.has(REMOVED)));
+        wait_until("the text has left", || (0..3).all(|_| !self.contains(REMOVED)));
     }
 
     fn erase(&self) {
-        let (mut ann, mut bob) = (self.member("ann"), self.member("bob"));
+        let (mut ann, mut bob) = (self.join_lounge("ann"), self.join_lounge("bob"));
         ann.send("REGISTER * * correct-horse");
         ann.wait("REGISTER SUCCESS");
-        self.write(&mut ann, "bob");
+        self.send_text_to_remove(&mut ann, "bob");
         bob.send(&format!("PRIVMSG #lounge :{KEPT}"));
         bob.wait(KEPT);
         ann.send("NICKSERV DROP ann EVERYTHING");
         ann.wait("is deleted");
         self.wait_until_purged();
-        assert_eq!(self.member("cyd").history("#lounge"), [KEPT]);
+        assert_eq!(self.join_lounge("cyd").history("#lounge"), [KEPT]);
     }
 
     fn redact(&self) {
-        let (mut ann, mut bob) = (self.member("ann"), self.member("bob"));
-        let written = self.write(&mut ann, "bob");
+        let (mut ann, mut bob) = (self.join_lounge("ann"), self.join_lounge("bob"));
+        let written = self.send_text_to_remove(&mut ann, "bob");
         bob.send(&format!("PRIVMSG #lounge :{KEPT}"));
         bob.wait(KEPT);
         for message in written {
@@ -88,60 +88,65 @@ impl Stored<'_> {
             bob.wait("(deleted their own message");
         }
         self.wait_until_purged();
-        assert_eq!(self.member("cyd").history("#lounge"), [KEPT]);
+        assert_eq!(self.join_lounge("cyd").history("#lounge"), [KEPT]);
     }
 
     fn expire(&self) {
-        let (mut ann, _bob) = (self.member("ann"), self.member("bob"));
-        self.write(&mut ann, "bob");
+        let (mut ann, _bob) = (self.join_lounge("ann"), self.join_lounge("bob"));
+        self.send_text_to_remove(&mut ann, "bob");
         self.wait_until_purged();
     }
 }
 
-fn hurried() -> Command {
-    let mut command = program();
+fn command_with_short_days() -> Command {
+    let mut command = node_command();
     command.env("CHAT_TEST_SHORT_DAYS", "1");
     command
 }
 
 fn start(config: &str) -> (Node, TempDir) {
     let directory = temp_dir();
-    (Node::spawn(hurried(), &directory.path().join("node"), config), directory)
+    (Node::spawn(command_with_short_days(), &directory.path().join("node"), config), directory)
 }
 
 /// Removes the trailing zero pages of a file. A preallocated log file is mostly zeros, which would take
 /// seconds to search.
-fn used(mut file: Vec<u8>) -> Vec<u8> {
+fn trim_zero_pages(mut file: Vec<u8>) -> Vec<u8> {
     const ZEROS: &[u8] = &[0; 4096];
     let pages = file.chunks(ZEROS.len()).rposition(|page| page != ZEROS).map_or(0, |last| last + 1);
     file.truncate(pages * ZEROS.len());
     file
 }
 
-fn files(directory: &Path) -> Vec<Vec<u8>> {
-    let read =
-        |path: &Path| if path.is_dir() { files(path) } else { Vec::from_iter(fs::read(path).map(used)) };
+fn read_all_files(directory: &Path) -> Vec<Vec<u8>> {
+    let read = |path: &Path| {
+        if path.is_dir() { read_all_files(path) } else { Vec::from_iter(fs::read(path).map(trim_zero_pages)) }
+    };
     fs::read_dir(directory).expect("listed").flat_map(|file| read(&file.expect("a file").path())).collect()
 }
 
-fn in_store<S: Store>(lines: &str, test: impl Fn(Stored<'_>)) {
-    let room = RoomOn::<S>::new();
+fn in_store<S: Store>(lines: &str, test: impl Fn(StoredRoom<'_>)) {
+    let room = StoreRoom::<S>::new();
     let (node, _directory) = start(&format!("{lines}{}", room.config()));
-    test(Stored { node: &node, values: &|| room.server.values() });
+    test(StoredRoom { node: &node, values: &|| room.server.stored_values() });
 }
 
-fn on_one_disk(lines: &str, test: impl Fn(Stored<'_>)) {
+fn on_one_disk(lines: &str, test: impl Fn(StoredRoom<'_>)) {
     let (node, directory) = start(&format!("{NO_RATE_LIMIT}{lines}"));
-    test(Stored { node: &node, values: &|| files(&directory.path().join("node")) });
+    test(StoredRoom { node: &node, values: &|| read_all_files(&directory.path().join("node")) });
 }
 
-fn on_three_disks(lines: &str, test: impl Fn(Stored<'_>)) {
+fn on_three_disks(lines: &str, test: impl Fn(StoredRoom<'_>)) {
     let mut room = Room::new(3);
-    room.shared = config_with(&format!("network: lounge\n{lines}"));
-    let starting = (0..3).map(|n| Starting::with_config(hurried(), &room.config(n))).collect();
+    room.shared_config = config_with(&format!("network: lounge\n{lines}"));
+    let starting =
+        (0..3).map(|n| StartingNode::with_config(command_with_short_days(), &room.config(n))).collect();
     room.bootstrap(0);
-    let nodes = room.ready(starting);
-    test(Stored { node: &nodes[0], values: &|| (0..3).flat_map(|n| files(&room.config(n).data)).collect() });
+    let nodes = room.wait_until_ready(starting);
+    test(StoredRoom {
+        node: &nodes[0],
+        values: &|| (0..3).flat_map(|n| read_all_files(&room.config(n).data)).collect(),
+    });
 }
 
 fn erased_text_leaves_a_store<S: Store>() {

@@ -3,14 +3,14 @@
 //!
 //! The data is in `chat-node/tests/releases`. The README there explains how to add a release.
 
-mod answers;
 mod backups;
-mod company;
 mod files;
 mod members;
+mod recordings;
 mod resumable_client;
 mod rich_history;
 mod rooms;
+mod sample_provider;
 mod scenario;
 mod states;
 mod stores;
@@ -27,12 +27,12 @@ use chat_history::Catalog;
 
 use crate::{
     client::tag,
-    node::{program, temp_dir},
+    node::{node_command, temp_dir},
 };
-use company::Company;
-use rooms::{Local, Program, Raft, Room};
+use rooms::{LocalRoom, NodeBinary, RaftRoom, SampleRoom};
+use sample_provider::SampleProvider;
 use scenario::Features;
-use stores::{Sampled, Shared};
+use stores::{SampleStore, SharedStoreRoom};
 
 /// Name of the sample that is a backup. A backup can be restored into every kind of log.
 const BACKUP: &str = "backup";
@@ -41,14 +41,14 @@ const SPLIT_HISTORY: &str = "split-history";
 
 /// Returns the directory of the samples. Each version has a subdirectory for each kind of log, and the
 /// recorded replies.
-fn samples() -> PathBuf {
+fn samples_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
 }
 
 /// Returns the sample directories of all releases for one kind of log.
 fn samples_of(kind: &str) -> Vec<PathBuf> {
     let versions =
-        fs::read_dir(samples()).expect("the samples").map(|version| version.expect("a file").path());
+        fs::read_dir(samples_dir()).expect("the samples").map(|version| version.expect("a file").path());
     let found: Vec<_> = versions.map(|version| version.join(kind)).filter(|sample| sample.is_dir()).collect();
     assert!(!found.is_empty(), "there are no samples of {kind}");
     found
@@ -58,18 +58,18 @@ fn samples_of(kind: &str) -> Vec<PathBuf> {
 fn features_of(sample: &Path) -> Features {
     let version =
         sample.parent().and_then(Path::file_name).expect("the samples are in a folder of a version");
-    Features::of(&version.to_string_lossy())
+    Features::of_version(&version.to_string_lossy())
 }
 
 /// Opens each sample of `kind` in a new room, replays the recorded commands, and compares the replies with
 /// the recording.
-fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
+fn check_samples<R: SampleRoom>(kind: &str, room: impl Fn(NodeBinary) -> R) {
     assert!(now() < YEAR_2100, "the samples have begun to age; see chat-node/tests/releases/README.md");
-    let provider = Company::start();
+    let provider = SampleProvider::start();
     for sample in samples_of(kind) {
         let features = features_of(&sample);
         let expected = fs::read_to_string(sample.with_extension("irc")).expect("the answers");
-        let mut room = room(provider.program(program));
+        let mut room = room(provider.proxied_binary(node_command));
         let settings = scenario::settings(features, &provider);
         if [BACKUP, ENCRYPTED_BACKUP].contains(&kind) {
             room.restore_backup(&sample, &settings);
@@ -77,10 +77,11 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
             room.restore(&sample);
         }
         let addresses = room.start(&settings);
-        let answered = answers::ask(&addresses, &answers::questions_in(&expected));
-        let (expected, answered) = (by_question(&expected), by_question(&answered));
+        let answered = recordings::record_replies(&addresses, &recordings::parse_queries(&expected));
+        let (expected, answered) = (parse_exchanges(&expected), parse_exchanges(&answered));
         assert_eq!(expected.len(), answered.len(), "{}", sample.display());
-        let is_compatible = if features == Features::First { is_whole } else { is_same };
+        let is_compatible =
+            if features == Features::First { contains_recorded_lines } else { has_same_lines };
         let differing =
             expected.iter().zip(&answered).find(|(expected, answered)| !is_compatible(expected, answered));
         assert_eq!(differing, None, "{}: an answer differs (recorded, current)", sample.display());
@@ -100,12 +101,12 @@ fn open_all<R: Room>(kind: &str, room: impl Fn(Program) -> R) {
 }
 
 /// A command that a client sent, and the lines of the server's reply.
-type Answered<'a> = (&'a str, Vec<&'a str>);
+type Exchange<'a> = (&'a str, Vec<&'a str>);
 
-fn by_question(text: &str) -> Vec<Answered<'_>> {
-    let mut found: Vec<Answered<'_>> = Vec::new();
+fn parse_exchanges(text: &str) -> Vec<Exchange<'_>> {
+    let mut found: Vec<Exchange<'_>> = Vec::new();
     for line in text.lines() {
-        let is_question = !answers::questions_in(line).is_empty();
+        let is_question = !recordings::parse_queries(line).is_empty();
         match found.last_mut() {
             Some((_, answer)) if !is_question => answer.push(line),
             _ => found.push((line, Vec::new())),
@@ -118,8 +119,8 @@ fn by_question(text: &str) -> Vec<Answered<'_>> {
 ///
 /// The lines are sorted by time and shard first, because events of different shards with the same time have
 /// no defined order.
-fn is_same(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
-    let sorted = |(question, lines): &Answered<'_>| {
+fn has_same_lines(recorded: &Exchange<'_>, current: &Exchange<'_>) -> bool {
+    let sorted = |(question, lines): &Exchange<'_>| {
         let mut lines: Vec<_> = lines.iter().map(ToString::to_string).collect();
         lines.sort_by_key(|line| {
             let shard = tag(line, "msgid").and_then(|msgid| msgid.split('.').next());
@@ -133,7 +134,7 @@ fn is_same(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
 /// Returns whether the current reply contains all lines of a reply that was recorded with version 0.1.0.
 ///
 /// That version did not show conversations with users who had left, and did not tag messages from bots.
-fn is_whole(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
+fn contains_recorded_lines(recorded: &Exchange<'_>, current: &Exchange<'_>) -> bool {
     let ((question, recorded), (_, current)) = (recorded, current);
     let may_have_more = question.contains("CHATHISTORY TARGETS")
         || (question.contains("CHATHISTORY LATEST") && recorded.is_empty());
@@ -144,66 +145,66 @@ fn is_whole(recorded: &Answered<'_>, current: &Answered<'_>) -> bool {
 
 #[test]
 fn data_of_a_released_local_node_is_complete() {
-    open_all("local", Local::new);
+    check_samples("local", LocalRoom::new);
 }
 
 #[test]
 fn data_of_released_raft_nodes_is_complete() {
-    open_all("raft", Raft::new);
+    check_samples("raft", RaftRoom::new);
 }
 
 #[test]
 fn data_of_a_released_room_with_split_history_is_complete() {
-    open_all(SPLIT_HISTORY, Raft::with_split_history);
+    check_samples(SPLIT_HISTORY, RaftRoom::with_split_history);
 }
 
-fn open_all_in<S: Sampled>() {
-    open_all(S::KIND, Shared::<S>::new);
+fn check_store_samples<S: SampleStore>() {
+    check_samples(S::KIND, SharedStoreRoom::<S>::new);
 }
 
 #[test]
 fn data_of_a_released_room_in_valkey_is_complete() {
-    open_all_in::<chat_valkey::test_server::TestServer>();
+    check_store_samples::<chat_valkey::test_server::TestServer>();
 }
 
 #[test]
 fn data_of_a_released_room_in_postgresql_is_complete() {
-    open_all_in::<chat_postgres::test_server::TestServer>();
+    check_store_samples::<chat_postgres::test_server::TestServer>();
 }
 
 #[test]
 fn data_of_a_released_room_in_jetstream_is_complete() {
-    open_all_in::<chat_jetstream::test_server::TestServer>();
+    check_store_samples::<chat_jetstream::test_server::TestServer>();
 }
 
 #[test]
 fn a_released_backup_is_complete_on_a_local_node() {
-    open_all(BACKUP, Local::new);
+    check_samples(BACKUP, LocalRoom::new);
 }
 
 #[test]
 fn a_released_backup_is_complete_on_raft_nodes() {
-    open_all(BACKUP, Raft::new);
+    check_samples(BACKUP, RaftRoom::new);
 }
 
 #[test]
 fn a_released_backup_is_complete_in_valkey() {
-    open_all(BACKUP, Shared::<chat_valkey::test_server::TestServer>::new);
+    check_samples(BACKUP, SharedStoreRoom::<chat_valkey::test_server::TestServer>::new);
 }
 
 #[test]
 fn a_released_backup_is_complete_in_postgresql() {
-    open_all(BACKUP, Shared::<chat_postgres::test_server::TestServer>::new);
+    check_samples(BACKUP, SharedStoreRoom::<chat_postgres::test_server::TestServer>::new);
 }
 
 #[test]
 fn a_released_backup_is_complete_in_jetstream() {
-    open_all(BACKUP, Shared::<chat_jetstream::test_server::TestServer>::new);
+    check_samples(BACKUP, SharedStoreRoom::<chat_jetstream::test_server::TestServer>::new);
 }
 
 #[test]
 fn a_released_encrypted_backup_is_complete() {
-    open_all(ENCRYPTED_BACKUP, Local::new);
+    check_samples(ENCRYPTED_BACKUP, LocalRoom::new);
 }
 
 #[test]
@@ -211,7 +212,7 @@ fn replaying_a_released_log_gives_the_same_states() {
     for sample in samples_of("local") {
         let data = temp_dir();
         files::unpack(&sample, data.path());
-        let compared = states::compare(data.path());
+        let compared = states::compare_with_snapshots(data.path());
         assert!(compared > 0, "{} has no snapshots", sample.display());
     }
 }
@@ -222,7 +223,7 @@ fn replaying_a_released_log_gives_the_same_states() {
 fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
     for sample in samples_of(SPLIT_HISTORY) {
         let nodes = fs::read_dir(&sample).expect("a sample").map(|node| node.expect("a directory").path());
-        let files: Vec<_> = nodes.flat_map(|node| files::files(&node).collect::<Vec<_>>()).collect();
+        let files: Vec<_> = nodes.flat_map(|node| files::read_files(&node).collect::<Vec<_>>()).collect();
         // A catalog is the chunk whose first position is 0.
         let catalogs =
             files.iter().filter(|(name, _)| name.split('-').nth(2) == Some("00000000000000000000"));
@@ -230,7 +231,7 @@ fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
             catalogs.map(|(_, bytes)| Catalog::decode(bytes).expect("a catalog")).collect();
         let mut chunks =
             catalogs.iter().flat_map(|catalog| &catalog.segments).flat_map(|segment| &segment.chunks);
-        assert!(chunks.any(|chunk| chunk.words.is_some()), "{} has no search index", sample.display());
+        assert!(chunks.any(|chunk| chunk.word_index.is_some()), "{} has no search index", sample.display());
         assert!(
             catalogs.iter().any(|catalog| !catalog.cutoff.is_none()),
             "{} is not split",
@@ -240,7 +241,7 @@ fn samples_of_split_history_have_a_search_index_and_a_cutoff() {
 }
 
 /// Returns a command that runs the released binary at `$CHAT_NODE`, which creates new samples.
-fn released() -> Command {
+fn released_command() -> Command {
     Command::new(env::var_os("CHAT_NODE").expect("CHAT_NODE must be the path of the released program"))
 }
 
@@ -262,32 +263,33 @@ fn make_samples() {
         now() >= YEAR_2100,
         "the clock must be in the year 2100 or later; see chat-node/tests/releases/README.md"
     );
-    let version = fixtures::output(released().arg("--version")).stdout;
+    let version = fixtures::output(released_command().arg("--version")).stdout;
     let version = String::from_utf8(version).expect("text").trim().replace("chat-node ", "");
-    let directory = samples().join(&version);
-    let features = Features::of(&version);
-    let provider = Company::start();
-    let program = provider.program(released);
-    let make = |kind: &str, room: &mut dyn Room| make(&directory.join(kind), room, features, &provider);
-    make("local", &mut Local::new(program));
-    make("raft", &mut Raft::new(program).at_fixed_addresses());
-    make("valkey", &mut Shared::<chat_valkey::test_server::TestServer>::new(program));
+    let directory = samples_dir().join(&version);
+    let features = Features::of_version(&version);
+    let provider = SampleProvider::start();
+    let program = provider.proxied_binary(released_command);
+    let make =
+        |kind: &str, room: &mut dyn SampleRoom| make_sample(&directory.join(kind), room, features, &provider);
+    make("local", &mut LocalRoom::new(program));
+    make("raft", &mut RaftRoom::new(program).at_fixed_addresses());
+    make("valkey", &mut SharedStoreRoom::<chat_valkey::test_server::TestServer>::new(program));
     if features >= Features::Accounts {
-        make("postgres", &mut Shared::<chat_postgres::test_server::TestServer>::new(program));
-        make("jetstream", &mut stores::jetstream_room_since(YEAR_2100, program));
+        make("postgres", &mut SharedStoreRoom::<chat_postgres::test_server::TestServer>::new(program));
+        make("jetstream", &mut stores::jetstream_room_starting_at(YEAR_2100, program));
     }
     if features >= Features::Devices {
-        make(BACKUP, &mut backups::BackedUp::new(program));
+        make(BACKUP, &mut backups::BackupRoom::new(program));
     }
     if features >= Features::Segments {
-        make(SPLIT_HISTORY, &mut Raft::with_split_history(program).at_fixed_addresses());
-        make(ENCRYPTED_BACKUP, &mut backups::BackedUp::encrypted(program));
+        make(SPLIT_HISTORY, &mut RaftRoom::with_split_history(program).at_fixed_addresses());
+        make(ENCRYPTED_BACKUP, &mut backups::BackupRoom::encrypted(program));
     }
 }
 
 /// Runs the scenario in `room`, saves the room's data as `sample`, and records the replies to a set of
 /// queries.
-fn make(sample: &Path, room: &mut dyn Room, features: Features, provider: &Company) {
+fn make_sample(sample: &Path, room: &mut dyn SampleRoom, features: Features, provider: &SampleProvider) {
     // The replies are written last, so their file marks a complete sample. A complete sample is never
     // changed.
     if sample.with_extension("irc").exists() {
@@ -296,17 +298,17 @@ fn make(sample: &Path, room: &mut dyn Room, features: Features, provider: &Compa
     let settings = scenario::settings(features, provider);
     let with_accounts = (features >= Features::Accounts).then_some(provider);
     let mut tokens = String::new();
-    let mut begin_day = |room: &mut dyn Room, day| {
+    let mut begin_day = |room: &mut dyn SampleRoom, day| {
         let addresses = room.start(&settings);
         if features >= Features::Devices {
-            tokens += &visits::day(addresses[addresses.len() - 1], day, provider);
+            tokens += &visits::run_day(addresses[addresses.len() - 1], day, provider);
         }
         if features >= Features::Segments {
             rich_history::write_day(addresses[0], day);
         }
         addresses
     };
-    let connected = scenario::first_hour(&room.start(scenario::FIRST_SETTINGS));
+    let connected = scenario::first_hour(&room.start(scenario::FIRST_HOUR_SETTINGS));
     room.stop();
     drop(connected);
     let [ann, bob] = scenario::first_day(&begin_day(room, 1), with_accounts);
@@ -321,7 +323,7 @@ fn make(sample: &Path, room: &mut dyn Room, features: Features, provider: &Compa
     // Record the replies from the restored sample, because that is how later versions open it.
     room.restore(sample);
     let addresses = room.start(&settings);
-    let answered = answers::ask(&addresses, &answers::questions(&[ann, bob], features));
+    let answered = recordings::record_replies(&addresses, &recordings::build_queries(&[ann, bob], features));
     if features >= Features::Devices {
         fs::write(sample.with_extension("tokens"), &tokens).expect("written");
     }

@@ -4,18 +4,18 @@ use std::fs;
 
 use crate::{
     client::Client,
-    node::{NO_RATE_LIMIT, Node, http, limits, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, limits_yaml, raw_http_request, temp_dir, wait_until},
 };
 
 const NEWS: &str = "chat: {channels: [{name: '#news', topic: Fresh}]}\n";
 
 fn wait_for_log(node: &Node, words: &str) {
-    until(&format!("the node logs {words:?}"), || node.log_output().contains(words));
+    wait_until(&format!("the node logs {words:?}"), || node.log_output().contains(words));
 }
 
 /// Polls until the channel `#news` has its configured topic.
 fn wait_for_topic(client: &mut Client) {
-    until("the channel has its topic", || {
+    wait_until("the channel has its topic", || {
         client.send("TOPIC #news");
         client.wait_any(&[" 332 ", " 331 ", " 403 ", " 442 "]).ends_with("Fresh")
     });
@@ -34,13 +34,14 @@ fn running_node_reloads_channels_and_limits() {
     )
     .expect("written");
     wait_for_topic(&mut alice);
-    let (_, _, room) = http(node.web, "GET /room.json HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+    let (_, _, room) =
+        raw_http_request(node.web, "GET /room.json HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
     assert!(room.contains("#news"), "{room}");
     alice.send("REGISTER * * correct-horse");
     alice.wait("FAIL REGISTER");
 
-    fs::write(data.with_extension("yaml"), limits("maxConnections: 1")).expect("written");
-    until("the node has read the limit", || node.log_output().matches("reloaded").count() == 2);
+    fs::write(data.with_extension("yaml"), limits_yaml("maxConnections: 1")).expect("written");
+    wait_until("the node has read the limit", || node.log_output().matches("reloaded").count() == 2);
     let mut bob = Client::tcp(&node);
     bob.send("NICK bob");
     bob.send("USER bob 0 * :Bob");

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use crate::{
     client::Client,
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, Starting, admin, eventually, program, temp_dir},
-    pki::Authority,
+    node::{ANY_PORT, NO_RATE_LIMIT, Node, StartingNode, admin_client, eventually, node_command, temp_dir},
+    pki::CertificateAuthority,
 };
 
 const SHARDS: u16 = 2;
@@ -27,7 +27,7 @@ pub(crate) struct Room {
     pub(crate) node_specs: Vec<NodeSpec>,
     /// Configuration that all nodes use from their next start. [`Room::config`] overrides the log and the
     /// addresses.
-    pub(crate) shared: NodeConfig,
+    pub(crate) shared_config: NodeConfig,
     pub(crate) tolerate: u16,
     pub(crate) shards: u16,
 }
@@ -45,7 +45,7 @@ impl Room {
             fs::write(&path, text).expect("written");
             path
         };
-        let authority = Authority::default();
+        let authority = CertificateAuthority::default();
         let pair = authority.issue(PEER_NAME);
         let tls = PeerTls {
             certificate_file: file("tls.crt", &pair.certificate),
@@ -56,18 +56,25 @@ impl Room {
         let node_specs =
             (0..nodes).map(|n| NodeSpec { irc, ..NodeSpec::new(temp_dir.path(), format!("lounge-{n}")) });
         let (node_specs, shared) = (node_specs.collect(), config_with("network: lounge"));
-        Self { _temp_dir: temp_dir, tls, node_specs, shared, tolerate: DEFAULT_TOLERATED, shards: SHARDS }
+        Self {
+            _temp_dir: temp_dir,
+            tls,
+            node_specs,
+            shared_config: shared,
+            tolerate: DEFAULT_TOLERATED,
+            shards: SHARDS,
+        }
     }
 
     /// Starts node `n`. The node becomes ready once it is a member of the Raft cluster.
-    pub(crate) fn start(&self, n: usize) -> Starting {
-        Starting::with_config(program(), &self.config(n))
+    pub(crate) fn start(&self, n: usize) -> StartingNode {
+        StartingNode::with_config(node_command(), &self.config(n))
     }
 
     pub(crate) fn config(&self, n: usize) -> NodeConfig {
         let spec = &self.node_specs[n];
         let log = raft_log(&self.node_specs, self.shards, self.tolerate);
-        let mut config = spec.config(&NodeConfig { log, ..self.shared.clone() });
+        let mut config = spec.config(&NodeConfig { log, ..self.shared_config.clone() });
         config.listeners.web = Some(ANY_PORT.parse::<SocketAddr>().expect("an address").into());
         config.listeners.peer = Some(PeerListener { address: spec.peer, tls: Some(self.tls.clone()) });
         config
@@ -77,27 +84,27 @@ impl Room {
     pub(crate) fn run(&self) -> Vec<Node> {
         let starting = (0..self.node_specs.len()).map(|n| self.start(n)).collect();
         self.bootstrap(0);
-        self.ready(starting)
+        self.wait_until_ready(starting)
     }
 
     /// Waits until all nodes are ready and are voters in every shard.
-    pub(crate) fn ready(&self, starting: Vec<Starting>) -> Vec<Node> {
-        let nodes: Vec<_> = starting.into_iter().map(Starting::ready).collect();
+    pub(crate) fn wait_until_ready(&self, starting: Vec<StartingNode>) -> Vec<Node> {
+        let nodes: Vec<_> = starting.into_iter().map(StartingNode::wait_until_ready).collect();
         eventually("all nodes are voters of every shard", || {
-            let cluster = status(self.node_specs[0].admin)?.cluster?;
+            let cluster = try_status(self.node_specs[0].admin)?.cluster?;
             cluster.groups.iter().all(|group| group.voters.len() == nodes.len()).then_some(())
         });
         nodes
     }
 
     pub(crate) fn bootstrap(&self, n: usize) {
-        let admin = admin(self.node_specs[n].admin);
-        let member = eventually("the status has the node's member id", || admin.member());
+        let admin = admin_client(self.node_specs[n].admin);
+        let member = eventually("the status has the node's member id", || admin.member_id());
         // Before the node has joined a cluster, it closes slow connections, so the request is retried.
         let refusal = |member: &str| {
             eventually("the node answers", || match admin.bootstrap(member) {
                 Ok(()) => Some(None),
-                Err(AdminError::Refused { status, .. }) => Some(Some(status)),
+                Err(AdminError::Rejected { status, .. }) => Some(Some(status)),
                 Err(_) => None,
             })
         };
@@ -107,11 +114,11 @@ impl Room {
 }
 
 /// Returns the status of the node whose admin port is at `address`, or `None` if the request fails.
-pub(crate) fn status(address: SocketAddr) -> Option<NodeStatus> {
-    admin(address).status().ok()
+pub(crate) fn try_status(address: SocketAddr) -> Option<NodeStatus> {
+    admin_client(address).status().ok()
 }
 
-pub(crate) fn join(node: &Node, nick: &str) -> Client {
+pub(crate) fn join_lounge(node: &Node, nick: &str) -> Client {
     let mut client = Client::tcp(node).register(nick, "message-tags echo-message");
     client.join("#lounge");
     client

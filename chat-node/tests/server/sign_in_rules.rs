@@ -13,9 +13,9 @@ use tempfile::TempDir;
 
 use crate::{
     client::Client,
-    identity_provider::{Provider, authenticate, sign_in_at},
-    node::{NO_RATE_LIMIT, Node, Signal, http, temp_dir, until},
-    pki::Authority,
+    identity_provider::{MockProvider, authenticate, sign_in_at},
+    node::{NO_RATE_LIMIT, Node, Signal, raw_http_request, temp_dir, wait_until},
+    pki::CertificateAuthority,
 };
 
 const NOT_ADMITTED: &str = "This network does not admit you";
@@ -29,8 +29,8 @@ const ANN_IS_OPERATOR_YAML: &str =
 /// A node and its identity provider.
 struct Room {
     node: Node,
-    provider: Provider,
-    authority: Authority,
+    provider: MockProvider,
+    authority: CertificateAuthority,
     dir: TempDir,
 }
 
@@ -38,7 +38,7 @@ struct Room {
 ///
 /// `oidc` is inserted into `accounts.oidc`, and `rest` into `accounts`. `rest` may close `accounts` and open
 /// another section, whose closing brace this function adds.
-fn yaml(provider: &Provider, dir: &TempDir, oidc: &str, rest: &str) -> String {
+fn config_yaml(provider: &MockProvider, dir: &TempDir, oidc: &str, rest: &str) -> String {
     let (issuer, ca) = (&provider.issuer, dir.path().join("ca.crt"));
     let provider = format!("issuer: '{issuer}', clientId: chat, caFile: '{}'", ca.display());
     format!("{NO_RATE_LIMIT}accounts: {{oidc: {{{provider}, {oidc}}}, {rest}}}\n")
@@ -46,10 +46,10 @@ fn yaml(provider: &Provider, dir: &TempDir, oidc: &str, rest: &str) -> String {
 
 impl Room {
     fn start(oidc: &str, rest: &str) -> Self {
-        let (dir, authority) = (temp_dir(), Authority::default());
+        let (dir, authority) = (temp_dir(), CertificateAuthority::default());
         fs::write(dir.path().join("ca.crt"), &authority.certificate).expect("written");
-        let provider = Provider::start(&authority.issue("localhost"));
-        let node = Node::start_with(&dir.path().join("node"), &yaml(&provider, &dir, oidc, rest));
+        let provider = MockProvider::start(&authority.issue("localhost"));
+        let node = Node::start_with(&dir.path().join("node"), &config_yaml(&provider, &dir, oidc, rest));
         Self { node, provider, authority, dir }
     }
 
@@ -60,16 +60,16 @@ impl Room {
     fn reload(&self, oidc: &str, rest: &str) {
         let reloads = || self.node.log_output().matches("reloaded the changed").count();
         let before = reloads();
-        fs::write(self.data().with_extension("yaml"), yaml(&self.provider, &self.dir, oidc, rest))
+        fs::write(self.data().with_extension("yaml"), config_yaml(&self.provider, &self.dir, oidc, rest))
             .expect("written");
-        until("the node has reloaded its file", || reloads() > before);
+        wait_until("the node has reloaded its file", || reloads() > before);
     }
 
     /// Restarts the node with a new configuration. The node stops gracefully, so it restarts from a snapshot.
     fn restart(&mut self, oidc: &str, rest: &str) {
         self.node.signal(Signal::TERM);
         self.node.wait();
-        self.node = Node::start_with(&self.data(), &yaml(&self.provider, &self.dir, oidc, rest));
+        self.node = Node::start_with(&self.data(), &config_yaml(&self.provider, &self.dir, oidc, rest));
     }
 
     /// Returns a token with `claims` whose issue time is later than that of all previous tokens.
@@ -83,28 +83,28 @@ impl Room {
     }
 
     /// Returns a token with `name` as both subject and username, and with `groups` as the `groups` claim.
-    fn member(&self, name: &str, groups: &[&str]) -> String {
+    fn token_with_groups(&self, name: &str, groups: &[&str]) -> String {
         self.token(json!({"sub": name, "preferred_username": name, "groups": groups}))
     }
 
-    fn addressed(&self, subject: &str, email: &str, is_verified: bool) -> String {
+    fn token_with_email(&self, subject: &str, email: &str, is_verified: bool) -> String {
         self.token(json!({"sub": subject, "preferred_username": email, "email": email, "email_verified": is_verified}))
     }
 
     #[track_caller]
-    fn enter(&self, account: &str, token: &str, capabilities: &str) -> Client {
+    fn sign_in(&self, account: &str, token: &str, capabilities: &str) -> Client {
         let (client, reply) = sign_in_at(self.node.irc, token);
         assert!(reply.ends_with(&format!("logged in as {account}")), "{reply}");
         client.register(account, capabilities)
     }
 
     #[track_caller]
-    fn refuses(&self, token: &str, text: &str) {
+    fn assert_rejects(&self, token: &str, text: &str) {
         let (_, reply) = sign_in_at(self.node.irc, token);
         assert!(reply.contains(" 904 ") && reply.contains(text), "{reply}");
     }
 
-    fn accepts(&self, mechanism: &str, message: &str) -> bool {
+    fn accepts_sasl(&self, mechanism: &str, message: &str) -> bool {
         let mut client = Client::tcp(&self.node);
         client.send("CAP REQ :sasl chatroom.dev/sign-in");
         client.send(&format!("AUTHENTICATE {mechanism}"));
@@ -113,7 +113,7 @@ impl Room {
         client.wait_any(&[" 903 ", " 904 "]).contains(" 903 ")
     }
 
-    fn resumes(&self, token: &str) -> bool {
+    fn can_resume(&self, token: &str) -> bool {
         let mut client = Client::tcp(&self.node);
         for line in [&*format!("CAP REQ :{RESUME_CAPABILITIES}"), &format!("RESUME {token} *"), "CAP END"] {
             client.send(line);
@@ -124,10 +124,10 @@ impl Room {
     /// Posts an authorization code to the node's `/sign-in` route, and returns the status code and the body.
     ///
     /// The mock provider returns the code itself as the ID token.
-    fn exchange(&self, code: &str) -> (u16, String) {
+    fn exchange_code(&self, code: &str) -> (u16, String) {
         let head = "POST /sign-in HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length";
         let (status, _, body) =
-            http(self.node.web, &format!("{head}: {}\r\n\r\ncode={code}", code.len() + 5));
+            raw_http_request(self.node.web, &format!("{head}: {}\r\n\r\ncode={code}", code.len() + 5));
         (status, body)
     }
 }
@@ -143,7 +143,7 @@ fn set_password(client: &mut Client) {
 
 /// Returns whether the client can become a server operator, and whether it is an operator of `#lounge`, in
 /// that order.
-fn rights(client: &mut Client, account: &str) -> [bool; 2] {
+fn operator_rights(client: &mut Client, account: &str) -> [bool; 2] {
     client.join("#lounge");
     // The operator rank is proposed together with the JOIN, so it precedes this TOPIC in the same shard.
     client.send("TOPIC #lounge :Mine");
@@ -153,10 +153,10 @@ fn rights(client: &mut Client, account: &str) -> [bool; 2] {
 }
 
 #[test]
-fn an_address_alone_gives_a_new_account_no_rights() {
+fn an_email_address_alone_gives_a_new_account_no_rights() {
     let mut room = Room::start("", ANN_IS_OPERATOR_YAML);
-    let mut stranger = room.enter("ann", &room.addressed("stranger", "ann@other.example", true), "");
-    assert_eq!(rights(&mut stranger, "ann"), [false, false]);
+    let mut stranger = room.sign_in("ann", &room.token_with_email("stranger", "ann@other.example", true), "");
+    assert_eq!(operator_rights(&mut stranger, "ann"), [false, false]);
     set_password(&mut stranger);
     stranger.send("OPER ann correct-horse");
     assert!(stranger.wait_any(&[" 381 ", " 491 "]).contains("accounts.oidc.allow"));
@@ -166,76 +166,77 @@ fn an_address_alone_gives_a_new_account_no_rights() {
     // provider.
     room.restart("allow: [{requireVerifiedEmail: true}]", ANN_IS_OPERATOR_YAML);
     let renamed = json!({"sub": "stranger", "preferred_username": "ann", "email": "a@b.example", "email_verified": true});
-    assert_eq!(rights(&mut room.enter("ann", &room.token(renamed), ""), "ann"), [false, false]);
+    assert_eq!(operator_rights(&mut room.sign_in("ann", &room.token(renamed), ""), "ann"), [false, false]);
 }
 
 #[test]
-fn a_rule_about_domains_shuts_strangers_out_and_gives_names_their_rights() {
+fn a_domain_rule_rejects_other_domains_and_enables_listed_operators() {
     let room = Room::start("", ANN_IS_OPERATOR_YAML);
-    let mut ann = room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
-    let mut eve = room.enter("eve", &room.addressed("2", "eve@other.example", true), "");
+    let mut ann = room.sign_in("ann", &room.token_with_email("1", "ann@example.org", true), "");
+    let mut eve = room.sign_in("eve", &room.token_with_email("2", "eve@other.example", true), "");
     let mut ben = Client::registered(&room.node, "ben");
     ben.send("NS REGISTER correct-horse");
     ben.wait(" 900 ");
 
     room.reload("allow: [{domains: [example.org]}]", ANN_IS_OPERATOR_YAML);
     eve.wait(ENDED);
-    assert_eq!(rights(&mut ann, "ann"), [true, true]);
-    room.refuses(&room.addressed("2", "eve@other.example", true), NOT_ADMITTED);
-    room.refuses(&room.addressed("3", "cat@example.org", false), NOT_ADMITTED);
+    assert_eq!(operator_rights(&mut ann, "ann"), [true, true]);
+    room.assert_rejects(&room.token_with_email("2", "eve@other.example", true), NOT_ADMITTED);
+    room.assert_rejects(&room.token_with_email("3", "cat@example.org", false), NOT_ADMITTED);
 
     // Linking an account is a sign-in like any other.
-    let token = room.addressed("4", "ben@other.example", true);
+    let token = room.token_with_email("4", "ben@other.example", true);
     assert!(authenticate(&mut ben, &token).contains(NOT_ADMITTED));
 }
 
 #[test]
-fn leaving_a_group_closes_every_way_in() {
+fn leaving_a_group_disables_every_sign_in_method() {
     let room = Room::start(ALLOW_STAFF_YAML, "required: true");
-    let earlier = room.member("ann", &["staff"]);
-    let mut ann = room.enter("ann", &earlier, &format!("{RESUME_CAPABILITIES} chatroom.dev/sign-in"));
+    let earlier = room.token_with_groups("ann", &["staff"]);
+    let mut ann = room.sign_in("ann", &earlier, &format!("{RESUME_CAPABILITIES} chatroom.dev/sign-in"));
     let resume = last_word(&ann.wait("RESUME TOKEN"));
     ann.wait("SIGNIN TOKEN");
     set_password(&mut ann);
     let device = last_word(&ann.wait("SIGNIN TOKEN"));
-    let ways = || [room.accepts("PLAIN", "\0ann\0correct-horse"), room.accepts("CHATROOM-TOKEN", &device)];
+    let ways =
+        || [room.accepts_sasl("PLAIN", "\0ann\0correct-horse"), room.accepts_sasl("CHATROOM-TOKEN", &device)];
     assert_eq!(ways(), [true, true]);
     ann.send("NICK spare");
     ann.send("REGISTER * * battery-staple");
     ann.wait("Only administrators can create this account");
 
-    room.refuses(&room.member("ann", &[]), NOT_ADMITTED);
+    room.assert_rejects(&room.token_with_groups("ann", &[]), NOT_ADMITTED);
     ann.wait(ENDED);
     assert_eq!(ways(), [false, false]);
-    assert!(!room.resumes(&resume));
-    room.refuses(&earlier, NOT_ADMITTED);
+    assert!(!room.can_resume(&resume));
+    room.assert_rejects(&earlier, NOT_ADMITTED);
 
     // Nothing was deleted.
-    let mut back = room.enter("ann", &room.member("ann", &["staff"]), "");
+    let mut back = room.sign_in("ann", &room.token_with_groups("ann", &["staff"]), "");
     assert_eq!(ways(), [true, true]);
-    assert!(room.resumes(&resume));
+    assert!(room.can_resume(&resume));
     back.send("NS DROP ann");
     back.wait(ENDED);
 }
 
 #[test]
-fn claims_count_only_for_a_while() {
+fn claims_expire_after_the_recheck_interval() {
     let room = Room::start(ALLOW_STAFF_YAML, "");
-    let mut ann = room.enter("ann", &room.member("ann", &["staff"]), "");
+    let mut ann = room.sign_in("ann", &room.token_with_groups("ann", &["staff"]), "");
     set_password(&mut ann);
     room.reload(&format!("{ALLOW_STAFF_YAML}, recheckAfter: 1s"), "");
     ann.wait(ENDED);
-    assert!(!room.accepts("PLAIN", "\0ann\0correct-horse"));
+    assert!(!room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
 }
 
 #[test]
-fn rights_from_a_claim_end_with_it() {
+fn rights_from_a_claim_are_revoked_with_the_claim() {
     let rules = "operatorRules: [{claims: {groups: [admins]}}]";
     let room = Room::start("", &format!("{rules}}}\nchat: {{channels: [{{name: '#lounge', {rules}}}]"));
-    let mut ben = room.enter("ben", &room.member("ben", &["staff"]), "");
-    assert_eq!(rights(&mut ben, "ben"), [false, false]);
-    let mut ann = room.enter("ann", &room.member("ann", &["admins"]), "");
-    assert_eq!(rights(&mut ann, "ann"), [true, true]);
+    let mut ben = room.sign_in("ben", &room.token_with_groups("ben", &["staff"]), "");
+    assert_eq!(operator_rights(&mut ben, "ben"), [false, false]);
+    let mut ann = room.sign_in("ann", &room.token_with_groups("ann", &["admins"]), "");
+    assert_eq!(operator_rights(&mut ann, "ann"), [true, true]);
     set_password(&mut ann);
     let mut other = Client::registered(&room.node, "other");
     other.send("OPER ann correct-horse");
@@ -243,7 +244,7 @@ fn rights_from_a_claim_end_with_it() {
     ann.send("MODE #lounge +o ben");
     ben.wait("+o ben");
 
-    let _second = room.enter("ann", &room.member("ann", &[]), "");
+    let _second = room.sign_in("ann", &room.token_with_groups("ann", &[]), "");
     ben.wait("MODE #lounge -o ann");
     other.wait("MODE other :-o");
     ann.send("KILL ben");
@@ -251,114 +252,117 @@ fn rights_from_a_claim_end_with_it() {
     ben.send("TOPIC #lounge :A rank from a person stays");
     ben.wait("TOPIC #lounge :A rank");
 
-    let _third = room.enter("ann", &room.member("ann", &["admins"]), "");
+    let _third = room.sign_in("ann", &room.token_with_groups("ann", &["admins"]), "");
     ben.wait("MODE #lounge +o ann");
 }
 
 #[test]
-fn below_level_5_no_stranger_gets_in_or_gets_rights_and_accounts_keep_theirs() {
+fn rules_apply_at_feature_level_4_and_accounts_keep_their_rights_after_the_upgrade() {
     let held = |rest: &str| format!("{rest}}}\nfeatureLevel: 4\ntelemetry: {{");
     let mut room = Room::start("", &held(""));
-    set_password(&mut room.enter("ann", &room.addressed("1", "ann@example.org", true), ""));
+    set_password(&mut room.sign_in("ann", &room.token_with_email("1", "ann@example.org", true), ""));
     room.reload("", &held("operators: [ann, ben]"));
-    room.refuses(&room.addressed("2", "ben@other.example", true), "The name ben is reserved for an operator");
+    room.assert_rejects(
+        &room.token_with_email("2", "ben@other.example", true),
+        "The name ben is reserved for an operator",
+    );
 
     room.reload("allow: [{domains: [example.org]}]", &held(""));
-    room.refuses(&room.addressed("3", "eve@other.example", true), NOT_ADMITTED);
-    assert!(!room.accepts("PLAIN", "\0ann\0correct-horse"));
-    room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
+    room.assert_rejects(&room.token_with_email("3", "eve@other.example", true), NOT_ADMITTED);
+    assert!(!room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
+    room.sign_in("ann", &room.token_with_email("1", "ann@example.org", true), "");
 
     room.restart("", ANN_IS_OPERATOR_YAML);
-    until("the level has risen", || room.node.status().feature_level >= 5);
-    let mut ann = room.enter("ann", &room.addressed("1", "ann@example.org", true), "");
-    assert_eq!(rights(&mut ann, "ann"), [true, true]);
+    wait_until("the level has risen", || room.node.status().feature_level >= 5);
+    let mut ann = room.sign_in("ann", &room.token_with_email("1", "ann@example.org", true), "");
+    assert_eq!(operator_rights(&mut ann, "ann"), [true, true]);
 }
 
 #[test]
-fn accounts_outlast_a_new_issuer_and_a_new_client() {
+fn accounts_survive_a_change_of_issuer_or_client_id() {
     let mut room = Room::start("idClaim: oid", "");
     let person = |room: &Room, subject: &str, oid: &str| {
         room.token(json!({"sub": subject, "oid": oid, "preferred_username": "ann"}))
     };
     let old_token = person(&room, "a", "1");
-    room.enter("ann", &old_token, "");
+    room.sign_in("ann", &old_token, "");
     // Under another client ID, the subjects differ.
-    room.enter("ann", &person(&room, "b", "1"), "");
-    room.refuses(&person(&room, "1", "a"), "belongs to somebody else");
+    room.sign_in("ann", &person(&room, "b", "1"), "");
+    room.assert_rejects(&person(&room, "1", "a"), "belongs to somebody else");
 
     let previous = format!("previousIssuers: ['{}']", room.provider.issuer);
-    room.provider = Provider::start(&room.authority.issue("localhost"));
+    room.provider = MockProvider::start(&room.authority.issue("localhost"));
     room.restart("", "");
-    room.refuses(&person(&room, "b", "1"), "belongs to somebody else");
+    room.assert_rejects(&person(&room, "b", "1"), "belongs to somebody else");
     assert!(room.node.log_output().contains("accounts.oidc.previousIssuers"));
     room.reload(&previous, "");
-    room.refuses(&old_token, "has not signed this token");
-    room.refuses(&person(&room, "c", "2"), "belongs to somebody else");
-    room.enter("ann", &person(&room, "b", "1"), "");
+    room.assert_rejects(&old_token, "has not signed this token");
+    room.assert_rejects(&person(&room, "c", "2"), "belongs to somebody else");
+    room.sign_in("ann", &person(&room, "b", "1"), "");
     room.reload("", "");
-    room.enter("ann", &person(&room, "b", "1"), "");
+    room.sign_in("ann", &person(&room, "b", "1"), "");
 }
 
 #[test]
-fn a_link_gives_an_account_to_one_person_and_ends_the_former_owner() {
+fn a_link_transfers_an_account_and_signs_out_the_former_owner() {
     let room = Room::start("", ANN_IS_OPERATOR_YAML);
-    let mut former = room.enter("ann", &room.addressed("old", "ann@other.example", true), "");
+    let mut former = room.sign_in("ann", &room.token_with_email("old", "ann@other.example", true), "");
     set_password(&mut former);
     room.reload("links: {ann: new}", ANN_IS_OPERATOR_YAML);
-    room.refuses(&room.member("ann", &[]), "belongs to somebody else");
+    room.assert_rejects(&room.token_with_groups("ann", &[]), "belongs to somebody else");
 
-    let mut ann = room.enter("ann", &room.addressed("new", "ann.smith@example.org", true), "");
+    let mut ann = room.sign_in("ann", &room.token_with_email("new", "ann.smith@example.org", true), "");
     former.wait(ENDED);
-    assert_eq!(rights(&mut ann, "ann"), [true, true]);
-    assert!(!room.accepts("PLAIN", "\0ann\0correct-horse"));
-    room.refuses(&room.addressed("old", "ann@other.example", true), "belongs to somebody else");
+    assert_eq!(operator_rights(&mut ann, "ann"), [true, true]);
+    assert!(!room.accepts_sasl("PLAIN", "\0ann\0correct-horse"));
+    room.assert_rejects(&room.token_with_email("old", "ann@other.example", true), "belongs to somebody else");
 }
 
 #[test]
-fn missing_claims_come_from_user_info_about_the_same_person() {
+fn missing_claims_come_from_user_info_with_the_same_subject() {
     let room = Room::start(ALLOW_STAFF_YAML, "");
-    let complete = room.member("ben", &["staff"]);
-    assert_eq!(room.exchange(&complete), (200, complete));
+    let complete = room.token_with_groups("ben", &["staff"]);
+    assert_eq!(room.exchange_code(&complete), (200, complete));
 
     let bare = room.token(json!({"sub": "1"}));
-    let (_, tokens) = room.exchange(&bare);
+    let (_, tokens) = room.exchange_code(&bare);
     room.provider.set_user_info(&json!({"sub": "2", "preferred_username": "ann", "groups": ["staff"]}));
-    room.refuses(&tokens, "The access token is for somebody else");
+    room.assert_rejects(&tokens, "The access token is for somebody else");
     room.provider.set_user_info(&json!({"sub": "1", "email": "ann@example.org", "groups": ["staff"]}));
-    room.enter("ann", &tokens, "");
-    room.refuses(&format!("{bare}~guessed"), "did not tell who you are");
-    let (_, unrelated) = room.exchange(&room.token(json!({"sub": "1", "at_hash": "of-another-token"})));
-    room.refuses(&unrelated, "was not issued with the ID token");
+    room.sign_in("ann", &tokens, "");
+    room.assert_rejects(&format!("{bare}~guessed"), "did not tell who you are");
+    let (_, unrelated) = room.exchange_code(&room.token(json!({"sub": "1", "at_hash": "of-another-token"})));
+    room.assert_rejects(&unrelated, "was not issued with the ID token");
 }
 
 #[test]
-fn a_known_person_needs_no_name() {
+fn a_known_subject_needs_no_username_claim() {
     let room = Room::start("", "");
-    room.refuses(&room.token(json!({"sub": "ann"})), "does not have the claim preferred_username");
-    room.enter("ann", &room.member("ann", &[]), "");
-    room.enter("ann", &room.token(json!({"sub": "ann"})), "");
+    room.assert_rejects(&room.token(json!({"sub": "ann"})), "does not have the claim preferred_username");
+    room.sign_in("ann", &room.token_with_groups("ann", &[]), "");
+    room.sign_in("ann", &room.token(json!({"sub": "ann"})), "");
 }
 
 #[test]
-fn a_client_with_a_secret_authenticates_in_one_way() {
+fn a_client_with_a_secret_uses_only_one_authentication_method() {
     let secret = temp_dir();
     fs::write(secret.path().join("secret"), "sesame").expect("written");
     let room = Room::start(&format!("clientSecretFile: '{}/secret'", secret.path().display()), "");
-    let token = room.member("ann", &[]);
-    assert_eq!(room.exchange(&token), (200, token));
+    let token = room.token_with_groups("ann", &[]);
+    assert_eq!(room.exchange_code(&token), (200, token));
 }
 
 #[test]
 fn a_single_page_registration_at_entra_is_named_as_the_cause() {
-    let (_, message) = Room::start("", "").exchange("single-page");
+    let (_, message) = Room::start("", "").exchange_code("single-page");
     assert!(message.contains("platform \"Web\", and set a client secret"), "{message}");
 }
 
 #[test]
 fn a_provider_without_a_signing_key_is_named_as_the_cause() {
     let mut room = Room::start("", "");
-    let token = room.member("ann", &[]);
+    let token = room.token_with_groups("ann", &[]);
     room.provider.remove_keys();
     room.restart("", "");
-    room.refuses(&token, "must choose a signing key");
+    room.assert_rejects(&token, "must choose a signing key");
 }

@@ -6,14 +6,14 @@ use harness::reserve;
 
 use crate::{
     client::Client,
-    node::{ANY_PORT, Node, program, temp_dir},
+    node::{ANY_PORT, Node, node_command, temp_dir},
 };
 
 fn run(arguments: &[&str]) -> Output {
-    fixtures::output(program().args(arguments))
+    fixtures::output(node_command().args(arguments))
 }
 
-fn error(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -23,7 +23,7 @@ fn an_invalid_configuration_names_its_key_and_exits_with_two() {
     let file = data.path().join("node.yaml");
     fs::write(&file, "limits:\n  maxConnections: lots\n").expect("written");
     let output = run(&["--config", file.to_str().expect("UTF-8")]);
-    let error = error(&output);
+    let error = stderr_text(&output);
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("node.yaml") && error.contains("limits.maxConnections"), "{error}");
 
@@ -41,9 +41,9 @@ fn an_occupied_port_is_named_and_exits_with_one() {
     let output = run(&["--data", data_dir, "--irc", &address, "--web", "off", "--admin", ANY_PORT]);
     assert_eq!(output.status.code(), Some(1));
     assert!(
-        error(&output).contains(&address) && error(&output).contains("listeners.irc"),
+        stderr_text(&output).contains(&address) && stderr_text(&output).contains("listeners.irc"),
         "{}",
-        error(&output)
+        stderr_text(&output)
     );
 }
 
@@ -56,12 +56,12 @@ fn a_data_directory_is_locked_to_one_process_and_network() {
     let node = Node::start(&data_dir);
     let output = run(&local);
     assert_eq!(output.status.code(), Some(1));
-    assert!(error(&output).contains("in use by another process"), "{}", error(&output));
+    assert!(stderr_text(&output).contains("in use by another process"), "{}", stderr_text(&output));
     node.kill();
 
     let output = run(&[&local[..], &["--network", "other"]].concat());
-    assert_eq!(output.status.code(), Some(2), "{}", error(&output));
-    assert!(error(&output).contains("other"), "{}", error(&output));
+    assert_eq!(output.status.code(), Some(2), "{}", stderr_text(&output));
+    assert!(stderr_text(&output).contains("other"), "{}", stderr_text(&output));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_corrupt_log_is_refused_with_its_segment() {
     let text = data_dir.to_str().expect("UTF-8");
     let output = run(&["--data", text, "--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(error(&output).contains("wal-"), "{}", error(&output));
+    assert!(stderr_text(&output).contains("wal-"), "{}", stderr_text(&output));
 }
 
 /// `check` must retry a refused connection, as happens with the Service of a room that has just become ready.
@@ -101,7 +101,7 @@ fn check_waits_for_a_server_that_is_about_to_listen() {
         TcpListener::bind(address).expect("reserved").accept().map(drop)
     });
     let output = run(&["check", &address.to_string()]);
-    assert!(!error(&output).contains("cannot connect"), "{}", error(&output));
+    assert!(!stderr_text(&output).contains("cannot connect"), "{}", stderr_text(&output));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn check_reports_its_steps() {
     let node = Node::temporary();
     let output = run(&["check", &node.irc.to_string(), "--channel", "#check-me", "--timeout", "120"]);
     let output_text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{}", error(&output));
+    assert!(output.status.success(), "{}", stderr_text(&output));
     assert!(
         output_text.contains("#check-me")
             && output_text.contains("received")
@@ -119,7 +119,7 @@ fn check_reports_its_steps() {
 
     let output = run(&["check", &reserve().to_string()]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(error(&output).contains("cannot connect"), "{}", error(&output));
+    assert!(stderr_text(&output).contains("cannot connect"), "{}", stderr_text(&output));
 }
 
 #[test]

@@ -10,7 +10,10 @@ use tempfile::TempDir;
 
 use crate::{
     client::{Client, tag},
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, Signal, Starting, TIMEOUT, eventually, program, temp_dir, until},
+    node::{
+        ANY_PORT, NO_RATE_LIMIT, Node, Signal, StartingNode, TIMEOUT, eventually, node_command, temp_dir,
+        wait_until,
+    },
 };
 
 pub(crate) const RESUMABLE: &str =
@@ -71,29 +74,29 @@ on_every_store! {
 }
 
 /// A room whose log is in a store of type `S`. It owns the store's server, and starts nodes on demand.
-pub(crate) struct RoomOn<S> {
+pub(crate) struct StoreRoom<S> {
     pub(crate) server: S,
     temp_dir: TempDir,
-    nodes: u32,
+    node_count: u32,
 }
 
-pub(crate) type Room = RoomOn<TestServer>;
+pub(crate) type Room = StoreRoom<TestServer>;
 
-impl<S: Store> RoomOn<S> {
+impl<S: Store> StoreRoom<S> {
     pub(crate) fn new() -> Self {
-        Self { server: S::start(), temp_dir: temp_dir(), nodes: 0 }
+        Self { server: S::start(), temp_dir: temp_dir(), node_count: 0 }
     }
 
     /// Starts another node, and waits until it is ready.
-    pub(crate) fn node(&mut self) -> Node {
-        self.node_with("")
+    pub(crate) fn start_node(&mut self) -> Node {
+        self.start_node_with("")
     }
 
     /// Starts another node with the extra configuration `lines`, and waits until it is ready.
-    pub(crate) fn node_with(&mut self, lines: &str) -> Node {
-        self.nodes += 1;
+    pub(crate) fn start_node_with(&mut self, lines: &str) -> Node {
+        self.node_count += 1;
         let yaml = format!("{lines}{}", self.config());
-        Node::start_with(&self.temp_dir.path().join(format!("node-{}", self.nodes)), &yaml)
+        Node::start_with(&self.temp_dir.path().join(format!("node-{}", self.node_count)), &yaml)
     }
 
     /// Rewrites a node's configuration file with the extra configuration `lines`. Nodes are numbered from 1
@@ -114,7 +117,7 @@ impl<S: Store> RoomOn<S> {
 }
 
 /// Waits for the resume token that the server sends after registration, and returns it.
-pub(crate) fn token(client: &mut Client) -> String {
+pub(crate) fn read_resume_token(client: &mut Client) -> String {
     let line = client.wait("RESUME TOKEN ");
     line.rsplit(' ').next().expect("a token").to_owned()
 }
@@ -132,9 +135,9 @@ pub(crate) fn resume(node: &Node, token: &str, seen: &[&str]) -> Client {
 /// Sends a burst of messages whose total size exceeds what a store accepts in one request.
 fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
     const MESSAGES: usize = 80;
-    let mut room = RoomOn::<S>::new();
-    let node = room.node();
-    until("the room reaches its feature level", || node.status().feature_level >= 5);
+    let mut room = StoreRoom::<S>::new();
+    let node = room.start_node();
+    wait_until("the room reaches its feature level", || node.status().feature_level >= 5);
     let mut ann = Client::tcp(&node).register("ann", "batch draft/multiline");
     ann.join("#lounge");
     let message = |n: usize| {
@@ -143,7 +146,7 @@ fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
     };
     ann.send(&format!("{}PING stored", (0..MESSAGES).map(message).collect::<String>()));
     ann.wait(":stored");
-    let other = room.node();
+    let other = room.start_node();
     let mut bob = Client::tcp(&other).register("bob", "");
     bob.join("#lounge");
     for n in [0, MESSAGES / 2, MESSAGES - 1] {
@@ -154,8 +157,8 @@ fn a_burst_of_the_largest_messages_is_stored_and_found<S: Store>() {
 }
 
 fn clients_on_two_nodes_share_one_room<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node());
     assert_eq!(one.status().durability, S::DURABILITY);
     let mut ann = Client::tcp(&one).register("ann", "message-tags echo-message");
     let mut bob = Client::tcp(&two).register("bob", "message-tags echo-message");
@@ -186,10 +189,10 @@ fn clients_on_two_nodes_share_one_room<S: Store>() {
 }
 
 fn a_client_resumes_on_another_node_after_its_own_was_killed<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node());
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     let mut bob = Client::tcp(&two).register("bob", RESUMABLE);
     ann.join("#lounge");
     bob.join("#lounge");
@@ -215,8 +218,8 @@ fn a_client_resumes_on_another_node_after_its_own_was_killed<S: Store>() {
 }
 
 fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node());
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
     let mut bob = Client::tcp(&two).register("bob", RESUMABLE);
     ann.join("#lounge");
@@ -232,13 +235,13 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
         Some(one.status()).filter(|status| status.state == NodeState::ReadOnly)
     });
     assert!(waiting.reason.contains("store"), "{}", waiting.reason);
-    assert_eq!(one.ask("/livez").0, 200);
-    assert_eq!(one.ask("/readyz").0, 503);
+    assert_eq!(one.admin_get("/livez").0, 200);
+    assert_eq!(one.admin_get("/readyz").0, 503);
     ann.send("PRIVMSG #lounge :during");
     ann.wait_for_refusal();
-    room.server.run();
+    room.server.start_and_wait();
     for node in [&one, &two] {
-        until("both nodes serve again", || node.status().state == NodeState::Serving);
+        wait_until("both nodes serve again", || node.status().state == NodeState::Serving);
     }
     ann.send("PRIVMSG #lounge :after");
     ann.wait(":after");
@@ -248,29 +251,29 @@ fn a_store_restart_loses_nothing_and_keeps_connections<S: Store>() {
 }
 
 fn a_node_that_starts_before_its_store_waits_for_it<S: Store>() {
-    let mut room = RoomOn::<S>::new();
+    let mut room = StoreRoom::<S>::new();
     room.server.kill();
     let temp_dir = temp_dir();
     let admin = ANY_PORT.parse().expect("an address");
-    let node = Starting::new(program(), &temp_dir.path().join("node"), &room.config(), admin);
-    until("the node logs that it waits for the store", || {
+    let node = StartingNode::new(node_command(), &temp_dir.path().join("node"), &room.config(), admin);
+    wait_until("the node logs that it waits for the store", || {
         node.log_output().contains("waiting for the store")
     });
-    room.server.run();
-    let node = node.ready();
+    room.server.start_and_wait();
+    let node = node.wait_until_ready();
     Client::registered(&node, "ann").join("#lounge");
 }
 
 fn a_new_node_replays_history<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let one = room.node();
+    let mut room = StoreRoom::<S>::new();
+    let one = room.start_node();
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
     ann.join("#lounge");
     for n in 0..50 {
         ann.send(&format!("PRIVMSG #lounge :old {n}."));
         ann.wait(&format!(":old {n}."));
     }
-    let two = room.node();
+    let two = room.start_node();
     let mut bob = Client::tcp(&two).register("bob", RESUMABLE);
     bob.join("#lounge");
     bob.send("CHATHISTORY LATEST #lounge * 100");
@@ -282,13 +285,16 @@ fn a_new_node_replays_history<S: Store>() {
 #[test]
 fn a_store_that_evicts_keys_is_refused() {
     let room = Room::new();
-    room.server.set("maxmemory", "100mb");
-    room.server.set("maxmemory-policy", "allkeys-lru");
+    room.server.set_config("maxmemory", "100mb");
+    room.server.set_config("maxmemory-policy", "allkeys-lru");
     let data = temp_dir();
     let config = data.path().join("node.yaml");
     std::fs::write(&config, room.config()).expect("written");
     let output = fixtures::output(
-        program().args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT]).arg("--config").arg(&config),
+        node_command()
+            .args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT])
+            .arg("--config")
+            .arg(&config),
     );
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{errors}");
@@ -299,9 +305,9 @@ fn a_store_that_evicts_keys_is_refused() {
 #[test]
 fn a_full_store_makes_space_for_itself() {
     let mut room = Room::new();
-    let (one, two) = (room.node(), room.node());
+    let (one, two) = (room.start_node(), room.start_node());
     let mut bob = Client::tcp(&two).register("bob", "message-tags standard-replies");
-    room.server.set("maxmemory", "8mb");
+    room.server.set_config("maxmemory", "8mb");
     bob.disable_retries();
     // Typing notifications are not kept in history.
     let tags = "x".repeat(3000);
@@ -330,13 +336,13 @@ fn a_full_store_makes_space_for_itself() {
     });
     drop((one, two));
     // A new node must be able to start, because the snapshots cover the removed entries.
-    let three = room.node();
+    let three = room.start_node();
     Client::tcp(&three).register("ann", "").join("#lounge");
 }
 
 fn a_nick_is_released_after_its_node_died<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (one, two) = (room.start_node(), room.start_node());
     let mut keeper = Client::registered(&two, "keeper");
     keeper.join("#lounge");
     let mut ann = Client::registered(&one, "ann");
@@ -344,7 +350,7 @@ fn a_nick_is_released_after_its_node_died<S: Store>() {
     keeper.wait("ann!");
     one.kill();
     // The nick stays in use until the other node declares this one dead.
-    until("the nick is released", || {
+    wait_until("the nick is released", || {
         let mut again = Client::tcp(&two);
         again.send("NICK ann");
         again.send("USER test 0 * :A test");
@@ -355,16 +361,16 @@ fn a_nick_is_released_after_its_node_died<S: Store>() {
 }
 
 fn a_node_declared_dead_exits_and_its_clients_resume_elsewhere<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (mut one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (mut one, two) = (room.start_node(), room.start_node());
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :here");
     let seen = ann.wait(":here");
     let seen = tag(&seen, "msgid").expect("a msgid").to_owned();
     one.signal(Signal::STOP);
-    until("its sessions are detached", || two.status().detached == 1);
+    wait_until("its sessions are detached", || two.status().detached == 1);
     one.signal(Signal::CONT);
     let ended = one.wait();
     assert!(!ended.success());
@@ -377,12 +383,12 @@ fn a_node_declared_dead_exits_and_its_clients_resume_elsewhere<S: Store>() {
 }
 
 fn a_drained_node_exits_at_once_and_clients_resume_elsewhere<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let (mut one, two) = (room.node(), room.node());
+    let mut room = StoreRoom::<S>::new();
+    let (mut one, two) = (room.start_node(), room.start_node());
     let mut bob = Client::registered(&two, "bob");
     bob.join("#lounge");
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     bob.wait("ann!");
     one.signal(Signal::TERM);
@@ -406,17 +412,17 @@ fn say(client: &mut Client, text: &str) -> String {
 }
 
 fn a_resume_continues_after_a_store_restart<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let one = room.node();
+    let mut room = StoreRoom::<S>::new();
+    let one = room.start_node();
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :before");
     let before = tag(&ann.wait(":before"), "msgid").expect("a msgid").to_owned();
     let mut bob = Client::tcp(&one).register("bob", RESUMABLE);
     bob.join("#lounge");
     room.server.kill();
-    room.server.run();
+    room.server.start_and_wait();
     say(&mut bob, "missed");
     let mut again = resume(&one, &token, &[&before]);
     again.wait("RESUME SUCCESS ann");
@@ -424,25 +430,25 @@ fn a_resume_continues_after_a_store_restart<S: Store>() {
     let line = again.wait_any(&["RESUME GAP", ":missed"]);
     assert!(line.contains(":missed"), "{line}");
     let after = tag(&line, "msgid").expect("a msgid").to_owned();
-    assert_ne!(stream(&before), stream(&after), "a restarted store must get a new lineage");
+    assert_ne!(msgid_stream(&before), msgid_stream(&after), "a restarted store must get a new lineage");
 }
 
 /// Returns the part of a msgid before the position, which identifies the shard and its lineage.
-pub(crate) fn stream(msgid: &str) -> &str {
+pub(crate) fn msgid_stream(msgid: &str) -> &str {
     msgid.rsplit_once('-').expect("a msgid").0
 }
 
 fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
-    let mut room = RoomOn::<S>::new();
-    let one = room.node();
+    let mut room = StoreRoom::<S>::new();
+    let one = room.start_node();
     let mut ann = Client::tcp(&one).register("ann", RESUMABLE);
-    let token = token(&mut ann);
+    let token = read_resume_token(&mut ann);
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :kept");
     ann.wait(":kept");
     room.server.kill();
     let backup = room.server.back_up();
-    room.server.run();
+    room.server.start_and_wait();
     let mut lost = String::new();
     for n in 0..10 {
         lost = say(&mut ann, &format!("lost {n}."));
@@ -453,8 +459,8 @@ fn a_resume_reports_a_gap_after_a_store_restore<S: Store>() {
     // A lineage is numbered by its start time in seconds. Wait, so that the new lineage differs from the lost
     // one.
     std::thread::sleep(std::time::Duration::from_millis(1_100));
-    room.server.run();
-    let two = room.node();
+    room.server.start_and_wait();
+    let two = room.start_node();
     let mut bob = Client::registered(&two, "bob");
     bob.join("#lounge");
     bob.send("PRIVMSG #lounge :new");

@@ -14,32 +14,35 @@ use rustls::ClientConfig;
 use tempfile::TempDir;
 
 use crate::{
-    backup::commands::outcome,
-    client::{Client, End},
-    node::{ANY_PORT, NO_RATE_LIMIT, Node, TIMEOUT, eventually, http, program, temp_dir, until},
-    pki::{self, Authority, Mount, Pair, client_config, https},
+    backup::commands::run_command,
+    client::{Client, Disconnect},
+    node::{
+        ANY_PORT, NO_RATE_LIMIT, Node, TIMEOUT, eventually, node_command, raw_http_request, temp_dir,
+        wait_until,
+    },
+    pki::{self, CertificateAndKey, CertificateAuthority, SecretMount, client_config, https_get},
 };
 
-pub(crate) const NAME: &str = "chat.test";
+pub(crate) const SERVER_NAME: &str = "chat.test";
 
 /// A node with plain and TLS listeners, its certificate, and a client configuration that trusts it.
 pub(crate) struct Fixture {
     pub(crate) node: Node,
-    pub(crate) trusting: Arc<ClientConfig>,
-    authority: Authority,
-    mount: Mount,
+    pub(crate) client_config: Arc<ClientConfig>,
+    authority: CertificateAuthority,
+    mount: SecretMount,
     data: TempDir,
 }
 
 impl Fixture {
     pub(crate) fn new() -> Self {
-        Self::with(2090, "")
+        Self::with_options(2090, "")
     }
 
     /// Starts a node whose certificate expires in `until_year`. `more` is appended to the keys of
     /// `listeners.ircs`.
-    fn with(until_year: i32, more: &str) -> Self {
-        Self::spawn(program(), until_year, |keys| {
+    fn with_options(until_year: i32, more: &str) -> Self {
+        Self::spawn(node_command(), until_year, |keys| {
             let listener = format!("address: '{ANY_PORT}', {keys}");
             format!("{NO_RATE_LIMIT}listeners:\n  ircs: {{{listener}{more}}}\n  webs: {{{listener}}}\n")
         })
@@ -51,15 +54,16 @@ impl Fixture {
     /// configuration.
     pub(crate) fn spawn(command: Command, until_year: i32, yaml: impl FnOnce(&str) -> String) -> Self {
         let data = temp_dir();
-        let authority = Authority::default();
-        let mount = Mount::new(data.path().join("secret"), &authority.issue_until(NAME, until_year));
-        let node = Node::spawn(command, &data.path().join("node"), &yaml(&mount.keys()));
+        let authority = CertificateAuthority::default();
+        let mount =
+            SecretMount::new(data.path().join("secret"), &authority.issue_until(SERVER_NAME, until_year));
+        let node = Node::spawn(command, &data.path().join("node"), &yaml(&mount.listener_yaml()));
         let trusting = client_config(&authority.certificate, None);
-        Self { node, trusting, authority, mount, data }
+        Self { node, client_config: trusting, authority, mount, data }
     }
 
-    pub(crate) fn stream(&self, listener: &str) -> pki::Secure {
-        pki::connect(self.node.address(listener), &self.trusting, NAME)
+    pub(crate) fn stream(&self, listener: &str) -> pki::TlsStream {
+        pki::connect(self.node.address(listener), &self.client_config, SERVER_NAME)
     }
 
     fn irc(&self) -> Client {
@@ -71,26 +75,28 @@ impl Fixture {
     }
 
     /// Returns the certificate that `listener` presents to new connections.
-    fn shown(&self, listener: &str) -> Vec<u8> {
-        pki::shown(self.node.address(listener), &self.trusting, NAME).expect("a handshake")
+    fn server_certificate(&self, listener: &str) -> Vec<u8> {
+        pki::server_certificate(self.node.address(listener), &self.client_config, SERVER_NAME)
+            .expect("a handshake")
     }
 }
 
 /// Runs `chat-node check` against the TLS listener with extra `arguments`. Returns stdout on success, and
 /// stderr on failure.
-fn check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
+fn run_check(fixture: &Fixture, arguments: &[&str]) -> Result<String, String> {
     let address = fixture.node.address("ircs").to_string();
-    outcome(program().args(["check", &address, "--timeout", "120"]).args(arguments))
+    run_command(node_command().args(["check", &address, "--timeout", "120"]).args(arguments))
 }
 
 #[test]
 fn a_certificate_signs_in() {
     let fixture = Fixture::new();
     // Users create their own client certificates, so the node does not need to trust the issuer.
-    let (own, other) = (Authority::default().issue("phone"), Authority::default().issue("phone"));
-    let connect = |certificate: &Pair| {
+    let (own, other) =
+        (CertificateAuthority::default().issue("phone"), CertificateAuthority::default().issue("phone"));
+    let connect = |certificate: &CertificateAndKey| {
         let config = client_config(&fixture.authority.certificate, Some(certificate));
-        Client::tls(pki::connect(fixture.node.address("ircs"), &config, NAME))
+        Client::tls(pki::connect(fixture.node.address("ircs"), &config, SERVER_NAME))
     };
     let mut ann = connect(&own).register("ann", "");
     ann.send("REGISTER * * correct-horse");
@@ -115,21 +121,21 @@ fn check_tries_a_listener_over_tls() {
         path.display().to_string()
     };
     let ours = file("ours", &fixture.authority.certificate);
-    let theirs = file("theirs", &Authority::default().certificate);
+    let theirs = file("theirs", &CertificateAuthority::default().certificate);
     let shown = fixture.mount.file("tls.crt").display().to_string();
-    for trusted in [&["--trust", &ours, "--name", NAME][..], &["--trust", &shown]] {
-        let output_text = check(&fixture, &[&["--tls"], trusted].concat()).expect("it works");
+    for trusted in [&["--trust", &ours, "--name", SERVER_NAME][..], &["--trust", &shown]] {
+        let output_text = run_check(&fixture, &[&["--tls"], trusted].concat()).expect("it works");
         assert!(output_text.contains("over TLS") && output_text.ends_with("ok\n"), "{output_text}");
     }
     for (arguments, words) in [
-        (&["--tls", "--trust", &theirs, "--name", NAME][..], "is not trusted"),
+        (&["--tls", "--trust", &theirs, "--name", SERVER_NAME][..], "is not trusted"),
         (&["--tls", "--trust", &ours], "not valid for name"),
         (&["--tls", "--trust", &file("empty", "")], "holds no certificate"),
-        (&["--tls", "--name", NAME], "is not trusted"),
+        (&["--tls", "--name", SERVER_NAME], "is not trusted"),
         (&["--trust", &ours], "--tls"),
         (&[], "This port is for TLS"),
     ] {
-        let why = check(&fixture, arguments).expect_err("it cannot");
+        let why = run_check(&fixture, arguments).expect_err("it cannot");
         assert!(why.contains(words), "{why}");
     }
 }
@@ -163,8 +169,8 @@ fn plain_and_tls_clients_exchange_messages() {
         }
     }
     tls.send("QUIT :bye");
-    let (lines, end) = tls.rest();
-    assert_eq!(end, End::Closed, "the node ends TLS with a close_notify");
+    let (lines, end) = tls.read_until_closed();
+    assert_eq!(end, Disconnect::Closed, "the node ends TLS with a close_notify");
     assert!(lines.last().is_some_and(|line| line.starts_with("ERROR ")), "{lines:?}");
 }
 
@@ -172,11 +178,11 @@ fn plain_and_tls_clients_exchange_messages() {
 fn both_tls_versions_are_supported() {
     let fixture = Fixture::new();
     for (nick, version) in [("two", &rustls::version::TLS12), ("three", &rustls::version::TLS13)] {
-        let config = pki::client_config_of(&fixture.authority.certificate, version);
-        let stream = pki::connect(fixture.node.address("ircs"), &config, NAME);
+        let config = pki::client_config_for_version(&fixture.authority.certificate, version);
+        let stream = pki::connect(fixture.node.address("ircs"), &config, SERVER_NAME);
         Client::tls(stream).register(nick, "").join("#lounge");
-        let (status, _) =
-            https(pki::connect(fixture.node.address("webs"), &config, NAME), "/").expect("an answer");
+        let (status, _) = https_get(pki::connect(fixture.node.address("webs"), &config, SERVER_NAME), "/")
+            .expect("an answer");
         assert_eq!(status, 200);
     }
 }
@@ -186,16 +192,17 @@ fn plaintext_on_a_tls_port_is_explained() {
     let fixture = Fixture::new();
     let mut client = Client::connect(fixture.node.address("ircs"));
     client.send("CAP LS 302");
-    let (lines, end) = client.rest();
-    assert_eq!(end, End::Closed);
+    let (lines, end) = client.read_until_closed();
+    assert_eq!(end, Disconnect::Closed);
     assert!(lines.len() == 1 && lines[0].starts_with("ERROR :") && lines[0].contains("TLS"), "{lines:?}");
 
-    let (status, _, body) = http(fixture.node.address("webs"), "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    let (status, _, body) =
+        raw_http_request(fixture.node.address("webs"), "GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     assert!(status == 400 && body.contains("https://"), "{status} {body}");
 
     let mut stream = fixture.stream("ircs");
     stream.write_all(b"GET / HTTP/1.1\r\n").expect("sent");
-    let (lines, _) = Client::tls(stream).rest();
+    let (lines, _) = Client::tls(stream).read_until_closed();
     assert!(lines.len() == 1 && lines[0].contains("not a web server"), "{lines:?}");
     fixture.node.wait_for_metric("chat_connections{kind=\"tcp\"}", 0.0);
 }
@@ -256,12 +263,14 @@ fn a_resume_token_from_tls_is_only_valid_over_tls() {
 fn a_rotated_certificate_is_used_without_disconnects() {
     let mut fixture = Fixture::new();
     let mut client = fixture.irc().register("ann", "");
-    let before = fixture.shown("ircs");
+    let before = fixture.server_certificate("ircs");
     assert_eq!(fixture.not_after("ircs"), 3_786_912_000.0);
-    let next = fixture.authority.issue_until(NAME, 2080);
-    fixture.mount.swap(&next);
+    let next = fixture.authority.issue_until(SERVER_NAME, 2080);
+    fixture.mount.replace_certificate(&next);
     for listener in ["ircs", "webs"] {
-        until("new connections get the new certificate", || fixture.shown(listener) != before);
+        wait_until("new connections get the new certificate", || {
+            fixture.server_certificate(listener) != before
+        });
         assert_eq!(fixture.not_after(listener), 3_471_292_800.0);
     }
     client.send("PING still");
@@ -273,9 +282,9 @@ fn a_rotated_certificate_is_used_without_disconnects() {
 #[test]
 fn a_broken_certificate_is_reported_and_the_old_one_stays() {
     let mut fixture = Fixture::new();
-    let before = fixture.shown("ircs");
-    let (one, other) = (fixture.authority.issue(NAME), fixture.authority.issue(NAME));
-    fixture.mount.swap(&Pair { certificate: one.certificate, key: other.key });
+    let before = fixture.server_certificate("ircs");
+    let (one, other) = (fixture.authority.issue(SERVER_NAME), fixture.authority.issue(SERVER_NAME));
+    fixture.mount.replace_certificate(&CertificateAndKey { certificate: one.certificate, key: other.key });
     eventually("the node logs the wrong key", || {
         let output_text = fixture.node.log_output();
         let line = output_text.lines().find(|line| line.contains("listeners.ircs.keyFile"))?;
@@ -285,26 +294,29 @@ fn a_broken_certificate_is_reported_and_the_old_one_stays() {
         );
         Some(())
     });
-    assert_eq!(fixture.shown("ircs"), before);
+    assert_eq!(fixture.server_certificate("ircs"), before);
     fs::remove_file(fixture.mount.file("tls.crt")).expect("removed");
-    until("the node logs the missing file", || {
+    wait_until("the node logs the missing file", || {
         let output_text = fixture.node.log_output();
         output_text
             .lines()
             .any(|line| line.contains("listeners.ircs.certificateFile") && line.contains("No such file"))
     });
-    assert_eq!(fixture.shown("ircs"), before);
-    fs::write(fixture.mount.file("tls.crt"), &fixture.authority.issue(NAME).certificate).expect("written");
+    assert_eq!(fixture.server_certificate("ircs"), before);
+    fs::write(fixture.mount.file("tls.crt"), &fixture.authority.issue(SERVER_NAME).certificate)
+        .expect("written");
     // The key still belongs to another certificate; only a matching pair is used.
-    fixture.mount.swap(&fixture.authority.issue(NAME));
+    fixture.mount.replace_certificate(&fixture.authority.issue(SERVER_NAME));
     fs::remove_file(fixture.mount.file("tls.crt")).expect("removed");
     std::os::unix::fs::symlink("..data/tls.crt", fixture.mount.file("tls.crt")).expect("linked");
-    until("new connections get the repaired certificate", || fixture.shown("ircs") != before);
+    wait_until("new connections get the repaired certificate", || {
+        fixture.server_certificate("ircs") != before
+    });
 }
 
 #[test]
 fn an_expired_certificate_is_logged() {
-    let fixture = Fixture::with(2001, "");
+    let fixture = Fixture::with_options(2001, "");
     eventually("the node logs the expired certificate", || {
         let output_text = fixture.node.log_output();
         let line = output_text.lines().find(|line| line.contains("has expired") && line.contains("ircs"))?;
@@ -317,13 +329,13 @@ fn an_expired_certificate_is_logged() {
 #[test]
 fn unusable_certificate_files_are_configuration_errors() {
     let data = temp_dir();
-    let authority = Authority::default();
-    let mount = Mount::new(data.path().join("secret"), &authority.issue(NAME));
+    let authority = CertificateAuthority::default();
+    let mount = SecretMount::new(data.path().join("secret"), &authority.issue(SERVER_NAME));
     let run = |listeners: &str| {
         let config = data.path().join("node.yaml");
         fs::write(&config, format!("listeners:\n  {listeners}\n")).expect("written");
         let output = fixtures::output(
-            program()
+            node_command()
                 .args(["--irc", ANY_PORT, "--web", "off", "--admin", ANY_PORT])
                 .arg("--config")
                 .arg(config)
@@ -350,7 +362,7 @@ fn unusable_certificate_files_are_configuration_errors() {
 
 #[test]
 fn clients_are_offered_sts() {
-    let fixture = Fixture::with(2090, ", stsDuration: 30d");
+    let fixture = Fixture::with_options(2090, ", stsDuration: 30d");
     let port = fixture.node.address("ircs").port();
     let offered = |mut client: Client, version: &str| {
         client.send(&format!("CAP LS{version}"));
@@ -370,7 +382,7 @@ fn clients_are_offered_sts() {
     client.send("CAP REQ :sts");
     client.wait(" NAK :sts");
 
-    let behind = Fixture::with(2090, ", stsDuration: 0s, stsPort: 7000");
+    let behind = Fixture::with_options(2090, ", stsDuration: 0s, stsPort: 7000");
     assert_eq!(offered(Client::tcp(&behind.node), " 302"), Some("sts=port=7000".to_owned()));
 
     let without = Fixture::new();
@@ -380,13 +392,13 @@ fn clients_are_offered_sts() {
 }
 
 #[test]
-fn the_authority_may_stand_first_in_the_file() {
-    let (data, authority) = (temp_dir(), Authority::default());
-    let Pair { certificate, key } = authority.issue(NAME);
+fn the_ca_certificate_may_come_first_in_the_certificate_file() {
+    let (data, authority) = (temp_dir(), CertificateAuthority::default());
+    let CertificateAndKey { certificate, key } = authority.issue(SERVER_NAME);
     let certificate = format!("{}{certificate}", authority.certificate);
-    let mount = Mount::new(data.path().join("secret"), &Pair { certificate, key });
-    let yaml = format!("listeners: {{ircs: {{address: '{ANY_PORT}', {}}}}}", mount.keys());
+    let mount = SecretMount::new(data.path().join("secret"), &CertificateAndKey { certificate, key });
+    let yaml = format!("listeners: {{ircs: {{address: '{ANY_PORT}', {}}}}}", mount.listener_yaml());
     let node = Node::start_with(&data.path().join("node"), &yaml);
     let trusting = client_config(&authority.certificate, None);
-    Client::tls(pki::connect(node.address("ircs"), &trusting, NAME)).register("ann", "");
+    Client::tls(pki::connect(node.address("ircs"), &trusting, SERVER_NAME)).register("ann", "");
 }

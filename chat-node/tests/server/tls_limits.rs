@@ -5,19 +5,19 @@ use std::{io::Write, net::TcpStream};
 use socket2::SockRef;
 
 use crate::{
-    client::{Client, End},
-    node::{ANY_PORT, NO_RATE_LIMIT, limits, program, until},
+    client::{Client, Disconnect},
+    node::{ANY_PORT, NO_RATE_LIMIT, limits_yaml, node_command, wait_until},
     tls::Fixture,
 };
 
 /// Starts a node with a TLS listener. `limits` is the `limits` section of its configuration in YAML.
 fn start(limits: &str) -> Fixture {
     let yaml = |keys: &str| format!("{limits}listeners: {{ircs: {{address: '{ANY_PORT}', {keys}}}}}\n");
-    Fixture::spawn(program(), 2090, yaml)
+    Fixture::spawn(node_command(), 2090, yaml)
 }
 
 /// Registers a client with a small receive buffer.
-fn slow(fixture: &Fixture, nick: &str, capabilities: &str) -> Client {
+fn connect_slow_reader(fixture: &Fixture, nick: &str, capabilities: &str) -> Client {
     let stream = fixture.stream("ircs");
     SockRef::from(&stream.sock).set_recv_buffer_size(64 * 1024).expect("set");
     Client::tls(stream).register(nick, capabilities)
@@ -25,15 +25,18 @@ fn slow(fixture: &Fixture, nick: &str, capabilities: &str) -> Client {
 
 #[test]
 fn a_late_reader_gets_everything_in_order() {
-    let fixture = start(&limits("maxWaitingOutput: 67108864"));
-    crate::limits::reads_a_flood_late(&fixture.node, slow(&fixture, "late", ""));
+    let fixture = start(&limits_yaml("maxWaitingOutput: 67108864"));
+    crate::limits::assert_late_reader_gets_all_messages(
+        &fixture.node,
+        connect_slow_reader(&fixture, "late", ""),
+    );
 }
 
 #[test]
 fn history_reaches_a_late_reader() {
     const MESSAGES: usize = 1_000;
     const TIMES: usize = 50;
-    let fixture = start(&limits("maxWaitingOutput: 67108864"));
+    let fixture = start(&limits_yaml("maxWaitingOutput: 67108864"));
     let mut speaker = Client::tcp(&fixture.node).register("speaker", "echo-message");
     speaker.join("#lounge");
     let text = "x".repeat(400);
@@ -41,7 +44,7 @@ fn history_reaches_a_late_reader() {
         speaker.send(&format!("PRIVMSG #lounge :{n} {text}"));
     }
     speaker.wait(&format!(":{} ", MESSAGES - 1));
-    let mut late = slow(&fixture, "late", "batch message-tags draft/chathistory");
+    let mut late = connect_slow_reader(&fixture, "late", "batch message-tags draft/chathistory");
     late.join("#lounge");
     for _ in 0..TIMES {
         late.send("CHATHISTORY LATEST #lounge * 1000");
@@ -65,8 +68,11 @@ fn history_reaches_a_late_reader() {
 
 #[test]
 fn a_slow_reader_is_closed() {
-    let fixture = start(&limits("maxWaitingOutput: 65536"));
-    crate::limits::is_closed_for_reading_slowly(&fixture.node, slow(&fixture, "slow", ""));
+    let fixture = start(&limits_yaml("maxWaitingOutput: 65536"));
+    crate::limits::assert_slow_reader_is_disconnected(
+        &fixture.node,
+        connect_slow_reader(&fixture, "slow", ""),
+    );
 }
 
 #[test]
@@ -81,7 +87,7 @@ fn the_registration_timeout_covers_the_tls_handshake() {
 }
 
 #[test]
-fn many_lines_and_pieces_of_lines_are_lines() {
+fn lines_are_parsed_regardless_of_tls_record_boundaries() {
     let fixture = start(NO_RATE_LIMIT);
     let mut stream = fixture.stream("ircs");
     // The third part does not fit into one TLS record.
@@ -104,21 +110,21 @@ fn many_lines_and_pieces_of_lines_are_lines() {
 #[test]
 fn garbage_ends_the_connection() {
     let fixture = start(NO_RATE_LIMIT);
-    let mut client = slow(&fixture, "garbage", "");
+    let mut client = connect_slow_reader(&fixture, "garbage", "");
     client.send_raw(&[23, 3, 3, 0, 40]);
     client.send_raw(&[0; 40]);
     let mut other = Client::registered(&fixture.node, "other");
-    until("the nick is free", || {
+    wait_until("the nick is free", || {
         other.send("ISON garbage");
         other.wait(" 303 ").ends_with(':')
     });
-    let node_full = start(&limits("maxConnections: 1"));
-    let _first = slow(&node_full, "first", "");
+    let node_full = start(&limits_yaml("maxConnections: 1"));
+    let _first = connect_slow_reader(&node_full, "first", "");
     let connect = || Client::connect(node_full.node.address("ircs"));
     let _occupies_the_resume_slot = connect();
     assert_eq!(
-        connect().rest(),
-        (Vec::new(), End::Closed),
+        connect().read_until_closed(),
+        (Vec::new(), Disconnect::Closed),
         "the node closes the connection without a handshake"
     );
 }

@@ -9,7 +9,7 @@ use tungstenite::{
 };
 
 use crate::{
-    client::{Client, End},
+    client::{Client, Disconnect},
     node::{Node, eventually},
 };
 
@@ -99,12 +99,12 @@ fn violations_end_the_connection_with_their_code() {
     {
         let mut client = Client::websocket(&node, TEXT).register(&format!("ws{n}"), "");
         client.send_raw(&bytes);
-        match client.rest().1 {
-            End::Code(found, reason) => {
+        match client.read_until_closed().1 {
+            Disconnect::CloseFrame(found, reason) => {
                 assert_eq!(found, code, "{what}");
                 assert!(!reason.is_empty(), "{what}: the close frame has no reason");
             }
-            End::Closed => panic!("{what}: closed without a code"),
+            Disconnect::Closed => panic!("{what}: closed without a code"),
         }
         // The node must not keep the connection.
         client.stream().shutdown(std::net::Shutdown::Both).ok();
@@ -117,7 +117,7 @@ fn closing_is_answered() {
     let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.send_raw(&frame(0x88, &[0x0f, 0xa0]));
-    assert_eq!(client.rest().1, End::Code(4000, "Connection closed".to_owned()));
+    assert_eq!(client.read_until_closed().1, Disconnect::CloseFrame(4000, "Connection closed".to_owned()));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn quit_closes_normally() {
     let node = Node::temporary();
     let mut client = Client::websocket(&node, TEXT).register("ws", "");
     client.send("QUIT :bye");
-    let (lines, end) = client.rest();
+    let (lines, end) = client.read_until_closed();
     assert!(lines.last().is_some_and(|line| line.starts_with("ERROR ")), "{lines:?}");
-    assert!(matches!(end, End::Code(1000, _)), "{end:?}");
+    assert!(matches!(end, Disconnect::CloseFrame(1000, _)), "{end:?}");
 }

@@ -13,7 +13,7 @@
 //! A CA file may contain the server's own certificate instead of a CA certificate, which pins it. `verifier.rs`
 //! implements the verification levels, and `pinned.rs` checks pinned certificates.
 
-mod known;
+mod pinned;
 mod verifier;
 
 use rustls::{
@@ -42,7 +42,7 @@ impl<'a> Trust<'a> {
     /// may be empty.
     pub fn roots(self) -> RootCertStore {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.given().iter().cloned());
+        roots.add_parsable_certificates(self.configured_certificates().iter().cloned());
         if !matches!(self, Self::Only(_)) {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
@@ -59,11 +59,15 @@ impl<'a> Trust<'a> {
 
     /// Returns a builder for a TLS client configuration that verifies servers with this policy.
     pub fn client_config(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        let pinned = self.given().iter().map(|certificate| certificate.clone().into_owned()).collect();
+        let pinned = self
+            .configured_certificates()
+            .iter()
+            .map(|certificate| certificate.clone().into_owned())
+            .collect();
         Verification::Strict.builder(pinned, self.roots())
     }
 
-    fn given(self) -> &'a [CertificateDer<'a>] {
+    fn configured_certificates(self) -> &'a [CertificateDer<'a>] {
         match self {
             Self::Only(given) | Self::SystemBundledAnd(given) => given,
             Self::System | Self::SystemOrBundled => &[],
@@ -78,7 +82,7 @@ pub fn can_read_system_cas() -> bool {
 }
 
 /// Parses the certificates in a PEM file, skipping sections that cannot be decoded.
-pub fn certificates_in(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+pub fn parse_pem_certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem).flatten().collect()
 }
 
@@ -90,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_ca_file_without_a_valid_certificate_trusts_nobody() {
-        let given = certificates_in(b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
+        let given = parse_pem_certificates(b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
         assert_eq!((given.len(), Trust::Only(&given).roots().len()), (1, 0));
     }
 

@@ -13,7 +13,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
-use crate::known;
+use crate::pinned;
 
 /// How strictly a TLS client verifies the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Verification {
     /// Like [`Self::Chain`], but the certificate must also match the server name.
     Full,
     /// Like [`Self::Full`], but skips the server name check for a pinned certificate.
-    FullUnlessKnown,
+    FullUnlessPinned,
     /// Like [`Self::Full`], but also checks the validity period and key usage of a pinned certificate.
     Strict,
 }
@@ -45,7 +45,7 @@ impl Verification {
     ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
         let provider = Arc::new(ring::default_provider());
         let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-        let verifier = Verifier { verification: self, chain: chain.build().ok(), known: pinned, provider };
+        let verifier = Verifier { verification: self, chain_verifier: chain.build().ok(), pinned, provider };
         ClientConfig::builder_with_provider(Arc::clone(&verifier.provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has suites for both versions")
@@ -58,8 +58,8 @@ impl Verification {
 struct Verifier {
     verification: Verification,
     /// Verifier for certificate chains, or `None` if no CA is trusted.
-    chain: Option<Arc<WebPkiServerVerifier>>,
-    known: Vec<CertificateDer<'static>>,
+    chain_verifier: Option<Arc<WebPkiServerVerifier>>,
+    pinned: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -77,17 +77,17 @@ impl ServerCertVerifier for Verifier {
         if self.verification == Verification::None {
             return Ok(ServerCertVerified::assertion());
         }
-        if self.known.iter().any(|known| known == end_entity) {
+        if self.pinned.iter().any(|known| known == end_entity) {
             if self.verification == Verification::Strict {
-                known::verify_use(end_entity, now)?;
+                pinned::verify_validity_and_usage(end_entity, now)?;
             }
             if matches!(self.verification, Verification::Full | Verification::Strict) {
-                known::verify_name(end_entity, server_name)?;
+                pinned::verify_name(end_entity, server_name)?;
             }
             return Ok(ServerCertVerified::assertion());
         }
         let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        let Some(chain) = &self.chain else { return Err(unknown) };
+        let Some(chain) = &self.chain_verifier else { return Err(unknown) };
         // The name is checked last, so a name mismatch means that all other checks passed.
         match chain.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             Err(Error::InvalidCertificate(
@@ -96,7 +96,7 @@ impl ServerCertVerifier for Verifier {
             // webpki first complains that the certificate is marked as a CA. Report an unknown issuer
             // instead, because that is what the user has to fix.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                if known::is_self_issued(end_entity) =>
+                if pinned::is_self_issued(end_entity) =>
             {
                 Err(unknown)
             }

@@ -21,15 +21,15 @@ use harness::{
 use tempfile::TempDir;
 
 use crate::{
-    etcd::{self, Puts},
+    etcd::{self, EtcdProtocol},
     load::{
-        closed_loop::{self, IN_FLIGHT, MAX_CLIENTS, Measurement},
+        closed_loop::{self, IN_FLIGHT_COUNTS, MAX_CLIENTS, Measurement},
         connection::Connection,
         irc,
-        stores::{JetStream, Redis},
+        stores::{JetStreamProtocol, RedisProtocol},
     },
     nats,
-    room::{Room, unlimited},
+    room::{Room, config_without_rate_limit},
     table,
 };
 
@@ -55,12 +55,12 @@ pub(crate) struct Options {
 }
 
 /// Node count and shard count of each Raft room to measure.
-const ROOMS: [(usize, u16); 6] = [(1, 4), (3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
-const STREAMS: [u16; 2] = [1, 4];
+const RAFT_ROOM_SIZES: [(usize, u16); 6] = [(1, 4), (3, 1), (3, 4), (3, 16), (5, 4), (7, 4)];
+const JETSTREAM_STREAM_COUNTS: [u16; 2] = [1, 4];
 
 /// A system to benchmark.
 #[derive(PartialEq, Eq)]
-enum Subject {
+enum SystemUnderTest {
     SingleNode,
     Room { nodes: usize, shards: u16 },
     Redis,
@@ -68,10 +68,10 @@ enum Subject {
     Etcd { program: PathBuf },
 }
 
-impl Subject {
+impl SystemUnderTest {
     /// Returns the chat configuration to compare with this system, and the target throughput and latency
     /// ratios as text. Returns `None` for Raft rooms.
-    fn counterpart(&self) -> Option<(Self, &'static str)> {
+    fn comparison(&self) -> Option<(Self, &'static str)> {
         match *self {
             Self::Redis => Some((Self::SingleNode, "1.50, 1.00")),
             Self::JetStream { streams, .. } => Some((Self::Room { nodes: 3, shards: streams }, "3.00, 0.50")),
@@ -84,27 +84,29 @@ impl Subject {
 
 /// The durability that a system guarantees when it acknowledges a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Class {
+enum Durability {
     OneDisk,
-    Majority,
+    Quorum,
 }
 
 struct Row {
     name: String,
-    subject: Subject,
+    subject: SystemUnderTest,
     /// The measurements of all rounds, for each concurrency level in `IN_FLIGHT_COUNTS`.
-    measurements: [Vec<Measurement>; IN_FLIGHT.len()],
+    measurements: [Vec<Measurement>; IN_FLIGHT_COUNTS.len()],
 }
 
 impl Row {
-    fn new(name: String, subject: Subject) -> Self {
+    fn new(name: String, subject: SystemUnderTest) -> Self {
         Self { name, subject, measurements: Default::default() }
     }
 
-    fn class(&self) -> Class {
+    fn durability(&self) -> Durability {
         match self.subject {
-            Subject::SingleNode | Subject::Room { nodes: 1, .. } | Subject::Redis => Class::OneDisk,
-            _ => Class::Majority,
+            SystemUnderTest::SingleNode | SystemUnderTest::Room { nodes: 1, .. } | SystemUnderTest::Redis => {
+                Durability::OneDisk
+            }
+            _ => Durability::Quorum,
         }
     }
 }
@@ -116,21 +118,21 @@ fn plural(count: usize, what: &str) -> String {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let single_node = format!("a chat node alone, `local`, {} shards", SingleNode::SHARDS);
     let mut rows = vec![
-        Row::new(single_node, Subject::SingleNode),
-        Row::new("redis, RPUSH, AOF always".to_owned(), Subject::Redis),
+        Row::new(single_node, SystemUnderTest::SingleNode),
+        Row::new("redis, RPUSH, AOF always".to_owned(), SystemUnderTest::Redis),
     ];
-    rows.extend(ROOMS.map(|(nodes, shards)| {
+    rows.extend(RAFT_ROOM_SIZES.map(|(nodes, shards)| {
         let name = format!("a room of {}, `raft`, {}", plural(nodes, "node"), plural(shards.into(), "shard"));
-        Row::new(name, Subject::Room { nodes, shards })
+        Row::new(name, SystemUnderTest::Room { nodes, shards })
     }));
     if let Some(program) = options.nats_server.clone().or_else(|| find_program("nats-server")) {
-        rows.extend(STREAMS.map(|streams| {
+        rows.extend(JETSTREAM_STREAM_COUNTS.map(|streams| {
             let name = format!("JetStream R3, sync always, {}", plural(streams.into(), "stream"));
-            Row::new(name, Subject::JetStream { program: program.clone(), streams })
+            Row::new(name, SystemUnderTest::JetStream { program: program.clone(), streams })
         }));
     }
     if let Some(program) = options.etcd.clone().or_else(|| find_program("etcd")) {
-        rows.push(Row::new("etcd, three servers".to_owned(), Subject::Etcd { program }));
+        rows.push(Row::new("etcd, three servers".to_owned(), SystemUnderTest::Etcd { program }));
     }
     for words in &options.only {
         ensure!(rows.iter().any(|row| row.name.contains(words)), "--only {words:?} matches no system");
@@ -142,8 +144,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let n = (round + turn) % rows.len();
             let row = &mut rows[n];
             let running =
-                Running::start(&row.subject, &options.chat_node).with_context(|| row.name.clone())?;
-            for (at, in_flight) in IN_FLIGHT.into_iter().enumerate() {
+                RunningSystem::start(&row.subject, &options.chat_node).with_context(|| row.name.clone())?;
+            for (at, in_flight) in IN_FLIGHT_COUNTS.into_iter().enumerate() {
                 let measurement = running.measure(in_flight);
                 row.measurements[at].push(measurement.with_context(|| row.name.clone())?);
             }
@@ -155,13 +157,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
          (lowest–highest).",
         options.rounds
     );
-    print!("\nFlushed to one disk:\n\n{}", render(&rows, Class::OneDisk));
-    print!("\nFlushed to the disks of a majority:\n\n{}", render(&rows, Class::Majority));
+    print!("\nFlushed to one disk:\n\n{}", render_table(&rows, Durability::OneDisk));
+    print!("\nFlushed to the disks of a majority:\n\n{}", render_table(&rows, Durability::Quorum));
     println!();
     for peer in &rows {
-        let Some((counterpart, goals)) = peer.subject.counterpart() else { continue };
+        let Some((counterpart, goals)) = peer.subject.comparison() else { continue };
         if let Some(ours) = rows.iter().find(|row| row.subject == counterpart) {
-            println!("{} (goals: {goals})", compare(ours, peer));
+            println!("{} (goals: {goals})", format_comparison(ours, peer));
         }
     }
     Ok(())
@@ -169,23 +171,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Formats the throughput and latency of `row` relative to `reference`, as the median of the per-round
 /// ratios.
-fn compare(row: &Row, reference: &Row) -> String {
+fn format_comparison(row: &Row, reference: &Row) -> String {
     let median_ratio = |at: usize, metric: fn(&Measurement) -> f64| {
         let pairs = row.measurements[at].iter().zip(&reference.measurements[at]);
         table::median(pairs.map(|(row, reference)| metric(row) / metric(reference)))
     };
-    let throughput = median_ratio(IN_FLIGHT.len() - 1, |measurement| measurement.per_second);
+    let throughput = median_ratio(IN_FLIGHT_COUNTS.len() - 1, |measurement| measurement.per_second);
     let latency = median_ratio(0, |measurement| measurement.p50.as_secs_f64());
     format!(
         "{} compared with {}: {throughput:.2} times the messages with {} in flight, {latency:.2} times the p50 with 1",
         row.name,
         reference.name,
-        IN_FLIGHT[IN_FLIGHT.len() - 1]
+        IN_FLIGHT_COUNTS[IN_FLIGHT_COUNTS.len() - 1]
     )
 }
 
 /// The running servers of a system under test. Dropping this value stops them.
-enum Running {
+enum RunningSystem {
     SingleNode(SingleNode),
     Room(Box<Room>, u16),
     Redis(TestServer),
@@ -193,46 +195,48 @@ enum Running {
     Etcd(etcd::Cluster),
 }
 
-impl Running {
-    fn start(subject: &Subject, chat_node: &Path) -> Result<Self> {
+impl RunningSystem {
+    fn start(subject: &SystemUnderTest, chat_node: &Path) -> Result<Self> {
         Ok(match subject {
-            Subject::SingleNode => Self::SingleNode(SingleNode::start(chat_node)?),
-            Subject::Room { nodes, shards } => {
+            SystemUnderTest::SingleNode => Self::SingleNode(SingleNode::start(chat_node)?),
+            SystemUnderTest::Room { nodes, shards } => {
                 let room = Room::start(chat_node, *nodes, *shards)?;
                 room.wait_leaders_stable()?;
                 Self::Room(Box::new(room), *shards)
             }
-            Subject::Redis => Self::Redis(TestServer::start()),
-            Subject::JetStream { program, streams } => {
+            SystemUnderTest::Redis => Self::Redis(TestServer::start()),
+            SystemUnderTest::JetStream { program, streams } => {
                 Self::JetStream(nats::Cluster::start(program, (*streams).into())?, *streams)
             }
-            Subject::Etcd { program } => Self::Etcd(etcd::Cluster::start(program)?),
+            SystemUnderTest::Etcd { program } => Self::Etcd(etcd::Cluster::start(program)?),
         })
     }
 
     fn measure(&self, in_flight: usize) -> Result<Measurement> {
-        let clients = closed_loop::clients(in_flight);
+        let clients = closed_loop::client_count(in_flight);
         let open = |one: &dyn Fn(usize) -> Result<Connection>| (0..clients).map(one).collect::<Result<_>>();
         match self {
             Self::SingleNode(SingleNode { address, .. }) => {
-                irc::measure(&[*address], SingleNode::SHARDS, in_flight)
+                irc::measure_closed_loop(&[*address], SingleNode::SHARDS, in_flight)
             }
             Self::Room(room, shards) => {
-                let addresses: Vec<_> = (0..room.nodes()).map(|n| room.irc(n)).collect();
-                irc::measure(&addresses, *shards, in_flight)
+                let addresses: Vec<_> = (0..room.node_count()).map(|n| room.irc_address(n)).collect();
+                irc::measure_closed_loop(&addresses, *shards, in_flight)
             }
             Self::Redis(store) => {
                 let connections = open(&|_| Connection::open(store.address()))?;
-                closed_loop::run(connections, &mut Redis::new(store.address(), clients)?, in_flight)
+                closed_loop::run(connections, &mut RedisProtocol::new(store.address(), clients)?, in_flight)
             }
             Self::JetStream(cluster, streams) => {
-                let connections =
-                    open(&|n| JetStream::open_connection(n, cluster.servers[n % nats::SERVERS]))?;
-                closed_loop::run(connections, &mut JetStream::new((*streams).into()), in_flight)
+                let connections = open(&|n| {
+                    JetStreamProtocol::open_connection(n, cluster.servers[n % nats::SERVER_COUNT])
+                })?;
+                closed_loop::run(connections, &mut JetStreamProtocol::new((*streams).into()), in_flight)
             }
             Self::Etcd(cluster) => {
-                let connections = open(&|n| Puts::open_connection(cluster.servers[n % etcd::SERVERS]))?;
-                closed_loop::run(connections, &mut Puts::for_clients(clients), in_flight)
+                let connections =
+                    open(&|n| EtcdProtocol::open_connection(cluster.servers[n % etcd::SERVER_COUNT]))?;
+                closed_loop::run(connections, &mut EtcdProtocol::for_clients(clients), in_flight)
             }
         }
     }
@@ -251,7 +255,7 @@ impl SingleNode {
     fn start(program: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let spec = NodeSpec::new(directory.path(), "node".to_owned());
-        let mut config = spec.config(&unlimited());
+        let mut config = spec.config(&config_without_rate_limit());
         (config.log, config.telemetry.level) = (LogConfig::Local { shards: Self::SHARDS }, LogLevel::Warn);
         let mut node = Node::start(Command::new(program), &config)?;
         node.process.wait_until_listening(spec.irc)?;
@@ -260,7 +264,7 @@ impl SingleNode {
 }
 
 /// Renders a Markdown table of the systems that have the given durability.
-fn render(rows: &[Row], durability: Class) -> String {
-    let rows = rows.iter().filter(|row| row.class() == durability);
+fn render_table(rows: &[Row], durability: Durability) -> String {
+    let rows = rows.iter().filter(|row| row.durability() == durability);
     table::render_closed_loops(rows.map(|row| (row.name.as_str(), &row.measurements)))
 }

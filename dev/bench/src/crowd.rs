@@ -1,7 +1,7 @@
 //! The `crowd` benchmark: how thousands of clients are affected by a node failure, a rollout or a store
 //! restart.
 
-mod members;
+mod client_process;
 
 use std::{
     collections::BTreeMap,
@@ -19,35 +19,35 @@ use clap::{Args, ValueEnum};
 use fixtures::StoreServer;
 use harness::process::{Process, Signal};
 
-use self::members::Report;
-pub(crate) use self::members::{Options as MembersOptions, run as run_members};
+use self::client_process::Report;
+pub(crate) use self::client_process::{Options as MembersOptions, run as run_members};
 use crate::{
     load::irc::{self, Echo},
-    process::{cpu, memory},
+    process::{cpu_time, pss_bytes},
     room::Room,
     store::StoreKind,
 };
 
 const SHARDS: u16 = 4;
 /// Maximum number of clients per process. Many systems limit a process to 20,000 open files.
-const CLIENTS_PER_PROCESS: usize = 15_000;
+const MAX_CLIENTS_PER_PROCESS: usize = 15_000;
 /// Rate at which the clients first connect. It is limited so that the setup is not itself a connection storm.
-const START_PER_SECOND: usize = 1_000;
+const INITIAL_CONNECTIONS_PER_SECOND: usize = 1_000;
 /// How long all clients must stay connected for the room to count as stable.
-const CALM: Duration = Duration::from_secs(5);
+const STABILITY_PERIOD: Duration = Duration::from_secs(5);
 /// Maximum time to wait for all clients to be connected.
-const GIVE_UP: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a node stays frozen. This is long enough for the other nodes to declare it dead, at which point
 /// its clients can reconnect.
-const FROZEN_FOR: Duration = Duration::from_secs(15);
+const FREEZE_DURATION: Duration = Duration::from_secs(15);
 /// Delay before a killed process is restarted, as a supervisor would do.
-const RESTARTED_AFTER: Duration = Duration::from_secs(2);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// Number of messages sent before the measurement to fill the replay buffers, which hold events for resuming
 /// clients.
 ///
 /// This exceeds the capacity of all buffers. They stay full unless events expire from the five-minute resume
 /// window first.
-const EARLIER_MESSAGES: usize = 300_000;
+const PREFILL_MESSAGE_COUNT: usize = 300_000;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -59,10 +59,10 @@ pub(crate) struct Options {
     clients: Vec<usize>,
     /// The disruption to measure. Can be repeated.
     #[arg(long, default_values = ["lost-node", "frozen-node", "rollout", "store-restart"])]
-    event: Vec<Event>,
+    event: Vec<Disruption>,
     /// Where the room stores its log. Can be repeated.
     #[arg(long, default_values = ["store", "nodes"])]
-    log: Vec<LogPlace>,
+    log: Vec<LogLocation>,
     /// Number of chat nodes in the room.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
@@ -85,7 +85,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Event {
+enum Disruption {
     /// A node is killed and restarted after two seconds.
     LostNode,
     /// A node is frozen for 15 seconds, as if its host were partitioned or overloaded.
@@ -99,15 +99,15 @@ enum Event {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum LogPlace {
+enum LogLocation {
     /// A stateless room that stores its log in Valkey.
     Store,
     /// A stateful room whose nodes replicate the log with Raft.
     Nodes,
 }
 
-impl Event {
-    fn text(self) -> &'static str {
+impl Disruption {
+    fn description(self) -> &'static str {
         match self {
             Self::LostNode => "a node is killed",
             Self::FrozenNode => "a node is frozen",
@@ -136,8 +136,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         for clients in &options.clients {
             for log in &options.log {
                 for event in &options.event {
-                    if (*log, *event) != (LogPlace::Nodes, Event::StoreRestart) {
-                        failed |= !measure(options, *clients, *log, *event)?;
+                    if (*log, *event) != (LogLocation::Nodes, Disruption::StoreRestart) {
+                        failed |= !run_scenario(options, *clients, *log, *event)?;
                     }
                 }
             }
@@ -149,62 +149,68 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Runs one scenario in a new room and prints its table row. Returns whether the room recovered without
 /// losing messages.
-fn measure(options: &Options, clients: usize, log: LogPlace, event: Event) -> Result<bool> {
-    let (mut room, store) = start(options, log)?;
-    let measured = measure_in(&mut room, store, options, clients, log, event);
+fn run_scenario(options: &Options, clients: usize, log: LogLocation, event: Disruption) -> Result<bool> {
+    let (mut room, store) = start_room(options, log)?;
+    let measured = measure_disruption(&mut room, store, options, clients, log, event);
     if !matches!(measured, Ok(true)) {
-        eprintln!("The nodes' files are in {}.", room.keep().display());
+        eprintln!("The nodes' files are in {}.", room.keep_directory().display());
     }
     measured
 }
 
-fn measure_in(
+fn measure_disruption(
     room: &mut Room,
     mut store: Option<Box<dyn StoreServer>>,
     options: &Options,
     clients: usize,
-    log: LogPlace,
-    event: Event,
+    log: LogLocation,
+    event: Disruption,
 ) -> Result<bool> {
     if !options.empty_buffers {
-        fill_buffers(room).context("while filling the replay buffers")?;
+        fill_replay_buffers(room).context("while filling the replay buffers")?;
     }
-    let crowd = Crowd::start(room, clients, options)?;
+    let crowd = ClientProcesses::start(room, clients, options)?;
     let all = clients as u64;
-    let start_within = Duration::from_secs_f64(clients as f64 / START_PER_SECOND as f64) + GIVE_UP;
+    let start_within =
+        Duration::from_secs_f64(clients as f64 / INITIAL_CONNECTIONS_PER_SECOND as f64) + RECOVERY_TIMEOUT;
     ensure!(
-        crowd.wait_for(all, start_within)?,
+        crowd.wait_until_connected(all, start_within)?,
         "only {} of {clients} clients joined the room",
-        crowd.report().here
+        crowd.combined_report().joined_clients
     );
-    let before = crowd.report();
-    crowd.forget_slowest();
-    let used = usage(room)?;
+    let before = crowd.combined_report();
+    crowd.reset_max_latency();
+    let used = usage_by_process(room)?;
     let began = Instant::now();
-    carry_out(event, room, store.as_deref_mut())?;
+    inject_disruption(event, room, store.as_deref_mut())?;
     // Clients may notice the disruption only after a delay.
-    std::thread::sleep(CALM);
-    let back = crowd.wait_for(all, GIVE_UP)?;
-    let back = back.then(|| crowd.complete_since().saturating_duration_since(began));
-    let after = crowd.report();
-    let (elapsed, used_later) = (began.elapsed(), usage(room)?);
-    let slowest = crowd.slowest();
-    let end = crowd.end()?;
-    let ended: Vec<u64> =
-        after.ended.iter().zip(&before.ended).map(|(after, before)| after - before).collect();
+    std::thread::sleep(STABILITY_PERIOD);
+    let back = crowd.wait_until_connected(all, RECOVERY_TIMEOUT)?;
+    let back = back.then(|| crowd.all_connected_since().saturating_duration_since(began));
+    let after = crowd.combined_report();
+    let (elapsed, used_later) = (began.elapsed(), usage_by_process(room)?);
+    let slowest = crowd.max_latency_ms();
+    let end = crowd.finish()?;
+    let ended: Vec<u64> = after
+        .disconnects_by_node
+        .iter()
+        .zip(&before.disconnects_by_node)
+        .map(|(after, before)| after - before)
+        .collect();
     let expected = match event {
-        Event::LostNode | Event::FrozenNode => ended[0],
-        Event::Rollout => ended.iter().sum(),
-        Event::StoreRestart | Event::Nothing => 0,
+        Disruption::LostNode | Disruption::FrozenNode => ended[0],
+        Disruption::Rollout => ended.iter().sum(),
+        Disruption::StoreRestart | Disruption::Nothing => 0,
     };
     let others = ended.iter().sum::<u64>() - expected;
-    let attempts = (after.connections - before.connections) as f64 / (expected + others).max(1) as f64;
+    let attempts =
+        (after.connection_attempts - before.connection_attempts) as f64 / (expected + others).max(1) as f64;
     println!(
         "| {} | {clients} | {} | {} | {others} | {slowest} ms | {attempts:.1} | {} |",
-        if log == LogPlace::Store { "Valkey" } else { "nodes" },
-        event.text(),
+        if log == LogLocation::Store { "Valkey" } else { "nodes" },
+        event.description(),
         back.map_or_else(
-            || format!("never: {} of them after {} s", after.here, GIVE_UP.as_secs()),
+            || format!("never: {} of them after {} s", after.joined_clients, RECOVERY_TIMEOUT.as_secs()),
             |back| format!("{:.1} s", back.as_secs_f64())
         ),
         end.faults.lost + end.lost_sessions,
@@ -222,70 +228,74 @@ fn measure_in(
 }
 
 /// Returns the CPU time and the memory usage in bytes of each running node, keyed by process ID.
-fn usage(room: &Room) -> Result<BTreeMap<u32, (Duration, u64)>> {
-    let ids = (0..room.nodes()).filter_map(|n| room.process(n).ok()).map(Process::id);
-    ids.map(|id| Ok((id, (cpu(id)?, memory(id)?)))).collect()
+fn usage_by_process(room: &Room) -> Result<BTreeMap<u32, (Duration, u64)>> {
+    let ids = (0..room.node_count()).filter_map(|n| room.process(n).ok()).map(Process::id);
+    ids.map(|id| Ok((id, (cpu_time(id)?, pss_bytes(id)?)))).collect()
 }
 
-fn start(options: &Options, log: LogPlace) -> Result<(Room, Option<Box<dyn StoreServer>>)> {
+fn start_room(options: &Options, log: LogLocation) -> Result<(Room, Option<Box<dyn StoreServer>>)> {
     let program: &Path = &options.chat_node;
     match log {
-        LogPlace::Nodes => Ok((Room::start(program, options.nodes, SHARDS)?, None)),
-        LogPlace::Store => {
+        LogLocation::Nodes => Ok((Room::start(program, options.nodes, SHARDS)?, None)),
+        LogLocation::Store => {
             let store = StoreKind::Valkey.start();
-            let room = Room::start_over(program, StoreKind::Valkey, &*store, options.nodes, SHARDS)?;
+            let room = Room::start_stateless(program, StoreKind::Valkey, &*store, options.nodes, SHARDS)?;
             Ok((room, Some(store)))
         }
     }
 }
 
-fn carry_out(event: Event, room: &mut Room, store: Option<&mut (dyn StoreServer + 'static)>) -> Result<()> {
+fn inject_disruption(
+    event: Disruption,
+    room: &mut Room,
+    store: Option<&mut (dyn StoreServer + 'static)>,
+) -> Result<()> {
     match event {
-        Event::LostNode => {
+        Disruption::LostNode => {
             room.kill(0);
-            std::thread::sleep(RESTARTED_AFTER);
+            std::thread::sleep(RESTART_DELAY);
             room.start_node(0)
         }
-        Event::FrozenNode => {
+        Disruption::FrozenNode => {
             room.signal(0, Signal::STOP)?;
-            std::thread::sleep(FROZEN_FOR);
+            std::thread::sleep(FREEZE_DURATION);
             room.signal(0, Signal::CONT)?;
             // The node exits when it learns that it was declared dead.
-            let deadline = Instant::now() + RESTARTED_AFTER;
+            let deadline = Instant::now() + RESTART_DELAY;
             while Instant::now() < deadline {
-                room.restart_ended()?;
+                room.restart_exited_nodes()?;
                 std::thread::sleep(Duration::from_millis(50));
             }
             Ok(())
         }
-        Event::Rollout => (0..room.nodes()).try_for_each(|n| {
+        Disruption::Rollout => (0..room.node_count()).try_for_each(|n| {
             room.signal(n, Signal::TERM)?;
-            room.wait_ended(n)?;
+            room.wait_for_exit(n)?;
             room.start_node(n)?;
             room.wait_settled()
         }),
-        Event::StoreRestart => {
+        Disruption::StoreRestart => {
             let store = store.context("the room has no store")?;
             store.kill();
-            std::thread::sleep(RESTARTED_AFTER);
-            store.run();
+            std::thread::sleep(RESTART_DELAY);
+            store.start_and_wait();
             Ok(())
         }
-        Event::Nothing => {
-            std::thread::sleep(2 * CALM);
+        Disruption::Nothing => {
+            std::thread::sleep(2 * STABILITY_PERIOD);
             Ok(())
         }
     }
 }
 
 /// Fills the nodes' replay buffers by sending more messages than they can hold.
-fn fill_buffers(room: &Room) -> Result<()> {
+fn fill_replay_buffers(room: &Room) -> Result<()> {
     const WRITERS: usize = 16;
     std::thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|n| {
-                let node = room.irc(n % room.nodes());
-                scope.spawn(move || talk(node, n, EARLIER_MESSAGES / WRITERS))
+                let node = room.irc_address(n % room.node_count());
+                scope.spawn(move || send_prefill_messages(node, n, PREFILL_MESSAGE_COUNT / WRITERS))
             })
             .collect();
         writers.into_iter().try_for_each(|writer| writer.join().expect("a writer does not panic"))
@@ -293,12 +303,12 @@ fn fill_buffers(room: &Room) -> Result<()> {
 }
 
 /// Connects a client and sends `message_count` messages to a channel that no other client uses.
-fn talk(node: SocketAddr, writer_index: usize, message_count: usize) -> Result<()> {
-    const AT_ONCE: usize = 500;
+fn send_prefill_messages(node: SocketAddr, writer_index: usize, message_count: usize) -> Result<()> {
+    const BATCH_SIZE: usize = 500;
     let mut connection =
         irc::join(node, &format!("early{writer_index}"), &format!("#early{writer_index}"), Echo::Off)?;
-    let batch = format!("PRIVMSG #early{writer_index} :earlier\r\n").repeat(AT_ONCE);
-    for part in 0..message_count / AT_ONCE {
+    let batch = format!("PRIVMSG #early{writer_index} :earlier\r\n").repeat(BATCH_SIZE);
+    for part in 0..message_count / BATCH_SIZE {
         connection.queue(&format!("{batch}PING part{part}\r\n"));
         connection.wait_for_line(&format!("part{part}"), Duration::from_secs(60))?;
     }
@@ -306,30 +316,30 @@ fn talk(node: SocketAddr, writer_index: usize, message_count: usize) -> Result<(
 }
 
 /// The child processes that simulate the clients.
-struct Crowd(Vec<ClientProcess>);
+struct ClientProcesses(Vec<ClientProcess>);
 
 struct ClientProcess {
     process: Process,
     input: Option<ChildStdin>,
-    latest: Arc<Mutex<Latest>>,
+    latest: Arc<Mutex<ProcessStats>>,
     reader: Option<JoinHandle<Result<()>>>,
 }
 
-struct Latest {
+struct ProcessStats {
     report: Report,
     /// The last time at which the process reported that not all of its clients were connected.
-    complete_since: Instant,
+    last_incomplete_at: Instant,
     /// Highest acknowledgement latency since the last reset, in milliseconds.
-    slowest_ms: u64,
+    max_latency_ms: u64,
 }
 
-impl Crowd {
+impl ClientProcesses {
     fn start(room: &Room, clients: usize, options: &Options) -> Result<Self> {
         // Round down, so that all members of a channel are in the same process.
-        let per_process = CLIENTS_PER_PROCESS / options.channel_size * options.channel_size;
-        ensure!(per_process > 0, "--channel-size must be at most {CLIENTS_PER_PROCESS}");
+        let per_process = MAX_CLIENTS_PER_PROCESS / options.channel_size * options.channel_size;
+        ensure!(per_process > 0, "--channel-size must be at most {MAX_CLIENTS_PER_PROCESS}");
         let processes = clients.div_ceil(per_process);
-        let nodes: Vec<_> = (0..room.nodes()).map(|n| room.irc(n).to_string()).collect();
+        let nodes: Vec<_> = (0..room.node_count()).map(|n| room.irc_address(n).to_string()).collect();
         let start = |process: usize| {
             let first = process * per_process;
             let mut command = Command::new(std::env::current_exe()?);
@@ -339,7 +349,7 @@ impl Crowd {
             command.args(["--clients", &count.to_string()]);
             command.args(["--channel-size", &options.channel_size.to_string()]);
             command.args(["--write-every-ms", &options.write_every_ms.to_string()]);
-            command.args(["--per-second", &(START_PER_SECOND / processes).to_string()]);
+            command.args(["--per-second", &(INITIAL_CONNECTIONS_PER_SECOND / processes).to_string()]);
             command.args(options.ordinary.then_some("--ordinary"));
             ClientProcess::start(&mut command, count as u64)
         };
@@ -347,35 +357,37 @@ impl Crowd {
     }
 
     /// Returns the sum of the latest reports of all client processes.
-    fn report(&self) -> Report {
+    fn combined_report(&self) -> Report {
         self.0.iter().fold(Report::default(), |sum, process| {
             let report = process.latest().report.clone();
-            let ended = report.ended.iter().enumerate();
+            let ended = report.disconnects_by_node.iter().enumerate();
             Report {
-                here: sum.here + report.here,
-                connections: sum.connections + report.connections,
-                slowest_ms: 0,
+                joined_clients: sum.joined_clients + report.joined_clients,
+                connection_attempts: sum.connection_attempts + report.connection_attempts,
+                max_latency_ms: 0,
                 faults: [sum.faults, report.faults].into_iter().sum(),
                 lost_sessions: sum.lost_sessions + report.lost_sessions,
-                ended: ended.map(|(n, count)| count + sum.ended.get(n).unwrap_or(&0)).collect(),
+                disconnects_by_node: ended
+                    .map(|(n, count)| count + sum.disconnects_by_node.get(n).unwrap_or(&0))
+                    .collect(),
             }
         })
     }
 
-    fn complete_since(&self) -> Instant {
-        self.0.iter().map(|process| process.latest().complete_since).max().expect("there is a process")
+    fn all_connected_since(&self) -> Instant {
+        self.0.iter().map(|process| process.latest().last_incomplete_at).max().expect("there is a process")
     }
 
     /// Waits until `clients` clients have stayed connected for [`STABILITY_PERIOD`]. Returns `false` if some
     /// are still disconnected after `timeout`.
-    fn wait_for(&self, clients: u64, timeout: Duration) -> Result<bool> {
+    fn wait_until_connected(&self, clients: u64, timeout: Duration) -> Result<bool> {
         let deadline = Instant::now() + timeout;
         loop {
             if self.0.iter().any(|process| process.reader.as_ref().is_none_or(JoinHandle::is_finished)) {
                 bail!("a client process exited unexpectedly");
             }
-            let is_complete = self.report().here == clients;
-            if is_complete && self.complete_since().elapsed() > CALM {
+            let is_complete = self.combined_report().joined_clients == clients;
+            if is_complete && self.all_connected_since().elapsed() > STABILITY_PERIOD {
                 return Ok(true);
             }
             if !is_complete && Instant::now() > deadline {
@@ -385,24 +397,24 @@ impl Crowd {
         }
     }
 
-    fn forget_slowest(&self) {
-        self.0.iter().for_each(|process| process.latest().slowest_ms = 0);
+    fn reset_max_latency(&self) {
+        self.0.iter().for_each(|process| process.latest().max_latency_ms = 0);
     }
 
-    fn slowest(&self) -> u64 {
-        self.0.iter().map(|process| process.latest().slowest_ms).max().unwrap_or_default()
+    fn max_latency_ms(&self) -> u64 {
+        self.0.iter().map(|process| process.latest().max_latency_ms).max().unwrap_or_default()
     }
 
     /// Stops the client processes once their last messages have arrived, and returns the final report.
-    fn end(mut self) -> Result<Report> {
+    fn finish(mut self) -> Result<Report> {
         self.0.iter_mut().for_each(|process| drop(process.input.take()));
         for process in &mut self.0 {
-            process.process.wait(GIVE_UP)?;
+            process.process.wait(RECOVERY_TIMEOUT)?;
             if let Some(reader) = process.reader.take() {
                 reader.join().map_err(|_| anyhow::anyhow!("a reader panicked"))??;
             }
         }
-        Ok(self.report())
+        Ok(self.combined_report())
     }
 }
 
@@ -411,7 +423,8 @@ impl ClientProcess {
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let (input, output) = process.take_pipes();
         let output = output.context("the process has no output")?;
-        let latest = Latest { report: Report::default(), complete_since: Instant::now(), slowest_ms: 0 };
+        let latest =
+            ProcessStats { report: Report::default(), last_incomplete_at: Instant::now(), max_latency_ms: 0 };
         let latest = Arc::new(Mutex::new(latest));
         let reader = std::thread::spawn({
             let latest = Arc::clone(&latest);
@@ -419,9 +432,9 @@ impl ClientProcess {
                 for line in BufReader::new(output).lines() {
                     let report = Report::parse(&line?)?;
                     let mut latest = latest.lock().unwrap_or_else(PoisonError::into_inner);
-                    latest.slowest_ms = latest.slowest_ms.max(report.slowest_ms);
-                    if report.here < clients {
-                        latest.complete_since = Instant::now();
+                    latest.max_latency_ms = latest.max_latency_ms.max(report.max_latency_ms);
+                    if report.joined_clients < clients {
+                        latest.last_incomplete_at = Instant::now();
                     }
                     latest.report = report;
                 }
@@ -431,7 +444,7 @@ impl ClientProcess {
         Ok(Self { process, input, latest, reader: Some(reader) })
     }
 
-    fn latest(&self) -> std::sync::MutexGuard<'_, Latest> {
+    fn latest(&self) -> std::sync::MutexGuard<'_, ProcessStats> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

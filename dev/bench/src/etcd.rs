@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::load::{TEXT_BYTES, closed_loop::Protocol, connection::Connection, write_text};
 
-pub(crate) const SERVERS: usize = 3;
+pub(crate) const SERVER_COUNT: usize = 3;
 
 /// A local etcd cluster. Dropping it stops the servers.
 pub(crate) struct Cluster {
@@ -24,7 +24,7 @@ impl Cluster {
     /// Starts the servers with etcd's default settings, which fsync each write before acknowledging it.
     pub(crate) fn start(program: &Path) -> Result<Self> {
         let directory = tempfile::tempdir()?;
-        let addresses: Vec<_> = (0..SERVERS).map(|_| (reserve(), reserve())).collect();
+        let addresses: Vec<_> = (0..SERVER_COUNT).map(|_| (reserve(), reserve())).collect();
         let all = addresses.iter().enumerate().map(|(n, (_, peer))| format!("n{n}=http://{peer}"));
         let all = all.collect::<Vec<_>>().join(",");
         let start = |(n, (client, peer)): (usize, &(SocketAddr, SocketAddr))| {
@@ -53,7 +53,7 @@ impl Cluster {
 
 /// HTTP/2 frame types (RFC 9113, section 6).
 #[derive(Clone, Copy)]
-enum Frame {
+enum FrameType {
     Data = 0,
     Headers = 1,
     Reset = 3,
@@ -66,12 +66,12 @@ enum Frame {
 const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
-const FRAME_HEAD: usize = 9;
+const FRAME_HEADER_BYTES: usize = 9;
 /// Increment of the HTTP/2 connection's flow-control window, in bytes. It is large enough that the responses
 /// of a run never exhaust the window.
-const WINDOW: u32 = (1 << 30) - 1;
+const WINDOW_INCREMENT_BYTES: u32 = (1 << 30) - 1;
 
-fn frame(kind: Frame, flags: u8, stream: u32, body: &[u8], out: &mut Vec<u8>) {
+fn write_frame(kind: FrameType, flags: u8, stream: u32, body: &[u8], out: &mut Vec<u8>) {
     let length = u32::try_from(body.len()).expect("small frames");
     out.extend_from_slice(&length.to_be_bytes()[1..]);
     out.extend_from_slice(&[kind as u8, flags]);
@@ -80,7 +80,7 @@ fn frame(kind: Frame, flags: u8, stream: u32, body: &[u8], out: &mut Vec<u8>) {
 }
 
 /// A load generator protocol that stores each message in etcd under a new key.
-pub(crate) struct Puts {
+pub(crate) struct EtcdProtocol {
     /// The HPACK-encoded headers of every request. They avoid indexing (RFC 7541), so no dynamic table is
     /// needed.
     headers: Vec<u8>,
@@ -90,7 +90,7 @@ pub(crate) struct Puts {
     revisions: Option<(u64, u64)>,
 }
 
-impl Puts {
+impl EtcdProtocol {
     pub(crate) fn for_clients(clients: usize) -> Self {
         // Encodes `:method POST`, `:scheme http`, `:path`, `:authority` and `content-type`. The HPACK static
         // table contains these names and the first two values.
@@ -110,14 +110,20 @@ impl Puts {
     pub(crate) fn open_connection(server: SocketAddr) -> Result<Connection> {
         let mut connection = Connection::open(server)?;
         connection.queue("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-        frame(Frame::Settings, 0, 0, &[], &mut connection.unsent);
-        frame(Frame::WindowUpdate, 0, 0, &WINDOW.to_be_bytes(), &mut connection.unsent);
+        write_frame(FrameType::Settings, 0, 0, &[], &mut connection.unsent);
+        write_frame(
+            FrameType::WindowUpdate,
+            0,
+            0,
+            &WINDOW_INCREMENT_BYTES.to_be_bytes(),
+            &mut connection.unsent,
+        );
         Ok(connection)
     }
 }
 
 /// Appends a length-delimited protobuf field to `out`.
-fn field(field_number: u8, value: &[u8], out: &mut Vec<u8>) {
+fn write_bytes_field(field_number: u8, value: &[u8], out: &mut Vec<u8>) {
     out.push(field_number << 3 | 2);
     let mut length = value.len();
     while length > 0x7f {
@@ -128,67 +134,74 @@ fn field(field_number: u8, value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(value);
 }
 
-impl Protocol for Puts {
-    fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
+impl Protocol for EtcdProtocol {
+    fn encode_message(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
         let mut put = Vec::new();
-        field(1, format!("{client}/{number}").as_bytes(), &mut put);
+        write_bytes_field(1, format!("{client}/{number}").as_bytes(), &mut put);
         let mut text = Vec::with_capacity(TEXT_BYTES);
         write_text(number, &mut text);
-        field(2, &text, &mut put);
+        write_bytes_field(2, &text, &mut put);
         let mut message = vec![0];
         message.extend_from_slice(&u32::try_from(put.len()).expect("a short message").to_be_bytes());
         message.extend_from_slice(&put);
         let stream = 2 * number + 1;
-        frame(Frame::Headers, END_HEADERS, stream, &self.headers, out);
-        frame(Frame::Data, END_STREAM, stream, &message, out);
+        write_frame(FrameType::Headers, END_HEADERS, stream, &self.headers, out);
+        write_frame(FrameType::Data, END_STREAM, stream, &message, out);
         self.in_flight[client].insert(number);
     }
 
-    fn read(&mut self, client: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
+    fn read_acknowledgements(
+        &mut self,
+        client: usize,
+        connection: &mut Connection,
+        numbers: &mut Vec<u32>,
+    ) -> Result<()> {
         let Connection { received, unsent: out, .. } = connection;
         let mut consumed = 0;
-        while let Some(head) = received.get(consumed..consumed + FRAME_HEAD) {
+        while let Some(head) = received.get(consumed..consumed + FRAME_HEADER_BYTES) {
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
             let (kind, flags) = (head[3], head[4]);
             let number = u32::from_be_bytes([head[5], head[6], head[7], head[8]]) / 2;
-            let Some(body) = received.get(consumed + FRAME_HEAD..consumed + FRAME_HEAD + length) else {
+            let Some(body) =
+                received.get(consumed + FRAME_HEADER_BYTES..consumed + FRAME_HEADER_BYTES + length)
+            else {
                 break;
             };
-            if kind == Frame::Data as u8 && !body.is_empty() {
+            if kind == FrameType::Data as u8 && !body.is_empty() {
                 ensure!(self.in_flight[client].remove(&number), "put {number} was acknowledged twice");
-                let revision = revision(body).context("the reply to a put has no revision")?;
+                let revision = parse_revision(body).context("the reply to a put has no revision")?;
                 let (first, last) = self.revisions.get_or_insert((revision, revision));
                 (*first, *last) = (revision.min(*first), revision.max(*last));
                 numbers.push(number);
-            } else if kind == Frame::Headers as u8 && flags & END_STREAM != 0 {
+            } else if kind == FrameType::Headers as u8 && flags & END_STREAM != 0 {
                 // An error response consists of a HEADERS frame only.
                 ensure!(!self.in_flight[client].contains(&number), "put {number} was rejected");
-            } else if kind == Frame::Reset as u8 || kind == Frame::GoAway as u8 {
+            } else if kind == FrameType::Reset as u8 || kind == FrameType::GoAway as u8 {
                 bail!("the server rejected a put: {}", String::from_utf8_lossy(body));
-            } else if kind == Frame::Settings as u8 && flags & ACK == 0 {
-                frame(Frame::Settings, ACK, 0, &[], out);
-            } else if kind == Frame::Ping as u8 && flags & ACK == 0 {
-                frame(Frame::Ping, ACK, 0, body, out);
+            } else if kind == FrameType::Settings as u8 && flags & ACK == 0 {
+                write_frame(FrameType::Settings, ACK, 0, &[], out);
+            } else if kind == FrameType::Ping as u8 && flags & ACK == 0 {
+                write_frame(FrameType::Ping, ACK, 0, body, out);
             }
-            consumed += FRAME_HEAD + length;
+            consumed += FRAME_HEADER_BYTES + length;
         }
         received.drain(..consumed);
         Ok(())
     }
 
-    fn stored(&self) -> Option<u64> {
+    fn stored_count(&self) -> Option<u64> {
         Some(self.revisions.map_or(0, |(first, last)| last - first + 1))
     }
 
     /// Returns `false`, because each put is an independent request that may complete out of order.
-    fn keeps_order(&self) -> bool {
+    fn preserves_order(&self) -> bool {
         false
     }
 }
 
 /// Extracts `header.revision` from a gRPC message that contains an etcd `PutResponse`. Returns `None` if the
 /// field is missing.
-fn revision(message: &[u8]) -> Option<u64> {
+fn parse_revision(message: &[u8]) -> Option<u64> {
     // Skip the 5-byte gRPC prefix, and the tag and length of the `header` field.
     let mut header = message.get(7..)?.iter();
     while let Some(key) = header.next() {
@@ -213,20 +226,20 @@ mod tests {
 
     #[test]
     fn a_split_reply_counts_once_and_pings_are_answered() {
-        let mut protocol = Puts::for_clients(1);
-        protocol.write(0, 0, &mut Vec::new());
-        protocol.write(0, 1, &mut Vec::new());
+        let mut protocol = EtcdProtocol::for_clients(1);
+        protocol.encode_message(0, 0, &mut Vec::new());
+        protocol.encode_message(0, 1, &mut Vec::new());
         let mut whole = Vec::new();
-        frame(Frame::Ping, 0, 0, b"12345678", &mut whole);
+        write_frame(FrameType::Ping, 0, 0, b"12345678", &mut whole);
         // cluster_id 1, member_id 300, revision 400.
         let answer = [0, 0, 0, 0, 10, 0x0a, 8, 0x08, 1, 0x10, 0xac, 2, 0x18, 0x90, 3];
-        frame(Frame::Data, 0, 3, &answer, &mut whole);
+        write_frame(FrameType::Data, 0, 3, &answer, &mut whole);
         let mut connection = Connection::idle();
         assert!(connection.feed(&mut protocol, &whole[..30]).is_empty());
-        assert_eq!(connection.unsent.len(), FRAME_HEAD + 8);
+        assert_eq!(connection.unsent.len(), FRAME_HEADER_BYTES + 8);
         assert_eq!(connection.feed(&mut protocol, &whole[30..]), [1]);
         assert_eq!(
-            (connection.received.len(), protocol.stored(), protocol.revisions),
+            (connection.received.len(), protocol.stored_count(), protocol.revisions),
             (0, Some(1), Some((400, 400)))
         );
     }

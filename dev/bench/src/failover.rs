@@ -75,22 +75,22 @@ impl Fault {
 }
 
 /// How long the load runs before the fault is injected, to measure a baseline.
-const BASELINE: Duration = Duration::from_secs(2);
+const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// Minimum time for which the failed node stays down.
-const DOWNTIME: Duration = Duration::from_secs(3);
+const MIN_DOWNTIME: Duration = Duration::from_secs(3);
 
 /// The longest gap between two acknowledgements of any writing client, for each phase of a failover.
-struct Pauses {
+struct LongestPauses {
     before: Duration,
     /// The longest pause while the node was down.
-    at_fault: Duration,
+    during_fault: Duration,
     /// The longest pause while the node caught up and regained leadership of its shards.
-    at_return: Duration,
+    during_recovery: Duration,
 }
 
 struct Row {
     fault: Fault,
-    runs: Vec<Pauses>,
+    runs: Vec<LongestPauses>,
     sent: u32,
     refused: u64,
 }
@@ -110,13 +110,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 round + 1,
                 options.rounds,
                 row.fault.name(),
-                ms(pauses.at_fault),
-                ms(pauses.before),
-                ms(pauses.at_return)
+                milliseconds(pauses.during_fault),
+                milliseconds(pauses.before),
+                milliseconds(pauses.during_recovery)
             );
             row.runs.push(pauses);
             row.sent += outcome.sent;
-            row.refused += outcome.refused;
+            row.refused += outcome.rejected;
         }
     }
     println!(
@@ -126,7 +126,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
          as p50, p99, longest, in ms.\n",
         options.nodes, options.shards, options.every, options.rounds
     );
-    print!("{}", render(&rows));
+    print!("{}", render_table(&rows));
     Ok(())
 }
 
@@ -137,9 +137,9 @@ fn inject_fault(
     fault: Fault,
     options: &Options,
     tag: &str,
-) -> Result<(Pauses, Outcome)> {
-    let victim = busiest_leader(leaders, room.nodes());
-    let writers = join_writers(room, victim, options.shards, tag)?;
+) -> Result<(LongestPauses, Outcome)> {
+    let victim = busiest_leader(leaders, room.node_count());
+    let writers = connect_writers(room, victim, options.shards, tag)?;
     let interval = Duration::from_millis(options.every) / u32::try_from(writers.len())?;
     let stop = AtomicBool::new(false);
     let (outcome, times) = std::thread::scope(|scope| {
@@ -153,17 +153,17 @@ fn inject_fault(
     let outcome = outcome.with_context(|| fault.name())?;
     room.wait_replicas_equal()?;
     let worst = |of: &dyn Fn(&[Instant]) -> Option<Duration>| -> Result<Duration> {
-        let pauses: Option<Vec<_>> = outcome.acknowledged.iter().map(|times| of(times)).collect();
+        let pauses: Option<Vec<_>> = outcome.acknowledged_at.iter().map(|times| of(times)).collect();
         pauses.and_then(|pauses| pauses.into_iter().max()).context("a writer had no acknowledgement in time")
     };
     let before_fault = |acknowledged: &[Instant]| {
         let before = acknowledged.partition_point(|at| *at < faulted);
-        longest(&acknowledged[..before], started, faulted)
+        longest_gap(&acknowledged[..before], started, faulted)
     };
-    let pauses = Pauses {
+    let pauses = LongestPauses {
         before: worst(&before_fault)?,
-        at_fault: worst(&|acknowledged| longest(acknowledged, faulted, restarted))?,
-        at_return: worst(&|acknowledged| longest(acknowledged, restarted, recovered))?,
+        during_fault: worst(&|acknowledged| longest_gap(acknowledged, faulted, restarted))?,
+        during_recovery: worst(&|acknowledged| longest_gap(acknowledged, restarted, recovered))?,
     };
     Ok((pauses, outcome))
 }
@@ -179,7 +179,7 @@ struct Timeline {
 /// Injects `fault` into the node `victim`, brings the node back, and waits until `leaders` lead the shards again.
 fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: Fault) -> Result<Timeline> {
     let started = Instant::now();
-    std::thread::sleep(BASELINE);
+    std::thread::sleep(BASELINE_DURATION);
     let faulted = Instant::now();
     match fault {
         Fault::Killed => room.kill(victim),
@@ -187,9 +187,9 @@ fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: F
         Fault::Stopped => room.signal(victim, Signal::TERM)?,
     }
     room.wait_leaders_moved(victim)?;
-    std::thread::sleep(DOWNTIME.saturating_sub(faulted.elapsed()));
+    std::thread::sleep(MIN_DOWNTIME.saturating_sub(faulted.elapsed()));
     if fault == Fault::Stopped {
-        room.wait_ended(victim)?;
+        room.wait_for_exit(victim)?;
     }
     let restarted = Instant::now();
     match fault {
@@ -197,7 +197,7 @@ fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: F
         Fault::Frozen => room.signal(victim, Signal::CONT)?,
     }
     room.wait_settled()?;
-    room.wait_led_by(leaders)?;
+    room.wait_for_leaders(leaders)?;
     std::thread::sleep(Duration::from_millis(500));
     Ok(Timeline { started, faulted, restarted, recovered: Instant::now() })
 }
@@ -213,38 +213,38 @@ pub(crate) fn busiest_leader(leaders: &[usize], nodes: usize) -> usize {
 }
 
 /// Connects one writing client per shard to every node except `victim`.
-fn join_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Vec<Client>> {
+fn connect_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Vec<Client>> {
     let mut writers = Vec::new();
-    for node in (0..room.nodes()).filter(|node| *node != victim) {
+    for node in (0..room.node_count()).filter(|node| *node != victim) {
         for channel in channel_in_each_shard(&format!("#{tag}n"), shards) {
             let connection =
-                irc::join(room.irc(node), &format!("{tag}w{}", writers.len()), &channel, Echo::On)?;
-            writers.push(Client::new(connection, &channel, Role::Both));
+                irc::join(room.irc_address(node), &format!("{tag}w{}", writers.len()), &channel, Echo::On)?;
+            writers.push(Client::new(connection, &channel, Role::PublisherAndSubscriber));
         }
     }
     Ok(writers)
 }
 
 /// Returns the longest gap between consecutive acknowledgements that overlaps the interval `from..to`.
-fn longest(acknowledged: &[Instant], from: Instant, to: Instant) -> Option<Duration> {
+fn longest_gap(acknowledged: &[Instant], from: Instant, to: Instant) -> Option<Duration> {
     let pairs = acknowledged.windows(2).filter(|pair| pair[1] > from && pair[0] < to);
     pairs.map(|pair| pair[1] - pair[0]).max()
 }
 
-fn render(rows: &[Row]) -> String {
+fn render_table(rows: &[Row]) -> String {
     let mut out = String::from(
         "| the node is | pause at the fault | goal | after its return | before the fault | messages | rejected | lost | duplicated |\n\
          |---|---|---|---|---|---|---|---|---|\n",
     );
     for Row { fault, runs, sent, refused } in rows {
-        let of = |pick: fn(&Pauses) -> Duration| {
-            let mut all: Vec<f64> = runs.iter().map(|run| ms(pick(run))).collect();
+        let of = |pick: fn(&LongestPauses) -> Duration| {
+            let mut all: Vec<f64> = runs.iter().map(|run| milliseconds(pick(run))).collect();
             all.sort_by(f64::total_cmp);
             let at = |share: f64| all[(((all.len() as f64) * share).ceil() as usize).clamp(1, all.len()) - 1];
             format!("{:.0}, {:.0}, {:.0}", at(0.5), at(0.99), at(1.0))
         };
         let (at_fault, at_return, before) =
-            (of(|run| run.at_fault), of(|run| run.at_return), of(|run| run.before));
+            (of(|run| run.during_fault), of(|run| run.during_recovery), of(|run| run.before));
         // The last two columns are always 0, because a lost or duplicated message fails the benchmark.
         writeln!(
             out,
@@ -257,7 +257,7 @@ fn render(rows: &[Row]) -> String {
     out
 }
 
-fn ms(time: Duration) -> f64 {
+fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
@@ -270,9 +270,9 @@ mod tests {
         let zero = Instant::now();
         let at = |ms: u64| zero + Duration::from_millis(ms);
         let acknowledged = [0, 10, 500, 510, 520].map(at);
-        assert_eq!(longest(&acknowledged, at(100), at(200)), Some(Duration::from_millis(490)));
-        assert_eq!(longest(&acknowledged, at(505), at(520)), Some(Duration::from_millis(10)));
-        assert_eq!(longest(&acknowledged, at(600), at(700)), None);
+        assert_eq!(longest_gap(&acknowledged, at(100), at(200)), Some(Duration::from_millis(490)));
+        assert_eq!(longest_gap(&acknowledged, at(505), at(520)), Some(Duration::from_millis(10)));
+        assert_eq!(longest_gap(&acknowledged, at(600), at(700)), None);
     }
 
     #[test]

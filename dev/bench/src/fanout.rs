@@ -3,7 +3,7 @@
 //! A chat node is compared with a bare copy loop, Redis, NATS and ngircd. `servers.rs` starts the servers,
 //! `bare_loop.rs` implements the copy loop, and `tls.rs` issues the certificates.
 
-pub(crate) mod floor;
+pub(crate) mod bare_loop;
 mod servers;
 mod tls;
 
@@ -15,16 +15,17 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
-use harness::{Deadline, PATIENCE, process::find_program};
+use harness::{Deadline, PROCESS_TIMEOUT, process::find_program};
 
-use self::servers::{Kind, Server, Storage};
+use self::servers::{Server, ServerKind, Storage};
 use crate::{
     load::{
+        median_and_p99,
         open_loop::{self, Client},
-        percentiles, window,
+        window,
     },
-    process::{allow_most_descriptors, memory},
-    table::{cell, in_turns},
+    process::{pss_bytes, raise_open_file_limit},
+    table::{format_median_and_range, measure_interleaved},
     usage::Usage,
 };
 
@@ -53,7 +54,7 @@ pub(crate) struct Options {
     transport: Vec<Transport>,
     /// Comma-separated list of the load models to measure.
     #[arg(long = "loop", value_delimiter = ',', default_value = "open,closed")]
-    loops: Vec<Loop>,
+    loops: Vec<LoadModel>,
     /// Number of clients that receive every message.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u16).range(1..10_000))]
     readers: u16,
@@ -90,7 +91,7 @@ impl Transport {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Loop {
+enum LoadModel {
     /// Send messages at a fixed rate.
     Open,
     /// Send messages as fast as the slowest reader receives them.
@@ -98,7 +99,7 @@ enum Loop {
 }
 
 /// Sampling period for detecting that a server is idle, meaning that it uses less than 10 % of a core.
-const QUIET: Duration = Duration::from_millis(10);
+const IDLE_SAMPLE_PERIOD: Duration = Duration::from_millis(10);
 
 struct Row<'a> {
     name: &'a str,
@@ -107,11 +108,11 @@ struct Row<'a> {
 }
 
 /// The three metrics of one run, in column order. The first metric is also reported relative to the baseline.
-type Figures = [f64; 3];
+type RunMetrics = [f64; 3];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    allow_most_descriptors()?;
-    let kinds = kinds(options)?;
+    raise_open_file_limit()?;
+    let kinds = select_servers(options)?;
     println!(
         "One publisher, {} readers, texts of 128 bytes, {} interleaved rounds of {} ms. Cores for server and clients \
          together: {}. Median (lowest–highest); ratios are taken round by round.\n",
@@ -124,7 +125,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!("- {name}: {}.", kind.describe()?);
     }
     for &transport in &options.transport {
-        let offered = kinds.iter().filter(|(_, kind)| kind.offers(transport));
+        let offered = kinds.iter().filter(|(_, kind)| kind.supports(transport));
         let rows = offered
             .map(|(name, kind)| Row::start(name, kind, transport, options).with_context(|| name.clone()))
             .collect::<Result<Vec<_>>>()?;
@@ -134,35 +135,37 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// Returns the name and kind of each server to measure, starting with the bare loop baseline.
-fn kinds(options: &Options) -> Result<Vec<(String, Kind)>> {
-    let mut all = vec![("bare loop".to_owned(), Kind::Floor)];
+fn select_servers(options: &Options) -> Result<Vec<(String, ServerKind)>> {
+    let mut all = vec![("bare loop".to_owned(), ServerKind::BareLoop)];
     for (name, program) in [("chat node", Some(&options.chat_node)), ("baseline", options.baseline.as_ref())]
     {
         for (place, storage) in [("on disk", Storage::Disk), ("in memory", Storage::Memory)] {
-            let kind = program.cloned().map(|program| Kind::ChatNode { program, storage });
+            let kind = program.cloned().map(|program| ServerKind::ChatNode { program, storage });
             all.extend(kind.map(|kind| (format!("{name}, {place}"), kind)));
         }
     }
-    all.push(("Redis".to_owned(), Kind::Redis));
+    all.push(("Redis".to_owned(), ServerKind::Redis));
     let find = |given: &Option<PathBuf>, name| given.clone().or_else(|| find_program(name));
-    all.extend(find(&options.nats_server, "nats-server").map(|found| ("NATS".to_owned(), Kind::Nats(found))));
-    all.extend(find(&options.ngircd, "ngircd").map(|found| ("ngircd".to_owned(), Kind::Ngircd(found))));
+    all.extend(
+        find(&options.nats_server, "nats-server").map(|found| ("NATS".to_owned(), ServerKind::Nats(found))),
+    );
+    all.extend(find(&options.ngircd, "ngircd").map(|found| ("ngircd".to_owned(), ServerKind::Ngircd(found))));
     for words in &options.only {
         ensure!(all.iter().any(|(name, _)| name.contains(words)), "--only {words:?} matches no server");
     }
     let is_wanted =
         |name: &str| options.only.is_empty() || options.only.iter().any(|words| name.contains(words));
-    all.retain(|(name, kind)| *kind == Kind::Floor || is_wanted(name));
+    all.retain(|(name, kind)| *kind == ServerKind::BareLoop || is_wanted(name));
     Ok(all)
 }
 
-fn print_table(rows: &[Row<'_>], transport: Transport, load: Loop, options: &Options) -> Result<()> {
+fn print_table(rows: &[Row<'_>], transport: Transport, load: LoadModel, options: &Options) -> Result<()> {
     let (title, [first, second, third]) = match load {
-        Loop::Open => (
+        LoadModel::Open => (
             format!("open loop, {} messages a second", options.rate),
             [("server's CPU for a delivery, µs", 2), ("p50 ms", 2), ("p99 ms", 2)],
         ),
-        Loop::Closed => (
+        LoadModel::Closed => (
             format!("closed loop, {} in flight", options.window),
             [
                 ("million deliveries a second", 2),
@@ -172,46 +175,50 @@ fn print_table(rows: &[Row<'_>], transport: Transport, load: Loop, options: &Opt
         ),
     };
     let title = format!("{}, {title}", transport.name());
-    let results = in_turns(&title, rows, options.rounds, |row| {
+    let results = measure_interleaved(&title, rows, options.rounds, |row| {
         row.measure(load, options).with_context(|| format!("{title}: {}", row.name))
     })?;
     println!("\n{title}:\n");
     println!("| | {} | times the bare loop's | {} | {} | MiB (PSS) |", first.0, second.0, third.0);
     println!("|---|---|---|---|---|---|");
     for (row, rounds) in rows.iter().zip(&results) {
-        let of = |column: usize, digits| cell(rounds.iter().map(|round| round[column]), digits);
+        let of =
+            |column: usize, digits| format_median_and_range(rounds.iter().map(|round| round[column]), digits);
         let (first, second, third) = (of(0, first.1), of(1, second.1), of(2, third.1));
-        let ratio = cell(rounds.iter().zip(&results[0]).map(|(own, baseline)| own[0] / baseline[0]), 2);
-        let mebibytes = memory(row.server.process.id())? >> 20;
+        let ratio = format_median_and_range(
+            rounds.iter().zip(&results[0]).map(|(own, baseline)| own[0] / baseline[0]),
+            2,
+        );
+        let mebibytes = pss_bytes(row.server.process.id())? >> 20;
         println!("| {} | {first} | {ratio} | {second} | {third} | {mebibytes} |", row.name);
     }
     Ok(())
 }
 
 impl<'a> Row<'a> {
-    fn start(name: &'a str, kind: &Kind, transport: Transport, options: &Options) -> Result<Self> {
+    fn start(name: &'a str, kind: &ServerKind, transport: Transport, options: &Options) -> Result<Self> {
         let server = Server::start(kind.clone(), transport)?;
-        let clients = server.join(options.readers)?;
+        let clients = server.connect_clients(options.readers)?;
         // A short warm-up run drains the JOIN notifications about other clients.
         window::run(&clients, options.window, Duration::ZERO)?;
         Ok(Self { name, server, clients })
     }
 
-    fn measure(&self, load: Loop, options: &Options) -> Result<Figures> {
+    fn measure(&self, load: LoadModel, options: &Options) -> Result<RunMetrics> {
         let (time, before) = (Duration::from_millis(options.milliseconds), self.usage()?);
         match load {
-            Loop::Open => {
+            LoadModel::Open => {
                 let interval = Duration::from_secs(1) / options.rate;
                 let outcome = open_loop::run(&self.clients, interval, |sent| interval * sent < time)?;
-                ensure!(outcome.refused == 0, "the server rejected {} messages", outcome.refused);
-                let cpu = self.cpu_until_quiet(&before)?.as_secs_f64() / outcome.latencies.len() as f64;
-                let [p50, p99] = percentiles(outcome.latencies).context("nothing was delivered")?;
+                ensure!(outcome.rejected == 0, "the server rejected {} messages", outcome.rejected);
+                let cpu = self.cpu_time_until_idle(&before)?.as_secs_f64() / outcome.latencies.len() as f64;
+                let [p50, p99] = median_and_p99(outcome.latencies).context("nothing was delivered")?;
                 Ok([cpu * 1e6, p50.as_secs_f64() * 1e3, p99.as_secs_f64() * 1e3])
             }
-            Loop::Closed => {
+            LoadModel::Closed => {
                 let outcome = window::run(&self.clients, options.window, time)?;
                 let deliveries = outcome.deliveries as f64;
-                let cpu = self.cpu_until_quiet(&before)?.as_secs_f64() / deliveries;
+                let cpu = self.cpu_time_until_idle(&before)?.as_secs_f64() / deliveries;
                 Ok([
                     deliveries / outcome.elapsed.as_secs_f64() / 1e6,
                     cpu * 1e9,
@@ -222,18 +229,21 @@ impl<'a> Row<'a> {
     }
 
     fn usage(&self) -> Result<Usage> {
-        Usage::of(&[self.server.process.id()])
+        Usage::read(&[self.server.process.id()])
     }
 
     /// Waits until the server is idle, and returns the CPU time that it has used since `before`.
     ///
     /// Waiting charges deferred work, such as a snapshot, to this server and keeps it from slowing down the
     /// next run.
-    fn cpu_until_quiet(&self, before: &Usage) -> Result<Duration> {
-        Deadline::after(PATIENCE).retry("the server is idle", || {
+    fn cpu_time_until_idle(&self, before: &Usage) -> Result<Duration> {
+        Deadline::after(PROCESS_TIMEOUT).retry("the server is idle", || {
             let earlier = self.usage()?;
-            sleep(QUIET);
-            ensure!(self.usage()?.since(&earlier).cpu() < QUIET / 10, "the server is still using the CPU");
+            sleep(IDLE_SAMPLE_PERIOD);
+            ensure!(
+                self.usage()?.since(&earlier).cpu() < IDLE_SAMPLE_PERIOD / 10,
+                "the server is still using the CPU"
+            );
             Ok(earlier.since(before).cpu())
         })
     }

@@ -4,7 +4,7 @@
 //! Raft, it also measures adding members and an unsafe recovery.
 
 mod backup;
-mod members;
+mod membership;
 mod search;
 mod writer;
 
@@ -21,10 +21,10 @@ use clap::Args;
 use fixtures::MemoryLimit;
 use harness::wait_until;
 
-use self::writer::{ACCOUNTS, CHANNELS, Writer};
+use self::writer::{ACCOUNT_COUNT, CHANNEL_COUNT, Writer};
 use crate::{
     load::{
-        ANSWERED_WITHIN,
+        RESPONSE_TIMEOUT,
         irc::{self, Echo},
     },
     room::Room,
@@ -61,35 +61,34 @@ pub(crate) struct Options {
 
 const SHARDS: u16 = 4;
 /// Number of clients that are connected at the same time, chosen so that each channel has two writers.
-const WRITERS: usize = 100;
+const CONCURRENT_WRITERS: usize = 100;
 /// Number of messages that each writer sends before it waits for acknowledgements.
-const AT_ONCE: usize = 20;
-const PAGES: usize = 500;
-const PAGE_MESSAGES: usize = 50;
+const MESSAGES_PER_BATCH: usize = 20;
+const PAGE_COUNT: usize = 500;
+const MESSAGES_PER_PAGE: usize = 50;
 /// Timeout for an operation that copies the entire history, such as a backup.
-const ENDS_WITHIN: Duration = Duration::from_mins(20);
+const HISTORY_COPY_TIMEOUT: Duration = Duration::from_mins(20);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let limit = (options.memory_mib > 0).then(|| MemoryLimit::new(&options.chat_node, options.memory_mib));
     let limit = limit.transpose().context("cannot create a cgroup: run as root, or with --memory-mib 0")?;
-    let program = limit.as_ref().map_or_else(|| options.chat_node.clone(), MemoryLimit::program);
-    let server = options.store.map(StoreKind::start_for_much_data);
+    let program = limit.as_ref().map_or_else(|| options.chat_node.clone(), MemoryLimit::script_path);
+    let server = options.store.map(StoreKind::start_for_large_dataset);
     let mut room = match options.store.zip(server.as_deref()) {
-        Some((kind, server)) => Room::start_over(&program, kind, server, 1, SHARDS)?,
+        Some((kind, server)) => Room::start_stateless(&program, kind, server, 1, SHARDS)?,
         None => Room::start(&program, 1, SHARDS)?,
     };
-    let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data());
+    let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data_dir());
     let measured = configure(&mut room, &directory.path().join("accounts"))
-        .and_then(|()| print_rows(&mut room, &data, options))
-        .and_then(|()| search::print(&mut room, &data, options.check))
-        .and_then(|()| backup::print(&room, &program, options.store))
+        .and_then(|()| measure_history_growth(&mut room, &data, options))
+        .and_then(|()| search::measure_searches(&mut room, &data, options.check))
+        .and_then(|()| backup::measure_backup_and_restore(&room, &program, options.store))
         .and_then(|()| match options.store {
             Some(_) => Ok(()),
-            None if options.split => {
-                members::split(&mut room).and_then(|all| search::print(&mut room, &all, options.check))
-            }
-            None => members::print(&mut room, &program),
+            None if options.split => membership::split_history(&mut room)
+                .and_then(|all| search::measure_searches(&mut room, &all, options.check)),
+            None => membership::measure_join_and_recovery(&mut room, &program),
         });
     measured.with_context(|| {
         let log = room.log_text(0).unwrap_or_default();
@@ -104,41 +103,43 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn configure(room: &mut Room, accounts: &Path) -> Result<()> {
     let channel = |n| serde_json::from_value(serde_json::json!({"name": format!("#room{n}")}));
-    room.chat.channels = (0..CHANNELS).map(channel).collect::<Result<_, _>>()?;
+    room.chat.channels = (0..CHANNEL_COUNT).map(channel).collect::<Result<_, _>>()?;
     room.chat.history.max_bytes = Some("100Gi".to_owned());
     writer::create_accounts(accounts)?;
     room.serves_backups = true;
-    room.accounts = Some(accounts.to_owned());
+    room.accounts_dir = Some(accounts.to_owned());
     room.kill(0);
     room.start_nodes()?;
     // Creating an account advances the position of the directory shard by one.
-    wait_until("the accounts exist", || (room.status(0)?.shards[0].position > ACCOUNTS as u64).then_some(()))
+    wait_until("the accounts exist", || {
+        (room.status(0)?.shards[0].position > ACCOUNT_COUNT as u64).then_some(())
+    })
 }
 
 /// Writes the history in two stages, and prints a row of measurements after each stage.
 ///
 /// `data_dir` is the data directory of the node or of its external store.
-fn print_rows(room: &mut Room, data_dir: &Path, options: &Options) -> Result<()> {
+fn measure_history_growth(room: &mut Room, data_dir: &Path, options: &Options) -> Result<()> {
     println!(
         "| messages | written a second | node's peak, MiB | start, s | page p50, ms | page p99, ms | segments, bytes a \
          message | all files, bytes a message |\n|---|---|---|---|---|---|---|---|"
     );
     let (mut written, mut times) = (0, Vec::new());
     for total in [options.messages / 10, options.messages] {
-        let (began, new) = (Instant::now(), total.saturating_sub(written).div_ceil(ACCOUNTS));
+        let (began, new) = (Instant::now(), total.saturating_sub(written).div_ceil(ACCOUNT_COUNT));
         if written == 0 {
-            search::hide_needles(room)?;
+            search::write_search_targets(room)?;
         }
-        fill(room, new, options.always_on, &mut times)?;
-        let rate = (new * ACCOUNTS) as f64 / began.elapsed().as_secs_f64();
-        written += new * ACCOUNTS;
+        write_history(room, new, options.always_on, &mut times)?;
+        let rate = (new * ACCOUNT_COUNT) as f64 / began.elapsed().as_secs_f64();
+        written += new * ACCOUNT_COUNT;
         let peak = peak_memory(room.process(0)?.id())?;
         room.kill(0);
-        let files = forget_cached_files(data_dir)? as f64 / written as f64;
+        let files = evict_from_page_cache(data_dir)? as f64 / written as f64;
         let began = Instant::now();
         room.start_nodes()?;
         let start = began.elapsed().as_secs_f64();
-        let [median, p99] = read_pages(room, &times)?.map(|time| time.as_secs_f64() * 1e3);
+        let [median, p99] = measure_page_latency(room, &times)?.map(|time| time.as_secs_f64() * 1e3);
         let peak = peak.max(peak_memory(room.process(0)?.id())?) >> 20;
         let bytes = room.segment_bytes(0)? as f64 / written as f64;
         println!(
@@ -153,56 +154,58 @@ fn print_rows(room: &mut Room, data_dir: &Path, options: &Options) -> Result<()>
 
 /// Signs in to every account and sends `messages_per_account` messages from each. Appends the timestamp of
 /// each batch to `timestamps`.
-fn fill(
+fn write_history(
     room: &Room,
     messages_per_account: usize,
     always_on: bool,
     timestamps: &mut Vec<String>,
 ) -> Result<()> {
     let seed = timestamps.len() as u64;
-    for first in (0..ACCOUNTS).step_by(WRITERS) {
-        let connect = |account| Writer::connect(room.irc(0), account, seed, always_on);
-        let mut writers = (first..first + WRITERS).map(connect).collect::<Result<Vec<_>>>()?;
+    for first in (0..ACCOUNT_COUNT).step_by(CONCURRENT_WRITERS) {
+        let connect = |account| Writer::connect(room.irc_address(0), account, seed, always_on);
+        let mut writers = (first..first + CONCURRENT_WRITERS).map(connect).collect::<Result<Vec<_>>>()?;
         writers.iter_mut().try_for_each(Writer::wait_until_ready)?;
-        for count in
-            (0..messages_per_account).step_by(AT_ONCE).map(|sent| AT_ONCE.min(messages_per_account - sent))
+        for count in (0..messages_per_account)
+            .step_by(MESSAGES_PER_BATCH)
+            .map(|sent| MESSAGES_PER_BATCH.min(messages_per_account - sent))
         {
             timestamps.push(jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
             writers.iter_mut().try_for_each(|writer| writer.send(count))?;
-            writers.iter_mut().try_for_each(|writer| writer.wait_for_own(count))?;
+            writers.iter_mut().try_for_each(|writer| writer.wait_for_echoes(count))?;
         }
         writers.into_iter().try_for_each(Writer::quit)?;
     }
     // Poll, because the node refreshes its status only once per tick.
     wait_until("all accounts have stayed in their channels", || {
-        (!always_on || room.status(0)?.users as usize >= ACCOUNTS).then_some(())
+        (!always_on || room.status(0)?.users as usize >= ACCOUNT_COUNT).then_some(())
     })
 }
 
 /// Requests history pages for varying channels and timestamps, and returns the median and p99 latency.
-fn read_pages(room: &Room, timestamps: &[String]) -> Result<[Duration; 2]> {
-    let mut reader = irc::join(room.irc(0), &format!("reader{}", timestamps.len()), "#reader", Echo::Off)?;
+fn measure_page_latency(room: &Room, timestamps: &[String]) -> Result<[Duration; 2]> {
+    let mut reader =
+        irc::join(room.irc_address(0), &format!("reader{}", timestamps.len()), "#reader", Echo::Off)?;
     let mut durations = Vec::new();
-    for page in 0..PAGES {
+    for page in 0..PAGE_COUNT {
         let (channel, time) =
-            (page % CHANNELS, &timestamps[page * 7_919 % (timestamps.len() * 3 / 4).max(1)]);
+            (page % CHANNEL_COUNT, &timestamps[page * 7_919 % (timestamps.len() * 3 / 4).max(1)]);
         reader.queue(&format!("JOIN #room{channel}\r\n"));
-        reader.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
+        reader.wait_for_line(" 366 ", RESPONSE_TIMEOUT)?;
         let (began, mut count) = (Instant::now(), 0);
         write!(
             reader.unsent,
-            "CHATHISTORY AFTER #room{channel} timestamp={time} {PAGE_MESSAGES}\r\nPING end\r\n"
+            "CHATHISTORY AFTER #room{channel} timestamp={time} {MESSAGES_PER_PAGE}\r\nPING end\r\n"
         )?;
-        reader.wait_for("a page", ANSWERED_WITHIN, |line| {
+        reader.wait_for("a page", RESPONSE_TIMEOUT, |line| {
             count += usize::from(line.contains(" PRIVMSG "));
             Ok(line.contains(" PONG "))
         })?;
         durations.push(began.elapsed());
-        ensure!(count == PAGE_MESSAGES, "a page has only {count} messages: increase --messages");
+        ensure!(count == MESSAGES_PER_PAGE, "a page has only {count} messages: increase --messages");
         reader.queue(&format!("PART #room{channel}\r\n"));
     }
     durations.sort_unstable();
-    Ok([durations[PAGES / 2], durations[PAGES * 99 / 100]])
+    Ok([durations[PAGE_COUNT / 2], durations[PAGE_COUNT * 99 / 100]])
 }
 
 fn peak_memory(id: u32) -> Result<u64> {
@@ -213,11 +216,11 @@ fn peak_memory(id: u32) -> Result<u64> {
 
 /// Recursively evicts the files under `path` from the page cache, and returns their disk usage in bytes. A
 /// store's internal cache is not affected.
-fn forget_cached_files(path: &Path) -> Result<u64> {
+fn evict_from_page_cache(path: &Path) -> Result<u64> {
     // A running store may have deleted the file since it was listed.
     let Ok(file) = fs::File::open(path) else { return Ok(0) };
     if path.is_dir() {
-        return fs::read_dir(path)?.map(|entry| forget_cached_files(&entry?.path())).sum();
+        return fs::read_dir(path)?.map(|entry| evict_from_page_cache(&entry?.path())).sum();
     }
     file.sync_data()?;
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;

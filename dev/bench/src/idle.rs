@@ -12,7 +12,7 @@ use harness::process::Signal;
 
 use crate::{
     failover::busiest_leader,
-    process::{cpu, memory},
+    process::{cpu_time, pss_bytes},
     room::Room,
     store::StoreKind,
 };
@@ -32,8 +32,8 @@ pub(crate) struct Options {
 
 const SHARDS: u16 = 4;
 /// Node count and channel shard count of each stateful room to measure.
-const STATEFUL: [(usize, u16); 4] = [(1, SHARDS), (3, SHARDS), (5, SHARDS), (3, 64)];
-const WITH_LEARNERS: (usize, u16) = (7, 16);
+const STATEFUL_ROOM_SIZES: [(usize, u16); 4] = [(1, SHARDS), (3, SHARDS), (5, SHARDS), (3, 64)];
+const ROOM_SIZE_WITH_LEARNERS: (usize, u16) = (7, 16);
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let (program, time) = (&options.chat_node, Duration::from_secs(options.seconds));
@@ -41,45 +41,45 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!("| log | nodes | channel shards | % of a core | MiB (PSS) |\n|---|---|---|---|---|");
     {
         let store = StoreKind::Valkey.start();
-        let room = Room::start_over(program, StoreKind::Valkey, &*store, 3, SHARDS)?;
-        println!("| Valkey | 3 | {SHARDS} | {} |", usage(&room, time)?);
+        let room = Room::start_stateless(program, StoreKind::Valkey, &*store, 3, SHARDS)?;
+        println!("| Valkey | 3 | {SHARDS} | {} |", measure_usage(&room, time)?);
     }
-    for (nodes, shards) in STATEFUL {
+    for (nodes, shards) in STATEFUL_ROOM_SIZES {
         let room = Room::start(program, nodes, shards)?;
         room.wait_leaders_stable()?;
-        println!("| Raft | {nodes} | {shards} | {} |", usage(&room, time)?);
+        println!("| Raft | {nodes} | {shards} | {} |", measure_usage(&room, time)?);
     }
     for (log, is_split) in [("Raft, three voters", false), ("Raft, split history", true)] {
-        let (nodes, shards) = WITH_LEARNERS;
-        let mut room = Room::stateful(program, nodes, shards)?;
-        room.tolerate = Some(1);
+        let (nodes, shards) = ROOM_SIZE_WITH_LEARNERS;
+        let mut room = Room::new_stateful(program, nodes, shards)?;
+        room.tolerated_failures = Some(1);
         room.splits_history = is_split;
         room.bootstrap()?;
         room.wait_leaders_stable()?;
-        println!("| {log} | {nodes} | {shards} | {} |", usage(&room, time)?);
+        println!("| {log} | {nodes} | {shards} | {} |", measure_usage(&room, time)?);
     }
-    failovers(program, options.rounds)
+    measure_failovers(program, options.rounds)
 }
 
 /// Measures the mean CPU and memory usage per node over `duration`, and formats them as two table cells.
-fn usage(room: &Room, duration: Duration) -> Result<String> {
-    let ids = (0..room.nodes()).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
-    let used = || ids.iter().copied().map(cpu).sum::<Result<Duration>>();
+fn measure_usage(room: &Room, duration: Duration) -> Result<String> {
+    let ids = (0..room.node_count()).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
+    let used = || ids.iter().copied().map(cpu_time).sum::<Result<Duration>>();
     let before = used()?;
     sleep(duration);
     let percent = 100.0 * (used()? - before).div_duration_f64(duration);
-    let mebibytes = ids.iter().copied().map(memory).sum::<Result<u64>>()? as f64 / f64::from(1 << 20);
+    let mebibytes = ids.iter().copied().map(pss_bytes).sum::<Result<u64>>()? as f64 / f64::from(1 << 20);
     let nodes = ids.len() as f64;
     Ok(format!("{:.2} | {:.1}", percent / nodes, mebibytes / nodes))
 }
 
-fn failovers(program: &Path, rounds: usize) -> Result<()> {
+fn measure_failovers(program: &Path, rounds: usize) -> Result<()> {
     let mut room = Room::start(program, 3, SHARDS)?;
     println!("\n| the busiest leader of three idle nodes is | replaced after, in ms |\n|---|---|");
     for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
         let mut times = Vec::new();
         for _ in 0..rounds {
-            let victim = busiest_leader(&room.wait_leaders_stable()?, room.nodes());
+            let victim = busiest_leader(&room.wait_leaders_stable()?, room.node_count());
             let began = Instant::now();
             room.signal(victim, signal)?;
             room.wait_leaders_moved(victim)?;

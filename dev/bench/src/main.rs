@@ -9,7 +9,7 @@
 //! - Systems under test: `room.rs`, `store.rs`, and for comparison `bare_relay.rs`, `etcd.rs`, `nats.rs`.
 //! - Load generation and measurement: `load/mod.rs`, `process.rs`, `usage.rs`, `table.rs`.
 
-mod bare;
+mod bare_relay;
 mod commit;
 mod crowd;
 mod etcd;
@@ -68,13 +68,13 @@ enum BenchCommand {
     Fanout(fanout::Options),
     /// Run the copy loop that is the baseline of the `fanout` benchmark. For internal use.
     #[command(hide = true)]
-    BareLoop(fanout::floor::Options),
+    BareLoop(fanout::bare_loop::Options),
     /// Run a process that simulates many clients for the `crowd` benchmark. For internal use.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
     /// Run the minimal relay that is the baseline of the `stateless` benchmark. For internal use.
     #[command(hide = true)]
-    BareRelay(bare::Options),
+    BareRelay(bare_relay::Options),
 }
 
 /// Returns the path of the `chat-node` binary in the same directory as the current executable.
@@ -94,9 +94,9 @@ fn main() -> ExitCode {
         BenchCommand::Idle(options) => idle::run(&options),
         BenchCommand::Scale(options) => scale::run(&options),
         BenchCommand::Fanout(options) => fanout::run(&options),
-        BenchCommand::BareLoop(options) => fanout::floor::run(&options),
+        BenchCommand::BareLoop(options) => fanout::bare_loop::run(&options),
         BenchCommand::CrowdMembers(options) => crowd::run_members(&options),
-        BenchCommand::BareRelay(options) => bare::run(&options),
+        BenchCommand::BareRelay(options) => bare_relay::run(&options),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
 /// Returns a command that runs `program` in the network namespace of the process `pid`.
-pub(crate) fn in_network(pid: u32, program: impl AsRef<OsStr>) -> Command {
+pub(crate) fn command_in_netns(pid: u32, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/proc/{pid}/ns/net")).arg("--").arg(program);
     command
 }
 
 /// Returns the fields of `/proc/PID/stat` that follow the command name, starting with the process state.
-fn stat(pid: u32) -> Result<Vec<String>> {
+fn read_stat_fields(pid: u32) -> Result<Vec<String>> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let after_name = stat.rsplit(')').next().context("unexpected contents of /proc/PID/stat")?;
     Ok(after_name.split_whitespace().map(str::to_owned).collect())
@@ -21,16 +21,16 @@ fn stat(pid: u32) -> Result<Vec<String>> {
 
 /// Returns whether the process is stopped by a signal such as SIGSTOP.
 pub(crate) fn is_stopped(pid: u32) -> Result<bool> {
-    Ok(stat(pid)?[0] == "T")
+    Ok(read_stat_fields(pid)?[0] == "T")
 }
 
 /// Returns whether the process has exited. A zombie counts as exited.
-pub(crate) fn has_ended(pid: u32) -> bool {
-    stat(pid).map_or(true, |fields| fields[0] == "Z")
+pub(crate) fn has_exited(pid: u32) -> bool {
+    read_stat_fields(pid).map_or(true, |fields| fields[0] == "Z")
 }
 
 /// Sends a signal to a process, which does not have to be a child of the current process.
-pub(crate) fn signal(pid: u32, signal: Signal) -> Result<()> {
+pub(crate) fn send_signal(pid: u32, signal: Signal) -> Result<()> {
     let pid = Pid::from_raw(pid.cast_signed()).context("0 is not a valid process ID")?;
     Ok(kill_process(pid, signal)?)
 }
@@ -43,7 +43,7 @@ pub(crate) fn descendants(pid: u32) -> Result<Vec<u32>> {
             continue;
         };
         // The process may have exited since `/proc` was listed.
-        if let Some(parent) = stat(child).ok().and_then(|fields| fields[1].parse::<u32>().ok()) {
+        if let Some(parent) = read_stat_fields(child).ok().and_then(|fields| fields[1].parse::<u32>().ok()) {
             parents.insert(child, parent);
         }
     }
@@ -55,15 +55,15 @@ pub(crate) fn descendants(pid: u32) -> Result<Vec<u32>> {
 }
 
 /// Returns the total user and system CPU time of a process.
-pub(crate) fn cpu(pid: u32) -> Result<Duration> {
-    let fields = stat(pid)?;
+pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
+    let fields = read_stat_fields(pid)?;
     let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
     // Linux reports these fields in hundredths of a second, regardless of the kernel's tick rate.
     Ok(Duration::from_millis(ticks * 10))
 }
 
 /// Returns the proportional set size (PSS) of a process, in bytes.
-pub(crate) fn memory(pid: u32) -> Result<u64> {
+pub(crate) fn pss_bytes(pid: u32) -> Result<u64> {
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let line = rollup
         .lines()
@@ -73,12 +73,12 @@ pub(crate) fn memory(pid: u32) -> Result<u64> {
 }
 
 /// Raises the soft limit on open files to the hard limit. Child processes inherit the new limit.
-pub(crate) fn allow_most_descriptors() -> Result<()> {
+pub(crate) fn raise_open_file_limit() -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
 }
 
 /// Returns the number of open file descriptors of a process.
-pub(crate) fn descriptors(pid: u32) -> Result<usize> {
+pub(crate) fn open_descriptor_count(pid: u32) -> Result<usize> {
     Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())
 }

@@ -17,7 +17,7 @@ use contract::{
 };
 use fixtures::StoreServer;
 use harness::{
-    Deadline, PATIENCE,
+    Deadline, PROCESS_TIMEOUT,
     admin::Admin,
     node::{Node, NodeSpec, log_file, raft_log},
     process::{Process, Signal},
@@ -25,13 +25,13 @@ use harness::{
 };
 use tempfile::TempDir;
 
-use crate::{process::in_network, store::StoreKind};
+use crate::{process::command_in_netns, store::StoreKind};
 
-const SETTLED: &str = "every node serves and has every entry";
+const SETTLED_DESCRIPTION: &str = "every node serves and has every entry";
 
 /// How long the shard leaders must stay unchanged to count as stable. This exceeds the 5 s after which
 /// leadership returns to the preferred leader.
-const TRANSFERRED_BACK_WITHIN: Duration = Duration::from_secs(7);
+const LEADER_STABILITY_PERIOD: Duration = Duration::from_secs(7);
 /// The feature level (log format version) of the first release.
 const FIRST_FEATURE_LEVEL: u16 = 1;
 
@@ -50,13 +50,13 @@ pub(crate) struct Room {
     /// The chat settings, such as channels and history limits, that the nodes start with.
     pub(crate) chat: contract::config::ChatSettings,
     /// The directory that contains the password files of preconfigured accounts, if any.
-    pub(crate) accounts: Option<PathBuf>,
+    pub(crate) accounts_dir: Option<PathBuf>,
     /// Whether the nodes write very small history segments. Only affects nodes built with debug assertions.
     pub(crate) has_small_segments: bool,
     /// The base configuration of every node. The other fields override parts of it.
     pub(crate) config: NodeConfig,
     /// Number of node failures that a stateful room tolerates. If `None`, every node is a Raft voter.
-    pub(crate) tolerate: Option<u16>,
+    pub(crate) tolerated_failures: Option<u16>,
     /// Whether each shard's history is stored only on the shard's voters, instead of on every node.
     pub(crate) splits_history: bool,
 }
@@ -65,16 +65,16 @@ pub(crate) struct Room {
 struct RoomNode {
     spec: NodeSpec,
     /// ID of the process whose network namespace the node runs in, or `None` for the current namespace.
-    network: Option<u32>,
+    netns_pid: Option<u32>,
     program: PathBuf,
     /// Upper limit on the log's feature level (format version), used to emulate an older release.
-    feature_level: Option<u16>,
+    max_feature_level: Option<u16>,
     environment: Vec<(&'static str, String)>,
     running: Option<Node>,
 }
 
 /// Returns a node configuration in which command rate limiting is effectively disabled.
-pub(crate) fn unlimited() -> NodeConfig {
+pub(crate) fn config_without_rate_limit() -> NodeConfig {
     let mut config = NodeConfig::default();
     config.limits.command_burst = 1_000_000;
     config.limits.commands_per_second = 1_000_000;
@@ -84,8 +84,8 @@ pub(crate) fn unlimited() -> NodeConfig {
 /// Returns a node configuration with rate limiting and keepalive PINGs effectively disabled.
 ///
 /// Benchmark clients do not reply to PINGs while another server is being measured.
-pub(crate) fn without_pings(workers: u16) -> NodeConfig {
-    let mut config = NodeConfig { workers: workers.into(), ..unlimited() };
+pub(crate) fn config_without_pings(workers: u16) -> NodeConfig {
+    let mut config = NodeConfig { workers: workers.into(), ..config_without_rate_limit() };
     config.limits.ping_after = Span::from_secs(86_400);
     config
 }
@@ -93,33 +93,33 @@ pub(crate) fn without_pings(workers: u16) -> NodeConfig {
 impl Room {
     /// Starts a stateful room on the loopback interface. Every node is a voter in every shard.
     pub(crate) fn start(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
-        let mut room = Self::stateful(program, nodes, shards)?;
+        let mut room = Self::new_stateful(program, nodes, shards)?;
         room.bootstrap()?;
         Ok(room)
     }
 
     /// Starts a stateless room whose nodes connect to the store directly.
-    pub(crate) fn start_over(
+    pub(crate) fn start_stateless(
         program: &Path,
         kind: StoreKind,
         store: &dyn StoreServer,
         nodes: usize,
         shards: u16,
     ) -> Result<Self> {
-        let mut room = Self::over_store(program, kind, nodes, shards)?;
-        (0..nodes).try_for_each(|n| room.write_url(n, &store.url()))?;
+        let mut room = Self::new_stateless(program, kind, nodes, shards)?;
+        (0..nodes).try_for_each(|n| room.write_store_url(n, &store.url()))?;
         room.start_nodes()?;
         Ok(room)
     }
 
     /// Creates a stateful room without starting its nodes.
-    pub(crate) fn stateful(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
+    pub(crate) fn new_stateful(program: &Path, nodes: usize, shards: u16) -> Result<Self> {
         Self::new(program, None, nodes, shards)
     }
 
     /// Creates a stateless room without starting its nodes. Call [`Self::write_store_url`] for each node
     /// before starting it.
-    pub(crate) fn over_store(program: &Path, kind: StoreKind, nodes: usize, shards: u16) -> Result<Self> {
+    pub(crate) fn new_stateless(program: &Path, kind: StoreKind, nodes: usize, shards: u16) -> Result<Self> {
         Self::new(program, Some(kind), nodes, shards)
     }
 
@@ -135,10 +135,10 @@ impl Room {
             store,
             shards,
             serves_backups: false,
-            accounts: None,
+            accounts_dir: None,
             has_small_segments: false,
-            config: unlimited(),
-            tolerate: None,
+            config: config_without_rate_limit(),
+            tolerated_failures: None,
             splits_history: false,
         };
         room.add_nodes(nodes);
@@ -148,12 +148,12 @@ impl Room {
     /// Adds `count` nodes without starting them. In a stateful room, existing nodes learn of the new nodes
     /// when they restart.
     pub(crate) fn add_nodes(&mut self, count: usize) {
-        for n in self.nodes()..self.nodes() + count {
+        for n in self.node_count()..self.node_count() + count {
             self.nodes.push(RoomNode {
                 spec: NodeSpec::new(self.directory.path(), format!("bench-{n}")),
-                network: None,
+                netns_pid: None,
                 program: self.program.clone(),
-                feature_level: None,
+                max_feature_level: None,
                 environment: Vec::new(),
                 running: None,
             });
@@ -162,7 +162,7 @@ impl Room {
 
     /// Configures a stopped node to listen on `ip` in the network namespace of the process `netns_pid`.
     pub(crate) fn move_to_network(&mut self, index: usize, netns_pid: u32, ip: IpAddr) {
-        let RoomNode { spec, network, .. } = &mut self.nodes[index];
+        let RoomNode { spec, netns_pid: network, .. } = &mut self.nodes[index];
         *network = Some(netns_pid);
         for address in [&mut spec.irc, &mut spec.admin, &mut spec.peer] {
             address.set_ip(ip);
@@ -170,14 +170,14 @@ impl Room {
     }
 
     /// Writes the store's URL to the file that the node at `index` reads it from.
-    pub(crate) fn write_url(&self, index: usize, url: &str) -> Result<()> {
+    pub(crate) fn write_store_url(&self, index: usize, url: &str) -> Result<()> {
         let next = self.data_dir(index).with_extension("next");
         fs::write(&next, url)?;
         // Replaces the file atomically, since a running node may read it.
-        Ok(fs::rename(next, self.url_file(index))?)
+        Ok(fs::rename(next, self.store_url_file(index))?)
     }
 
-    pub(crate) fn url_file(&self, index: usize) -> PathBuf {
+    pub(crate) fn store_url_file(&self, index: usize) -> PathBuf {
         self.data_dir(index).with_extension("url")
     }
 
@@ -189,19 +189,19 @@ impl Room {
         for node in &mut self.nodes {
             match binary {
                 Some(program) => program.clone_into(&mut node.program),
-                None => node.feature_level = Some(FIRST_FEATURE_LEVEL),
+                None => node.max_feature_level = Some(FIRST_FEATURE_LEVEL),
             }
         }
     }
 
     /// Returns the node's configured limit on the log's feature level (format version), if any.
-    pub(crate) fn held_level(&self, index: usize) -> Option<u16> {
-        self.nodes[index].feature_level
+    pub(crate) fn max_feature_level(&self, index: usize) -> Option<u16> {
+        self.nodes[index].max_feature_level
     }
 
     /// Configures the node to run the current version when it next starts.
-    pub(crate) fn use_present_version(&mut self, index: usize) {
-        self.nodes[index].feature_level = None;
+    pub(crate) fn use_current_version(&mut self, index: usize) {
+        self.nodes[index].max_feature_level = None;
         self.nodes[index].program.clone_from(&self.program);
     }
 
@@ -213,7 +213,7 @@ impl Room {
     /// Starts all nodes and waits until they serve clients. Use [`Self::bootstrap`] for the first start of a
     /// stateful room.
     pub(crate) fn start_nodes(&mut self) -> Result<()> {
-        (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
+        (0..self.node_count()).try_for_each(|n| self.start_node(n))?;
         // On a busy host, a node may be declared dead before it starts serving, and then needs a restart.
         self.supervise_until_settled().map(drop)
     }
@@ -222,8 +222,8 @@ impl Room {
     /// restarts.
     pub(crate) fn supervise_until_settled(&mut self) -> Result<usize> {
         let mut restarted = 0;
-        let settled = wait_until(SETTLED, || {
-            restarted += self.restart_ended().ok()?;
+        let settled = wait_until(SETTLED_DESCRIPTION, || {
+            restarted += self.restart_exited_nodes().ok()?;
             self.is_settled().then_some(restarted)
         });
         settled.with_context(|| self.describe())
@@ -232,9 +232,9 @@ impl Room {
     /// Starts the nodes of a new stateful room, initializes its Raft groups, and waits until all nodes are
     /// caught up.
     pub(crate) fn bootstrap(&mut self) -> Result<()> {
-        (0..self.nodes()).try_for_each(|n| self.start_node(n))?;
-        let first = self.client(0);
-        let member = wait_until("the first node reports its member id", || first.member())?;
+        (0..self.node_count()).try_for_each(|n| self.start_node(n))?;
+        let first = self.admin_client(0);
+        let member = wait_until("the first node reports its member id", || first.member_id())?;
         first.bootstrap(&member).context("cannot bootstrap the room on the first node")?;
         self.wait_settled()
     }
@@ -242,23 +242,23 @@ impl Room {
     /// Starts the process of the node at `index`, which must not be running.
     pub(crate) fn start_node(&mut self, index: usize) -> Result<()> {
         let log = match self.store {
-            Some(kind) => kind.log(self.shards, self.url_file(index)),
+            Some(kind) => kind.log_config(self.shards, self.store_url_file(index)),
             None => {
-                let tolerate = self.tolerate.unwrap_or(u16::try_from((self.nodes() - 1) / 2)?);
+                let tolerate = self.tolerated_failures.unwrap_or(u16::try_from((self.node_count() - 1) / 2)?);
                 raft_log(self.nodes.iter().map(|node| &node.spec), self.shards, tolerate)
             }
         };
         let node = &mut self.nodes[index];
-        let mut config = NodeConfig { log, feature_level: node.feature_level, ..self.config.clone() };
+        let mut config = NodeConfig { log, feature_level: node.max_feature_level, ..self.config.clone() };
         config.limits.max_connections = 18_000;
         config.chat = self.chat.clone();
         if let LogConfig::Raft(log) = &mut config.log {
             log.split_history = self.splits_history;
         }
-        config.accounts.directory.clone_from(&self.accounts);
+        config.accounts.directory.clone_from(&self.accounts_dir);
         config.listeners.backups_on_admin = self.serves_backups;
-        let mut command = match node.network {
-            Some(holder) => in_network(holder, &node.program),
+        let mut command = match node.netns_pid {
+            Some(holder) => command_in_netns(holder, &node.program),
             None => Command::new(&node.program),
         };
         command.envs(node.environment.iter().cloned());
@@ -273,20 +273,20 @@ impl Room {
     }
 
     /// Prevents the room's temporary directory from being deleted on drop, and returns its path.
-    pub(crate) fn keep(&mut self) -> &Path {
+    pub(crate) fn keep_directory(&mut self) -> &Path {
         self.directory.disable_cleanup(true);
         self.directory.path()
     }
 
-    pub(crate) fn nodes(&self) -> usize {
+    pub(crate) fn node_count(&self) -> usize {
         self.nodes.len()
     }
 
-    pub(crate) fn irc(&self, index: usize) -> SocketAddr {
+    pub(crate) fn irc_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].spec.irc
     }
 
-    pub(crate) fn admin(&self, index: usize) -> SocketAddr {
+    pub(crate) fn admin_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].spec.admin
     }
 
@@ -301,7 +301,7 @@ impl Room {
     }
 
     /// Waits for a node that is shutting down to exit. Fails if the exit status is not success.
-    pub(crate) fn wait_ended(&mut self, index: usize) -> Result<()> {
+    pub(crate) fn wait_for_exit(&mut self, index: usize) -> Result<()> {
         let name = self.name(index).to_owned();
         let outcome = wait_until("the stopping node has exited", || self.exit_status(index))?;
         if !outcome.success() {
@@ -312,8 +312,8 @@ impl Room {
     }
 
     /// Restarts every node whose process has exited, as a supervisor would. Returns the number of restarts.
-    pub(crate) fn restart_ended(&mut self) -> Result<usize> {
-        let ended: Vec<_> = (0..self.nodes()).filter(|n| self.exit_status(*n).is_some()).collect();
+    pub(crate) fn restart_exited_nodes(&mut self) -> Result<usize> {
+        let ended: Vec<_> = (0..self.node_count()).filter(|n| self.exit_status(*n).is_some()).collect();
         ended.iter().try_for_each(|n| self.start_node(*n))?;
         Ok(ended.len())
     }
@@ -321,7 +321,7 @@ impl Room {
     /// Fails if any node's log contains a panic. A fault may make a node exit with an error, but must never
     /// make it panic.
     pub(crate) fn check_no_panic(&self) -> Result<()> {
-        for n in 0..self.nodes() {
+        for n in 0..self.node_count() {
             if let Some(panic) = self.log_text(n)?.lines().find(|line| line.contains("panicked at")) {
                 bail!("{}: {panic}", self.name(n));
             }
@@ -353,46 +353,49 @@ impl Room {
 
     /// Fetches the node's status from its admin API. Returns `None` if the request fails.
     pub(crate) fn status(&self, index: usize) -> Option<NodeStatus> {
-        self.client(index).status().ok()
+        self.admin_client(index).status().ok()
     }
 
     /// Returns the total size in bytes of the node's history segments, as reported by its metrics.
     pub(crate) fn segment_bytes(&self, index: usize) -> Result<u64> {
-        let metrics = self.client(index).metrics()?;
+        let metrics = self.admin_client(index).metrics()?;
         let line =
             metrics.lines().find_map(|line| line.strip_prefix(contract::metrics::HISTORY_STORED_BYTES));
         Ok(line.context("the node's metrics do not include the size of its history")?.trim().parse()?)
     }
 
-    fn client(&self, index: usize) -> Admin {
-        Admin::at(self.admin(index))
+    fn admin_client(&self, index: usize) -> Admin {
+        Admin::at(self.admin_address(index))
     }
 
     /// Asks the node at `index` to remove `member` from the Raft membership, retrying until the request is
     /// accepted.
     pub(crate) fn remove_member(&self, index: usize, member: &str) -> Result<()> {
-        Deadline::after(PATIENCE)
-            .retry("a node accepts the removal of a member", || self.client(index).remove_member(member))
+        Deadline::after(PROCESS_TIMEOUT).retry("a node accepts the removal of a member", || {
+            self.admin_client(index).remove_member(member)
+        })
     }
 
     /// Makes the node transfer the leadership of all its shards to other nodes. It does not regain leadership
     /// for 30 seconds.
     pub(crate) fn transfer_leadership(&self, index: usize) -> Result<()> {
-        Deadline::after(PATIENCE)
-            .retry("a node has transferred its leaderships", || self.client(index).transfer_leadership())
+        Deadline::after(PROCESS_TIMEOUT).retry("a node has transferred its leaderships", || {
+            self.admin_client(index).transfer_leadership()
+        })
     }
 
     /// Waits until every node serves clients. In a stateful room, also waits until every shard has all its
     /// voters and every node is caught up.
     pub(crate) fn wait_settled(&self) -> Result<()> {
-        let settled = wait_until(SETTLED, || self.is_settled().then_some(()));
+        let settled = wait_until(SETTLED_DESCRIPTION, || self.is_settled().then_some(()));
         settled.with_context(|| self.describe())
     }
 
     pub(crate) fn is_settled(&self) -> bool {
         let Some(all) = self.statuses() else { return false };
         let nodes = self.nodes.len();
-        let voters = self.tolerate.map_or(nodes, |tolerate| nodes.min(2 * usize::from(tolerate) + 1));
+        let voters =
+            self.tolerated_failures.map_or(nodes, |tolerate| nodes.min(2 * usize::from(tolerate) + 1));
         let all_serving = all.iter().all(|status| {
             let cluster = status.cluster.as_ref();
             status.state == NodeState::Serving
@@ -406,7 +409,7 @@ impl Room {
                 group.is_some_and(|group| {
                     group.leader == status.member
                         && group.voters.len() == voters
-                        && group.current.len() == nodes
+                        && group.caught_up.len() == nodes
                 })
             })
         };
@@ -422,7 +425,7 @@ impl Room {
                 let led = groups.filter(|group| group.leader == member).map(|group| {
                     format!(
                         "{} of {} voters have every entry of shard {}",
-                        group.current.len(),
+                        group.caught_up.len(),
                         group.voters.len(),
                         group.shard
                     )
@@ -435,11 +438,11 @@ impl Room {
                 )
             }
         };
-        (0..self.nodes()).map(of).collect::<Vec<_>>().join("\n")
+        (0..self.node_count()).map(of).collect::<Vec<_>>().join("\n")
     }
 
     fn statuses(&self) -> Option<Vec<NodeStatus>> {
-        (0..self.nodes()).map(|n| self.status(n)).collect()
+        (0..self.node_count()).map(|n| self.status(n)).collect()
     }
 
     /// Returns the index of each shard's leader, starting with the directory shard. Returns `None` if a node
@@ -464,18 +467,18 @@ impl Room {
                 last_leaders = leaders;
                 changed_at = Instant::now();
             }
-            last_leaders.clone().filter(|_| changed_at.elapsed() > TRANSFERRED_BACK_WITHIN)
+            last_leaders.clone().filter(|_| changed_at.elapsed() > LEADER_STABILITY_PERIOD)
         })
     }
 
     /// Waits until each shard is led by the node that `leaders` lists for it.
-    pub(crate) fn wait_led_by(&self, leaders: &[usize]) -> Result<()> {
+    pub(crate) fn wait_for_leaders(&self, leaders: &[usize]) -> Result<()> {
         wait_until("every shard has its old leader again", || (self.leaders()? == leaders).then_some(()))
     }
 
     /// Waits until every shard has a leader other than the node at `index`, as reported by another node.
     pub(crate) fn wait_leaders_moved(&self, index: usize) -> Result<()> {
-        let witness = (index + 1) % self.nodes();
+        let witness = (index + 1) % self.node_count();
         let name = self.name(index);
         wait_until("every shard has another leader", || {
             let cluster = self.status(witness)?.cluster?;

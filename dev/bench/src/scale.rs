@@ -16,13 +16,13 @@ use crate::{
     load::{
         connection::Connection,
         irc::{self, Echo},
+        median_and_p99,
         open_loop::{self, Client, Role},
-        percentiles,
     },
-    process::{allow_most_descriptors, memory},
-    room::{Room, without_pings},
+    process::{pss_bytes, raise_open_file_limit},
+    room::{Room, config_without_pings},
     store::{StoreKind, process_ids},
-    table::{cell, in_turns, median},
+    table::{format_median_and_range, measure_interleaved, median},
     usage::Usage,
 };
 
@@ -36,7 +36,7 @@ pub(crate) struct Options {
     baseline: Option<PathBuf>,
     /// Comma-separated list of the log backends to measure.
     #[arg(long, value_delimiter = ',', default_value = "valkey,postgres,jetstream,raft")]
-    log: Vec<Log>,
+    log: Vec<LogBackend>,
     /// Comma-separated list of the node counts to measure. Defaults to 1,2,4,8,16 with an external store, and
     /// to 3,5,7 with Raft.
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u16).range(1..=32))]
@@ -66,10 +66,10 @@ pub(crate) struct Options {
 
 const SHARDS: u16 = 4;
 /// Minimum number of wake-ups per message for a thread to be listed in the results.
-const NOTABLE_WAKE_UPS: f64 = 0.05;
+const MIN_LISTED_WAKE_UPS: f64 = 0.05;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Log {
+enum LogBackend {
     Valkey,
     Postgres,
     #[value(name = "jetstream")]
@@ -78,7 +78,7 @@ enum Log {
     Raft,
 }
 
-impl Log {
+impl LogBackend {
     fn store(self) -> Option<StoreKind> {
         match self {
             Self::Valkey => Some(StoreKind::Valkey),
@@ -91,7 +91,7 @@ impl Log {
 
 /// The configuration of a room to measure.
 #[derive(Clone, Copy)]
-struct Subject<'a> {
+struct RoomSpec<'a> {
     store: Option<StoreKind>,
     program: &'a Path,
     is_baseline: bool,
@@ -99,9 +99,9 @@ struct Subject<'a> {
     workers: u16,
 }
 
-impl Subject<'_> {
+impl RoomSpec<'_> {
     fn log(&self) -> String {
-        let log = self.store.map_or("raft", StoreKind::key);
+        let log = self.store.map_or("raft", StoreKind::cli_name);
         format!("{log}{}", if self.is_baseline { ", baseline" } else { "" })
     }
 
@@ -111,8 +111,8 @@ impl Subject<'_> {
 }
 
 /// A running room, with its connected clients and its measurements.
-struct Row<'a> {
-    subject: Subject<'a>,
+struct MeasuredRoom<'a> {
+    subject: RoomSpec<'a>,
     clients: Vec<Client>,
     room: Room,
     store: Option<Box<dyn StoreServer>>,
@@ -127,8 +127,9 @@ struct Round {
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let Options { channels, channel_size, rate, rounds, seconds, seed, .. } = options;
-    allow_most_descriptors()?;
-    let lines = options.log.iter().map(|log| measure(log.store(), options)).collect::<Result<String>>()?;
+    raise_open_file_limit()?;
+    let lines =
+        options.log.iter().map(|log| measure_backend(log.store(), options)).collect::<Result<String>>()?;
     println!(
         "{rate} messages of 128 bytes per second in an open loop, {channels} channels of {channel_size} in {SHARDS} \
          shards, members spread at random (seed {seed}), {rounds} interleaved rounds of {seconds} s. Each store is one \
@@ -145,17 +146,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 ///
 /// All rooms run concurrently, but only one is under load at a time. Starting a room takes longer than a run,
 /// and an idle room uses almost no CPU.
-fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
-    let start = |subject| Row::start(subject, options).with_context(|| subject.describe());
-    let mut rows = subjects(store, options).into_iter().map(start).collect::<Result<Vec<_>>>()?;
+fn measure_backend(store: Option<StoreKind>, options: &Options) -> Result<String> {
+    let start = |subject| MeasuredRoom::start(subject, options).with_context(|| subject.describe());
+    let mut rows = room_specs(store, options).into_iter().map(start).collect::<Result<Vec<_>>>()?;
     if store.is_none() {
         thread::scope(|scope| {
-            let waits: Vec<_> =
-                rows.iter().map(|Row { room, .. }| scope.spawn(|| room.wait_leaders_stable())).collect();
+            let waits: Vec<_> = rows
+                .iter()
+                .map(|MeasuredRoom { room, .. }| scope.spawn(|| room.wait_leaders_stable()))
+                .collect();
             waits.into_iter().try_for_each(|wait| wait.join().expect("the wait does not panic").map(drop))
         })?;
     }
-    let results = in_turns(&rows[0].subject.log(), &rows, options.rounds, |row| {
+    let results = measure_interleaved(&rows[0].subject.log(), &rows, options.rounds, |row| {
         row.run(options.rate, options.rate * options.seconds).with_context(|| row.subject.describe())
     })?;
     for (row, rounds) in rows.iter_mut().zip(results) {
@@ -166,7 +169,7 @@ fn measure(store: Option<StoreKind>, options: &Options) -> Result<String> {
     by_program.flat_map(|rows| rows.iter().map(|row| row.render(&rows[0], messages))).collect()
 }
 
-fn subjects(store: Option<StoreKind>, options: &Options) -> Vec<Subject<'_>> {
+fn room_specs(store: Option<StoreKind>, options: &Options) -> Vec<RoomSpec<'_>> {
     let counts: &[u16] = match (&options.nodes[..], store) {
         ([], Some(_)) => &[1, 2, 4, 8, 16],
         ([], None) => &[3, 5, 7],
@@ -175,30 +178,30 @@ fn subjects(store: Option<StoreKind>, options: &Options) -> Vec<Subject<'_>> {
     let mut all = Vec::new();
     for (program, is_baseline) in iter::once(&options.chat_node).chain(&options.baseline).zip([false, true]) {
         for &workers in &options.workers {
-            all.extend(counts.iter().map(|&nodes| Subject { store, program, is_baseline, nodes, workers }));
+            all.extend(counts.iter().map(|&nodes| RoomSpec { store, program, is_baseline, nodes, workers }));
         }
     }
     all
 }
 
-impl<'a> Row<'a> {
-    fn start(subject: Subject<'a>, options: &Options) -> Result<Self> {
+impl<'a> MeasuredRoom<'a> {
+    fn start(subject: RoomSpec<'a>, options: &Options) -> Result<Self> {
         let nodes = usize::from(subject.nodes);
-        let store = subject.store.map(StoreKind::start_flushing);
+        let store = subject.store.map(StoreKind::start_with_fsync);
         let mut room = match subject.store {
-            Some(kind) => Room::over_store(subject.program, kind, nodes, SHARDS)?,
-            None => Room::stateful(subject.program, nodes, SHARDS)?,
+            Some(kind) => Room::new_stateless(subject.program, kind, nodes, SHARDS)?,
+            None => Room::new_stateful(subject.program, nodes, SHARDS)?,
         };
-        room.config = without_pings(subject.workers);
-        room.tolerate = Some(1);
+        room.config = config_without_pings(subject.workers);
+        room.tolerated_failures = Some(1);
         match &store {
             Some(store) => {
-                (0..nodes).try_for_each(|n| room.write_url(n, &store.url()))?;
+                (0..nodes).try_for_each(|n| room.write_store_url(n, &store.url()))?;
                 room.start_nodes()?;
             }
             None => room.bootstrap()?,
         }
-        let clients = join_all(&room, options)?;
+        let clients = connect_clients(&room, options)?;
         let row = Self { subject, clients, room, store, rounds: Vec::new() };
         // Warm up, because the first message in a channel costs more than later messages.
         row.run(options.rate.max(options.channels.into()), options.channels.into())?;
@@ -206,34 +209,43 @@ impl<'a> Row<'a> {
     }
 
     fn processes(&self) -> Result<Vec<u32>> {
-        (0..self.room.nodes()).map(|n| Ok(self.room.process(n)?.id())).collect()
+        (0..self.room.node_count()).map(|n| Ok(self.room.process(n)?.id())).collect()
     }
 
     fn run(&self, rate: u32, messages: u32) -> Result<Round> {
         let nodes = self.processes()?;
         let store = self.store.as_deref().map(process_ids).transpose()?.unwrap_or_default();
-        let before = (Usage::of(&nodes)?, Usage::of(&store)?);
+        let before = (Usage::read(&nodes)?, Usage::read(&store)?);
         let outcome = open_loop::run(&self.clients, Duration::from_secs(1) / rate, |sent| sent < messages)?;
-        let (nodes, store) = (Usage::of(&nodes)?.since(&before.0), Usage::of(&store)?.since(&before.1));
-        ensure!(outcome.refused == 0, "the room rejected {} messages", outcome.refused);
-        Ok(Round { nodes, store, latency: percentiles(outcome.latencies).context("nothing was delivered")? })
+        let (nodes, store) = (Usage::read(&nodes)?.since(&before.0), Usage::read(&store)?.since(&before.1));
+        ensure!(outcome.rejected == 0, "the room rejected {} messages", outcome.rejected);
+        Ok(Round {
+            nodes,
+            store,
+            latency: median_and_p99(outcome.latencies).context("nothing was delivered")?,
+        })
     }
 
     /// Renders this room's table row. CPU time is also shown relative to `reference`, compared round by
     /// round.
     fn render(&self, reference: &Self, messages: f64) -> Result<String> {
-        let of = |digits, pick: &dyn Fn(&Round) -> f64| cell(self.rounds.iter().map(pick), digits);
+        let of = |digits, pick: &dyn Fn(&Round) -> f64| {
+            format_median_and_range(self.rounds.iter().map(pick), digits)
+        };
         let micros = |usage: &Usage| usage.cpu().as_secs_f64() * 1e6 / messages;
         let pairs = self.rounds.iter().zip(&reference.rounds);
-        let bytes = self.processes()?.into_iter().map(memory).sum::<Result<u64>>()?;
+        let bytes = self.processes()?.into_iter().map(pss_bytes).sum::<Result<u64>>()?;
         let cells = [
             self.subject.log(),
             self.subject.nodes.to_string(),
             self.subject.workers.to_string(),
             of(0, &|round| micros(&round.nodes)),
-            cell(pairs.map(|(own, reference)| micros(&own.nodes) / micros(&reference.nodes)), 2),
+            format_median_and_range(
+                pairs.map(|(own, reference)| micros(&own.nodes) / micros(&reference.nodes)),
+                2,
+            ),
             if self.store.is_some() { of(0, &|round| micros(&round.store)) } else { "–".to_owned() },
-            of(1, &|round| round.nodes.wake_ups().values().sum::<u64>() as f64 / messages),
+            of(1, &|round| round.nodes.wake_ups_by_name().values().sum::<u64>() as f64 / messages),
             self.wake_ups_by_thread(messages),
             of(2, &|round| round.latency[0].as_secs_f64() * 1e3),
             of(1, &|round| round.latency[1].as_secs_f64() * 1e3),
@@ -243,17 +255,17 @@ impl<'a> Row<'a> {
     }
 
     fn wake_ups_by_thread(&self, messages: f64) -> String {
-        let rounds: Vec<_> = self.rounds.iter().map(|round| round.nodes.wake_ups()).collect();
+        let rounds: Vec<_> = self.rounds.iter().map(|round| round.nodes.wake_ups_by_name()).collect();
         let listed = rounds[0].keys().filter_map(|name| {
             let each = median(rounds.iter().map(|round| *round.get(name).unwrap_or(&0) as f64)) / messages;
-            (each >= NOTABLE_WAKE_UPS).then(|| format!("{name} {each:.1}"))
+            (each >= MIN_LISTED_WAKE_UPS).then(|| format!("{name} {each:.1}"))
         });
         listed.collect::<Vec<_>>().join(", ")
     }
 }
 
 /// Connects the clients of all channels to random nodes. Rooms of the same size get the same assignment.
-fn join_all(room: &Room, options: &Options) -> Result<Vec<Client>> {
+fn connect_clients(room: &Room, options: &Options) -> Result<Vec<Client>> {
     let mut random = Random::new(options.seed);
     let mut clients = Vec::new();
     for member in 0..options.channel_size {
@@ -262,8 +274,8 @@ fn join_all(room: &Room, options: &Options) -> Result<Vec<Client>> {
         let mut joining = Vec::new();
         for number in 0..options.channels {
             let (nick, channel) = (format!("c{number}m{member}"), format!("#c{number}"));
-            let mut connection = Connection::open(room.irc(random.below(room.nodes())))?;
-            irc::ask_to_join(&mut connection, &nick, &channel, Echo::Off)?;
+            let mut connection = Connection::open(room.irc_address(random.below(room.node_count())))?;
+            irc::send_registration_and_join(&mut connection, &nick, &channel, Echo::Off)?;
             joining.push((connection, channel));
         }
         for (mut connection, channel) in joining {

@@ -13,13 +13,13 @@ use crate::{
     load::{
         connection::Connection,
         irc::{self, Echo},
+        median_and_p99,
         open_loop::{self, Client, Role},
-        percentiles,
     },
-    process::cpu,
+    process::cpu_time,
     room::Room,
     store::{StoreKind, process_ids},
-    table::{RoundStats, Row, paired, render},
+    table::{RoundStats, Row, paired_median, render},
 };
 
 #[derive(Args)]
@@ -50,11 +50,11 @@ pub(crate) struct Options {
 
 const CHANNEL: &str = "#bench";
 /// The room sizes to measure, in nodes.
-const NODES: [usize; 2] = [2, 4];
+const NODE_COUNTS: [usize; 2] = [2, 4];
 
 /// A configuration to measure: the kind of store, and the number of chat nodes or relays that use it.
 #[derive(Clone, Copy)]
-struct Subject {
+struct Topology {
     store: StoreKind,
     nodes: usize,
 }
@@ -65,10 +65,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return durability::run(&options.chat_node, stores, options.rounds);
     }
     let subjects: Vec<_> =
-        stores.iter().flat_map(|store| NODES.map(|nodes| Subject { store: *store, nodes })).collect();
+        stores.iter().flat_map(|store| NODE_COUNTS.map(|nodes| Topology { store: *store, nodes })).collect();
     let mut rows: Vec<Row> = Vec::new();
-    for Subject { store, nodes } in &subjects {
-        let store = store.key();
+    for Topology { store, nodes } in &subjects {
+        let store = store.cli_name();
         rows.push(Row { name: format!("{store}, bare relay, {nodes} processes"), rounds: Vec::new() });
         rows.push(Row { name: format!("{store}, chat-node, {nodes} nodes"), rounds: Vec::new() });
     }
@@ -77,16 +77,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             eprintln!(
                 "round {round} of {}, {}, {} nodes",
                 options.rounds,
-                subject.store.key(),
+                subject.store.cli_name(),
                 subject.nodes
             );
             // Alternate the order between rounds to cancel out ordering effects.
             if round % 2 == 1 {
-                pair[0].rounds.push(bare(*subject, options)?);
-                pair[1].rounds.push(ours(*subject, options)?);
+                pair[0].rounds.push(measure_bare_relays(*subject, options)?);
+                pair[1].rounds.push(measure_chat_nodes(*subject, options)?);
             } else {
-                pair[1].rounds.push(ours(*subject, options)?);
-                pair[0].rounds.push(bare(*subject, options)?);
+                pair[1].rounds.push(measure_chat_nodes(*subject, options)?);
+                pair[0].rounds.push(measure_bare_relays(*subject, options)?);
             }
         }
     }
@@ -97,30 +97,38 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     );
     print!("{}", render(&rows));
     println!();
-    for (Subject { store, nodes }, pair) in subjects.iter().zip(rows.chunks_exact(2)) {
+    for (Topology { store, nodes }, pair) in subjects.iter().zip(rows.chunks_exact(2)) {
         let rows = (&pair[1], &pair[0]);
-        let added = paired(rows, |ours, bare| (ours.p50.as_secs_f64() - bare.p50.as_secs_f64()) * 1e3);
-        let ratio = paired(rows, |ours, bare| ours.cpu.as_secs_f64() / bare.cpu.as_secs_f64());
+        let added = paired_median(rows, |ours, bare| (ours.p50.as_secs_f64() - bare.p50.as_secs_f64()) * 1e3);
+        let ratio = paired_median(rows, |ours, bare| {
+            ours.cpu_per_delivery.as_secs_f64() / bare.cpu_per_delivery.as_secs_f64()
+        });
         println!(
             "{}, {nodes} nodes: {added:+.2} ms at the median (goal: +0.20), {ratio:.2} times the CPU (goal: 1.3)",
-            store.key()
+            store.cli_name()
         );
     }
     Ok(())
 }
 
-fn ours(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundStats> {
-    let server = store.start_flushing();
-    let mut room = Room::over_store(&options.chat_node, store, nodes, 1)?;
-    (0..nodes).try_for_each(|n| room.write_url(n, &server.url()))?;
+fn measure_chat_nodes(Topology { store, nodes }: Topology, options: &Options) -> Result<RoundStats> {
+    let server = store.start_with_fsync();
+    let mut room = Room::new_stateless(&options.chat_node, store, nodes, 1)?;
+    (0..nodes).try_for_each(|n| room.write_store_url(n, &server.url()))?;
     room.start_nodes()?;
     let processes = (0..nodes).map(|n| Ok(room.process(n)?.id())).collect::<Result<Vec<_>>>()?;
-    let addresses: Vec<_> = (0..nodes).map(|n| room.irc(n)).collect();
-    measure(&*server, &processes, &addresses, |node, nick| irc::join(node, nick, CHANNEL, Echo::Off), options)
+    let addresses: Vec<_> = (0..nodes).map(|n| room.irc_address(n)).collect();
+    measure_delivery(
+        &*server,
+        &processes,
+        &addresses,
+        |node, nick| irc::join(node, nick, CHANNEL, Echo::Off),
+        options,
+    )
 }
 
-fn bare(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundStats> {
-    let server = store.start_flushing();
+fn measure_bare_relays(Topology { store, nodes }: Topology, options: &Options) -> Result<RoundStats> {
+    let server = store.start_with_fsync();
     let mut processes = Vec::new();
     let addresses: Vec<_> = (0..nodes).map(|_| reserve()).collect();
     for address in &addresses {
@@ -131,20 +139,20 @@ fn bare(Subject { store, nodes }: Subject, options: &Options) -> Result<RoundSta
         processes.push(relay);
     }
     let ids: Vec<_> = processes.iter().map(Process::id).collect();
-    measure(&*server, &ids, &addresses, |relay, _| Connection::open(relay), options)
+    measure_delivery(&*server, &ids, &addresses, |relay, _| Connection::open(relay), options)
 }
 
 /// Sends messages at a fixed rate, and measures the delivery latency and CPU usage.
 ///
 /// The subscribers are spread evenly over `addresses`, and the publisher connects to the first address.
-fn measure(
+fn measure_delivery(
     store: &dyn StoreServer,
     processes: &[u32],
     addresses: &[SocketAddr],
     join: fn(SocketAddr, &str) -> Result<Connection>,
     options: &Options,
 ) -> Result<RoundStats> {
-    let used = |ids: &[u32]| ids.iter().map(|id| cpu(*id)).sum::<Result<Duration>>();
+    let used = |ids: &[u32]| ids.iter().map(|id| cpu_time(*id)).sum::<Result<Duration>>();
     let client = |server, nick: &str, role| Ok(Client::new(join(server, nick)?, CHANNEL, role));
     let subscriber = |n: usize| client(addresses[n % addresses.len()], &format!("s{n}"), Role::Subscriber);
     let mut clients = (0..options.subscribers).map(subscriber).collect::<Result<Vec<_>>>()?;
@@ -157,9 +165,14 @@ fn measure(
         open_loop::run(&clients, Duration::from_secs(1) / options.rate, |sent| sent < options.messages)?;
     let spent = used(processes)? - before;
     let store_spent = used(&store_processes)? - store_before;
-    ensure!(outcome.refused == 0, "the room rejected {} messages", outcome.refused);
+    ensure!(outcome.rejected == 0, "the room rejected {} messages", outcome.rejected);
     let deliveries = outcome.latencies.len() as f64;
     let [p50, p99] =
-        percentiles(outcome.latencies).context("--messages and --subscribers must be at least 1")?;
-    Ok(RoundStats { p50, p99, cpu: spent.div_f64(deliveries), store_cpu: store_spent / options.messages })
+        median_and_p99(outcome.latencies).context("--messages and --subscribers must be at least 1")?;
+    Ok(RoundStats {
+        p50,
+        p99,
+        cpu_per_delivery: spent.div_f64(deliveries),
+        store_cpu_per_message: store_spent / options.messages,
+    })
 }

@@ -10,10 +10,10 @@ use contract::config::{JetStreamLog, LogConfig, StoreLog};
 use fixtures::StoreServer;
 
 pub(crate) use self::replicated::ReplicatedStore;
-use crate::process::{descendants, has_ended};
+use crate::process::{descendants, has_exited};
 
 /// The room name under which the nodes store their log.
-const ROOM: &str = "lounge";
+const ROOM_NAME: &str = "lounge";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum StoreKind {
@@ -25,7 +25,7 @@ pub(crate) enum StoreKind {
 
 impl StoreKind {
     /// Returns the store's name as it is written on the command line.
-    pub(crate) fn key(self) -> &'static str {
+    pub(crate) fn cli_name(self) -> &'static str {
         match self {
             Self::Valkey => "valkey",
             Self::Postgres => "postgres",
@@ -34,8 +34,8 @@ impl StoreKind {
     }
 
     /// Returns the log configuration for a node that reads the store's URL from `url_file`.
-    pub(crate) fn log(self, shards: u16, url_file: PathBuf) -> LogConfig {
-        let (room, ca_file) = (ROOM.to_owned(), None);
+    pub(crate) fn log_config(self, shards: u16, url_file: PathBuf) -> LogConfig {
+        let (room, ca_file) = (ROOM_NAME.to_owned(), None);
         match self {
             Self::Valkey => LogConfig::Valkey(StoreLog { shards, room, url_file, ca_file }),
             Self::Postgres => LogConfig::Postgres(StoreLog { shards, room, url_file, ca_file }),
@@ -64,7 +64,7 @@ impl StoreKind {
 
     /// Starts a server with its default buffer and WAL sizes. The sizes used in tests are too small for
     /// gigabytes of data.
-    pub(crate) fn start_for_much_data(self) -> Box<dyn StoreServer> {
+    pub(crate) fn start_for_large_dataset(self) -> Box<dyn StoreServer> {
         match self {
             Self::Postgres => Box::new(chat_postgres::test_server::TestServer::start_with(&[
                 "shared_buffers=128MB",
@@ -76,7 +76,7 @@ impl StoreKind {
     }
 
     /// Starts a server that fsyncs every write before acknowledging it.
-    pub(crate) fn start_flushing(self) -> Box<dyn StoreServer> {
+    pub(crate) fn start_with_fsync(self) -> Box<dyn StoreServer> {
         match self {
             // This needs a later NATS version than the fault tests do.
             Self::JetStream => Box::new(chat_jetstream::test_server::TestServer::start_flushing(1, true)),
@@ -99,11 +99,11 @@ impl StoreKind {
 }
 
 /// Restarts the server if its process has exited, as a supervisor would. Returns whether it was restarted.
-pub(crate) fn restart_ended(server: &mut dyn StoreServer) -> bool {
-    let needs_restart = server.process_id().is_none_or(has_ended);
+pub(crate) fn restart_if_exited(server: &mut dyn StoreServer) -> bool {
+    let needs_restart = server.process_id().is_none_or(has_exited);
     if needs_restart {
         server.kill();
-        server.run();
+        server.start_and_wait();
     }
     needs_restart
 }

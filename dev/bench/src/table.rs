@@ -4,16 +4,16 @@ use std::{fmt::Write, time::Duration};
 
 use anyhow::Result;
 
-use crate::load::closed_loop::{IN_FLIGHT, Measurement};
+use crate::load::closed_loop::{IN_FLIGHT_COUNTS, Measurement};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoundStats {
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
     /// CPU time that the chat nodes or relays used per delivered message.
-    pub(crate) cpu: Duration,
+    pub(crate) cpu_per_delivery: Duration,
     /// CPU time that the store used per published message.
-    pub(crate) store_cpu: Duration,
+    pub(crate) store_cpu_per_message: Duration,
 }
 
 pub(crate) struct Row {
@@ -23,7 +23,7 @@ pub(crate) struct Row {
 
 /// Measures every row once per round, rotating the order between rounds. Returns the results indexed by row,
 /// then by round.
-pub(crate) fn in_turns<R, T>(
+pub(crate) fn measure_interleaved<R, T>(
     title: &str,
     rows: &[R],
     rounds: u16,
@@ -45,10 +45,10 @@ pub(crate) fn render(rows: &[Row]) -> String {
     out.push_str("| | p50 ms | p99 ms | servers' CPU µs per delivery | store's CPU µs per message |\n|---|---|---|---|---|\n");
     for row in rows {
         let of = |pick: fn(&RoundStats) -> Duration, unit: f64| {
-            cell(row.rounds.iter().map(|stats| pick(stats).as_secs_f64() * unit), 2)
+            format_median_and_range(row.rounds.iter().map(|stats| pick(stats).as_secs_f64() * unit), 2)
         };
         let (p50, p99) = (of(|f| f.p50, 1e3), of(|f| f.p99, 1e3));
-        let (cpu, store) = (of(|f| f.cpu, 1e6), of(|f| f.store_cpu, 1e6));
+        let (cpu, store) = (of(|f| f.cpu_per_delivery, 1e6), of(|f| f.store_cpu_per_message, 1e6));
         writeln!(out, "| {} | {p50} | {p99} | {cpu} | {store} |", row.name)
             .expect("writing to a String does not fail");
     }
@@ -56,7 +56,7 @@ pub(crate) fn render(rows: &[Row]) -> String {
 }
 
 /// Applies `compare` to the two rows' results of each round, and returns the median.
-pub(crate) fn paired(rows: (&Row, &Row), compare: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
+pub(crate) fn paired_median(rows: (&Row, &Row), compare: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
     median(rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| compare(a, b)))
 }
 
@@ -65,15 +65,15 @@ pub(crate) fn paired(rows: (&Row, &Row), compare: impl Fn(&RoundStats, &RoundSta
 /// Each row consists of a name and, for each concurrency level in [`IN_FLIGHT_COUNTS`], the measurements of
 /// all rounds.
 pub(crate) fn render_closed_loops<'a>(
-    rows: impl Iterator<Item = (&'a str, &'a [Vec<Measurement>; IN_FLIGHT.len()])>,
+    rows: impl Iterator<Item = (&'a str, &'a [Vec<Measurement>; IN_FLIGHT_COUNTS.len()])>,
 ) -> String {
     let mut out =
         String::from("| | in flight | acknowledged a second | p50 ms | p99 ms |\n|---|---|---|---|---|\n");
     for (name, measurements) in rows {
-        for (in_flight, rounds) in IN_FLIGHT.iter().zip(measurements) {
-            let per_second = cell(rounds.iter().map(|round| round.per_second), 0);
-            let p50 = cell(rounds.iter().map(|round| round.p50.as_secs_f64() * 1e3), 2);
-            let p99 = cell(rounds.iter().map(|round| round.p99.as_secs_f64() * 1e3), 2);
+        for (in_flight, rounds) in IN_FLIGHT_COUNTS.iter().zip(measurements) {
+            let per_second = format_median_and_range(rounds.iter().map(|round| round.per_second), 0);
+            let p50 = format_median_and_range(rounds.iter().map(|round| round.p50.as_secs_f64() * 1e3), 2);
+            let p99 = format_median_and_range(rounds.iter().map(|round| round.p99.as_secs_f64() * 1e3), 2);
             writeln!(out, "| {name} | {in_flight} | {per_second} | {p50} | {p99} |")
                 .expect("writing to a String does not fail");
         }
@@ -82,17 +82,17 @@ pub(crate) fn render_closed_loops<'a>(
 }
 
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
-    spread(values)[1]
+    min_median_max(values)[1]
 }
 
 /// Formats `values` as `median (min–max)`, with `digits` decimal places.
-pub(crate) fn cell(values: impl Iterator<Item = f64>, digits: usize) -> String {
-    let [lowest, median, highest] = spread(values);
+pub(crate) fn format_median_and_range(values: impl Iterator<Item = f64>, digits: usize) -> String {
+    let [lowest, median, highest] = min_median_max(values);
     format!("{median:.digits$} ({lowest:.digits$}–{highest:.digits$})")
 }
 
 /// Returns the minimum, median and maximum of `values`. Panics if there are no values.
-fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
+fn min_median_max(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut all: Vec<f64> = values.collect();
     all.sort_by(f64::total_cmp);
     [all[0], all[all.len() / 2], all[all.len() - 1]]

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 
 /// The CPU time and wake-up count of each thread in a set of processes, keyed by thread ID. Threads that have
 /// exited are not included.
-pub(crate) struct Usage(BTreeMap<u32, Thread>);
+pub(crate) struct Usage(BTreeMap<u32, ThreadUsage>);
 
-struct Thread {
+struct ThreadUsage {
     name: String,
     cpu: Duration,
     /// Number of voluntary context switches, each of which means that the thread slept and was woken.
@@ -18,7 +18,7 @@ struct Thread {
 
 impl Usage {
     /// Reads the cumulative usage of all threads of the given processes from `/proc`.
-    pub(crate) fn of(processes: &[u32]) -> Result<Self> {
+    pub(crate) fn read(processes: &[u32]) -> Result<Self> {
         let mut threads = BTreeMap::new();
         // Ignore read errors, because processes and threads may exit at any time.
         for tasks in processes.iter().filter_map(|id| fs::read_dir(format!("/proc/{id}/task")).ok()) {
@@ -47,9 +47,9 @@ impl Usage {
 
     /// Returns the number of wake-ups per thread name. Threads whose names differ only in a numeric suffix
     /// are summed.
-    pub(crate) fn wake_ups(&self) -> BTreeMap<&str, u64> {
+    pub(crate) fn wake_ups_by_name(&self) -> BTreeMap<&str, u64> {
         let mut by_name = BTreeMap::new();
-        for Thread { name, wake_ups, .. } in self.0.values() {
+        for ThreadUsage { name, wake_ups, .. } in self.0.values() {
             let name = name.trim_end_matches(|letter: char| !letter.is_alphabetic());
             *by_name.entry(name).or_default() += wake_ups;
         }
@@ -57,11 +57,11 @@ impl Usage {
     }
 }
 
-fn read_thread(task: &Path) -> Result<(u32, Thread)> {
+fn read_thread(task: &Path) -> Result<(u32, ThreadUsage)> {
     let status = fs::read_to_string(task.join("status"))?;
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim).context(name);
     let schedstat = fs::read_to_string(task.join("schedstat"))?;
-    let thread = Thread {
+    let thread = ThreadUsage {
         name: field("Name:")?.to_owned(),
         cpu: Duration::from_nanos(schedstat.split(' ').next().unwrap_or_default().parse()?),
         wake_ups: field("voluntary_ctxt_switches:")?.parse()?,

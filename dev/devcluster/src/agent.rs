@@ -13,6 +13,6 @@ use crate::{policy, volumes, watch};
 /// Fails if the kubeconfig is invalid or a watch terminates. The machine's init process then restarts the
 /// agent.
 pub(crate) async fn run(node: &str, kubeconfig: &Path) -> Result<()> {
-    let client = watch::client(kubeconfig).await?;
-    tokio::try_join!(policy::enforce(node, client.clone()), volumes::provide(node, client)).map(drop)
+    let client = watch::create_client(kubeconfig).await?;
+    tokio::try_join!(policy::enforce(node, client.clone()), volumes::run_provisioner(node, client)).map(drop)
 }

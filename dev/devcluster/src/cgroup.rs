@@ -8,13 +8,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use host::Patience;
+use host::ProgressTimeout;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::layout::CGROUP;
+use crate::layout::ROOT_CGROUP;
 
 /// Maximum time to wait without progress while freezing or killing a machine's processes.
-const MAX_STALLED: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cgroup hierarchies mounted on the host. cgroup v1 has several hierarchies, and cgroup v2 has one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,11 +30,9 @@ impl Cgroups {
 
     /// Creates a fake cgroup hierarchy in `directory`, with one machine that contains the given process IDs.
     #[cfg(test)]
-    pub(crate) fn for_tests(directory: &Path, processes: &str) -> Self {
-        let machine = directory.join(CGROUP).join("machine");
-        fs::create_dir_all(&machine)
-            .and_then(|()| fs::write(machine.join("cgroup.procs"), processes))
-            .unwrap();
+    pub(crate) fn for_tests(directory: &Path, pids: &str) -> Self {
+        let machine = directory.join(ROOT_CGROUP).join("machine");
+        fs::create_dir_all(&machine).and_then(|()| fs::write(machine.join("cgroup.procs"), pids)).unwrap();
         Self { hierarchies: vec![directory.to_owned()], unified: true }
     }
 
@@ -67,7 +65,7 @@ impl Cgroups {
     pub(crate) fn create(&self, machine: &str) -> Result<()> {
         for hierarchy in &self.hierarchies {
             let mut dir = hierarchy.clone();
-            for part in [CGROUP, machine, "system"] {
+            for part in [ROOT_CGROUP, machine, "system"] {
                 if self.unified {
                     delegate_controllers(&dir);
                 }
@@ -90,24 +88,24 @@ impl Cgroups {
     /// Moves the calling process into a machine's `system` cgroup.
     pub(crate) fn join(&self, machine: &str) -> Result<()> {
         for hierarchy in &self.hierarchies {
-            let procs = hierarchy.join(CGROUP).join(machine).join("system/cgroup.procs");
+            let procs = hierarchy.join(ROOT_CGROUP).join(machine).join("system/cgroup.procs");
             fs::write(&procs, "0").with_context(|| format!("cannot join {}", procs.display()))?;
         }
         Ok(())
     }
 
     /// Returns the host PIDs of all processes in a machine's cgroups.
-    pub(crate) fn processes(&self, machine: &str) -> BTreeSet<i32> {
+    pub(crate) fn process_ids(&self, machine: &str) -> BTreeSet<i32> {
         let mut found = BTreeSet::new();
         for hierarchy in &self.hierarchies {
-            collect_processes(&hierarchy.join(CGROUP).join(machine), &mut found);
+            collect_processes(&hierarchy.join(ROOT_CGROUP).join(machine), &mut found);
         }
         found
     }
 
     /// Returns the names of all machines that have cgroups, whether or not they are running.
-    pub(crate) fn machines(&self) -> BTreeSet<String> {
-        let dirs = self.hierarchies.iter().flat_map(|hierarchy| children(&hierarchy.join(CGROUP)));
+    pub(crate) fn machine_names(&self) -> BTreeSet<String> {
+        let dirs = self.hierarchies.iter().flat_map(|hierarchy| child_cgroups(&hierarchy.join(ROOT_CGROUP)));
         dirs.filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned())).collect()
     }
 
@@ -121,7 +119,7 @@ impl Cgroups {
         let Some(path) = self.control_file(machine, file) else {
             bail!("the machine {machine} has no cgroup to freeze; is it powered on?");
         };
-        let mut patience = Patience::new(MAX_STALLED, Instant::now());
+        let mut patience = ProgressTimeout::new(STALL_TIMEOUT, Instant::now());
         loop {
             fs::write(&path, value).with_context(|| format!("cannot write {}", path.display()))?;
             if fs::read_to_string(&path)?.trim() == wanted {
@@ -142,9 +140,9 @@ impl Cgroups {
 
     /// Kills all of a machine's processes with SIGKILL and removes its cgroups.
     pub(crate) fn destroy(&self, machine: &str) -> Result<()> {
-        let mut patience = Patience::new(MAX_STALLED, Instant::now());
+        let mut patience = ProgressTimeout::new(STALL_TIMEOUT, Instant::now());
         loop {
-            let alive = self.processes(machine);
+            let alive = self.process_ids(machine);
             for &id in &alive {
                 // An error means that the process has already exited.
                 let _ = Pid::from_raw(id).map(|pid| kill_process(pid, Signal::KILL));
@@ -156,7 +154,7 @@ impl Cgroups {
             let mut left = Vec::new();
             if alive.is_empty() {
                 for hierarchy in &self.hierarchies {
-                    remove_tree(&hierarchy.join(CGROUP).join(machine), &mut left);
+                    remove_tree(&hierarchy.join(ROOT_CGROUP).join(machine), &mut left);
                 }
                 if left.is_empty() {
                     return Ok(());
@@ -173,7 +171,7 @@ impl Cgroups {
     /// Removes the cluster's root cgroup. All machines must have been destroyed first.
     pub(crate) fn remove_root(&self) -> Result<()> {
         for hierarchy in &self.hierarchies {
-            let dir = hierarchy.join(CGROUP);
+            let dir = hierarchy.join(ROOT_CGROUP);
             if dir.exists() {
                 fs::remove_dir(&dir)
                     .with_context(|| format!("cannot remove the cgroup {}", dir.display()))?;
@@ -183,12 +181,17 @@ impl Cgroups {
     }
 
     /// Returns the paths of the cluster's root cgroups that still exist.
-    pub(crate) fn leftovers(&self) -> Vec<PathBuf> {
-        self.hierarchies.iter().map(|hierarchy| hierarchy.join(CGROUP)).filter(|dir| dir.exists()).collect()
+    pub(crate) fn existing_roots(&self) -> Vec<PathBuf> {
+        self.hierarchies
+            .iter()
+            .map(|hierarchy| hierarchy.join(ROOT_CGROUP))
+            .filter(|dir| dir.exists())
+            .collect()
     }
 
     fn control_file(&self, machine: &str, file: &str) -> Option<PathBuf> {
-        let paths = self.hierarchies.iter().map(|hierarchy| hierarchy.join(CGROUP).join(machine).join(file));
+        let paths =
+            self.hierarchies.iter().map(|hierarchy| hierarchy.join(ROOT_CGROUP).join(machine).join(file));
         paths.into_iter().find(|path| path.exists())
     }
 }
@@ -202,7 +205,7 @@ fn delegate_controllers(dir: &Path) {
     }
 }
 
-fn children(dir: &Path) -> Vec<PathBuf> {
+fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -214,17 +217,17 @@ fn collect_processes(dir: &Path, found: &mut BTreeSet<i32>) {
     let procs = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     // Processes outside of our PID namespace are listed as 0.
     found.extend(procs.lines().filter_map(|line| line.parse::<i32>().ok()).filter(|&id| id > 0));
-    for child in children(dir) {
+    for child in child_cgroups(dir) {
         collect_processes(&child, found);
     }
 }
 
-fn remove_tree(dir: &Path, left: &mut Vec<PathBuf>) {
-    for child in children(dir) {
-        remove_tree(&child, left);
+fn remove_tree(dir: &Path, remaining: &mut Vec<PathBuf>) {
+    for child in child_cgroups(dir) {
+        remove_tree(&child, remaining);
     }
     if dir.exists() && fs::remove_dir(dir).is_err() {
-        left.push(dir.to_owned());
+        remaining.push(dir.to_owned());
     }
 }
 

@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use crate::addons::{self, Images};
+use crate::artifacts::Artifacts;
+use crate::binaries::{Binaries, Release};
 use crate::cgroup::Cgroups;
 use crate::ip_family::IpFamily;
 use crate::layout::{
-    CONTROL_PLANE, CONTROL_PLANE_NUMBER, LAN, LOCK, MAX_NODES, STATE, kubeconfig, node_name, node_number,
-    own_program, state,
+    CONTROL_PLANE, CONTROL_PLANE_OCTET, LAN_MACHINE, LOCK_FILE, MAX_NODES, STATE_DIR, installed_binary_path,
+    kubeconfig_path, node_name, node_octet, state_dir,
 };
-use crate::lock::Lock;
+use crate::lock::FileLock;
 use crate::machine::{self, MachineSpec};
 use crate::process::{run, run_with_input};
-use crate::programs::{Programs, Release};
-use crate::readiness::{FOR_THE_API, api_port_answers};
-use crate::supplies::Supplies;
+use crate::readiness::{API_DAEMONS, is_api_port_open};
 use crate::{control_plane, network, node, nodes, requirements};
 
 /// Configuration of a development cluster.
@@ -53,7 +53,7 @@ pub enum Timings {
 pub struct Cluster {
     pub(crate) options: Options,
     pub(crate) cgroups: Cgroups,
-    pub(crate) binaries: Programs,
+    pub(crate) binaries: Binaries,
 }
 
 impl Cluster {
@@ -62,15 +62,15 @@ impl Cluster {
     /// # Errors
     /// Fails if the options conflict with the existing cluster, a host requirement is missing, or a build
     /// fails.
-    pub fn supplies(options: Options) -> Result<Supplies> {
+    pub fn prepare_artifacts(options: Options) -> Result<Artifacts> {
         check_options(options)?;
-        match Programs::saved() {
+        match Binaries::load() {
             // A running cluster keeps its binaries, even if the user has installed other versions since.
-            Ok(binaries) if saved_options().is_some() && binaries.exist() => {
-                requirements::ensure()?;
-                Supplies::of(binaries)
+            Ok(binaries) if saved_options().is_some() && binaries.all_exist() => {
+                requirements::ensure_for_cluster()?;
+                Artifacts::from_binaries(binaries)
             }
-            _ => Supplies::gather(options.release),
+            _ => Artifacts::prepare(options.release),
         }
     }
 
@@ -79,11 +79,11 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster does not become ready. Its processes are left running so that their logs can be
     /// inspected. It is safe to call `start` or `stop` afterwards.
-    pub fn start(options: Options, artifacts: &Supplies) -> Result<Self> {
-        let _lock = Lock::acquire()?;
+    pub fn start(options: Options, artifacts: &Artifacts) -> Result<Self> {
+        let _lock = FileLock::acquire()?;
         check_options(options)?;
         let cluster = Self { options, cgroups: Cgroups::detect()?, binaries: artifacts.binaries.clone() };
-        cluster.install()?;
+        cluster.write_state_dir()?;
         cluster.start_machines(&artifacts.images)?;
         info!("waiting for the API server");
         cluster.wait_for_api()?;
@@ -96,12 +96,12 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if an image cannot be loaded or the API server rejects a manifest.
-    pub fn add(&mut self, artifacts: &Supplies) -> Result<()> {
-        let _lock = Lock::acquire()?;
+    pub fn install_addons(&mut self, artifacts: &Artifacts) -> Result<()> {
+        let _lock = FileLock::acquire()?;
         self.binaries = artifacts.binaries.clone();
         self.binaries.save()?;
         for image in artifacts.images.values() {
-            nodes::keep_image(&image.archive)?;
+            nodes::store_image(&image.archive)?;
         }
         self.import_images()?;
         self.apply_addons(&artifacts.images)
@@ -111,16 +111,16 @@ impl Cluster {
     fn import_images(&self) -> Result<()> {
         self.on_every_node(
             |index| {
-                if self.is_powered(index) { nodes::import_images(self, index) } else { Ok(()) }
+                if self.is_powered_on(index) { nodes::import_images(self, index) } else { Ok(()) }
             },
         )
     }
 
     fn apply_addons(&self, images: &Images) -> Result<()> {
-        let manifests = addons::manifests(images, self.options.nodes, self.options.ip_family)?;
+        let manifests = addons::render_manifests(images, self.options.nodes, self.options.ip_family)?;
         let apply = ["apply", "--server-side", "--force-conflicts", "-f", "-"];
         // On a slow host, requests can time out after the API server has become ready.
-        self.wait(FOR_THE_API).until("the API server to accept the add-ons", || {
+        self.waiter(API_DAEMONS).until("the API server to accept the add-ons", || {
             self.kubectl_with_input(&apply, &manifests).map(drop)
         })
     }
@@ -129,15 +129,17 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if no cluster is running.
-    pub fn running() -> Result<Self> {
+    pub fn attach() -> Result<Self> {
         let options =
             saved_options().context("no cluster is running on this host; start one with: devcluster up")?;
-        Ok(Self { options, cgroups: Cgroups::detect()?, binaries: Programs::saved()? })
+        Ok(Self { options, cgroups: Cgroups::detect()?, binaries: Binaries::load()? })
     }
 
     /// Returns whether a cluster exists on this host, including leftovers from a crash.
     pub(crate) fn exists() -> Result<bool> {
-        Ok(state().exists() || Path::new(LOCK).exists() || !Cgroups::detect()?.leftovers().is_empty())
+        Ok(state_dir().exists()
+            || Path::new(LOCK_FILE).exists()
+            || !Cgroups::detect()?.existing_roots().is_empty())
     }
 
     /// Stops the cluster and removes its cgroups, network and files. Also cleans up after a crash.
@@ -145,20 +147,20 @@ impl Cluster {
     /// # Errors
     /// Fails if any of these resources cannot be removed.
     pub fn stop() -> Result<()> {
-        let lock = Lock::acquire()?;
+        let lock = FileLock::acquire()?;
         let cgroups = Cgroups::detect()?;
         destroy_machines(&cgroups)?;
         cgroups.remove_root()?;
         network::disconnect_host()?;
-        if state().exists() {
-            fs::remove_dir_all(state()).with_context(|| format!("cannot remove {STATE}"))?;
+        if state_dir().exists() {
+            fs::remove_dir_all(state_dir()).with_context(|| format!("cannot remove {STATE_DIR}"))?;
         }
         lock.remove()
     }
 
     /// Returns the number of Kubernetes nodes in the cluster.
     #[must_use]
-    pub fn nodes(&self) -> usize {
+    pub fn node_count(&self) -> usize {
         self.options.nodes
     }
 
@@ -170,8 +172,8 @@ impl Cluster {
 
     /// Returns the directory that contains `kubectl`, `helm` and `ctr`, for adding to `PATH`.
     #[must_use]
-    pub fn path(&self) -> PathBuf {
-        state().join("path")
+    pub fn client_tools_dir(&self) -> PathBuf {
+        state_dir().join("path")
     }
 
     /// Runs kubectl as the cluster administrator and returns its standard output.
@@ -188,7 +190,7 @@ impl Cluster {
     /// Fails if kubectl fails. The error includes kubectl's standard error.
     pub fn kubectl_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = Command::new(self.binaries.path("kubectl"));
-        command.arg("--kubeconfig").arg(kubeconfig()).args(arguments);
+        command.arg("--kubeconfig").arg(kubeconfig_path()).args(arguments);
         run_with_input(&mut command, input, Duration::from_secs(180))
     }
 
@@ -197,7 +199,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node does not exist or is powered off.
-    pub fn cut(&self, node: usize) -> Result<()> {
+    pub fn disconnect_node(&self, node: usize) -> Result<()> {
         self.set_link(node, false)
     }
 
@@ -205,7 +207,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node does not exist or is powered off.
-    pub fn heal(&self, node: usize) -> Result<()> {
+    pub fn reconnect_node(&self, node: usize) -> Result<()> {
         self.set_link(node, true)
     }
 
@@ -214,8 +216,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not exist or is powered off.
     pub fn freeze(&self, node: usize) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        self.cgroups.set_frozen(&self.running_node(node)?, true)
+        let _lock = FileLock::acquire()?;
+        self.cgroups.set_frozen(&self.running_node_name(node)?, true)
     }
 
     /// Resumes the processes on a Kubernetes node after [`Self::freeze`].
@@ -223,8 +225,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not exist or is powered off.
     pub fn thaw(&self, node: usize) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        self.cgroups.set_frozen(&self.running_node(node)?, false)
+        let _lock = FileLock::acquire()?;
+        self.cgroups.set_frozen(&self.running_node_name(node)?, false)
     }
 
     /// Simulates a power failure by killing all processes on a Kubernetes node.
@@ -234,8 +236,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not exist or its processes do not exit.
     pub fn power_off(&self, node: usize) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        machine::power_off(&self.cgroups, &self.known_node(node)?)
+        let _lock = FileLock::acquire()?;
+        machine::power_off(&self.cgroups, &self.existing_node_name(node)?)
     }
 
     /// Boots a powered-off Kubernetes node and starts its daemons.
@@ -245,9 +247,9 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not exist or does not boot.
     pub fn power_on(&self, node: usize) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        self.known_node(node)?;
-        self.ensure_node(self.lan()?, node)
+        let _lock = FileLock::acquire()?;
+        self.existing_node_name(node)?;
+        self.ensure_node(self.lan_pid()?, node)
     }
 
     /// Returns an `nsenter` command that enters the network, mount and PID namespaces of a Kubernetes node.
@@ -257,10 +259,10 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node does not exist or is powered off.
-    pub fn command_on(&self, node: usize) -> Result<Command> {
-        let name = self.running_node(node)?;
+    pub fn nsenter_command(&self, node: usize) -> Result<Command> {
+        let name = self.running_node_name(node)?;
         let pid =
-            machine::running(&self.cgroups, &name).with_context(|| format!("{name} has just stopped"))?;
+            machine::running_pid(&self.cgroups, &name).with_context(|| format!("{name} has just stopped"))?;
         let mut command = Command::new("nsenter");
         command.args(["--target", &pid.to_string(), "--net", "--mount", "--pid", "--"]);
         Ok(command)
@@ -268,8 +270,8 @@ impl Cluster {
 
     /// Returns whether the Kubernetes node with the given index is powered on.
     #[must_use]
-    pub fn is_powered(&self, node: usize) -> bool {
-        machine::running(&self.cgroups, &node_name(node)).is_some()
+    pub fn is_powered_on(&self, node: usize) -> bool {
+        machine::running_pid(&self.cgroups, &node_name(node)).is_some()
     }
 
     /// Kills the API server and the controller manager. Both stay down until [`Self::start_api_server`] is
@@ -282,13 +284,13 @@ impl Cluster {
     /// # Errors
     /// Fails if the control plane is not running or the API server does not exit.
     pub fn kill_api_server(&self) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        machine::running(&self.cgroups, CONTROL_PLANE)
+        let _lock = FileLock::acquire()?;
+        machine::running_pid(&self.cgroups, CONTROL_PLANE)
             .context("the control plane is not running; start it with: devcluster up")?;
-        machine::hold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)?;
-        machine::hold(CONTROL_PLANE, control_plane::API_SERVER)?;
-        self.wait(&[]).until("the API server to exit", || {
-            ensure!(!api_port_answers(), "its port still accepts connections");
+        machine::disable_daemon(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)?;
+        machine::disable_daemon(CONTROL_PLANE, control_plane::API_SERVER)?;
+        self.waiter(&[]).until("the API server to exit", || {
+            ensure!(!is_api_port_open(), "its port still accepts connections");
             Ok(())
         })
     }
@@ -300,11 +302,11 @@ impl Cluster {
     /// # Errors
     /// Fails if the API server or a node does not become ready in time.
     pub fn start_api_server(&self) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        machine::unhold(CONTROL_PLANE, control_plane::API_SERVER)?;
+        let _lock = FileLock::acquire()?;
+        machine::enable_daemon(CONTROL_PLANE, control_plane::API_SERVER)?;
         self.wait_for_api()?;
         self.wait_nodes_ready_since(SystemTime::now())?;
-        machine::unhold(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)
+        machine::enable_daemon(CONTROL_PLANE, control_plane::CONTROLLER_MANAGER)
     }
 
     /// Loads an image archive (OCI layout or `docker save`) into every Kubernetes node.
@@ -314,36 +316,36 @@ impl Cluster {
     /// # Errors
     /// Fails if the archive cannot be read or containerd rejects it.
     pub fn load_image(&self, archive: &Path) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        nodes::keep_image(archive)?;
+        let _lock = FileLock::acquire()?;
+        nodes::store_image(archive)?;
         self.import_images()
     }
 
     /// Writes the cluster's options, binary paths and credentials to the state directory.
     ///
     /// This runs before any machine starts, so that `up` and `down` also work after a crash.
-    fn install(&self) -> Result<()> {
+    fn write_state_dir(&self) -> Result<()> {
         for dir in ["bin", "path", "machines", "images", "pki"] {
-            let dir = state().join(dir);
+            let dir = state_dir().join(dir);
             fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         use std::os::unix::fs::PermissionsExt as _;
-        fs::set_permissions(state().join("pki"), fs::Permissions::from_mode(0o700))?;
+        fs::set_permissions(state_dir().join("pki"), fs::Permissions::from_mode(0o700))?;
         self.binaries.save()?;
-        fs::write(state().join("cluster.json"), serde_json::to_string_pretty(&self.options)?)?;
+        fs::write(state_dir().join("cluster.json"), serde_json::to_string_pretty(&self.options)?)?;
         for tool in ["kubectl", "helm", "ctr"] {
-            let link = self.path().join(tool);
+            let link = self.client_tools_dir().join(tool);
             drop(fs::remove_file(&link));
             std::os::unix::fs::symlink(self.binaries.path(tool), &link)
                 .with_context(|| format!("cannot create {}", link.display()))?;
         }
-        let executable = program_file()?;
-        if fs::canonicalize(&executable)? != own_program() {
+        let executable = find_devcluster_binary()?;
+        if fs::canonicalize(&executable)? != installed_binary_path() {
             // A running executable cannot be overwritten, but it can be replaced by a rename.
-            let temp_path = own_program().with_extension("new");
+            let temp_path = installed_binary_path().with_extension("new");
             fs::copy(&executable, &temp_path)
                 .with_context(|| format!("cannot copy {}", executable.display()))?;
-            fs::rename(&temp_path, own_program())?;
+            fs::rename(&temp_path, installed_binary_path())?;
         }
         control_plane::ensure_credentials()?;
         for index in 0..self.options.nodes {
@@ -354,50 +356,55 @@ impl Cluster {
 
     fn start_machines(&self, images: &Images) -> Result<()> {
         machine::load_kernel_modules();
-        let lan = MachineSpec::bare(LAN, self.binaries.root());
-        let lan = match machine::running(&self.cgroups, LAN) {
-            Some(pid) if machine::runs_spec(&lan) && network::host_link_exists() => {
-                network::route_host(self.options.nodes, self.options.ip_family)?;
+        let lan = MachineSpec::empty(LAN_MACHINE, self.binaries.cache_dir());
+        let lan = match machine::running_pid(&self.cgroups, LAN_MACHINE) {
+            Some(pid) if machine::was_started_with(&lan) && network::host_link_exists() => {
+                network::add_host_routes(self.options.nodes, self.options.ip_family)?;
                 pid
             }
             _ => {
                 // No machine has a network without the bridge, so restart all machines.
                 destroy_machines(&self.cgroups)?;
                 info!("starting the network, the control plane and {} nodes", self.options.nodes);
-                let pid = machine::boot(&own_program(), &self.cgroups, &lan)?;
+                let pid = machine::boot(&installed_binary_path(), &self.cgroups, &lan)?;
                 network::connect_host(pid, self.options.nodes, self.options.ip_family)?;
                 pid
             }
         };
-        machine::release(LAN)?;
-        let control_plane = control_plane::spec(&self.binaries, self.options);
-        self.ensure_machine(lan, &control_plane, CONTROL_PLANE_NUMBER)?;
+        machine::finish_boot(LAN_MACHINE)?;
+        let control_plane = control_plane::machine_spec(&self.binaries, self.options);
+        self.ensure_machine_running(lan, &control_plane, CONTROL_PLANE_OCTET)?;
         for image in images.values() {
-            nodes::keep_image(&image.archive)?;
+            nodes::store_image(&image.archive)?;
         }
         self.on_every_node(|index| self.ensure_node(lan, index))
     }
 
-    fn ensure_node(&self, lan: i32, index: usize) -> Result<()> {
-        let spec = node::spec(&self.binaries, index, self.options, &addons::pause_image(&self.binaries)?);
-        self.ensure_machine(lan, &spec, node_number(index))?;
+    fn ensure_node(&self, lan_pid: i32, index: usize) -> Result<()> {
+        let spec = node::machine_spec(
+            &self.binaries,
+            index,
+            self.options,
+            &addons::pause_image_reference(&self.binaries)?,
+        );
+        self.ensure_machine_running(lan_pid, &spec, node_octet(index))?;
         nodes::import_images(self, index)
     }
 
     /// Boots a machine. If it is already running with the same spec, reverts all injected faults instead.
-    fn ensure_machine(&self, lan: i32, spec: &MachineSpec, number: u8) -> Result<()> {
+    fn ensure_machine_running(&self, lan_pid: i32, spec: &MachineSpec, host_number: u8) -> Result<()> {
         let name = &spec.name;
-        if machine::running(&self.cgroups, name).is_some() && machine::runs_spec(spec) {
+        if machine::running_pid(&self.cgroups, name).is_some() && machine::was_started_with(spec) {
             self.cgroups.set_frozen(name, false)?;
-            network::set_link(lan, name, true)?;
+            network::set_link_state(lan_pid, name, true)?;
         } else {
-            let pid = machine::boot(&own_program(), &self.cgroups, spec)?;
-            network::connect(lan, name, pid, number, self.options.ip_family)?;
+            let pid = machine::boot(&installed_binary_path(), &self.cgroups, spec)?;
+            network::connect_machine(lan_pid, name, pid, host_number, self.options.ip_family)?;
         }
         for daemon in &spec.daemons {
-            machine::unhold(name, &daemon.name)?;
+            machine::enable_daemon(name, &daemon.name)?;
         }
-        machine::release(name)
+        machine::finish_boot(name)
     }
 
     fn on_every_node(&self, action: impl Fn(usize) -> Result<()> + Sync) -> Result<()> {
@@ -414,16 +421,17 @@ impl Cluster {
     }
 
     fn set_link(&self, node: usize, up: bool) -> Result<()> {
-        let _lock = Lock::acquire()?;
-        let name = self.running_node(node)?;
-        network::set_link(self.lan()?, &name, up)
+        let _lock = FileLock::acquire()?;
+        let name = self.running_node_name(node)?;
+        network::set_link_state(self.lan_pid()?, &name, up)
     }
 
-    fn lan(&self) -> Result<i32> {
-        machine::running(&self.cgroups, LAN).context("the cluster's network is down; run: devcluster up")
+    fn lan_pid(&self) -> Result<i32> {
+        machine::running_pid(&self.cgroups, LAN_MACHINE)
+            .context("the cluster's network is down; run: devcluster up")
     }
 
-    fn known_node(&self, node: usize) -> Result<String> {
+    fn existing_node_name(&self, node: usize) -> Result<String> {
         ensure!(
             node < self.options.nodes,
             "there is no node{node}; the cluster has node0 to node{}",
@@ -432,17 +440,20 @@ impl Cluster {
         Ok(node_name(node))
     }
 
-    fn running_node(&self, node: usize) -> Result<String> {
-        let name = self.known_node(node)?;
-        ensure!(self.is_powered(node), "{name} is powered off; start it with: devcluster power-on {node}");
+    fn running_node_name(&self, node: usize) -> Result<String> {
+        let name = self.existing_node_name(node)?;
+        ensure!(self.is_powered_on(node), "{name} is powered off; start it with: devcluster power-on {node}");
         Ok(name)
     }
 }
 
 fn destroy_machines(cgroups: &Cgroups) -> Result<()> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            cgroups.machines().into_iter().map(|name| scope.spawn(move || cgroups.destroy(&name))).collect();
+        let threads: Vec<_> = cgroups
+            .machine_names()
+            .into_iter()
+            .map(|name| scope.spawn(move || cgroups.destroy(&name)))
+            .collect();
         threads
             .into_iter()
             .try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a thread panicked")))
@@ -470,15 +481,19 @@ fn check_options(options: Options) -> Result<()> {
 }
 
 fn saved_options() -> Option<Options> {
-    serde_json::from_str(&fs::read_to_string(state().join("cluster.json")).ok()?).ok()
+    serde_json::from_str(&fs::read_to_string(state_dir().join("cluster.json")).ok()?).ok()
 }
 
 /// Returns the path of the `devcluster` binary.
 ///
 /// This is not always the current executable, which may be a test or another binary that uses this library.
-fn program_file() -> Result<PathBuf> {
+fn find_devcluster_binary() -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot determine the path of the current executable")?;
-    let candidates = [Some(own.clone()), sibling(own.parent()), sibling(own.parent().and_then(Path::parent))];
+    let candidates = [
+        Some(own.clone()),
+        devcluster_path_in(own.parent()),
+        devcluster_path_in(own.parent().and_then(Path::parent)),
+    ];
     let is_devcluster =
         |path: &PathBuf| path.file_name().is_some_and(|name| name == "devcluster") && path.is_file();
     candidates.into_iter().flatten().find(is_devcluster).with_context(|| {
@@ -489,7 +504,7 @@ fn program_file() -> Result<PathBuf> {
     })
 }
 
-fn sibling(directory: Option<&Path>) -> Option<PathBuf> {
+fn devcluster_path_in(directory: Option<&Path>) -> Option<PathBuf> {
     directory.map(|directory| directory.join("devcluster"))
 }
 
@@ -499,11 +514,11 @@ fn sibling(directory: Option<&Path>) -> Option<PathBuf> {
 ///
 /// # Errors
 /// Fails if the state of the host cannot be read.
-pub fn leftovers() -> Result<Vec<String>> {
+pub fn list_leftovers() -> Result<Vec<String>> {
     let cgroups = Cgroups::detect()?;
     let mut found: Vec<String> =
-        cgroups.leftovers().iter().map(|dir| format!("cgroup {}", dir.display())).collect();
-    for path in [state(), Path::new(LOCK)] {
+        cgroups.existing_roots().iter().map(|dir| format!("cgroup {}", dir.display())).collect();
+    for path in [state_dir(), Path::new(LOCK_FILE)] {
         if path.exists() {
             found.push(format!("file {}", path.display()));
         }
@@ -512,9 +527,10 @@ pub fn leftovers() -> Result<Vec<String>> {
         found.push(format!("link {}", crate::layout::HOST_LINK));
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-    found.extend(mounts.lines().filter(|line| line.contains(STATE)).map(|line| format!("mount {line}")));
+    found.extend(mounts.lines().filter(|line| line.contains(STATE_DIR)).map(|line| format!("mount {line}")));
     for family in ["-4", "-6"] {
-        let routes = run(Command::new("ip").args([family, "-o", "route", "show"]), crate::process::SHORT)?;
+        let routes =
+            run(Command::new("ip").args([family, "-o", "route", "show"]), crate::process::SHORT_TIMEOUT)?;
         let to_pods =
             routes.lines().filter(|line| line.starts_with("10.244.") || line.starts_with("fd89:244:"));
         found.extend(to_pods.map(|line| format!("route {line}")));
@@ -523,7 +539,7 @@ pub fn leftovers() -> Result<Vec<String>> {
         let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
         let command = String::from_utf8_lossy(&command).replace('\0', " ");
         // Zombie processes do not match, because their command line is empty.
-        if command.contains(STATE) || command.contains(machine::TOOLS_MOUNT) {
+        if command.contains(STATE_DIR) || command.contains(machine::BINARY_CACHE_MOUNT) {
             found.push(format!("process {} {command}", entry.file_name().display()));
         }
     }

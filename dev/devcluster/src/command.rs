@@ -16,35 +16,35 @@ use rustix::process::umask;
 use tracing::info;
 use tracing_subscriber::EnvFilter;
 
+use crate::artifacts::Artifacts;
+use crate::binaries::{self, Release};
 use crate::cluster::{Cluster, Options, Timings};
 use crate::images::{ImageSpec, build};
 use crate::ip_family::IpFamily;
-use crate::layout::{cache, kubeconfig};
+use crate::layout::{cache_dir, kubeconfig_path};
 use crate::machine::init;
-use crate::programs::{self, Release};
-use crate::supplies::Supplies;
 use crate::{agent, self_test, status};
 
 /// Default number of Kubernetes nodes. With three nodes, a majority remains when one node is isolated.
-const DEFAULT_NODES: usize = 3;
+const DEFAULT_NODE_COUNT: usize = 3;
 
-const TO_REACH_MACHINES: &str = "to reach the cluster's machines";
+const ROOT_REASON_MACHINE_ACCESS: &str = "to reach the cluster's machines";
 
 /// Run a real Kubernetes cluster on this Linux host.
 #[derive(Debug, Parser)]
 #[command(name = "devcluster", version)]
 struct Arguments {
     #[command(subcommand)]
-    verb: Verb,
+    verb: CliCommand,
     /// JSON description of the prepared binaries and images. Passed internally when re-executing as root.
     #[arg(long = "supplies", hide = true)]
     artifacts: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum CliCommand {
     /// Start a cluster or repair the existing one. Missing binaries are downloaded or compiled first.
-    Up(Start),
+    Up(UpArguments),
     /// Stop and remove the cluster. Cached binaries and images are kept.
     Down,
     /// Show the state and memory usage of each simulated machine, and list the Kubernetes nodes.
@@ -124,7 +124,7 @@ enum Verb {
     /// Start a cluster, inject every kind of fault, and check that the cluster recovers and can be removed
     /// completely.
     SelfTest {
-        #[arg(long, default_value_t = DEFAULT_NODES)]
+        #[arg(long, default_value_t = DEFAULT_NODE_COUNT)]
         nodes: usize,
     },
     /// Run the agent that enforces NetworkPolicies and provisions volumes on a Kubernetes node.
@@ -144,7 +144,7 @@ enum Verb {
 }
 
 #[derive(Debug, Args)]
-struct Start {
+struct UpArguments {
     /// Number of Kubernetes nodes. Defaults to the size of the running cluster, or 3 for a new cluster.
     #[arg(long)]
     nodes: Option<usize>,
@@ -160,11 +160,11 @@ struct Start {
     ip_family: Option<IpFamily>,
 }
 
-impl Start {
+impl UpArguments {
     fn options(&self) -> Options {
-        let running = Cluster::running().ok().map(|cluster| cluster.options());
+        let running = Cluster::attach().ok().map(|cluster| cluster.options());
         Options {
-            nodes: self.nodes.or(running.map(|running| running.nodes)).unwrap_or(DEFAULT_NODES),
+            nodes: self.nodes.or(running.map(|running| running.nodes)).unwrap_or(DEFAULT_NODE_COUNT),
             timings: if self.default_timings { Timings::Defaults } else { Timings::Tuned },
             release: self.kubernetes.or(running.map(|running| running.release)).unwrap_or_default(),
             ip_family: self.ip_family.or(running.map(|running| running.ip_family)).unwrap_or_default(),
@@ -208,40 +208,40 @@ pub fn main() -> ExitCode {
 
 fn run(Arguments { verb, artifacts }: Arguments) -> Result<()> {
     ensure!(
-        !verb.fills_the_cache() || root::needless_sudo(&env::current_exe()?).is_none(),
+        !verb.writes_to_cache() || root::owner_if_run_with_sudo(&env::current_exe()?).is_none(),
         "run this command without sudo: it writes to your cache directory, and calls sudo itself when it needs root"
     );
-    let purpose = verb.purpose_of_root()?;
+    let purpose = verb.root_reason()?;
     purpose.map_or(Ok(()), root::obtain)?;
     let artifacts = match artifacts {
         Some(text) => Some(serde_json::from_str(&text).context("--supplies is invalid")?),
-        None => verb.supplies()?,
+        None => verb.prepare_artifacts()?,
     };
     if purpose.is_some() {
         if !root::is_root() {
             let artifacts = artifacts.as_ref().map(serde_json::to_string).transpose()?;
             let arguments = artifacts.map(|text| OsString::from(format!("--supplies={text}")));
-            let error = as_root(arguments.into_iter().chain(env::args_os().skip(1)))?.exec();
+            let error = self_command_as_root(arguments.into_iter().chain(env::args_os().skip(1)))?.exec();
             return Err(error).context("cannot start sudo");
         }
         // sudo inherits the user's umask. A strict umask would keep the user from reading the cluster's
         // options.
         umask(Mode::WGRP | Mode::WOTH);
     }
-    carry_out(verb, || artifacts.expect("the artifacts were prepared above"))
+    dispatch(verb, || artifacts.expect("the artifacts were prepared above"))
 }
 
 /// Returns a command that runs the current executable as root with the given arguments.
-fn as_root(arguments: impl IntoIterator<Item = OsString>) -> Result<Command> {
+fn self_command_as_root(arguments: impl IntoIterator<Item = OsString>) -> Result<Command> {
     let mut command =
         Command::new(env::current_exe().context("cannot determine the path of the current executable")?);
     command.args(arguments);
     Ok(root::elevated(command))
 }
 
-impl Verb {
+impl CliCommand {
     /// Returns the reason why this command requires root, or `None` if it does not.
-    fn purpose_of_root(&self) -> Result<Option<&'static str>> {
+    fn root_reason(&self) -> Result<Option<&'static str>> {
         Ok(match self {
             Self::Up(_) | Self::SelfTest { .. } => {
                 Some("to create the cluster's namespaces, cgroups, mounts and routes")
@@ -259,7 +259,7 @@ impl Verb {
             | Self::Exec { .. }
             | Self::LoadImage { .. }
             | Self::ApiServer { .. }
-            | Self::Metrics => Cluster::running().map(|_| Some(TO_REACH_MACHINES))?,
+            | Self::Metrics => Cluster::attach().map(|_| Some(ROOT_REASON_MACHINE_ACCESS))?,
             Self::Image { .. }
             | Self::Build { .. }
             | Self::Go
@@ -271,7 +271,7 @@ impl Verb {
         })
     }
 
-    fn fills_the_cache(&self) -> bool {
+    fn writes_to_cache(&self) -> bool {
         matches!(
             self,
             Self::Up(_) | Self::Metrics | Self::SelfTest { .. } | Self::Build { .. } | Self::Image { .. }
@@ -281,62 +281,72 @@ impl Verb {
     /// Prepares the binaries and images that this command needs, or returns `None` if it needs none.
     ///
     /// This runs before the process re-executes itself as root.
-    fn supplies(&self) -> Result<Option<Supplies>> {
+    fn prepare_artifacts(&self) -> Result<Option<Artifacts>> {
         match self {
-            Self::Up(start) => Cluster::supplies(start.options()),
-            Self::Metrics => Supplies::of(Cluster::running()?.binaries)?.with_metrics_server(),
-            Self::SelfTest { .. } => Supplies::gather(Release::default())?.with_metrics_server(),
+            Self::Up(start) => Cluster::prepare_artifacts(start.options()),
+            Self::Metrics => Artifacts::from_binaries(Cluster::attach()?.binaries)?.with_metrics_server(),
+            Self::SelfTest { .. } => Artifacts::prepare(Release::default())?.with_metrics_server(),
             _ => return Ok(None),
         }
         .map(Some)
     }
 }
 
-fn carry_out(verb: Verb, artifacts: impl FnOnce() -> Supplies) -> Result<()> {
+fn dispatch(verb: CliCommand, artifacts: impl FnOnce() -> Artifacts) -> Result<()> {
     match verb {
-        Verb::Up(start) => up(start.options(), &artifacts()),
-        Verb::Down if !root::is_root() => Ok(()),
-        Verb::Down => Cluster::stop(),
-        Verb::Status => {
-            print!("{}", status::report(&Cluster::running()?)?);
+        CliCommand::Up(start) => up(start.options(), &artifacts()),
+        CliCommand::Down if !root::is_root() => Ok(()),
+        CliCommand::Down => Cluster::stop(),
+        CliCommand::Status => {
+            print!("{}", status::format_report(&Cluster::attach()?)?);
             Ok(())
         }
-        Verb::Cut { node } => Cluster::running()?.cut(node),
-        Verb::Heal { node } => Cluster::running()?.heal(node),
-        Verb::Freeze { node } => Cluster::running()?.freeze(node),
-        Verb::Thaw { node } => Cluster::running()?.thaw(node),
-        Verb::PowerOff { node } => Cluster::running()?.power_off(node),
-        Verb::PowerOn { node } => {
-            let cluster = Cluster::running()?;
+        CliCommand::Cut { node } => Cluster::attach()?.disconnect_node(node),
+        CliCommand::Heal { node } => Cluster::attach()?.reconnect_node(node),
+        CliCommand::Freeze { node } => Cluster::attach()?.freeze(node),
+        CliCommand::Thaw { node } => Cluster::attach()?.thaw(node),
+        CliCommand::PowerOff { node } => Cluster::attach()?.power_off(node),
+        CliCommand::PowerOn { node } => {
+            let cluster = Cluster::attach()?;
             cluster.power_on(node)?;
             cluster.wait_nodes_ready()
         }
-        Verb::Exec { node, command } => exec(node, &command),
-        Verb::LoadImage { file } => Cluster::running()?.load_image(&file),
-        Verb::Image { name, tag, binary, with_libraries, links, files } => {
+        CliCommand::Exec { node, command } => exec(node, &command),
+        CliCommand::LoadImage { file } => Cluster::attach()?.load_image(&file),
+        CliCommand::Image { name, tag, binary, with_libraries, links, files } => {
             let spec = ImageSpec { name, tag, binary, with_libraries, ..ImageSpec::default() };
-            image(spec, &links, &files)
+            build_and_load_image(spec, &links, &files)
         }
-        Verb::ApiServer { action: ApiServerAction::Stop } => Cluster::running()?.kill_api_server(),
-        Verb::ApiServer { action: ApiServerAction::Start } => Cluster::running()?.start_api_server(),
-        Verb::Build { kubernetes, metrics_server: false } => Supplies::gather(kubernetes).map(drop),
-        Verb::Build { kubernetes, .. } => Supplies::gather(kubernetes)?.with_metrics_server().map(drop),
-        Verb::Metrics => Cluster::running()?.add(&artifacts()),
-        Verb::Go => {
-            println!("{}", programs::ensure_go()?.display());
+        CliCommand::ApiServer { action: ApiServerAction::Stop } => Cluster::attach()?.kill_api_server(),
+        CliCommand::ApiServer { action: ApiServerAction::Start } => Cluster::attach()?.start_api_server(),
+        CliCommand::Build { kubernetes, metrics_server: false } => Artifacts::prepare(kubernetes).map(drop),
+        CliCommand::Build { kubernetes, .. } => {
+            Artifacts::prepare(kubernetes)?.with_metrics_server().map(drop)
+        }
+        CliCommand::Metrics => Cluster::attach()?.install_addons(&artifacts()),
+        CliCommand::Go => {
+            println!("{}", binaries::ensure_go()?.display());
             Ok(())
         }
-        Verb::Conda { program, package } => programs::from_conda_forge(&program, &package).map(print_path),
-        Verb::Debian { program, packages } => programs::from_debian(&program, &packages).map(print_path),
-        Verb::Env => print_environment(),
-        Verb::SelfTest { nodes } => self_test::run(nodes, artifacts()),
-        Verb::NodeAgent { node, kubeconfig } => {
+        CliCommand::Conda { program, package } => {
+            binaries::find_or_install_from_conda(&program, &package).map(print_path)
+        }
+        CliCommand::Debian { program, packages } => {
+            binaries::find_or_install_from_debian(&program, &packages).map(print_path)
+        }
+        CliCommand::Env => print_environment(),
+        CliCommand::SelfTest { nodes } => self_test::run(nodes, artifacts()),
+        CliCommand::NodeAgent { node, kubeconfig } => {
             // Every node runs an agent, so use a single thread to save memory.
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(agent::run(&node, &kubeconfig))
         }
-        Verb::Machine { step: MachineStep::Enter { name } } => init::enter(&name).map(|never| match never {}),
-        Verb::Machine { step: MachineStep::Init { name } } => init::init(&name).map(|never| match never {}),
+        CliCommand::Machine { step: MachineStep::Enter { name } } => {
+            init::enter(&name).map(|never| match never {})
+        }
+        CliCommand::Machine { step: MachineStep::Init { name } } => {
+            init::init(&name).map(|never| match never {})
+        }
     }
 }
 
@@ -346,7 +356,7 @@ fn print_path(path: Option<PathBuf>) {
     }
 }
 
-fn up(options: Options, artifacts: &Supplies) -> Result<()> {
+fn up(options: Options, artifacts: &Artifacts) -> Result<()> {
     let started = Instant::now();
     let cluster = Cluster::start(options, artifacts)?;
     info!("the cluster became ready after {:.1} s", started.elapsed().as_secs_f32());
@@ -355,15 +365,15 @@ fn up(options: Options, artifacts: &Supplies) -> Result<()> {
          \n  eval \"$(devcluster env)\"        # kubectl, helm and ctr in PATH, KUBECONFIG set\
          \n  kubectl get pods -A\
          \n  devcluster down                 # stop and remove the cluster",
-        cluster.nodes(),
-        kubeconfig().display(),
+        cluster.node_count(),
+        kubeconfig_path().display(),
     );
     Ok(())
 }
 
 fn exec(node: usize, command: &[String]) -> Result<()> {
     let status =
-        Cluster::running()?.command_on(node)?.args(command).status().context("cannot start nsenter")?;
+        Cluster::attach()?.nsenter_command(node)?.args(command).status().context("cannot start nsenter")?;
     if !status.success() {
         bail!("`{}` failed on node {node} ({status})", command.join(" "));
     }
@@ -371,22 +381,22 @@ fn exec(node: usize, command: &[String]) -> Result<()> {
 }
 
 fn print_environment() -> Result<()> {
-    let cluster = Cluster::running()?;
-    if let Err(error) = File::open(kubeconfig()) {
+    let cluster = Cluster::attach()?;
+    if let Err(error) = File::open(kubeconfig_path()) {
         bail!(
             "cannot read {}: {error}. It belongs to the user who started the cluster. To take ownership, run: devcluster up",
-            kubeconfig().display()
+            kubeconfig_path().display()
         );
     }
-    println!("export KUBECONFIG='{}'", kubeconfig().display());
+    println!("export KUBECONFIG='{}'", kubeconfig_path().display());
     // Add this executable's directory so that kubectl finds the plugins built alongside it. The directory
     // comes last in PATH so that it does not shadow other commands.
     let plugin_dir = env::current_exe()?.with_file_name("");
-    println!("export PATH='{}':\"$PATH\":'{}'", cluster.path().display(), plugin_dir.display());
+    println!("export PATH='{}':\"$PATH\":'{}'", cluster.client_tools_dir().display(), plugin_dir.display());
     Ok(())
 }
 
-fn image(mut spec: ImageSpec, links: &[String], files: &[String]) -> Result<()> {
+fn build_and_load_image(mut spec: ImageSpec, links: &[String], files: &[String]) -> Result<()> {
     for file in files {
         let Some((source, path)) = file.split_once('=') else {
             bail!("--file must be SOURCE=PATH-INSIDE, not {file:?}");
@@ -399,10 +409,10 @@ fn image(mut spec: ImageSpec, links: &[String], files: &[String]) -> Result<()> 
         };
         spec.links.insert(path.to_owned(), target.to_owned());
     }
-    let image = build(&spec, &cache()?.join("images"))?;
-    if Cluster::running().is_ok() {
-        root::obtain(TO_REACH_MACHINES)?;
-        let loaded = as_root(["load-image".into(), image.archive.clone().into()])?.status()?;
+    let image = build(&spec, &cache_dir()?.join("images"))?;
+    if Cluster::attach().is_ok() {
+        root::obtain(ROOT_REASON_MACHINE_ACCESS)?;
+        let loaded = self_command_as_root(["load-image".into(), image.archive.clone().into()])?.status()?;
         ensure!(loaded.success(), "the image was built, but cannot be loaded ({loaded})");
         info!("loaded the image into every node");
     }

@@ -16,9 +16,9 @@ use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
 /// Prefix of every image name. The `localhost` registry prevents lookups in public registries.
-pub const PREFIX: &str = "localhost/chat/";
+pub const IMAGE_NAME_PREFIX: &str = "localhost/chat/";
 /// Default `uid:gid` that containers run as.
-pub const USER: &str = "65532:65532";
+pub const DEFAULT_USER: &str = "65532:65532";
 
 /// Describes the contents and configuration of a container image to build.
 #[derive(Debug, Clone, Default)]
@@ -65,22 +65,22 @@ pub fn build(spec: &ImageSpec, directory: &Path) -> Result<Image> {
         .with_context(|| format!("cannot read the binary {}", spec.binary.display()))?;
     let libraries = match is_static(&program, &spec.binary)? {
         true => Vec::new(),
-        false if spec.with_libraries => libraries(&spec.binary)?,
+        false if spec.with_libraries => shared_libraries(&spec.binary)?,
         false => bail!(
             "{} is not static, and the image has no shared libraries. Copy them from this host with --with-libraries, \
              or build the binary with RUSTFLAGS=\"-C target-feature=+crt-static\" and an explicit --target",
             spec.binary.display()
         ),
     };
-    let architecture = architecture(&program).unwrap_or(std::env::consts::ARCH);
-    let layer = layer(spec, &program, &libraries)?;
+    let architecture = detect_architecture(&program).unwrap_or(std::env::consts::ARCH);
+    let layer = build_layer(spec, &program, &libraries)?;
     let layer_digest = sha256(&layer);
     let mut labels = spec.labels.clone();
     labels.insert("org.opencontainers.image.title".to_owned(), spec.name.clone());
     let config = json!({
         "architecture": architecture, "os": "linux",
         "config": {
-            "User": spec.user.as_deref().unwrap_or(USER),
+            "User": spec.user.as_deref().unwrap_or(DEFAULT_USER),
             "Entrypoint": [format!("/{}", spec.name)],
             "Cmd": spec.arguments,
             "Env": ["PATH=/bin:/"],
@@ -93,7 +93,7 @@ pub fn build(spec: &ImageSpec, directory: &Path) -> Result<Image> {
     let config_digest = sha256(&config);
     // The configuration contains the layer's digest, so its own digest covers the whole image.
     let tag = spec.tag.clone().unwrap_or_else(|| config_digest[..16].to_owned());
-    let reference = format!("{PREFIX}{}:{tag}", spec.name);
+    let reference = format!("{IMAGE_NAME_PREFIX}{}:{tag}", spec.name);
     let archive = directory.join(format!("{}-{tag}.tar", spec.name));
     let bytes = write_archive(
         &archive,
@@ -126,7 +126,7 @@ fn write_archive(
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [entry],
     });
     let docker = json!([{
-        "Config": blob(config_digest), "RepoTags": [reference], "Layers": [blob(layer_digest)],
+        "Config": blob_path(config_digest), "RepoTags": [reference], "Layers": [blob_path(layer_digest)],
     }]);
 
     let directory = archive.parent().context("the path of the image's archive has no directory")?;
@@ -141,7 +141,7 @@ fn write_archive(
     for (digest, bytes) in
         [(manifest_digest.as_str(), &manifest[..]), (config_digest, config), (layer_digest, layer)]
     {
-        append_file(&mut tar, &blob(digest), bytes, 0o644)?;
+        append_file(&mut tar, &blob_path(digest), bytes, 0o644)?;
     }
     let file = tar.into_inner()?;
     let bytes = file.metadata()?.len();
@@ -150,7 +150,7 @@ fn write_archive(
 }
 
 /// Builds the image's only layer as a tar archive. Timestamps and owners are zeroed for reproducibility.
-fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<u8>> {
+fn build_layer(spec: &ImageSpec, binary: &[u8], libraries: &[PathBuf]) -> Result<Vec<u8>> {
     if spec.name.is_empty()
         || !spec.name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
     {
@@ -159,8 +159,8 @@ fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<
             spec.name
         );
     }
-    let mut tar = Builder::new(Vec::with_capacity(program.len() + 64 * 1024));
-    append_file(&mut tar, &spec.name, program, 0o755)?;
+    let mut tar = Builder::new(Vec::with_capacity(binary.len() + 64 * 1024));
+    append_file(&mut tar, &spec.name, binary, 0o755)?;
     for library in libraries {
         let bytes = fs::read(library).with_context(|| format!("cannot read {}", library.display()))?;
         let inside = library.strip_prefix("/").unwrap_or(library).display().to_string();
@@ -182,7 +182,7 @@ fn layer(spec: &ImageSpec, program: &[u8], libraries: &[PathBuf]) -> Result<Vec<
 }
 
 /// Returns the paths of the shared libraries that a binary needs, including the dynamic loader.
-fn libraries(binary: &Path) -> Result<Vec<PathBuf>> {
+fn shared_libraries(binary: &Path) -> Result<Vec<PathBuf>> {
     let output = std::process::Command::new("ldd").arg(binary).output().context("cannot run ldd")?;
     if !output.status.success() {
         bail!("cannot list the shared libraries of {} with ldd", binary.display());
@@ -215,7 +215,7 @@ fn descriptor(media_type: &str, digest: &str, size: usize) -> Value {
     json!({"mediaType": media_type, "digest": format!("sha256:{digest}"), "size": size})
 }
 
-fn blob(digest: &str) -> String {
+fn blob_path(digest: &str) -> String {
     format!("blobs/sha256/{digest}")
 }
 
@@ -228,9 +228,9 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 }
 
 /// Returns the OCI architecture name of an ELF binary, or `None` if it is neither amd64 nor arm64.
-pub fn architecture(program: &[u8]) -> Option<&'static str> {
-    match program.get(0x12..0x14)? {
-        _ if !program.starts_with(b"\x7fELF") => None,
+pub fn detect_architecture(binary: &[u8]) -> Option<&'static str> {
+    match binary.get(0x12..0x14)? {
+        _ if !binary.starts_with(b"\x7fELF") => None,
         [0x3e, 0] => Some("amd64"),
         [0xb7, 0] => Some("arm64"),
         _ => None,
@@ -241,13 +241,13 @@ pub fn architecture(program: &[u8]) -> Option<&'static str> {
 ///
 /// In an image without the loader, a dynamically linked binary fails with the misleading error "no such file
 /// or directory".
-fn is_static(program: &[u8], path: &Path) -> Result<bool> {
+fn is_static(binary: &[u8], path: &Path) -> Result<bool> {
     let word = |at: usize, size: usize| {
-        let bytes = program.get(at..at + size)?;
+        let bytes = binary.get(at..at + size)?;
         Some(bytes.iter().rev().fold(0usize, |value, &byte| value << 8 | usize::from(byte)))
     };
     let headers = || Some((word(0x20, 8)?, word(0x36, 2)?, word(0x38, 2)?));
-    let little_endian_64 = program.starts_with(b"\x7fELF\x02\x01");
+    let little_endian_64 = binary.starts_with(b"\x7fELF\x02\x01");
     let (true, Some((offset, size, count))) = (little_endian_64, headers()) else {
         bail!("{} is not a 64-bit Linux binary", path.display());
     };
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_for_another_processor_is_consistent() {
+    fn an_image_for_another_architecture_is_consistent() {
         let dir = tempfile::tempdir().unwrap();
         let mut program = fs::read("/bin/busybox").unwrap();
         program[0x12..0x14].copy_from_slice(&[0xb7, 0]);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_with_libraries_is_refused() {
+    fn a_dynamically_linked_binary_is_rejected() {
         let spec = ImageSpec { name: "sh".to_owned(), binary: "/bin/sh".into(), ..ImageSpec::default() };
         let error = build(&spec, tempfile::tempdir().unwrap().path()).unwrap_err();
         assert!(error.to_string().contains("not static"), "{error}");
@@ -356,9 +356,9 @@ mod tests {
             let libraries = if is_static(&program, &spec.binary).unwrap() {
                 vec![]
             } else {
-                libraries(&spec.binary).unwrap()
+                shared_libraries(&spec.binary).unwrap()
             };
-            let layer = layer(&spec, &program, &libraries).unwrap();
+            let layer = build_layer(&spec, &program, &libraries).unwrap();
             let mut archive = tar::Archive::new(&layer[..]);
             archive
                 .entries()
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_file_is_refused() {
+    fn a_text_file_is_rejected() {
         let spec =
             ImageSpec { name: "hosts".to_owned(), binary: "/etc/hosts".into(), ..ImageSpec::default() };
         assert!(build(&spec, tempfile::tempdir().unwrap().path()).is_err());

@@ -9,53 +9,53 @@ use anyhow::{Result, bail};
 use crate::ip_family::ipv4_address;
 
 /// Directory that contains all files of the running cluster. `devcluster down` removes it.
-pub const STATE: &str = "/var/lib/chatroom-devcluster";
+pub const STATE_DIR: &str = "/var/lib/chatroom-devcluster";
 /// Path of the lock file that serializes changes to the cluster.
 ///
 /// It is outside of [`STATE_DIR`] because `devcluster down` removes that directory while holding the lock.
-pub(crate) const LOCK: &str = "/run/chatroom-devcluster.lock";
+pub(crate) const LOCK_FILE: &str = "/run/chatroom-devcluster.lock";
 /// Name of the parent cgroup of all cluster processes. The same name is used in every hierarchy.
-pub(crate) const CGROUP: &str = "chatroom-devcluster";
+pub(crate) const ROOT_CGROUP: &str = "chatroom-devcluster";
 /// Name of the network interface that connects the host to the cluster network.
 pub(crate) const HOST_LINK: &str = "chat-devcluster";
 /// Maximum number of Kubernetes nodes. The limit keeps IP address assignment simple.
 pub const MAX_NODES: usize = 32;
 
 /// Last octet of the host's IP address on the cluster network.
-pub(crate) const HOST_NUMBER: u8 = 1;
-pub(crate) const CONTROL_PLANE_NUMBER: u8 = 2;
-pub(crate) const CONTROL_PLANE_ADDRESS: Ipv4Addr = ipv4_address(CONTROL_PLANE_NUMBER);
+pub(crate) const HOST_OCTET: u8 = 1;
+pub(crate) const CONTROL_PLANE_OCTET: u8 = 2;
+pub(crate) const CONTROL_PLANE_ADDRESS: Ipv4Addr = ipv4_address(CONTROL_PLANE_OCTET);
 pub(crate) const API_PORT: u16 = 6443;
 
 /// Name of the machine that contains the cluster's network bridge.
-pub(crate) const LAN: &str = "lan";
+pub(crate) const LAN_MACHINE: &str = "lan";
 pub(crate) const CONTROL_PLANE: &str = "control-plane";
 
 pub(crate) fn node_name(index: usize) -> String {
     format!("node{index}")
 }
 
-pub(crate) fn node_number(index: usize) -> u8 {
+pub(crate) fn node_octet(index: usize) -> u8 {
     u8::try_from(10 + index).expect("the index is below MAX_NODES")
 }
 
-pub(crate) fn state() -> &'static Path {
-    Path::new(STATE)
+pub(crate) fn state_dir() -> &'static Path {
+    Path::new(STATE_DIR)
 }
 
 pub(crate) fn machine_dir(machine: &str) -> PathBuf {
-    state().join("machines").join(machine)
+    state_dir().join("machines").join(machine)
 }
 
 /// Returns the path of the cluster's own copy of the `devcluster` binary.
 ///
 /// The cluster runs a copy so that rebuilding `devcluster` does not affect it.
-pub(crate) fn own_program() -> PathBuf {
-    state().join("bin/devcluster")
+pub(crate) fn installed_binary_path() -> PathBuf {
+    state_dir().join("bin/devcluster")
 }
 
 pub(crate) fn pki_dir() -> PathBuf {
-    state().join("pki")
+    state_dir().join("pki")
 }
 
 /// Returns the directory that contains the administrator's kubeconfig.
@@ -63,12 +63,12 @@ pub(crate) fn pki_dir() -> PathBuf {
 /// The user who started the cluster owns the directory, because kubectl creates a lock file there when it
 /// edits the kubeconfig.
 pub(crate) fn admin_dir() -> PathBuf {
-    state().join("admin")
+    state_dir().join("admin")
 }
 
 /// Returns the path of the administrator's kubeconfig, which has its certificates embedded.
 #[must_use]
-pub fn kubeconfig() -> PathBuf {
+pub fn kubeconfig_path() -> PathBuf {
     admin_dir().join("kubeconfig")
 }
 
@@ -76,7 +76,7 @@ pub fn kubeconfig() -> PathBuf {
 ///
 /// # Errors
 /// Fails if neither `XDG_CACHE_HOME` nor `HOME` is set.
-pub fn cache() -> Result<PathBuf> {
+pub fn cache_dir() -> Result<PathBuf> {
     let base = match (env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")) {
         (Some(dir), _) if Path::new(&dir).is_absolute() => PathBuf::from(dir),
         (_, Some(home)) if !home.is_empty() => Path::new(&home).join(".cache"),

@@ -24,6 +24,8 @@
 
 mod addons;
 mod agent;
+mod artifacts;
+mod binaries;
 mod cgroup;
 mod cluster;
 pub mod command;
@@ -39,19 +41,17 @@ mod nodes;
 mod pki;
 pub mod policy;
 mod process;
-mod programs;
 mod prune;
 mod readiness;
 mod requirements;
 mod self_test;
 mod status;
-mod supplies;
 mod volumes;
 mod wait;
 mod watch;
 
-pub use cluster::{Cluster, Options, Timings, leftovers};
+pub use artifacts::Artifacts;
+pub use binaries::Release;
+pub use cluster::{Cluster, Options, Timings, list_leftovers};
 pub use ip_family::IpFamily;
-pub use layout::{MAX_NODES, STATE, cache, kubeconfig};
-pub use programs::Release;
-pub use supplies::Supplies;
+pub use layout::{MAX_NODES, STATE_DIR, cache_dir, kubeconfig_path};

@@ -9,25 +9,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use tracing::info;
 
-use crate::layout::LOCK;
+use crate::layout::LOCK_FILE;
 
 /// Maximum time to wait for a lock. It is long because the holder may be compiling Kubernetes or waiting for
 /// a slow cluster.
-const DEADLINE: Duration = Duration::from_secs(90 * 60);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(90 * 60);
 
 /// An exclusive file lock that is released on drop. The kernel also releases it if the process dies.
 #[derive(Debug)]
-pub(crate) struct Lock {
+pub(crate) struct FileLock {
     _file: File,
 }
 
-impl Lock {
+impl FileLock {
     /// Acquires the cluster-wide lock, blocking until it is available. Requires root.
     pub(crate) fn acquire() -> Result<Self> {
-        Self::at(Path::new(LOCK))
+        Self::acquire_at(Path::new(LOCK_FILE))
     }
 
-    pub(crate) fn at(path: &Path) -> Result<Self> {
+    pub(crate) fn acquire_at(path: &Path) -> Result<Self> {
         let name = path.display();
         let started = Instant::now();
         let mut logged = false;
@@ -44,10 +44,10 @@ impl Lock {
                 info!("another devcluster command holds {name}; waiting for it to finish");
                 logged = true;
             }
-            if started.elapsed() > DEADLINE {
+            if started.elapsed() > ACQUIRE_TIMEOUT {
                 bail!(
                     "another devcluster command has held {name} for {} minutes: stop it, then try again",
-                    DEADLINE.as_secs() / 60
+                    ACQUIRE_TIMEOUT.as_secs() / 60
                 );
             }
             thread::sleep(Duration::from_millis(50));
@@ -56,7 +56,7 @@ impl Lock {
 
     /// Removes the cluster's lock file and releases the lock.
     pub(crate) fn remove(self) -> Result<()> {
-        fs::remove_file(LOCK).with_context(|| format!("cannot remove {LOCK}"))
+        fs::remove_file(LOCK_FILE).with_context(|| format!("cannot remove {LOCK_FILE}"))
     }
 }
 

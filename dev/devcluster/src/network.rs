@@ -1,4 +1,4 @@
-//! Sets up the cluster network. A bridge in the `lan` machine connects all other machines and the host.
+//! Sets up the cluster network. A bridge in the `lan_pid` machine connects all other machines and the host.
 
 use std::process::Command;
 
@@ -6,75 +6,85 @@ use anyhow::{Context, Result, bail};
 
 use crate::cgroup::Cgroups;
 use crate::ip_family::{IpFamily, default_routes};
-use crate::layout::{HOST_LINK, HOST_NUMBER, LAN, MAX_NODES, node_number};
-use crate::machine::in_network;
-use crate::process::{SHORT, run, run_with_input};
-use crate::wait::Wait;
+use crate::layout::{HOST_LINK, HOST_OCTET, LAN_MACHINE, MAX_NODES, node_octet};
+use crate::machine::netns_command;
+use crate::process::{SHORT_TIMEOUT, run, run_with_input};
+use crate::wait::Waiter;
 
 /// Name of the bridge-side end of the host's veth pair.
-const HOST_PORT: &str = "host";
+const HOST_VETH_PEER: &str = "host";
 
 /// Creates the bridge, connects the host to it, and adds the host's routes to pods and Services.
-pub(crate) fn connect_host(lan: i32, nodes: usize, family: IpFamily) -> Result<()> {
-    ip_in(lan, "link set lo up\nlink add br0 type bridge\nlink set br0 up\n")?;
-    refuse_foreign_network()?;
+pub(crate) fn connect_host(lan_pid: i32, node_count: usize, family: IpFamily) -> Result<()> {
+    run_ip_in_netns(lan_pid, "link set lo up\nlink add br0 type bridge\nlink set br0 up\n")?;
+    check_route_conflicts()?;
     // Retry, because the kernel may still be tearing down the network namespace of an old link.
     retry("the host's link", || {
-        drop(ip(&format!("link del {HOST_LINK}\n")));
-        ip(&format!("link add {HOST_LINK} type veth peer name {HOST_PORT} netns {lan}\n"))
+        drop(run_ip(&format!("link del {HOST_LINK}\n")));
+        run_ip(&format!("link add {HOST_LINK} type veth peer name {HOST_VETH_PEER} netns {lan_pid}\n"))
     })?;
-    ip_in(lan, &format!("link set {HOST_PORT} master br0 up\n"))?;
-    ip(&link_up(HOST_LINK, HOST_NUMBER, family))?;
-    route_host(nodes, family)
+    run_ip_in_netns(lan_pid, &format!("link set {HOST_VETH_PEER} master br0 up\n"))?;
+    run_ip(&link_setup_commands(HOST_LINK, HOST_OCTET, family))?;
+    add_host_routes(node_count, family)
 }
 
 /// Adds the host's routes to each node's pod CIDRs. The Service CIDRs are routed through the first node.
-pub(crate) fn route_host(nodes: usize, family: IpFamily) -> Result<()> {
-    let mut routes = IpFamily::routes(&family.service_networks(), node_number(0));
-    for node in 0..nodes {
-        routes.extend(IpFamily::routes(&family.pod_networks_of(node), node_number(node)));
+pub(crate) fn add_host_routes(node_count: usize, family: IpFamily) -> Result<()> {
+    let mut routes = IpFamily::routes_via(&family.service_cidrs(), node_octet(0));
+    for node in 0..node_count {
+        routes.extend(IpFamily::routes_via(&family.node_pod_cidrs(node), node_octet(node)));
     }
-    ip(&routes.iter().map(|route| format!("route replace {route} dev {HOST_LINK}\n")).collect::<String>())
+    run_ip(&routes.iter().map(|route| format!("route replace {route} dev {HOST_LINK}\n")).collect::<String>())
 }
 
 /// Returns the `ip -batch` commands that assign a machine's addresses to `link` and bring the link up.
-fn link_up(link: &str, number: u8, family: IpFamily) -> String {
-    let addresses = family.link_addresses(number).into_iter();
+fn link_setup_commands(link: &str, host_number: u8, family: IpFamily) -> String {
+    let addresses = family.link_addresses(host_number).into_iter();
     let commands = addresses.map(|address| format!("addr add {address} dev {link}\n"));
     commands.chain([format!("link set {link} up\n")]).collect()
 }
 
 /// Connects a machine to the bridge, assigns its addresses, and adds routes to the pods of other nodes.
-pub(crate) fn connect(lan: i32, machine: &str, pid: i32, number: u8, family: IpFamily) -> Result<()> {
+pub(crate) fn connect_machine(
+    lan_pid: i32,
+    machine: &str,
+    pid: i32,
+    host_number: u8,
+    family: IpFamily,
+) -> Result<()> {
     retry(&format!("the link of {machine}"), || {
-        drop(ip_in(lan, &format!("link del {machine}\n")));
-        ip_in(lan, &format!("link add {machine} type veth peer name eth0 netns {pid}\n"))
+        drop(run_ip_in_netns(lan_pid, &format!("link del {machine}\n")));
+        run_ip_in_netns(lan_pid, &format!("link add {machine} type veth peer name eth0 netns {pid}\n"))
     })?;
-    ip_in(lan, &format!("link set {machine} master br0 up\n"))?;
+    run_ip_in_netns(lan_pid, &format!("link set {machine} master br0 up\n"))?;
     let mut routes = default_routes(family);
     // Also add routes to nodes that do not exist yet, so that adding a node needs no change to existing
     // nodes.
     for node in 0..MAX_NODES {
-        let networks = family.pod_networks_of(node);
-        if node_number(node) == number {
+        let networks = family.node_pod_cidrs(node);
+        if node_octet(node) == host_number {
             // Without a blackhole route, the node would redirect traffic for an unused pod IP to the host.
             // For five minutes, the sender could then not reach a new pod that gets this IP.
             routes.extend(networks.iter().map(|network| format!("blackhole {network}")));
         } else {
-            routes.extend(IpFamily::routes(&networks, node_number(node)));
+            routes.extend(IpFamily::routes_via(&networks, node_octet(node)));
         }
     }
     let routes = routes.iter().map(|route| format!("route add {route}\n")).collect::<String>();
-    ip_in(pid, &format!("link set lo up\n{}{routes}", link_up("eth0", number, family)))
+    run_ip_in_netns(
+        pid,
+        &format!("link set lo up\n{}{routes}", link_setup_commands("eth0", host_number, family)),
+    )
 }
 
 /// Brings a machine's link to the bridge up or down.
-pub(crate) fn set_link(lan: i32, machine: &str, up: bool) -> Result<()> {
-    ip_in(lan, &format!("link set {machine} {}\n", if up { "up" } else { "down" }))
+pub(crate) fn set_link_state(lan_pid: i32, machine: &str, up: bool) -> Result<()> {
+    run_ip_in_netns(lan_pid, &format!("link set {machine} {}\n", if up { "up" } else { "down" }))
 }
 
-pub(crate) fn link_is_up(lan: i32, machine: &str) -> bool {
-    let shown = run(in_network(lan, "ip").args(["-o", "link", "show", "dev", machine, "up"]), SHORT);
+pub(crate) fn link_is_up(lan_pid: i32, machine: &str) -> bool {
+    let shown =
+        run(netns_command(lan_pid, "ip").args(["-o", "link", "show", "dev", machine, "up"]), SHORT_TIMEOUT);
     shown.is_ok_and(|line| !line.trim().is_empty())
 }
 
@@ -85,7 +95,7 @@ pub(crate) fn link_is_up(lan: i32, machine: &str) -> bool {
 pub(crate) fn disconnect_host() -> Result<()> {
     if host_link_exists() {
         // Ignore errors: the kernel may remove the link between the check and this call.
-        drop(ip(&format!("link del {HOST_LINK}\n")));
+        drop(run_ip(&format!("link del {HOST_LINK}\n")));
         if host_link_exists() {
             bail!("cannot remove the link {HOST_LINK}; remove it with: ip link del {HOST_LINK}");
         }
@@ -94,13 +104,13 @@ pub(crate) fn disconnect_host() -> Result<()> {
 }
 
 pub(crate) fn host_link_exists() -> bool {
-    run(Command::new("ip").args(["-o", "link", "show", "dev", HOST_LINK]), SHORT).is_ok()
+    run(Command::new("ip").args(["-o", "link", "show", "dev", HOST_LINK]), SHORT_TIMEOUT).is_ok()
 }
 
 /// Returns an error if a route on this host conflicts with the cluster's fixed address ranges.
-fn refuse_foreign_network() -> Result<()> {
-    let routes = run(Command::new("ip").args(["-4", "-o", "route", "show"]), SHORT)?;
-    match foreign_route(&routes) {
+fn check_route_conflicts() -> Result<()> {
+    let routes = run(Command::new("ip").args(["-4", "-o", "route", "show"]), SHORT_TIMEOUT)?;
+    match find_conflicting_route(&routes) {
         Some(route) => bail!(
             "the addresses 10.89.0.0/24, 10.96.0.0/16 and 10.244.0.0/16 must be free on this host, \
              but it has the route `{route}`; remove that network first"
@@ -109,7 +119,7 @@ fn refuse_foreign_network() -> Result<()> {
     }
 }
 
-fn foreign_route(routes: &str) -> Option<&str> {
+fn find_conflicting_route(routes: &str) -> Option<&str> {
     routes.lines().map(str::trim).find(|line| {
         let ours = line.split_whitespace().any(|word| word == HOST_LINK);
         !ours && ["10.89.0.", "10.96.", "10.244."].iter().any(|prefix| line.starts_with(prefix))
@@ -117,15 +127,17 @@ fn foreign_route(routes: &str) -> Option<&str> {
 }
 
 fn retry(what: &str, attempt: impl FnMut() -> Result<()>) -> Result<()> {
-    Wait::on(&Cgroups::detect()?, vec![LAN.to_owned()], &[]).until(what, attempt)
+    Waiter::new(&Cgroups::detect()?, vec![LAN_MACHINE.to_owned()], &[]).until(what, attempt)
 }
 
-fn ip(batch: &str) -> Result<()> {
-    run_with_input(Command::new("ip").args(["-batch", "-"]), batch, SHORT).map(drop).context("on the host")
+fn run_ip(batch: &str) -> Result<()> {
+    run_with_input(Command::new("ip").args(["-batch", "-"]), batch, SHORT_TIMEOUT)
+        .map(drop)
+        .context("on the host")
 }
 
-fn ip_in(pid: i32, batch: &str) -> Result<()> {
-    run_with_input(in_network(pid, "ip").args(["-batch", "-"]), batch, SHORT)
+fn run_ip_in_netns(pid: i32, batch: &str) -> Result<()> {
+    run_with_input(netns_command(pid, "ip").args(["-batch", "-"]), batch, SHORT_TIMEOUT)
         .map(drop)
         .with_context(|| format!("in the network namespace of process {pid}"))
 }
@@ -135,11 +147,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_foreign_routes_are_refused() {
+    fn only_routes_of_other_networks_conflict() {
         let ours =
             "default via 192.0.2.1 dev eth0\n10.89.0.0/24 dev chat-devcluster proto kernel scope link\n";
-        assert_eq!(foreign_route(ours), None);
+        assert_eq!(find_conflicting_route(ours), None);
         let podman = "10.89.0.0/24 dev podman1 proto kernel scope link";
-        assert_eq!(foreign_route(podman), Some(podman));
+        assert_eq!(find_conflicting_route(podman), Some(podman));
     }
 }

@@ -6,27 +6,29 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde_json::{Value, json};
 
+use crate::binaries::{Binaries, Version};
 use crate::cluster::{Options, Timings};
-use crate::control_plane::{args, daemon, daemon_at};
-use crate::ip_family::{IpFamily, join};
-use crate::layout::{API_PORT, CGROUP, CONTROL_PLANE_ADDRESS, machine_dir, node_name, own_program, pki_dir};
+use crate::control_plane::{daemon, daemon_at, format_flags};
+use crate::ip_family::{IpFamily, join_with_commas};
+use crate::layout::{
+    API_PORT, CONTROL_PLANE_ADDRESS, ROOT_CGROUP, installed_binary_path, machine_dir, node_name, pki_dir,
+};
 use crate::machine::{Daemon, Endpoint, MachineSpec};
-use crate::pki::{Authority, Subject, crt, write_kubeconfig};
-use crate::programs::{Programs, Version};
+use crate::pki::{CertificateAuthority, Subject, cert_path, write_kubeconfig};
 use crate::volumes;
 
 /// Name of the daemon that enforces NetworkPolicies and provisions volumes.
-pub(crate) const AGENT: &str = "node-agent";
+pub(crate) const AGENT_NAME: &str = "node-agent";
 
 /// Returns the path of a node's containerd socket. The socket is also accessible from the host.
-pub(crate) fn socket(node: &str) -> PathBuf {
+pub(crate) fn containerd_socket(node: &str) -> PathBuf {
     machine_dir(node).join("containerd.sock")
 }
 
 /// Writes a Kubernetes node's kubeconfig, issuing its client certificate first if necessary.
 pub(crate) fn ensure_credentials(index: usize) -> Result<()> {
     let name = node_name(index);
-    Authority::ensure("ca")?.issue(
+    CertificateAuthority::open_or_create("ca")?.issue(
         &name,
         &Subject {
             common_name: &format!("system:node:{name}"),
@@ -37,7 +39,12 @@ pub(crate) fn ensure_credentials(index: usize) -> Result<()> {
     write_kubeconfig(&pki_dir().join(format!("{name}.kubeconfig")), &name)
 }
 
-pub(crate) fn spec(binaries: &Programs, index: usize, options: Options, pause_image: &str) -> MachineSpec {
+pub(crate) fn machine_spec(
+    binaries: &Binaries,
+    index: usize,
+    options: Options,
+    pause_image: &str,
+) -> MachineSpec {
     let name = node_name(index);
     let dir = machine_dir(&name);
     let own = |inside: &str, source: &str| (PathBuf::from(inside), dir.join(source));
@@ -63,7 +70,7 @@ pub(crate) fn spec(binaries: &Programs, index: usize, options: Options, pause_im
     ];
     MachineSpec {
         name,
-        tools: binaries.root().to_owned(),
+        binary_cache: binaries.cache_dir().to_owned(),
         mounts: vec![
             own("/var/lib/kubelet", "kubelet"),
             own("/var/lib/containerd", "containerd"),
@@ -71,13 +78,13 @@ pub(crate) fn spec(binaries: &Programs, index: usize, options: Options, pause_im
             own("/var/log/pods", "pod-logs"),
         ],
         files: files.map(|(name, text)| (PathBuf::from(name), text)).into(),
-        pretended_sysctls: fake_values.map(text).into(),
+        fake_sysctls: fake_values.map(text).into(),
         sysctls: forwarding.iter().copied().map(text).collect(),
         daemons: daemons(binaries, index, options.ip_family),
     }
 }
 
-fn daemons(binaries: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon> {
+fn daemons(binaries: &Binaries, index: usize, ip_family: IpFamily) -> Vec<Daemon> {
     let name = node_name(index);
     let dir = machine_dir(&name);
     let file = |name: &str| dir.join(name).display().to_string();
@@ -89,46 +96,50 @@ fn daemons(binaries: &Programs, index: usize, ip_family: IpFamily) -> Vec<Daemon
         vec!["--config".to_owned(), file("containerd.toml"), "--log-level".to_owned(), "warn".to_owned()],
     );
     // containerd looks up its shim in PATH.
-    let shim = binaries.inside("containerd-shim-runc-v2");
+    let shim = binaries.path_in_machine("containerd-shim-runc-v2");
     let path = containerd.env.entry("PATH".to_owned()).or_default();
     *path = format!("{}:{path}", shim.parent().unwrap_or(Path::new("/")).display());
     let mut kubelet = daemon(
         binaries,
         "kubelet",
-        Some(Endpoint::UnixSocket(socket(&name))),
-        args([
+        Some(Endpoint::UnixSocket(containerd_socket(&name))),
+        format_flags([
             ("config", file("kubelet.json")),
             ("kubeconfig", pki_dir().join(format!("{name}.kubeconfig")).display().to_string()),
             ("hostname-override", name.clone()),
-            ("node-ip", join(ip_family.node_addresses(index))),
+            ("node-ip", join_with_commas(ip_family.node_addresses(index))),
             ("v", "1".to_owned()),
         ]),
     );
     kubelet.args.push("--cert-dir=/var/lib/kubelet/pki".to_owned());
-    let proxy =
-        daemon(binaries, "kube-proxy", Some(api.clone()), args([("config", file("kube-proxy.json"))]));
+    let proxy = daemon(
+        binaries,
+        "kube-proxy",
+        Some(api.clone()),
+        format_flags([("config", file("kube-proxy.json"))]),
+    );
     let kubeconfig = pki_dir().join("agent.kubeconfig").display().to_string();
     let agent = daemon_at(
-        AGENT,
-        own_program(),
+        AGENT_NAME,
+        installed_binary_path(),
         Some(api),
         ["node-agent", "--node", &name, "--kubeconfig", &kubeconfig].map(str::to_owned).to_vec(),
     );
     vec![containerd, kubelet, proxy, agent]
 }
 
-fn containerd_config(binaries: &Programs, version: Version, node: &str, pause_image: &str) -> String {
-    let cni = binaries.inside("ptp");
+fn containerd_config(binaries: &Binaries, version: Version, node: &str, pause_image: &str) -> String {
+    let cni = binaries.path_in_machine("ptp");
     let template = match version {
         Version(..2, ..) => include_str!("node/containerd-1.toml"),
         _ => include_str!("node/containerd-2.toml"),
     };
     [
-        ("${SOCKET}", socket(node)),
+        ("${SOCKET}", containerd_socket(node)),
         ("${PAUSE}", pause_image.into()),
         ("${CNI}", cni.parent().unwrap_or(Path::new("/")).to_owned()),
         ("${CNI_CONFIGURATION}", machine_dir(node).join("cni")),
-        ("${RUNC}", binaries.inside("runc")),
+        ("${RUNC}", binaries.path_in_machine("runc")),
     ]
     .into_iter()
     .fold(template.to_owned(), |text, (name, value)| text.replace(name, &value.display().to_string()))
@@ -139,8 +150,8 @@ fn containerd_config(binaries: &Programs, version: Version, node: &str, pause_im
 /// The `ptp` plugin gives each pod its own link and route. All pod traffic is therefore routed, and subject
 /// to the NetworkPolicy rules.
 fn cni_config(index: usize, ip_family: IpFamily) -> Value {
-    let ranges = ip_family.pod_networks_of(index).into_iter().map(|subnet| json!([{"subnet": subnet}]));
-    let routes = ip_family.everywhere().into_iter().map(|network| json!({"dst": network}));
+    let ranges = ip_family.node_pod_cidrs(index).into_iter().map(|subnet| json!([{"subnet": subnet}]));
+    let routes = ip_family.default_route_cidrs().into_iter().map(|network| json!({"dst": network}));
     json!({
         "cniVersion": "1.0.0", "name": "pods",
         "plugins": [
@@ -163,16 +174,16 @@ fn kubelet_config(index: usize, options: Options) -> Value {
         "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
         "authentication": {
             "anonymous": {"enabled": false}, "webhook": {"enabled": true},
-            "x509": {"clientCAFile": crt("ca")},
+            "x509": {"clientCAFile": cert_path("ca")},
         },
         "authorization": {"mode": "Webhook"},
-        "cgroupDriver": "cgroupfs", "cgroupRoot": format!("/{CGROUP}/{name}"), "failCgroupV1": false,
+        "cgroupDriver": "cgroupfs", "cgroupRoot": format!("/{ROOT_CGROUP}/{name}"), "failCgroupV1": false,
         "failSwapOn": false,
-        "clusterDNS": [ip_family.dns_service()], "clusterDomain": "cluster.local",
-        "containerRuntimeEndpoint": format!("unix://{}", socket(&name).display()),
+        "clusterDNS": [ip_family.dns_service_ip()], "clusterDomain": "cluster.local",
+        "containerRuntimeEndpoint": format!("unix://{}", containerd_socket(&name).display()),
         "resolvConf": machine_dir(&name).join("resolv.conf"),
         "volumePluginDir": "/var/lib/kubelet/volume-plugins",
-        "podCIDR": join(ip_family.pod_networks_of(index)), "maxPods": 200, "address": ip_family.any_address(),
+        "podCIDR": join_with_commas(ip_family.node_pod_cidrs(index)), "maxPods": 200, "address": ip_family.wildcard_address(),
         // All nodes share the host's disk and memory, so a node must not evict pods because of usage
         // elsewhere. Thresholds of 0 % prevent evictions even when the disk is almost full.
         "evictionHard": {
@@ -194,11 +205,11 @@ fn proxy_config(node: &str, kubernetes: Version, options: Options) -> Value {
     let ip_family = options.ip_family;
     let mut config = json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
-        "mode": "nftables", "hostnameOverride": node, "clusterCIDR": join(ip_family.pod_networks()),
+        "mode": "nftables", "hostnameOverride": node, "clusterCIDR": join_with_commas(ip_family.cluster_pod_cidrs()),
         "clientConnection": {"kubeconfig": pki_dir().join("proxy.kubeconfig")},
         // Zero values keep kube-proxy from changing the host's conntrack settings.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
-        "healthzBindAddress": SocketAddr::new(ip_family.any_address(), 10256), "metricsBindAddress": "127.0.0.1:10249",
+        "healthzBindAddress": SocketAddr::new(ip_family.wildcard_address(), 10256), "metricsBindAddress": "127.0.0.1:10249",
     });
     if kubernetes < Version(1, 31, 0) {
         config["featureGates"] = json!({"NFTablesProxyMode": true});
@@ -209,7 +220,7 @@ fn proxy_config(node: &str, kubernetes: Version, options: Options) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::programs::Release;
+    use crate::binaries::Release;
 
     const OPTIONS: Options =
         Options { nodes: 2, timings: Timings::Tuned, release: Release::Prebuilt, ip_family: IpFamily::Dual };
@@ -232,7 +243,7 @@ mod tests {
 
     #[test]
     fn every_variable_of_containerds_configuration_has_a_value() {
-        let binaries = Programs::for_tests();
+        let binaries = Binaries::for_tests();
         for version in [Version(1, 6, 20), Version(2, 4, 2)] {
             let config = containerd_config(&binaries, version, "node0", "localhost/chat/pause:abc");
             assert!(config.contains("= \"localhost/chat/pause:abc\""), "{config}");
@@ -242,9 +253,9 @@ mod tests {
 
     #[test]
     fn kernel_settings_of_the_host_are_not_changed() {
-        let spec = spec(&Programs::for_tests(), 0, OPTIONS, "pause");
+        let spec = machine_spec(&Binaries::for_tests(), 0, OPTIONS, "pause");
         let own: Vec<_> = spec.sysctls.keys().collect();
         assert!(own.iter().all(|name| name.starts_with("net.")), "{own:?}");
-        assert_eq!(spec.pretended_sysctls["kernel.panic"], "10");
+        assert_eq!(spec.fake_sysctls["kernel.panic"], "10");
     }
 }

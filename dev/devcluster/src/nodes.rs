@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use host::Patience;
+use host::ProgressTimeout;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -16,17 +16,17 @@ use kube::core::ObjectList;
 
 use crate::addons::fingerprint;
 use crate::cluster::Cluster;
-use crate::layout::{machine_dir, node_name, state};
-use crate::machine::{MachineFiles, in_network, running};
-use crate::node::{AGENT, socket};
-use crate::policy::TABLE;
-use crate::process::{SHORT, run};
-use crate::wait::Wait;
+use crate::layout::{machine_dir, node_name, state_dir};
+use crate::machine::{MachineFiles, netns_command, running_pid};
+use crate::node::{AGENT_NAME, containerd_socket};
+use crate::policy::NFT_TABLE;
+use crate::process::{SHORT_TIMEOUT, run};
+use crate::wait::Waiter;
 
 /// Stores an image archive in the cluster's state directory, so that nodes that start later can import it.
-pub(crate) fn keep_image(archive: &Path) -> Result<()> {
+pub(crate) fn store_image(archive: &Path) -> Result<()> {
     let name = archive.file_name().with_context(|| format!("{} is not a file", archive.display()))?;
-    let stored = state().join("images").join(name);
+    let stored = state_dir().join("images").join(name);
     if stored.exists() && fingerprint(&stored)? == fingerprint(archive)? {
         return Ok(());
     }
@@ -42,20 +42,20 @@ pub(crate) fn keep_image(archive: &Path) -> Result<()> {
 }
 
 /// Imports all stored image archives that a Kubernetes node has not imported yet.
-pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
-    let node = node_name(index);
-    Wait::on(&cluster.cgroups, vec![node.clone()], &["containerd"]).until("containerd", || {
-        UnixStream::connect(socket(&node)).map(drop).with_context(|| {
+pub(crate) fn import_images(cluster: &Cluster, node_index: usize) -> Result<()> {
+    let node = node_name(node_index);
+    Waiter::new(&cluster.cgroups, vec![node.clone()], &["containerd"]).until("containerd", || {
+        UnixStream::connect(containerd_socket(&node)).map(drop).with_context(|| {
             format!(
                 "containerd on {node} does not accept connections; see its log {}",
-                MachineFiles::of(&node).log("containerd").display()
+                MachineFiles::for_machine(&node).log_file("containerd").display()
             )
         })
     })?;
     let imported = machine_dir(&node).join("imported");
     fs::create_dir_all(&imported)?;
     let mut archives: Vec<PathBuf> =
-        fs::read_dir(state().join("images"))?.flatten().map(|entry| entry.path()).collect();
+        fs::read_dir(state_dir().join("images"))?.flatten().map(|entry| entry.path()).collect();
     archives.sort();
     for archive in archives {
         let marker = imported.join(archive.file_name().unwrap_or_default());
@@ -64,9 +64,14 @@ pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
             continue;
         }
         let mut ctr = Command::new(cluster.binaries.path("ctr"));
-        ctr.arg("--address").arg(socket(&node)).args(["--namespace", "k8s.io", "images", "import"]);
+        ctr.arg("--address").arg(containerd_socket(&node)).args([
+            "--namespace",
+            "k8s.io",
+            "images",
+            "import",
+        ]);
         // Use a long timeout: `ctr` looks idle while containerd does the work, and fails if containerd exits.
-        run(ctr.arg(&archive), Patience::DEADLINE)
+        run(ctr.arg(&archive), ProgressTimeout::MAX_WAIT)
             .with_context(|| format!("cannot load the image {}", archive.display()))?;
         fs::write(&marker, fingerprint)?;
     }
@@ -77,10 +82,11 @@ pub(crate) fn import_images(cluster: &Cluster, index: usize) -> Result<()> {
 ///
 /// A Lease is fresh if it was renewed after both `since` and the node's last boot.
 pub(crate) fn check_ready(cluster: &Cluster, since: SystemTime) -> Result<()> {
-    let nodes: ObjectList<Node> = get(cluster, &["get", "nodes", "-o", "json"])?;
-    let leases: ObjectList<Lease> = get(cluster, &["get", "leases", "-n", "kube-node-lease", "-o", "json"])?;
+    let nodes: ObjectList<Node> = kubectl_json(cluster, &["get", "nodes", "-o", "json"])?;
+    let leases: ObjectList<Lease> =
+        kubectl_json(cluster, &["get", "leases", "-n", "kube-node-lease", "-o", "json"])?;
     let mut waiting = Vec::new();
-    for index in (0..cluster.nodes()).filter(|&index| cluster.is_powered(index)) {
+    for index in (0..cluster.node_count()).filter(|&index| cluster.is_powered_on(index)) {
         let name = node_name(index);
         let ready = nodes.iter().find(|node| node.name_any() == name).is_some_and(is_ready);
         let renewed = leases
@@ -89,7 +95,7 @@ pub(crate) fn check_ready(cluster: &Cluster, since: SystemTime) -> Result<()> {
             .and_then(|lease| lease.spec.as_ref()?.renew_time.as_ref())
             .map(|time| SystemTime::from(time.0));
         // A dead node may still be marked Ready. Only a renewed Lease shows that it is alive.
-        let booted = fs::metadata(MachineFiles::of(&name).pid())?.modified()?;
+        let booted = fs::metadata(MachineFiles::for_machine(&name).pid_file())?.modified()?;
         if !ready || renewed.is_none_or(|renewed| renewed < booted.max(since)) {
             waiting.push(name);
         }
@@ -98,7 +104,7 @@ pub(crate) fn check_ready(cluster: &Cluster, since: SystemTime) -> Result<()> {
         waiting.is_empty(),
         "these nodes are not Ready: {}; see `kubectl describe nodes` and the logs in {}",
         waiting.join(", "),
-        state().join("machines/*/log").display()
+        state_dir().join("machines/*/log").display()
     );
     Ok(())
 }
@@ -109,18 +115,19 @@ fn is_ready(node: &Node) -> bool {
 }
 
 /// Checks that every running Kubernetes node has loaded the nftables table for NetworkPolicies.
-pub(crate) fn check_policies(cluster: &Cluster) -> Result<()> {
-    for index in (0..cluster.nodes()).filter(|&index| cluster.is_powered(index)) {
+pub(crate) fn check_policies_loaded(cluster: &Cluster) -> Result<()> {
+    for index in (0..cluster.node_count()).filter(|&index| cluster.is_powered_on(index)) {
         let name = node_name(index);
-        let pid = running(&cluster.cgroups, &name).with_context(|| format!("{name} has just stopped"))?;
-        let log = MachineFiles::of(&name).log(AGENT);
-        run(in_network(pid, "nft").args(["list", "table"]).args(TABLE.split(' ')), SHORT).with_context(
-            || format!("the agent of {name} has not loaded its rules; see its log {}", log.display()),
-        )?;
+        let pid = running_pid(&cluster.cgroups, &name).with_context(|| format!("{name} has just stopped"))?;
+        let log = MachineFiles::for_machine(&name).log_file(AGENT_NAME);
+        run(netns_command(pid, "nft").args(["list", "table"]).args(NFT_TABLE.split(' ')), SHORT_TIMEOUT)
+            .with_context(|| {
+                format!("the agent of {name} has not loaded its rules; see its log {}", log.display())
+            })?;
     }
     Ok(())
 }
 
-fn get<T: serde::de::DeserializeOwned>(cluster: &Cluster, arguments: &[&str]) -> Result<T> {
+fn kubectl_json<T: serde::de::DeserializeOwned>(cluster: &Cluster, arguments: &[&str]) -> Result<T> {
     serde_json::from_str(&cluster.kubectl(arguments)?).context("the output of kubectl is not valid JSON")
 }

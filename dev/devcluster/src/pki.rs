@@ -19,7 +19,7 @@ use crate::layout::{API_PORT, CONTROL_PLANE_ADDRESS, pki_dir};
 
 /// A certificate authority, stored in the files `<name>.crt` and `<name>.key`.
 #[derive(Debug)]
-pub(crate) struct Authority {
+pub(crate) struct CertificateAuthority {
     name: &'static str,
 }
 
@@ -32,15 +32,15 @@ pub(crate) struct Subject<'a> {
     pub addresses: &'a [IpAddr],
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Returns the CA with the given name, generating its key and certificate if they do not exist.
-    pub(crate) fn ensure(name: &'static str) -> Result<Self> {
+    pub(crate) fn open_or_create(name: &'static str) -> Result<Self> {
         let authority = Self { name };
-        if !(crt(name).exists() && key(name).exists()) {
+        if !(cert_path(name).exists() && key_path(name).exists()) {
             let key_pair = KeyPair::generate()?;
             let certificate = authority.params()?.self_signed(&key_pair)?;
-            write_private(&key(name), &key_pair.serialize_pem())?;
-            fs::write(crt(name), certificate.pem())?;
+            write_private(&key_path(name), &key_pair.serialize_pem())?;
+            fs::write(cert_path(name), certificate.pem())?;
         }
         Ok(authority)
     }
@@ -48,7 +48,7 @@ impl Authority {
     /// Issues a certificate for `subject` and writes it to `<name>.crt` and `<name>.key`. Does nothing if
     /// both files exist.
     pub(crate) fn issue(&self, name: &str, subject: &Subject<'_>) -> Result<()> {
-        if crt(name).exists() && key(name).exists() {
+        if cert_path(name).exists() && key_path(name).exists() {
             return Ok(());
         }
         let mut params = CertificateParams::new(
@@ -63,14 +63,14 @@ impl Authority {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        let ca_key = KeyPair::from_pem(&fs::read_to_string(key(self.name))?)
-            .with_context(|| format!("{} is not a private key", key(self.name).display()))?;
+        let ca_key = KeyPair::from_pem(&fs::read_to_string(key_path(self.name))?)
+            .with_context(|| format!("{} is not a private key", key_path(self.name).display()))?;
         // The CA's other parameters are constant, so its key is enough to reconstruct the issuer.
         let issuer = Issuer::new(self.params()?, ca_key);
         let key_pair = KeyPair::generate()?;
         let certificate = params.signed_by(&key_pair, &issuer)?;
-        write_private(&key(name), &key_pair.serialize_pem())?;
-        fs::write(crt(name), certificate.pem())?;
+        write_private(&key_path(name), &key_pair.serialize_pem())?;
+        fs::write(cert_path(name), certificate.pem())?;
         Ok(())
     }
 
@@ -86,9 +86,9 @@ impl Authority {
 /// Creates the key pair for signing and verifying service account tokens, unless it exists.
 pub(crate) fn ensure_token_keys() -> Result<()> {
     let public = pki_dir().join("tokens.pub");
-    if !(key("tokens").exists() && public.exists()) {
+    if !(key_path("tokens").exists() && public.exists()) {
         let key_pair = KeyPair::generate()?;
-        write_private(&key("tokens"), &key_pair.serialize_pem())?;
+        write_private(&key_path("tokens"), &key_pair.serialize_pem())?;
         fs::write(public, key_pair.public_key_pem())?;
     }
     Ok(())
@@ -101,22 +101,22 @@ pub(crate) fn write_kubeconfig(path: &Path, name: &str) -> Result<()> {
         "apiVersion": "v1", "kind": "Config", "current-context": "devcluster",
         "clusters": [{"name": "devcluster", "cluster": {
             "server": format!("https://{CONTROL_PLANE_ADDRESS}:{API_PORT}"),
-            "certificate-authority-data": data(crt("ca"))?,
+            "certificate-authority-data": data(cert_path("ca"))?,
         }}],
         "users": [{"name": name, "user": {
-            "client-certificate-data": data(crt(name))?,
-            "client-key-data": data(key(name))?,
+            "client-certificate-data": data(cert_path(name))?,
+            "client-key-data": data(key_path(name))?,
         }}],
         "contexts": [{"name": "devcluster", "context": {"cluster": "devcluster", "user": name}}],
     });
     write_private(path, &serde_json::to_string_pretty(&config)?)
 }
 
-pub(crate) fn crt(name: &str) -> PathBuf {
+pub(crate) fn cert_path(name: &str) -> PathBuf {
     pki_dir().join(format!("{name}.crt"))
 }
 
-pub(crate) fn key(name: &str) -> PathBuf {
+pub(crate) fn key_path(name: &str) -> PathBuf {
     pki_dir().join(format!("{name}.key"))
 }
 

@@ -5,5 +5,5 @@ mod ruleset;
 mod selector;
 
 pub(crate) use enforce::enforce;
-pub(crate) use ruleset::TABLE;
+pub(crate) use ruleset::NFT_TABLE;
 pub use ruleset::{ClusterView, render_ruleset};

@@ -7,16 +7,16 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use tracing::info;
 
-const UNUSED_FOR: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+const MAX_UNUSED_AGE: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Minimum interval between updates of a cache entry's modification time, which records its last use.
 ///
 /// Updates are limited because a changed modification time causes an image to be reloaded into all nodes.
-const NOTED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+const MIN_TOUCH_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Marks a cache entry as recently used by updating its modification time, at most once a day.
-pub(crate) fn used(entry: &Path) -> Result<()> {
+pub(crate) fn mark_used(entry: &Path) -> Result<()> {
     let age = fs::metadata(entry).and_then(|metadata| metadata.modified()).map(age);
-    if age.is_ok_and(|age| age > NOTED_EVERY) {
+    if age.is_ok_and(|age| age > MIN_TOUCH_INTERVAL) {
         let touched = File::open(entry).and_then(|file| file.set_modified(SystemTime::now()));
         touched.with_context(|| format!("cannot update the modification time of {}", entry.display()))?;
     }
@@ -28,7 +28,7 @@ pub(crate) fn prune(directory: &Path) -> Result<()> {
     let Ok(entries) = fs::read_dir(directory) else { return Ok(()) };
     for entry in entries.flatten() {
         let metadata = entry.metadata()?;
-        if age(metadata.modified()?) < UNUSED_FOR {
+        if age(metadata.modified()?) < MAX_UNUSED_AGE {
             continue;
         }
         let path = entry.path();
@@ -51,7 +51,7 @@ mod tests {
     fn only_unused_entries_are_removed() {
         let temp_dir = tempfile::tempdir().unwrap();
         let directory = temp_dir.path();
-        let old = SystemTime::now() - UNUSED_FOR - Duration::from_secs(60);
+        let old = SystemTime::now() - MAX_UNUSED_AGE - Duration::from_secs(60);
         for name in ["used", "forgotten"] {
             fs::create_dir_all(directory.join(name).join("inside")).unwrap();
             File::open(directory.join(name)).unwrap().set_modified(old).unwrap();
@@ -60,7 +60,7 @@ mod tests {
             fs::write(directory.join(name), "x").unwrap();
         }
         File::open(directory.join("old.tar")).unwrap().set_modified(old).unwrap();
-        used(&directory.join("used")).unwrap();
+        mark_used(&directory.join("used")).unwrap();
         prune(directory).unwrap();
         let mut left: Vec<_> =
             fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name()).collect();

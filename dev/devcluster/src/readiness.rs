@@ -8,8 +8,8 @@ use tracing::info;
 
 use crate::cluster::Cluster;
 use crate::control_plane::{API_SERVER, CONTROLLER_MANAGER};
-use crate::layout::{API_PORT, CONTROL_PLANE, CONTROL_PLANE_ADDRESS, LAN, machine_dir, node_name};
-use crate::wait::Wait;
+use crate::layout::{API_PORT, CONTROL_PLANE, CONTROL_PLANE_ADDRESS, LAN_MACHINE, machine_dir, node_name};
+use crate::wait::Waiter;
 use crate::{addons, node, nodes};
 
 /// Names of all cluster daemons, in dependency order.
@@ -21,10 +21,10 @@ const DAEMONS: [&str; 8] = [
     CONTROLLER_MANAGER,
     "kube-scheduler",
     "kube-proxy",
-    node::AGENT,
+    node::AGENT_NAME,
 ];
-pub(crate) const FOR_THE_API: &[&str] = DAEMONS.split_at(2).0;
-const FOR_NODES: &[&str] = DAEMONS.split_at(4).0;
+pub(crate) const API_DAEMONS: &[&str] = DAEMONS.split_at(2).0;
+const NODE_READINESS_DAEMONS: &[&str] = DAEMONS.split_at(4).0;
 
 impl Cluster {
     /// Waits until every running node is Ready, and DNS and NetworkPolicies work.
@@ -40,8 +40,8 @@ impl Cluster {
         self.wait_nodes_ready()?;
         info!("waiting for DNS and network policies");
         self.wait_for_rollout("kube-system", "deployment/coredns")?;
-        self.wait(&DAEMONS).until("DNS and NetworkPolicies", || {
-            nodes::check_policies(self)?;
+        self.waiter(&DAEMONS).until("DNS and NetworkPolicies", || {
+            nodes::check_policies_loaded(self)?;
             addons::check_dns(self.options.ip_family)
         })
     }
@@ -56,11 +56,11 @@ impl Cluster {
     }
 
     pub(crate) fn wait_nodes_ready_since(&self, since: SystemTime) -> Result<()> {
-        self.wait(FOR_NODES).until("all nodes to be Ready", || nodes::check_ready(self, since))
+        self.waiter(NODE_READINESS_DAEMONS).until("all nodes to be Ready", || nodes::check_ready(self, since))
     }
 
     pub(crate) fn wait_for_rollout(&self, namespace: &str, workload: &str) -> Result<()> {
-        self.wait(&DAEMONS).until(workload, || {
+        self.waiter(&DAEMONS).until(workload, || {
             let status = self.kubectl(&["-n", namespace, "rollout", "status", workload, "--watch=false"])?;
             // With `--watch=false`, kubectl succeeds even if the rollout is incomplete.
             ensure!(!status.starts_with("Waiting"), "{}", status.trim());
@@ -69,9 +69,9 @@ impl Cluster {
     }
 
     pub(crate) fn wait_for_api(&self) -> Result<()> {
-        self.wait(FOR_THE_API).until("the API server", || {
+        self.waiter(API_DAEMONS).until("the API server", || {
             ensure!(
-                api_port_answers(),
+                is_api_port_open(),
                 "its port does not accept connections; its logs are in {}",
                 machine_dir(CONTROL_PLANE).join("log").display()
             );
@@ -80,14 +80,14 @@ impl Cluster {
     }
 
     /// Returns a [`Waiter`] that fails early if a running machine stops or one of `daemons` keeps crashing.
-    pub(crate) fn wait<'a>(&'a self, daemons: &[&'a str]) -> Wait<'a> {
-        let nodes = (0..self.nodes()).filter(|&node| self.is_powered(node)).map(node_name);
-        let machines = [LAN, CONTROL_PLANE].map(str::to_owned).into_iter().chain(nodes);
-        Wait::on(&self.cgroups, machines.collect(), daemons)
+    pub(crate) fn waiter<'a>(&'a self, daemons: &[&'a str]) -> Waiter<'a> {
+        let nodes = (0..self.node_count()).filter(|&node| self.is_powered_on(node)).map(node_name);
+        let machines = [LAN_MACHINE, CONTROL_PLANE].map(str::to_owned).into_iter().chain(nodes);
+        Waiter::new(&self.cgroups, machines.collect(), daemons)
     }
 }
 
-pub(crate) fn api_port_answers() -> bool {
+pub(crate) fn is_api_port_open() -> bool {
     let address = SocketAddr::from((CONTROL_PLANE_ADDRESS, API_PORT));
     TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok()
 }

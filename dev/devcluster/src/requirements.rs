@@ -11,38 +11,38 @@ use crate::cgroup::Cgroups;
 /// A binary or library that the host must have, and the Debian package that provides it.
 struct Requirement {
     package: &'static str,
-    kind: Kind,
+    kind: RequirementKind,
 }
 
-enum Kind {
-    Program(&'static str),
+enum RequirementKind {
+    Binary(&'static str),
     /// A C library, identified by its pkg-config name.
     Library(&'static str),
 }
 
-const FOR_A_CLUSTER: [Requirement; 7] = [
-    Requirement { package: "iproute2", kind: Kind::Program("ip") },
-    Requirement { package: "nftables", kind: Kind::Program("nft") },
-    Requirement { package: "util-linux", kind: Kind::Program("nsenter") },
-    Requirement { package: "util-linux", kind: Kind::Program("unshare") },
-    Requirement { package: "util-linux", kind: Kind::Program("setsid") },
-    Requirement { package: "mount", kind: Kind::Program("mount") },
-    Requirement { package: "busybox-static", kind: Kind::Program("busybox") },
+const CLUSTER_REQUIREMENTS: [Requirement; 7] = [
+    Requirement { package: "iproute2", kind: RequirementKind::Binary("ip") },
+    Requirement { package: "nftables", kind: RequirementKind::Binary("nft") },
+    Requirement { package: "util-linux", kind: RequirementKind::Binary("nsenter") },
+    Requirement { package: "util-linux", kind: RequirementKind::Binary("unshare") },
+    Requirement { package: "util-linux", kind: RequirementKind::Binary("setsid") },
+    Requirement { package: "mount", kind: RequirementKind::Binary("mount") },
+    Requirement { package: "busybox-static", kind: RequirementKind::Binary("busybox") },
 ];
 
 /// Requirements for compiling runc, which uses cgo.
-const FOR_CGO: [Requirement; 3] = [
-    Requirement { package: "gcc", kind: Kind::Program("gcc") },
-    Requirement { package: "pkg-config", kind: Kind::Program("pkg-config") },
+const CGO_REQUIREMENTS: [Requirement; 3] = [
+    Requirement { package: "gcc", kind: RequirementKind::Binary("gcc") },
+    Requirement { package: "pkg-config", kind: RequirementKind::Binary("pkg-config") },
     // This check runs pkg-config, so it must come after the pkg-config entry.
-    Requirement { package: "libseccomp-dev", kind: Kind::Library("libseccomp") },
+    Requirement { package: "libseccomp-dev", kind: RequirementKind::Library("libseccomp") },
 ];
 
 impl Requirement {
     fn is_met(&self) -> bool {
         match self.kind {
-            Kind::Program(name) => root::find(name).is_some(),
-            Kind::Library(name) => Command::new("pkg-config")
+            RequirementKind::Binary(name) => root::find_program(name).is_some(),
+            RequirementKind::Library(name) => Command::new("pkg-config")
                 .args(["--exists", name])
                 .status()
                 .is_ok_and(|status| status.success()),
@@ -51,14 +51,14 @@ impl Requirement {
 }
 
 /// Checks that the host can run a cluster, and installs missing packages with apt-get.
-pub(crate) fn ensure() -> Result<()> {
+pub(crate) fn ensure_for_cluster() -> Result<()> {
     Cgroups::detect()?;
-    ensure_all(&FOR_A_CLUSTER)
+    ensure_all(&CLUSTER_REQUIREMENTS)
 }
 
 /// Installs any missing packages that are needed to compile Go binaries with cgo.
 pub(crate) fn ensure_for_cgo() -> Result<()> {
-    ensure_all(&FOR_CGO)
+    ensure_all(&CGO_REQUIREMENTS)
 }
 
 fn ensure_all(requirements: &[Requirement]) -> Result<()> {

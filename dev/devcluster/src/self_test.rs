@@ -11,15 +11,15 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tracing::info;
 
-use crate::cluster::{Cluster, Options, Timings, leftovers};
+use crate::artifacts::Artifacts;
+use crate::binaries::Release;
+use crate::cluster::{Cluster, Options, Timings, list_leftovers};
 use crate::ip_family::IpFamily;
-use crate::layout::{CONTROL_PLANE, node_name, state};
-use crate::machine::{self, MachineFiles, in_network, memory};
+use crate::layout::{CONTROL_PLANE, node_name, state_dir};
+use crate::machine::{self, MachineFiles, memory_usage_bytes, netns_command};
 use crate::pki;
-use crate::process::{self, SHORT};
-use crate::programs::Release;
-use crate::supplies::Supplies;
-use crate::wait::Wait;
+use crate::process::{self, SHORT_TIMEOUT};
+use crate::wait::Waiter;
 
 const WORKLOADS: &str = include_str!("self_test/workloads.yaml");
 const INGRESS_POLICY: &str = include_str!("self_test/ingress-policy.yaml");
@@ -30,20 +30,20 @@ const NODE_PORT: u16 = 30080;
 /// State of a self-test run: the cluster under test and the durations measured so far.
 struct SelfTest {
     cluster: Cluster,
-    artifacts: Supplies,
+    artifacts: Artifacts,
     times: Vec<(&'static str, Duration)>,
 }
 
 /// Runs the self-test, which takes several minutes. Fails if a cluster already exists on this host.
-pub(crate) fn run(nodes: usize, artifacts: Supplies) -> Result<()> {
-    ensure!(nodes >= 2, "the test needs at least two nodes, to isolate one");
-    let before = leftovers()?;
+pub(crate) fn run(node_count: usize, artifacts: Artifacts) -> Result<()> {
+    ensure!(node_count >= 2, "the test needs at least two nodes, to isolate one");
+    let before = list_leftovers()?;
     ensure!(
         before.is_empty(),
         "there is a cluster on this host; stop it first with `devcluster down`: {before:?}"
     );
     let options = Options {
-        nodes,
+        nodes: node_count,
         timings: Timings::Tuned,
         release: Release::default(),
         ip_family: IpFamily::default(),
@@ -51,19 +51,19 @@ pub(crate) fn run(nodes: usize, artifacts: Supplies) -> Result<()> {
     let started = Instant::now();
     let cluster = Cluster::start(options, &artifacts)?;
     let mut test = SelfTest { cluster, artifacts, times: vec![("up", started.elapsed())] };
-    no_machine_expires()?;
-    test.workloads()?;
-    test.idempotence(options)?;
-    test.policies()?;
-    test.unused_address()?;
-    test.network_cut()?;
-    test.frozen()?;
-    test.power()?;
-    test.api_server()?;
-    test.dead_daemon()?;
-    test.crash(options)?;
+    check_machines_finished_boot()?;
+    test.check_workloads()?;
+    test.check_start_is_idempotent(options)?;
+    test.check_network_policies()?;
+    test.check_unused_pod_ip()?;
+    test.check_network_partition()?;
+    test.check_freeze()?;
+    test.check_power_failure()?;
+    test.check_api_server_outage()?;
+    test.check_crash_loop_is_reported()?;
+    test.check_crash_recovery(options)?;
     let at_rest = test.memory_bytes();
-    test.down()?;
+    test.check_teardown()?;
     println!("\nAll tests passed. Measured times:");
     for (what, time) in &test.times {
         println!("  {what:<44} {:>6.1} s", time.as_secs_f32());
@@ -76,11 +76,11 @@ pub(crate) fn run(nodes: usize, artifacts: Supplies) -> Result<()> {
 ///
 /// A machine that was not told exits after a timeout. That timeout is longer than the self-test, so no other
 /// check would notice.
-fn no_machine_expires() -> Result<()> {
-    for machine in fs::read_dir(state().join("machines"))? {
+fn check_machines_finished_boot() -> Result<()> {
+    for machine in fs::read_dir(state_dir().join("machines"))? {
         let files = MachineFiles { dir: machine?.path() };
         ensure!(
-            files.connected().exists(),
+            files.connected_marker().exists(),
             "{} was not told to finish booting, and will time out",
             files.dir.display()
         );
@@ -90,7 +90,7 @@ fn no_machine_expires() -> Result<()> {
 
 impl SelfTest {
     /// Checks that a pod starts on every node, and that DNS, Services, logs, storage and metrics work.
-    fn workloads(&mut self) -> Result<()> {
+    fn check_workloads(&mut self) -> Result<()> {
         self.timed("pods on every node and a volume are ready", |test| {
             let image = &test.artifacts.images["busybox"].reference;
             test.cluster.kubectl_with_input(&["apply", "-f", "-"], &WORKLOADS.replace("${IMAGE}", image))?;
@@ -101,7 +101,7 @@ impl SelfTest {
             Ok(())
         })?;
         let pods = self.pods("app=web")?;
-        ensure!(pods.len() == self.cluster.nodes(), "expected a web pod on every node, got {pods:?}");
+        ensure!(pods.len() == self.cluster.node_count(), "expected a web pod on every node, got {pods:?}");
         for pod in &pods {
             self.exec(pod, "nslookup web.self-test.svc.cluster.local")
                 .context("DNS does not work in a pod")?;
@@ -109,16 +109,16 @@ impl SelfTest {
             let log = self.kubectl(&["logs", pod])?;
             ensure!(log.contains("serving"), "unexpected log of {pod}: {log:?}");
         }
-        for index in 0..self.cluster.nodes() {
+        for index in 0..self.cluster.node_count() {
             let address = SocketAddr::new(IpFamily::default().node_addresses(index)[0], NODE_PORT);
-            fetch(address).context("the host cannot reach a NodePort")?;
+            check_http_get(address).context("the host cannot reach a NodePort")?;
         }
         self.exec("store-0", "echo kept > /data/file")?;
-        self.until("metrics of pods", || self.kubectl(&["top", "pods"]).map(drop))
+        self.wait_until("metrics of pods", || self.kubectl(&["top", "pods"]).map(drop))
     }
 
     /// Checks that starting an already running cluster does not replace any pods.
-    fn idempotence(&mut self, options: Options) -> Result<()> {
+    fn check_start_is_idempotent(&mut self, options: Options) -> Result<()> {
         let before = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
         self.timed("up of a running cluster", |test| Cluster::start(options, &test.artifacts).map(drop))?;
         let after = self.kubectl(&["get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"])?;
@@ -129,7 +129,7 @@ impl SelfTest {
     /// Checks that NetworkPolicies allow only the specified traffic, both within a node and across nodes.
     ///
     /// Also checks that the policies do not block the kubelet's probes.
-    fn policies(&mut self) -> Result<()> {
+    fn check_network_policies(&mut self) -> Result<()> {
         let request = "timeout 3 wget -qO- http://store:8080/";
         for who in ["friend", "stranger"] {
             for pod in self.pods(&format!("app={who}"))? {
@@ -150,7 +150,7 @@ impl SelfTest {
         }
         let store = self.kubectl(&["get", "pod", "store-0", "-o", "jsonpath={.status.podIP}"])?;
         ensure!(
-            fetch(SocketAddr::new(store.parse()?, 8080)).is_err(),
+            check_http_get(SocketAddr::new(store.parse()?, 8080)).is_err(),
             "the host can connect to store-0 although the policy does not allow it"
         );
         self.cluster.kubectl_with_input(&["apply", "-f", "-"], EGRESS_POLICY)?;
@@ -166,7 +166,7 @@ impl SelfTest {
         ensure!(ready == "true", "kubelet's probes of the isolated pod fail: it is not ready");
         self.kubectl(&["delete", "networkpolicy", "--all"])?;
         for pod in self.pods("app in (friend, stranger)")? {
-            self.until("the deleted policies to stop blocking traffic", || {
+            self.wait_until("the deleted policies to stop blocking traffic", || {
                 self.exec(&pod, request).map(drop)
             })?;
         }
@@ -176,14 +176,14 @@ impl SelfTest {
     /// Checks that connecting to an unused pod IP does not change the client's route to that IP.
     ///
     /// A changed route would make a pod unreachable if it gets that IP later.
-    fn unused_address(&self) -> Result<()> {
+    fn check_unused_pod_ip(&self) -> Result<()> {
         let unused = "10.244.0.250";
-        let pid = machine::running(&self.cluster.cgroups, CONTROL_PLANE).context("no control plane")?;
-        let route = || process::run(in_network(pid, "ip").args(["route", "get", unused]), SHORT);
+        let pid = machine::running_pid(&self.cluster.cgroups, CONTROL_PLANE).context("no control plane")?;
+        let route = || process::run(netns_command(pid, "ip").args(["route", "get", unused]), SHORT_TIMEOUT);
         let before = route()?;
         let connect = ["2", "bash", "-c", &format!(": > /dev/tcp/{unused}/80")];
         ensure!(
-            process::run(in_network(pid, "timeout").args(connect), SHORT).is_err(),
+            process::run(netns_command(pid, "timeout").args(connect), SHORT_TIMEOUT).is_err(),
             "{unused} accepts connections"
         );
         let after = route()?;
@@ -191,39 +191,41 @@ impl SelfTest {
         Ok(())
     }
 
-    fn network_cut(&mut self) -> Result<()> {
-        let last = self.cluster.nodes() - 1;
-        self.cluster.cut(last)?;
-        self.timed("NotReady after the network is cut", |test| test.wait_node(last, "Unknown"))?;
-        self.cluster.heal(last)?;
-        self.timed("Ready after the network is healed", |test| test.wait_node(last, "True"))
+    fn check_network_partition(&mut self) -> Result<()> {
+        let last = self.cluster.node_count() - 1;
+        self.cluster.disconnect_node(last)?;
+        self.timed("NotReady after the network is cut", |test| {
+            test.wait_for_ready_condition(last, "Unknown")
+        })?;
+        self.cluster.reconnect_node(last)?;
+        self.timed("Ready after the network is healed", |test| test.wait_for_ready_condition(last, "True"))
     }
 
-    fn frozen(&mut self) -> Result<()> {
-        let last = self.cluster.nodes() - 1;
+    fn check_freeze(&mut self) -> Result<()> {
+        let last = self.cluster.node_count() - 1;
         self.cluster.freeze(last)?;
-        self.timed("NotReady after a freeze", |test| test.wait_node(last, "Unknown"))?;
+        self.timed("NotReady after a freeze", |test| test.wait_for_ready_condition(last, "Unknown"))?;
         self.cluster.thaw(last)?;
-        self.timed("Ready after the thaw", |test| test.wait_node(last, "True"))
+        self.timed("Ready after the thaw", |test| test.wait_for_ready_condition(last, "True"))
     }
 
     /// Checks that a pod with a volume comes back with its data after its node loses power.
-    fn power(&mut self) -> Result<()> {
+    fn check_power_failure(&mut self) -> Result<()> {
         let home = self.kubectl(&["get", "pod", "store-0", "-o", "jsonpath={.spec.nodeName}"])?;
-        let node = (0..self.cluster.nodes())
+        let node = (0..self.cluster.node_count())
             .find(|&index| node_name(index) == home)
             .with_context(|| format!("store-0 is on an unknown node: {home:?}"))?;
         self.timed("power off", |test| test.cluster.power_off(node))?;
-        self.timed("NotReady after power off", |test| test.wait_node(node, "Unknown"))?;
+        self.timed("NotReady after power off", |test| test.wait_for_ready_condition(node, "Unknown"))?;
         self.timed("power on until Ready", |test| {
             test.cluster.power_on(node)?;
             test.cluster.wait_nodes_ready()
         })?;
-        self.timed("its pod is back with its volume", Self::wait_store)?;
+        self.timed("its pod is back with its volume", Self::wait_for_store_pod)?;
         self.cluster.wait_ready()
     }
 
-    fn api_server(&mut self) -> Result<()> {
+    fn check_api_server_outage(&mut self) -> Result<()> {
         let running = "jsonpath={.items[*].status.containerStatuses[*].containerID}";
         let before = self.kubectl(&["get", "pods", "-l", "app=web", "-o", running])?;
         self.cluster.kill_api_server()?;
@@ -239,8 +241,8 @@ impl SelfTest {
     }
 
     /// Checks that waiting for a crash-looping daemon fails with the error from the daemon's log.
-    fn dead_daemon(&mut self) -> Result<()> {
-        let key = pki::key("apiserver");
+    fn check_crash_loop_is_reported(&mut self) -> Result<()> {
+        let key = pki::key_path("apiserver");
         let hidden = key.with_extension("hidden");
         self.cluster.kill_api_server()?;
         fs::rename(&key, &hidden)?;
@@ -255,36 +257,39 @@ impl SelfTest {
     }
 
     /// Checks that the cluster restarts with its data after all of its processes were killed.
-    fn crash(&mut self, options: Options) -> Result<()> {
+    fn check_crash_recovery(&mut self, options: Options) -> Result<()> {
         self.kill_everything();
         self.timed("up after all processes were killed", |test| {
             Cluster::start(options, &test.artifacts).map(drop)
         })?;
-        self.wait_store()
+        self.wait_for_store_pod()
     }
 
-    fn down(&mut self) -> Result<()> {
+    fn check_teardown(&mut self) -> Result<()> {
         self.kill_everything();
         self.timed("down", |_| Cluster::stop())?;
         // The kernel removes the namespaces a little later.
-        Wait::on(&self.cluster.cgroups, Vec::new(), &[]).until("the removal of the whole cluster", || {
-            let left = leftovers()?;
-            ensure!(left.is_empty(), "there are leftovers: {left:#?}");
-            Ok(())
-        })?;
+        Waiter::new(&self.cluster.cgroups, Vec::new(), &[]).until(
+            "the removal of the whole cluster",
+            || {
+                let left = list_leftovers()?;
+                ensure!(left.is_empty(), "there are leftovers: {left:#?}");
+                Ok(())
+            },
+        )?;
         Cluster::stop().context("`down` fails if there is no cluster")
     }
 
     fn kill_everything(&self) {
-        for machine in self.cluster.cgroups.machines() {
-            for pid in self.cluster.cgroups.processes(&machine) {
+        for machine in self.cluster.cgroups.machine_names() {
+            for pid in self.cluster.cgroups.process_ids(&machine) {
                 let _ = Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
             }
         }
     }
 
-    fn wait_store(&mut self) -> Result<()> {
-        self.until("the pod with the volume", || {
+    fn wait_for_store_pod(&mut self) -> Result<()> {
+        self.wait_until("the pod with the volume", || {
             let text = self.exec("store-0", "cat /data/file")?;
             ensure!(text.trim() == "kept", "its file contains {text:?}");
             Ok(())
@@ -292,10 +297,10 @@ impl SelfTest {
     }
 
     /// Waits until a Kubernetes node's `Ready` condition has the given status.
-    fn wait_node(&self, node: usize, expected_status: &str) -> Result<()> {
+    fn wait_for_ready_condition(&self, node: usize, expected_status: &str) -> Result<()> {
         let name = node_name(node);
         let path = r#"jsonpath={.status.conditions[?(@.type=="Ready")].status}"#;
-        self.until(&format!("{name} to be Ready={expected_status}"), || {
+        self.wait_until(&format!("{name} to be Ready={expected_status}"), || {
             let status = self.kubectl(&["get", "node", &name, "-o", path])?;
             ensure!(status == expected_status, "it is Ready={status}");
             Ok(())
@@ -303,14 +308,14 @@ impl SelfTest {
     }
 
     fn wait_denied(&self, pod: &str, command: &str) -> Result<()> {
-        self.until(&format!("a policy to block {pod}"), || match self.exec(pod, command) {
+        self.wait_until(&format!("a policy to block {pod}"), || match self.exec(pod, command) {
             Ok(response) => bail!("it still gets the response {response:?}"),
             Err(_) => Ok(()),
         })
     }
 
-    fn until(&self, what: &str, probe: impl FnMut() -> Result<()>) -> Result<()> {
-        self.cluster.wait(&[]).until(what, probe)
+    fn wait_until(&self, what: &str, probe: impl FnMut() -> Result<()>) -> Result<()> {
+        self.cluster.waiter(&[]).until(what, probe)
     }
 
     fn pods(&self, selector: &str) -> Result<Vec<String>> {
@@ -329,8 +334,8 @@ impl SelfTest {
     }
 
     fn memory_bytes(&self) -> u64 {
-        let machines = self.cluster.cgroups.machines();
-        machines.iter().map(|name| memory(&self.cluster.cgroups, name)).sum()
+        let machines = self.cluster.cgroups.machine_names();
+        machines.iter().map(|name| memory_usage_bytes(&self.cluster.cgroups, name)).sum()
     }
 
     fn timed(&mut self, what: &'static str, action: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
@@ -345,7 +350,7 @@ impl SelfTest {
 /// Sends an HTTP GET request from the host to `address` and checks for a 200 response.
 ///
 /// Connecting is retried, because nodes learn about a new Service with a short delay.
-fn fetch(address: SocketAddr) -> Result<()> {
+fn check_http_get(address: SocketAddr) -> Result<()> {
     let mut last = None;
     for _ in 0..3 {
         match TcpStream::connect_timeout(&address, Duration::from_secs(1)) {

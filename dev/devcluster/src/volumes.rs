@@ -20,42 +20,42 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::watch::follow;
+use crate::watch::spawn_reflector;
 
 /// Parent directory of all provisioned volumes, as seen from inside a Kubernetes node.
 pub(crate) const VOLUMES_DIR: &str = "/var/lib/volumes";
 /// Name by which StorageClasses refer to this provisioner.
 const PROVISIONER: &str = "devcluster/directory";
 /// PVC annotation in which the scheduler records the node that it selected for the PVC's pod.
-const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// Delay before retrying after an API server or disk error.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Creates and deletes PersistentVolumes on `node` until the process is killed.
 ///
 /// # Errors
 /// Fails if a watch terminates. Errors for individual volumes are logged and retried.
-pub(crate) async fn provide(node: &str, client: Client) -> Result<()> {
+pub(crate) async fn run_provisioner(node: &str, client: Client) -> Result<()> {
     let (changed, mut changes) = mpsc::channel(1);
-    let claims = follow::<PersistentVolumeClaim>(&client, &changed).await?;
-    let classes = follow::<StorageClass>(&client, &changed).await?;
-    let volumes = follow::<PersistentVolume>(&client, &changed).await?;
+    let claims = spawn_reflector::<PersistentVolumeClaim>(&client, &changed).await?;
+    let classes = spawn_reflector::<StorageClass>(&client, &changed).await?;
+    let volumes = spawn_reflector::<PersistentVolume>(&client, &changed).await?;
     let api = Api::<PersistentVolume>::all(client);
     loop {
         let (classes, volumes) = (classes.state(), volumes.state());
         let mut failed = false;
-        for volume in claims.state().iter().filter_map(|claim| wanted(claim, &classes, node)) {
+        for volume in claims.state().iter().filter_map(|claim| desired_volume(claim, &classes, node)) {
             if volumes.iter().any(|known| known.name_any() == volume.name_any()) {
                 continue;
             }
-            failed |= report(&volume, "create", &make(&api, &volume).await);
+            failed |= log_result(&volume, "create", &create_volume(&api, &volume).await);
         }
-        for volume in volumes.iter().filter(|volume| is_released(volume, node)) {
-            failed |= report(volume, "delete", &remove(&api, volume).await);
+        for volume in volumes.iter().filter(|volume| should_delete(volume, node)) {
+            failed |= log_result(volume, "delete", &delete_volume(&api, volume).await);
         }
         if failed {
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
         } else {
             changes.recv().await.context("the watches terminated")?;
         }
@@ -63,7 +63,7 @@ pub(crate) async fn provide(node: &str, client: Client) -> Result<()> {
 }
 
 /// Logs the result of a volume operation (`create` or `delete`). Returns `true` if the operation failed.
-fn report(volume: &PersistentVolume, operation: &str, result: &Result<()>) -> bool {
+fn log_result(volume: &PersistentVolume, operation: &str, result: &Result<()>) -> bool {
     match result {
         Ok(()) => info!("{operation}d volume {}", volume.name_any()),
         Err(error) => warn!("cannot {operation} volume {}: {error:#}", volume.name_any()),
@@ -72,7 +72,7 @@ fn report(volume: &PersistentVolume, operation: &str, result: &Result<()>) -> bo
 }
 
 /// Returns the PersistentVolume to create for a PVC, or `None` if the PVC does not need a volume on `node`.
-fn wanted(
+fn desired_volume(
     claim: &PersistentVolumeClaim,
     classes: &[Arc<StorageClass>],
     node: &str,
@@ -81,7 +81,7 @@ fn wanted(
     let class = spec.storage_class_name.as_ref()?;
     let class =
         classes.iter().find(|known| known.name_any() == *class && known.provisioner == PROVISIONER)?;
-    let is_here = claim.annotations().get(SELECTED_NODE).is_some_and(|selected| selected == node);
+    let is_here = claim.annotations().get(SELECTED_NODE_ANNOTATION).is_some_and(|selected| selected == node);
     if !is_here || spec.volume_name.is_some() || claim.metadata.deletion_timestamp.is_some() {
         return None;
     }
@@ -110,7 +110,7 @@ fn wanted(
 /// Returns whether a volume should be deleted from `node`.
 ///
 /// This is the case if the volume was provisioned there, is `Released`, and has the reclaim policy `Delete`.
-fn is_released(volume: &PersistentVolume, node: &str) -> bool {
+fn should_delete(volume: &PersistentVolume, node: &str) -> bool {
     let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
     let ours = volume.annotations().get(PROVISIONED_BY).is_some_and(|by| by == PROVISIONER);
@@ -123,8 +123,8 @@ fn node_of(volume: &PersistentVolume) -> Option<&str> {
     expression.values.as_ref()?.first().map(String::as_str)
 }
 
-async fn make(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
-    let directory = directory(volume)?;
+async fn create_volume(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
+    let directory = volume_dir(volume)?;
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     // Make the directory writable for pods of any user. If a pod has an `fsGroup`, the kubelet sets that
     // group.
@@ -136,8 +136,8 @@ async fn make(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<
     }
 }
 
-async fn remove(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
-    let directory = directory(volume)?;
+async fn delete_volume(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Result<()> {
+    let directory = volume_dir(volume)?;
     match fs::remove_dir_all(&directory) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(error).with_context(|| format!("cannot remove {}", directory.display()));
@@ -154,7 +154,7 @@ async fn remove(api: &Api<PersistentVolume>, volume: &PersistentVolume) -> Resul
 ///
 /// Fails if the path is not the one that this provisioner assigns, so that unrelated directories are never
 /// deleted.
-fn directory(volume: &PersistentVolume) -> Result<PathBuf> {
+fn volume_dir(volume: &PersistentVolume) -> Result<PathBuf> {
     let name = volume.name_any();
     let local =
         volume.spec.as_ref().and_then(|spec| spec.local.as_ref()).context("it is not a local volume")?;
@@ -174,7 +174,7 @@ mod tests {
     }
 
     fn claim(selected: Option<&str>, volume: Option<&str>) -> PersistentVolumeClaim {
-        let annotations = selected.map(|node| json!({SELECTED_NODE: node}));
+        let annotations = selected.map(|node| json!({SELECTED_NODE_ANNOTATION: node}));
         serde_json::from_value(json!({
             "metadata": {"name": "data", "namespace": "chat", "uid": "1-2", "annotations": annotations},
             "spec": {
@@ -186,25 +186,33 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_gets_a_volume_on_the_node_of_its_pod() {
+    fn a_pvc_gets_a_volume_on_the_node_of_its_pod() {
         let classes = [class("local-path", PROVISIONER)];
-        let volume = wanted(&claim(Some("node1"), None), &classes, "node1").unwrap();
+        let volume = desired_volume(&claim(Some("node1"), None), &classes, "node1").unwrap();
         assert_eq!(node_of(&volume), Some("node1"));
-        assert_eq!(directory(&volume).unwrap(), Path::new("/var/lib/volumes/pvc-1-2"));
+        assert_eq!(volume_dir(&volume).unwrap(), Path::new("/var/lib/volumes/pvc-1-2"));
         let spec = volume.spec.unwrap();
         assert_eq!(spec.capacity.unwrap()["storage"].0, "1Gi");
         assert_eq!(spec.claim_ref.unwrap().uid.as_deref(), Some("1-2"));
     }
 
     #[test]
-    fn other_claims_get_none() {
+    fn other_pvcs_get_no_volume() {
         let classes = [class("local-path", PROVISIONER)];
-        assert_eq!(wanted(&claim(None, None), &classes, "node1"), None, "no node is selected yet");
-        assert_eq!(wanted(&claim(Some("node2"), None), &classes, "node1"), None, "another node is selected");
-        assert_eq!(wanted(&claim(Some("node1"), Some("pvc-1")), &classes, "node1"), None, "it has a volume");
+        assert_eq!(desired_volume(&claim(None, None), &classes, "node1"), None, "no node is selected yet");
+        assert_eq!(
+            desired_volume(&claim(Some("node2"), None), &classes, "node1"),
+            None,
+            "another node is selected"
+        );
+        assert_eq!(
+            desired_volume(&claim(Some("node1"), Some("pvc-1")), &classes, "node1"),
+            None,
+            "it has a volume"
+        );
         let foreign = [class("local-path", "kubernetes.io/no-provisioner")];
         assert_eq!(
-            wanted(&claim(Some("node1"), None), &foreign, "node1"),
+            desired_volume(&claim(Some("node1"), None), &foreign, "node1"),
             None,
             "its class has another provisioner"
         );
@@ -214,22 +222,24 @@ mod tests {
     fn a_released_volume_is_deleted_unless_its_policy_is_retain() {
         let volume = |phase: &str, policy: &str| {
             let mut volume =
-                wanted(&claim(Some("node1"), None), &[class("local-path", PROVISIONER)], "node1").unwrap();
+                desired_volume(&claim(Some("node1"), None), &[class("local-path", PROVISIONER)], "node1")
+                    .unwrap();
             volume.status = serde_json::from_value(json!({"phase": phase})).unwrap();
             volume.spec.as_mut().unwrap().persistent_volume_reclaim_policy = Some(policy.to_owned());
             volume
         };
-        assert!(is_released(&volume("Released", "Delete"), "node1"));
-        assert!(!is_released(&volume("Bound", "Delete"), "node1"));
-        assert!(!is_released(&volume("Released", "Retain"), "node1"));
-        assert!(!is_released(&volume("Released", "Delete"), "node2"));
+        assert!(should_delete(&volume("Released", "Delete"), "node1"));
+        assert!(!should_delete(&volume("Bound", "Delete"), "node1"));
+        assert!(!should_delete(&volume("Released", "Retain"), "node1"));
+        assert!(!should_delete(&volume("Released", "Delete"), "node2"));
     }
 
     #[test]
-    fn a_volume_with_a_foreign_directory_is_refused() {
+    fn a_volume_with_an_unexpected_directory_is_rejected() {
         let mut volume =
-            wanted(&claim(Some("node1"), None), &[class("local-path", PROVISIONER)], "node1").unwrap();
+            desired_volume(&claim(Some("node1"), None), &[class("local-path", PROVISIONER)], "node1")
+                .unwrap();
         volume.spec.as_mut().unwrap().local.as_mut().unwrap().path = "/var/lib".to_owned();
-        assert!(directory(&volume).is_err());
+        assert!(volume_dir(&volume).is_err());
     }
 }

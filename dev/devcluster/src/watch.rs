@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 /// Creates a Kubernetes client from a kubeconfig file.
-pub(crate) async fn client(kubeconfig: &Path) -> Result<Client> {
+pub(crate) async fn create_client(kubeconfig: &Path) -> Result<Client> {
     let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     Ok(Client::try_from(config)?)
@@ -25,7 +25,7 @@ pub(crate) async fn client(kubeconfig: &Path) -> Result<Client> {
 ///
 /// # Errors
 /// Fails if the watch terminates before the initial sync is complete.
-pub(crate) async fn follow<K>(client: &Client, changed: &mpsc::Sender<()>) -> Result<Store<K>>
+pub(crate) async fn spawn_reflector<K>(client: &Client, changed: &mpsc::Sender<()>) -> Result<Store<K>>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + DeserializeOwned + Send + Sync + 'static,
 {

@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
+const API_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Handle to a running development cluster.
 #[derive(Clone)]
@@ -32,46 +32,52 @@ pub struct Cluster {
     /// call.
     client: Option<kube::Client>,
     /// Value of `PATH` for child processes.
-    path: String,
+    path_env: String,
     /// Number of Kubernetes nodes.
     pub nodes: usize,
     /// Whether this Kubernetes version serves MutatingAdmissionPolicy only as a beta API.
-    has_early_policies: bool,
+    has_beta_mutating_policies: bool,
     /// Whether pods, Services and Kubernetes nodes have IPv6 addresses only.
     is_ipv6: bool,
 }
 
 impl Cluster {
     /// Starts a cluster with the given Kubernetes version and IP family, or reuses the running cluster.
-    pub async fn up(devcluster: &Path, nodes: usize, version: &str, ip_family: &str) -> Result<Self> {
+    pub async fn start_or_reuse(
+        devcluster: &Path,
+        nodes: usize,
+        version: &str,
+        ip_family: &str,
+    ) -> Result<Self> {
         let mut cluster = Self {
             devcluster: devcluster.to_owned(),
             kubeconfig: String::new(),
             client: None,
-            path: env::var("PATH").unwrap_or_default(),
+            path_env: env::var("PATH").unwrap_or_default(),
             nodes,
-            has_early_policies: false,
+            has_beta_mutating_policies: false,
             is_ipv6: ip_family == "ipv6",
         };
         // The first start may compile Kubernetes.
         let up = ["up", "--nodes", &nodes.to_string(), "--kubernetes", version, "--ip-family", ip_family];
-        cluster.devcluster_within(&up, Duration::from_secs(3000)).await?;
+        cluster.devcluster_with_timeout(&up, Duration::from_secs(3000)).await?;
         let script = r#"eval "$("$0" env)" && printf '%s\n%s\n' "$KUBECONFIG" "$PATH""#;
         let program = devcluster.to_string_lossy();
-        let output = cluster.command("sh", &["-c", script, &program], "", Duration::from_secs(10)).await?;
+        let output =
+            cluster.run_with_input("sh", &["-c", script, &program], "", Duration::from_secs(10)).await?;
         let mut lines = output.lines();
         cluster.kubeconfig = lines.next().context("`devcluster env` does not set KUBECONFIG")?.to_owned();
-        cluster.path = lines.next().context("`devcluster env` does not set PATH")?.to_owned();
+        cluster.path_env = lines.next().context("`devcluster env` does not set PATH")?.to_owned();
         let kubeconfig = Kubeconfig::read_from(&cluster.kubeconfig)?;
         let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
         cluster.client = Some(kube::Client::try_from(config)?);
         let kinds = cluster.kubectl(&["get", "--raw", "/apis/admissionregistration.k8s.io/v1"]).await?;
-        cluster.has_early_policies = !kinds.contains("mutatingadmissionpolicies");
+        cluster.has_beta_mutating_policies = !kinds.contains("mutatingadmissionpolicies");
         Ok(cluster)
     }
 
     /// Adds Kubernetes nodes until the cluster has at least `nodes` nodes.
-    pub async fn grow(&mut self, nodes: usize) -> Result<()> {
+    pub async fn grow_to(&mut self, nodes: usize) -> Result<()> {
         if self.nodes < nodes {
             self.devcluster(&["up", "--nodes", &nodes.to_string()]).await?;
             self.nodes = nodes;
@@ -81,21 +87,21 @@ impl Cluster {
 
     /// Installs metrics-server, compiling it if necessary, and waits until its API is available.
     pub async fn add_metrics_server(&self) -> Result<()> {
-        self.devcluster_within(&["metrics"], Duration::from_secs(1200)).await?;
+        self.devcluster_with_timeout(&["metrics"], Duration::from_secs(1200)).await?;
         self.wait_for_all_apis().await
     }
 
     pub async fn devcluster(&self, args: &[&str]) -> Result<String> {
-        self.devcluster_within(args, Duration::from_secs(180)).await
+        self.devcluster_with_timeout(args, Duration::from_secs(180)).await
     }
 
-    async fn devcluster_within(&self, args: &[&str], time_limit: Duration) -> Result<String> {
+    async fn devcluster_with_timeout(&self, args: &[&str], time_limit: Duration) -> Result<String> {
         let program = self.devcluster.to_string_lossy().into_owned();
-        self.command(&program, args, "", time_limit).await
+        self.run_with_input(&program, args, "", time_limit).await
     }
 
     pub async fn kubectl(&self, args: &[&str]) -> Result<String> {
-        self.command("kubectl", args, "", Duration::from_secs(180)).await
+        self.run_with_input("kubectl", args, "", Duration::from_secs(180)).await
     }
 
     /// Creates a default-deny NetworkPolicy for ingress and egress in `namespace`.
@@ -132,21 +138,21 @@ impl Cluster {
 
     /// Runs a command with the cluster's kubeconfig and `PATH`, and returns its standard output.
     pub async fn run(&self, program: &str, args: &[&str], time_limit: Duration) -> Result<String> {
-        self.command(program, args, "", time_limit).await
+        self.run_with_input(program, args, "", time_limit).await
     }
 
     /// Runs kubectl with `input` as its standard input. The timeout is long enough for deletions.
     pub async fn kubectl_with_input(&self, args: &[&str], input: &str) -> Result<String> {
-        self.command("kubectl", args, input, Duration::from_secs(120)).await
+        self.run_with_input("kubectl", args, input, Duration::from_secs(120)).await
     }
 
     pub async fn apply(&self, manifest: &str) -> Result<String> {
-        self.command("kubectl", &["apply", "-f", "-"], manifest, Duration::from_secs(30)).await
+        self.run_with_input("kubectl", &["apply", "-f", "-"], manifest, Duration::from_secs(30)).await
     }
 
     /// Applies an invalid manifest and returns the API server's error message. Fails if the manifest is
     /// accepted.
-    pub async fn refusal(&self, manifest: &str) -> Result<String> {
+    pub async fn apply_expecting_rejection(&self, manifest: &str) -> Result<String> {
         match self.apply(manifest).await {
             Ok(_) => bail!("the API server accepted a manifest that it must reject:\n{manifest}"),
             Err(error) => Ok(format!("{error:#}")),
@@ -154,49 +160,52 @@ impl Cluster {
     }
 
     pub async fn helm(&self, args: &[&str]) -> Result<String> {
-        self.command("helm", args, "", Duration::from_secs(240)).await
+        self.run_with_input("helm", args, "", Duration::from_secs(240)).await
     }
 
     /// Fetches an object from the API server.
     ///
     /// `resource_path` is the URL path of the resource, such as `/api/v1/…/pods`, where `…` is a placeholder
     /// for the namespace.
-    pub async fn object(&self, resource_path: &str, namespace: &str, name: &str) -> Result<Value> {
-        self.read(Request::new(path_of(resource_path, namespace)).get(name, &GetParams::default())?).await
+    pub async fn get_object(&self, resource_path: &str, namespace: &str, name: &str) -> Result<Value> {
+        self.send_request(
+            Request::new(namespaced_path(resource_path, namespace)).get(name, &GetParams::default())?,
+        )
+        .await
     }
 
     /// Lists the objects in `namespace` that match `label_selector`.
-    pub async fn objects(
+    pub async fn list_objects(
         &self,
         resource_path: &str,
         namespace: &str,
         label_selector: &str,
     ) -> Result<Vec<Value>> {
-        let request = Request::new(path_of(resource_path, namespace))
+        let request = Request::new(namespaced_path(resource_path, namespace))
             .list(&ListParams::default().labels(label_selector))?;
-        match self.read(request).await?["items"].take() {
+        match self.send_request(request).await?["items"].take() {
             Value::Array(objects) => Ok(objects),
             other => bail!("the API server did not return a list of {resource_path} but {other}"),
         }
     }
 
-    async fn read(&self, request: http::Request<Vec<u8>>) -> Result<Value> {
+    async fn send_request(&self, request: http::Request<Vec<u8>>) -> Result<Value> {
         let client = self.client.as_ref().context("the cluster is not running")?;
         let path = request.uri().path().to_owned();
-        timeout(ANSWERS_WITHIN, client.request(request))
+        timeout(API_TIMEOUT, client.request(request))
             .await
-            .with_context(|| format!("the API server did not respond within {ANSWERS_WITHIN:?}: {path}"))?
+            .with_context(|| format!("the API server did not respond within {API_TIMEOUT:?}: {path}"))?
             .with_context(|| format!("cannot read {path}"))
     }
 
-    pub async fn json(&self, args: &[&str]) -> Result<Value> {
+    pub async fn kubectl_json(&self, args: &[&str]) -> Result<Value> {
         let text = self.kubectl(&[args, &["--output", "json"]].concat()).await?;
         serde_json::from_str(&text).context("the output of kubectl is not JSON")
     }
 
     /// Builds a container image from a binary and loads it onto every Kubernetes node. Returns the image
     /// reference.
-    pub async fn image(&self, name: &str, binary: &Path, files: &[String]) -> Result<String> {
+    pub async fn build_image(&self, name: &str, binary: &Path, files: &[String]) -> Result<String> {
         let binary = binary.to_string_lossy();
         let mut args = vec!["image", "--with-libraries", "--name", name, "--binary", &binary];
         for file in files {
@@ -208,7 +217,7 @@ impl Cluster {
 
     /// Builds the store image from a Valkey or Redis server binary and loads it onto every Kubernetes node.
     /// Returns the image reference.
-    pub async fn store_image(&self, server: &Path) -> Result<String> {
+    pub async fn build_store_image(&self, server: &Path) -> Result<String> {
         let server = server.to_string_lossy();
         let args = ["image", "--name", "store", "--with-libraries", "--link", "bin/redis-server=/store"];
         let output = self.devcluster(&[&args[..], &["--binary", &server]].concat()).await?;
@@ -219,7 +228,7 @@ impl Cluster {
     ///
     /// While the condition is not met, `poll` returns `Ok(Err(current_state))`. The timeout error includes
     /// that state and `description`.
-    pub async fn until<F>(
+    pub async fn wait_until<F>(
         &self,
         description: &str,
         time_limit: Duration,
@@ -231,7 +240,7 @@ impl Cluster {
         let deadline = Instant::now() + time_limit;
         loop {
             // A poll that starts just before the deadline still gets time to complete.
-            let response = timeout_at(deadline + ANSWERS_WITHIN, poll()).await;
+            let response = timeout_at(deadline + API_TIMEOUT, poll()).await;
             match response.unwrap_or_else(|_| Ok(Err("no response".to_owned()))) {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(now)) if Instant::now() > deadline => {
@@ -245,18 +254,19 @@ impl Cluster {
 
     /// Returns a free socket address on this host that pods can reach, for servers that run outside the
     /// cluster.
-    pub fn outside_address(&self) -> Result<SocketAddr> {
-        let listener = TcpListener::bind((self.address(1), 0)).context("the cluster's network is missing")?;
+    pub fn free_host_address(&self) -> Result<SocketAddr> {
+        let listener =
+            TcpListener::bind((self.subnet_address(1), 0)).context("the cluster's network is missing")?;
         Ok(listener.local_addr()?)
     }
 
     fn node_address(&self, node: usize) -> IpAddr {
-        self.address(u8::try_from(10 + node).expect("few nodes"))
+        self.subnet_address(u8::try_from(10 + node).expect("few nodes"))
     }
 
     /// Returns the IP address with the given host number in the development cluster's subnet (see the README
     /// of `devcluster`).
-    fn address(&self, host_number: u8) -> IpAddr {
+    fn subnet_address(&self, host_number: u8) -> IpAddr {
         if self.is_ipv6 {
             Ipv6Addr::new(0xfd89, 0, 0, 0, 0, 0, 0, host_number.into()).into()
         } else {
@@ -265,7 +275,7 @@ impl Cluster {
     }
 
     /// Returns the socket address of a NodePort on every Kubernetes node except `excluded_nodes`.
-    pub fn node_ports(&self, port: u16, excluded_nodes: &[usize]) -> Vec<SocketAddr> {
+    pub fn node_port_addresses(&self, port: u16, excluded_nodes: &[usize]) -> Vec<SocketAddr> {
         (0..self.nodes)
             .filter(|node| !excluded_nodes.contains(node))
             .map(|node| SocketAddr::new(self.node_address(node), port))
@@ -273,7 +283,7 @@ impl Cluster {
     }
 
     /// Spawns a command from this host inside a Kubernetes node, using that node's network.
-    pub fn spawn_on(&self, node: usize, command: &[&str]) -> Result<Child> {
+    pub fn spawn_on_node(&self, node: usize, command: &[&str]) -> Result<Child> {
         let node = node.to_string();
         self.spawn(&self.devcluster.to_string_lossy(), &[&["exec", &node, "--"], command].concat())
     }
@@ -282,12 +292,12 @@ impl Cluster {
     /// process.
     pub fn spawn(&self, program: &str, args: &[&str]) -> Result<Child> {
         let mut command = Command::new(program);
-        command.args(args).env("PATH", &self.path).env("KUBECONFIG", &self.kubeconfig);
+        command.args(args).env("PATH", &self.path_env).env("KUBECONFIG", &self.kubeconfig);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         command.spawn().with_context(|| format!("cannot start `{program} {}`", args.join(" ")))
     }
 
-    async fn command(
+    async fn run_with_input(
         &self,
         program: &str,
         args: &[&str],
@@ -296,7 +306,11 @@ impl Cluster {
     ) -> Result<String> {
         let command_line = || format!("{program} {}", args.join(" "));
         let mut child = self.spawn(program, args)?;
-        let input = if self.has_early_policies { early_policies(input) } else { input.to_owned() };
+        let input = if self.has_beta_mutating_policies {
+            downgrade_policies_to_beta(input)
+        } else {
+            input.to_owned()
+        };
         let completion = async {
             if let Some(mut stdin) = child.stdin.take() {
                 let written = stdin.write_all(input.as_bytes()).await;
@@ -314,12 +328,12 @@ impl Cluster {
     }
 }
 
-fn path_of(resource_path: &str, namespace: &str) -> String {
+fn namespaced_path(resource_path: &str, namespace: &str) -> String {
     resource_path.replace('…', &format!("namespaces/{namespace}"))
 }
 
 /// Rewrites the `apiVersion` of the MutatingAdmissionPolicies and their bindings in `manifests` to `v1beta1`.
-fn early_policies(manifests: &str) -> String {
+fn downgrade_policies_to_beta(manifests: &str) -> String {
     let version = |version: &str| format!("admissionregistration.k8s.io/{version}\nkind: Mutating");
     manifests.replace(&version("v1"), &version("v1beta1"))
 }

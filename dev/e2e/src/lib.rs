@@ -7,4 +7,4 @@ pub mod numbers;
 pub mod registry;
 pub mod room;
 pub mod scenarios;
-pub mod service;
+pub mod service_endpoints;

@@ -7,7 +7,7 @@ use clap::Parser;
 use e2e::{
     cluster::Cluster,
     numbers,
-    scenarios::{self, Outcome, Programs, Selection, Track, World},
+    scenarios::{self, Binaries, RunSummary, Selection, Track, World},
 };
 
 /// Runs the end-to-end tests on a development cluster on this host.
@@ -54,7 +54,7 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> ExitCode {
     match run(Arguments::parse()).await {
-        Ok(Outcome { passed, failed }) => {
+        Ok(RunSummary { passed, failed }) => {
             println!("{passed} passed, {} failed", failed.len());
             if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
@@ -65,26 +65,26 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(arguments: Arguments) -> Result<Outcome> {
+async fn run(arguments: Arguments) -> Result<RunSummary> {
     let selected = arguments.selection.scenarios()?;
     let Arguments { devcluster, operator, chat_node, store, xtask, nodes, kubernetes, ip_family, .. } =
         arguments;
-    let cluster = Cluster::up(&devcluster, nodes, &kubernetes, &ip_family).await?;
+    let cluster = Cluster::start_or_reuse(&devcluster, nodes, &kubernetes, &ip_family).await?;
     let mut world = World {
         cluster,
         namespace: Track::SetUp.namespace(),
-        programs: Programs { operator, chat_node, store, xtask, last_release: arguments.last_release },
+        binaries: Binaries { operator, chat_node, store, xtask, last_release: arguments.last_release },
         operator_image: String::new(),
         node_image: String::new(),
         store_image: String::new(),
         pauses: Vec::new(),
         multi_node_room: scenarios::STATELESS_ROOM,
-        group: None,
+        clients: None,
     };
     if let Some(file) = arguments.numbers {
         let page = numbers::measure(&mut world).await?;
         fs::write(&file, page).with_context(|| format!("cannot write {}", file.display()))?;
-        return Ok(Outcome::default());
+        return Ok(RunSummary::default());
     }
     let outcome = scenarios::run(&mut world, selected).await?;
     if let Some(file) = arguments.failures {

@@ -22,13 +22,21 @@ pub struct MembershipHistory {
 /// kubectl output template that prints `pod=membership` for each chat node that has a `membership` field.
 ///
 /// This is a Go template because JSONPath would stop at the first node without that field.
-const COLUMNS: &str =
+const OUTPUT_TEMPLATE: &str =
     "go-template={{range .status.nodes}}{{if .membership}}{{.pod}}={{.membership}} {{end}}{{end}}{{\"\\n\"}}";
 
 impl MembershipHistory {
-    pub fn begin(room: &Room<'_>) -> Result<Self> {
-        let args =
-            ["get", "chatroom", room.name, "--namespace", room.namespace, "--watch", "--output", COLUMNS];
+    pub fn start(room: &Room<'_>) -> Result<Self> {
+        let args = [
+            "get",
+            "chatroom",
+            room.name,
+            "--namespace",
+            room.namespace,
+            "--watch",
+            "--output",
+            OUTPUT_TEMPLATE,
+        ];
         let mut child = room.cluster.spawn("kubectl", &args)?;
         let mut lines = BufReader::new(child.stdout.take().context("kubectl's output is piped")?).lines();
         let memberships = Arc::<Mutex<BTreeMap<String, Vec<String>>>>::default();

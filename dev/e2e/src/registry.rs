@@ -14,12 +14,12 @@ use tokio::process::Child;
 use crate::cluster::Cluster;
 
 /// Contents of the registry's htpasswd file: the user `user` with the bcrypt hash of the password `secret`.
-const PASSWORDS: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
+const HTPASSWD: &str = "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 /// The credentials `user:secret` in Base64, as stored in Docker's `config.json`.
-const LOGIN: &str = "dXNlcjpzZWNyZXQ=";
+const DOCKER_AUTH: &str = "dXNlcjpzZWNyZXQ=";
 /// Maximum lifetime of the registry servers in seconds. They exit after this time even if the test process
 /// was killed.
-const LIFETIME: &str = "2400";
+const MAX_LIFETIME_SECS: &str = "2400";
 
 /// A password-protected container registry for tests.
 ///
@@ -37,7 +37,7 @@ impl Registry {
         let address = harness::reserve();
         let file = |name: &str| directory.path().join(name);
         let (passwords, settings) = (file("passwords"), file("registry.yaml"));
-        fs::write(&passwords, PASSWORDS)?;
+        fs::write(&passwords, HTPASSWD)?;
         let configuration = json!({
             "version": 0.1,
             "log": {"level": "error", "accesslog": {"disabled": true}},
@@ -47,36 +47,42 @@ impl Registry {
         });
         // The server reads YAML, of which JSON is a subset.
         fs::write(&settings, configuration.to_string())?;
-        fs::write(file("config.json"), json!({"auths": {address.to_string(): {"auth": LOGIN}}}).to_string())?;
+        fs::write(
+            file("config.json"),
+            json!({"auths": {address.to_string(): {"auth": DOCKER_AUTH}}}).to_string(),
+        )?;
         let settings = settings.to_string_lossy();
         // Dropping a `Child` kills `timeout`, which cannot forward SIGKILL. The parent-death signal kills the
         // server in that case.
         let until_parent_ends = ["setpriv", "--pdeathsig", "KILL"];
-        let serve =
-            [&["timeout", LIFETIME][..], &until_parent_ends, &["docker-registry", "serve", &settings]];
+        let serve = [
+            &["timeout", MAX_LIFETIME_SECS][..],
+            &until_parent_ends,
+            &["docker-registry", "serve", &settings],
+        ];
         let serve = serve.concat();
         let mut servers = vec![cluster.spawn(serve[0], &serve[1..])?];
         for node in 0..cluster.nodes {
-            servers.push(cluster.spawn_on(node, &serve)?);
+            servers.push(cluster.spawn_on_node(node, &serve)?);
         }
         let is_listening =
             || async { Ok(TcpStream::connect(address).map(drop).map_err(|error| error.to_string())) };
-        cluster.until("the registry accepts connections", Duration::from_secs(20), is_listening).await?;
+        cluster.wait_until("the registry accepts connections", Duration::from_secs(20), is_listening).await?;
         Ok(Self { address, directory, _servers: servers })
     }
 
     /// Returns the prefix of image names in this registry, in the form `host:port/team`.
-    pub fn team(&self) -> String {
+    pub fn repository_prefix(&self) -> String {
         format!("{}/team", self.address)
     }
 
     /// Returns the `DOCKER_CONFIG=…` environment setting that gives Docker tools the registry's credentials.
-    pub fn login(&self) -> String {
+    pub fn docker_config_env(&self) -> String {
         format!("DOCKER_CONFIG={}", self.directory.path().display())
     }
 
     /// Creates the image pull Secret `registry` in `namespace`.
-    pub async fn create_secret(&self, cluster: &Cluster, namespace: &str) -> Result<()> {
+    pub async fn create_pull_secret(&self, cluster: &Cluster, namespace: &str) -> Result<()> {
         let server = format!("--docker-server={}", self.address);
         let login = [&server, "--docker-username=user", "--docker-password=secret"];
         let create = ["create", "secret", "docker-registry", "registry", "--namespace", namespace];

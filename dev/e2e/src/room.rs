@@ -9,17 +9,17 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::cluster::Cluster;
 
 /// Name of the single-node room that the `Lounge` track tests.
-pub const NAME: &str = "lounge";
+pub const SINGLE_NODE_ROOM_NAME: &str = "lounge";
 /// CPU request of a chat node. Autoscalers compute CPU utilization relative to this value.
 const CPU_REQUEST: &str = "20m";
-const OPENS_WITHIN: Duration = Duration::from_secs(20);
-const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
+const NODE_PORT_TIMEOUT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Namespace in which the operator is installed.
 pub const OPERATOR_NAMESPACE: &str = "chatroom-system";
 
 /// Storage backend for a room's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Log {
+pub enum LogBackend {
     /// The log is stored on the volume of a single chat node.
     SingleVolume,
     /// The log is replicated with Raft across the chat nodes' volumes, and tolerates one node failure.
@@ -40,7 +40,7 @@ pub struct RoomSpec {
     pub topic: String,
     /// Value of `spec.replicas`. `None` omits the field, so that it can be set through the scale subresource.
     pub replicas: Option<u32>,
-    pub log: Log,
+    pub log: LogBackend,
     pub memory_limit: &'static str,
     /// Value of `spec.node.featureLevel`, which restricts the log format to that of an earlier release.
     /// `None` omits the field.
@@ -57,14 +57,14 @@ impl RoomSpec {
             self.feature_level.map_or_else(String::new, |level| format!("\n    featureLevel: {level}"));
         let volume = format!("size: 32Mi, className: {storage_class}");
         let mode = match log {
-            Log::SingleVolume => format!(
+            LogBackend::SingleVolume => format!(
                 "stateful: {{shards: 4, tolerate: {{nodeFailures: 0}}, storage: {{{volume}, retain: Delete}}}}"
             ),
-            Log::Replicated => format!(
+            LogBackend::Replicated => format!(
                 "stateful: {{shards: 4, tolerate: {{nodeFailures: 1}}, storage: {{{volume}, retain: Delete}}}}"
             ),
-            Log::ManagedStore => format!("stateless: {{shards: 2, store: {{managed: {{{volume}}}}}}}"),
-            Log::ExternalStore { kind, secret } => format!(
+            LogBackend::ManagedStore => format!("stateless: {{shards: 2, store: {{managed: {{{volume}}}}}}}"),
+            LogBackend::ExternalStore { kind, secret } => format!(
                 "stateless: {{shards: 2, store: {{{kind}: {{urlFrom: {{secretKeyRef: {{name: {secret}, key: url}}}}}}}}}}"
             ),
         };
@@ -107,7 +107,7 @@ pub struct Room<'a> {
 
 impl Room<'_> {
     pub async fn get(&self) -> Result<Value> {
-        self.cluster.object("/apis/chatroom.dev/v1alpha1/…/chatrooms", self.namespace, self.name).await
+        self.cluster.get_object("/apis/chatroom.dev/v1alpha1/…/chatrooms", self.namespace, self.name).await
     }
 
     /// Returns a manifest that recreates the room with its current spec.
@@ -122,10 +122,10 @@ impl Room<'_> {
 
     pub async fn wait_ready(&self, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until("the room is Ready for its current generation", time_limit, || async {
+            .wait_until("the room is Ready for its current generation", time_limit, || async {
                 let room = self.get().await?;
                 let generation = &room["metadata"]["generation"];
-                let Some(ready) = condition(&room, "Ready") else {
+                let Some(ready) = find_condition(&room, "Ready") else {
                     return Ok(Err("no Ready condition".into()));
                 };
                 let is_current = &room["status"]["observedGeneration"] == generation;
@@ -150,9 +150,9 @@ impl Room<'_> {
         let what =
             format!("the condition {condition_type} is {status} and its message contains {substrings:?}");
         self.cluster
-            .until(&what, time_limit, || async {
+            .wait_until(&what, time_limit, || async {
                 let room = self.get().await?;
-                let Some(found) = condition(&room, condition_type) else {
+                let Some(found) = find_condition(&room, condition_type) else {
                     return Ok(Err(format!("no condition {condition_type}")));
                 };
                 let message_matches = substrings.iter().all(|word| found.message.contains(word));
@@ -169,28 +169,35 @@ impl Room<'_> {
     ///
     /// These are the room's NodePort on every Kubernetes node except `excluded_nodes`.
     pub async fn irc_addresses(&self, excluded_nodes: &[usize]) -> Result<Vec<SocketAddr>> {
-        self.addresses("irc", excluded_nodes).await
+        self.service_addresses("irc", excluded_nodes).await
     }
 
     /// Returns the NodePort addresses of the Service port `port_name`, after waiting until each accepts
     /// connections.
-    pub async fn addresses(&self, port_name: &str, excluded_nodes: &[usize]) -> Result<Vec<SocketAddr>> {
-        let service = self.cluster.object("/api/v1/…/services", self.namespace, self.name).await?;
+    pub async fn service_addresses(
+        &self,
+        port_name: &str,
+        excluded_nodes: &[usize],
+    ) -> Result<Vec<SocketAddr>> {
+        let service = self.cluster.get_object("/api/v1/…/services", self.namespace, self.name).await?;
         let ports = service["spec"]["ports"].as_array().context("the Service has no ports")?;
         let found = ports.iter().find(|port| port["name"] == port_name);
         let found = found.with_context(|| format!("the Service has no port {port_name}"))?;
         let port = found["nodePort"].as_u64().and_then(|port| u16::try_from(port).ok());
-        let addresses = self.cluster.node_ports(port.context("the Service has no NodePort")?, excluded_nodes);
+        let addresses =
+            self.cluster.node_port_addresses(port.context("the Service has no NodePort")?, excluded_nodes);
         for address in &addresses {
             // kube-proxy opens a NodePort a moment after the room is Ready.
             let connected = || async {
-                let attempt = timeout(CONNECTS_WITHIN, TcpStream::connect(address)).await;
+                let attempt = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
                 Ok(attempt
                     .map_err(|elapsed| elapsed.to_string())
                     .and_then(|result| result.map_err(|error| error.to_string()))
                     .map(drop))
             };
-            self.cluster.until(&format!("{address} accepts connections"), OPENS_WITHIN, connected).await?;
+            self.cluster
+                .wait_until(&format!("{address} accepts connections"), NODE_PORT_TIMEOUT, connected)
+                .await?;
         }
         Ok(addresses)
     }
@@ -198,7 +205,7 @@ impl Room<'_> {
     /// Waits until the room is Ready and has exactly `nodes` chat nodes, all ready and none terminating.
     pub async fn wait_nodes(&self, nodes: u64, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until(&format!("the room has exactly {nodes} nodes, all ready"), time_limit, || async {
+            .wait_until(&format!("the room has exactly {nodes} nodes, all ready"), time_limit, || async {
                 let room = self.get().await?;
                 let status = &room["status"];
                 let [replicas, ready, stopping] = ["replicas", "readyReplicas", "terminatingReplicas"]
@@ -216,10 +223,10 @@ impl Room<'_> {
     /// Waits until the operator has finished reconciling the room's current spec, including any rollout.
     pub async fn wait_reconciled(&self, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until("the room is no longer Reconciling", time_limit, || async {
+            .wait_until("the room is no longer Reconciling", time_limit, || async {
                 let room = self.get().await?;
                 let is_current = room["status"]["observedGeneration"] == room["metadata"]["generation"];
-                let pending = condition(&room, "Reconciling").map(|found| found.message);
+                let pending = find_condition(&room, "Reconciling").map(|found| found.message);
                 Ok(match pending {
                     None if is_current => Ok(()),
                     pending => {
@@ -239,7 +246,7 @@ impl Room<'_> {
     }
 
     /// Applies a JSON merge patch to the room's spec.
-    pub async fn patch(&self, spec: Value) -> Result<()> {
+    pub async fn patch_spec(&self, spec: Value) -> Result<()> {
         let patch = json!({"spec": spec}).to_string();
         self.kubectl(&["patch", "chatroom", self.name, "--type=merge", "--patch", &patch]).await.map(drop)
     }
@@ -262,9 +269,9 @@ impl Room<'_> {
     }
 
     /// Waits until the ChatRoom's field at the JSON pointer `pointer` equals `value`.
-    pub async fn wait_value(&self, pointer: &str, value: Value, time_limit: Duration) -> Result<()> {
+    pub async fn wait_for_field(&self, pointer: &str, value: Value, time_limit: Duration) -> Result<()> {
         self.cluster
-            .until(&format!("{pointer} of the room is {value}"), time_limit, || async {
+            .wait_until(&format!("{pointer} of the room is {value}"), time_limit, || async {
                 let found = self.get().await?.pointer(pointer).cloned().unwrap_or_default();
                 Ok(if found == value { Ok(()) } else { Err(found.to_string()) })
             })
@@ -273,36 +280,36 @@ impl Room<'_> {
 
     /// Returns the pods of the room's chat nodes.
     pub async fn pods(&self) -> Result<Vec<Value>> {
-        self.pods_of("chat-node").await
+        self.pods_of_app("chat-node").await
     }
 
     /// Returns the room's pods whose `app.kubernetes.io/name` label is `app` (`chat-node` or `chat-store`).
-    pub async fn pods_of(&self, app: &str) -> Result<Vec<Value>> {
+    pub async fn pods_of_app(&self, app: &str) -> Result<Vec<Value>> {
         let selector = format!("app.kubernetes.io/name={app},chatroom.dev/room={}", self.name);
-        self.cluster.objects("/api/v1/…/pods", self.namespace, &selector).await
+        self.cluster.list_objects("/api/v1/…/pods", self.namespace, &selector).await
     }
 
-    pub async fn pod(&self) -> Result<Value> {
+    pub async fn first_pod(&self) -> Result<Value> {
         let pod = format!("{}-0", self.name);
-        self.cluster.object("/api/v1/…/pods", self.namespace, &pod).await
+        self.cluster.get_object("/api/v1/…/pods", self.namespace, &pod).await
     }
 
     /// Returns the index of the Kubernetes node that runs the room's first pod.
-    pub async fn pod_node(&self) -> Result<usize> {
-        node_of(&self.pod().await?)
+    pub async fn first_pod_node_index(&self) -> Result<usize> {
+        node_index_of(&self.first_pod().await?)
     }
 }
 
 /// Returns the names of the Ready rooms in `namespace`.
-pub async fn ready_rooms(cluster: &Cluster, namespace: &str) -> Result<Vec<String>> {
-    let rooms = cluster.objects("/apis/chatroom.dev/v1alpha1/…/chatrooms", namespace, "").await?;
+pub async fn ready_room_names(cluster: &Cluster, namespace: &str) -> Result<Vec<String>> {
+    let rooms = cluster.list_objects("/apis/chatroom.dev/v1alpha1/…/chatrooms", namespace, "").await?;
     let ready =
-        rooms.iter().filter(|room| condition(room, "Ready").is_some_and(|ready| ready.status == "True"));
+        rooms.iter().filter(|room| find_condition(room, "Ready").is_some_and(|ready| ready.status == "True"));
     Ok(ready.filter_map(|room| Some(room["metadata"]["name"].as_str()?.to_owned())).collect())
 }
 
 /// Returns the index of the Kubernetes node that runs `pod`.
-pub fn node_of(pod: &Value) -> Result<usize> {
+pub fn node_index_of(pod: &Value) -> Result<usize> {
     let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     match name.strip_prefix("node").and_then(|number| number.parse().ok()) {
         Some(number) => Ok(number),
@@ -310,7 +317,7 @@ pub fn node_of(pod: &Value) -> Result<usize> {
     }
 }
 
-pub fn condition(room: &Value, kind: &str) -> Option<Condition> {
+pub fn find_condition(room: &Value, kind: &str) -> Option<Condition> {
     let found =
         room["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)?;
     let text = |key: &str| found[key].as_str().unwrap_or_default().to_owned();

@@ -11,23 +11,23 @@ use contract::duration::Span;
 #[path = "../../../operator/chatctl/src/experiment/load/recorded/mod.rs"]
 mod recorded;
 
-pub(crate) fn postgres_url(input: &[u8]) {
-    url(input, "postgresql", chat_postgres::address_and_password);
+pub(crate) fn fuzz_postgres_url(input: &[u8]) {
+    fuzz_store_url(input, "postgresql", chat_postgres::address_and_password);
 }
 
-pub(crate) fn valkey_url(input: &[u8]) {
-    url(input, "redis", chat_valkey::address_and_password);
+pub(crate) fn fuzz_valkey_url(input: &[u8]) {
+    fuzz_store_url(input, "redis", chat_valkey::address_and_password);
 }
 
-pub(crate) fn jetstream_url(input: &[u8]) {
-    url(input, "nats", chat_jetstream::address_and_password);
+pub(crate) fn fuzz_jetstream_url(input: &[u8]) {
+    fuzz_store_url(input, "nats", chat_jetstream::address_and_password);
 }
 
 /// Fuzzes a store's URL parser, using `input` first as the whole URL and then as its password.
 ///
 /// A percent-encoded password must round-trip. An unencoded password must not leak into the parsed address or
 /// an error message.
-fn url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)>) {
+fn fuzz_store_url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)>) {
     const SECRET: &str = "zq7secret";
     let files = CredentialFiles { url: "url-file".into(), ca: None };
     let parse = |url| parse(&Credentials { url, ca: None }, &files).map_err(|error| error.to_string());
@@ -48,9 +48,9 @@ fn url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Option<String>)
 ///
 /// The input is parsed twice: once in full, and once limited to the time range between its second and third
 /// lines.
-pub(crate) fn recorded_load(input: &[u8]) {
+pub(crate) fn fuzz_recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
-    crate::irc::round_trip::<Span>(&text);
+    crate::irc::assert_round_trip::<Span>(&text);
     let check = |recording: recorded::Recording| {
         let recorded::Recording { first, start, stages, notes } = recording;
         assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()), "{start} clients at {first}");

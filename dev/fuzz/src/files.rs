@@ -10,24 +10,24 @@ use chat_raft::{record, state_machine::LastIncluded};
 /// Fuzzes the parser for the data directory's `identity` file.
 ///
 /// The input is parsed both unchanged and with a valid checksum line appended.
-pub(crate) fn identity(input: &[u8]) {
+pub(crate) fn fuzz_identity_file(input: &[u8]) {
     let checksum = format!("check {:08x}\n", crc32c::crc32c(input));
     for bytes in [input, &[input, checksum.as_bytes()].concat()] {
         let disk = MemoryDisk::new();
-        put(&disk, "identity", bytes);
+        write_file(&disk, "identity", bytes);
         let Ok(identity) = Identity::read(&disk) else { continue };
         identity.expect("the file exists").write(&disk).expect("the disk works");
         assert_eq!(disk.read("identity").expect("the file exists"), bytes);
     }
 }
 
-pub(crate) fn put(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
+pub(crate) fn write_file(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
     disk.create(name).expect("a new file");
     disk.replace(name, bytes.to_vec());
 }
 
 /// Fuzzes the snapshot file decoder, both with the input's own checksum and with a corrected one.
-pub(crate) fn snapshot(input: &[u8]) {
+pub(crate) fn fuzz_snapshot_file(input: &[u8]) {
     let mut repaired = input.to_vec();
     if let Some(rest) = input.get(20..) {
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&input[..16]), rest);
@@ -36,13 +36,13 @@ pub(crate) fn snapshot(input: &[u8]) {
     assert!(repaired == input || decode_snapshot(input).is_err(), "a wrong checksum was accepted");
     let Ok(snapshot) = decode_snapshot(&repaired) else { return };
     assert!(snapshot.meta.index.0 < u64::MAX, "no entry can follow the snapshot");
-    let _ = LastIncluded::of(&snapshot);
-    let written = encode_snapshot(&snapshot.meta, &snapshot.chunks, &snapshot.place, &snapshot.state);
+    let _ = LastIncluded::from_snapshot(&snapshot);
+    let written = encode_snapshot(&snapshot.meta, &snapshot.chunks, &snapshot.log_metadata, &snapshot.state);
     assert_eq!(decode_snapshot(&written), Ok(snapshot));
 }
 
 /// Fuzzes the decoders for Raft votes and log entries, and checks that entries round-trip.
-pub(crate) fn raft_record(input: &[u8]) {
+pub(crate) fn fuzz_raft_record(input: &[u8]) {
     let _ = record::decode_vote(input);
     let Ok(payload) = record::decode(input) else { return };
     let mut written = Vec::new();

@@ -2,13 +2,13 @@
 
 use std::{fs, path::Path};
 
-const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/tests/releases/0.2.0");
+const RELEASE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/tests/releases/0.2.0");
 
 /// Returns the contents of the files in `directory` whose names start with `prefix`, sorted by name.
 ///
 /// A relative `directory` is resolved against [`RELEASE_DIR`].
-pub(crate) fn files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
-    let listed = fs::read_dir(Path::new(RELEASE).join(directory)).expect(directory).flatten();
+pub(crate) fn read_files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
+    let listed = fs::read_dir(Path::new(RELEASE_DIR).join(directory)).expect(directory).flatten();
     let wanted = listed.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
     let mut paths: Vec<_> = wanted.map(|file| file.path()).collect();
     assert!(!paths.is_empty(), "{directory} has no file whose name starts with {prefix:?}");
@@ -17,8 +17,8 @@ pub(crate) fn files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns the encoded sample values in `encodings.txt` whose names start with one of `prefixes`.
-pub(crate) fn encodings(prefixes: &[&str]) -> Vec<Vec<u8>> {
-    let text = fs::read_to_string(Path::new(RELEASE).join("encodings.txt")).expect("the encodings");
+pub(crate) fn read_encodings(prefixes: &[&str]) -> Vec<Vec<u8>> {
+    let text = fs::read_to_string(Path::new(RELEASE_DIR).join("encodings.txt")).expect("the encodings");
     let decode = |hex: &str| {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
     };

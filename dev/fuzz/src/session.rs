@@ -20,44 +20,44 @@ const PASSWORD: &str = "correct-horse";
 const MAX_CLIENTS: usize = 12;
 /// Maximum simulated time in seconds until a client must get a reply or be disconnected. It allows for a full
 /// queue of rate-limited lines.
-const ANSWER_WITHIN_S: usize = 3600;
+const REPLY_TIMEOUT_SECS: usize = 3600;
 /// Maximum total time in milliseconds that `@wait` steps may advance the clock. It is long enough for a
 /// disconnected session to expire.
 const MAX_WAIT_MS: u64 = 400_000;
 /// Maximum number of Base64 characters in one `AUTHENTICATE` line.
-const SASL_CHUNK: usize = 400;
+const MAX_SASL_CHUNK_LEN: usize = 400;
 
 /// Fuzzes IRC registration by sending `input` on a new connection, with the default rate limit.
-pub(crate) fn registration(input: &[u8]) {
-    let mut chat = Chat::new(ConnectionLimits::default().command_burst);
+pub(crate) fn fuzz_registration(input: &[u8]) {
+    let mut chat = FuzzRoom::new(ConnectionLimits::default().command_burst);
     chat.register("bob", "");
     chat.send("bob", b"JOIN #a");
-    for line in irc::frame(input, usize::MAX) {
+    for line in irc::split_lines(input, usize::MAX) {
         chat.send_framed("alice", line.as_deref());
     }
-    chat.check_end();
+    chat.assert_healthy();
 }
 
 /// Fuzzes a conversation between several IRC clients, written as the steps of a test transcript.
 ///
 /// A line that is not a valid step is sent as raw input by a registered client. `$token` is replaced by the
 /// latest resume token of a client whose name has the same first letter as the sender's.
-pub(crate) fn conversation(input: &[u8]) {
-    let mut chat = Chat::new(10_000);
+pub(crate) fn fuzz_conversation(input: &[u8]) {
+    let mut chat = FuzzRoom::new(10_000);
     chat.register("zoe", "message-tags labeled-response batch echo-message");
-    for line in irc::frame(input, usize::MAX) {
+    for line in irc::split_lines(input, usize::MAX) {
         let text = line.as_deref().and_then(|line| str::from_utf8(line).ok());
-        if text.and_then(|text| chat.step(text)).is_none() {
+        if text.and_then(|text| chat.run_step(text)).is_none() {
             chat.send_framed("zoe", line.as_deref());
         }
     }
     chat.room.pause_logs(true, false);
     chat.room.pause_logs(false, false);
-    chat.check_end();
+    chat.assert_healthy();
 }
 
 /// Returns the IRC test transcripts as seed inputs, with the expected replies removed.
-pub(crate) fn transcripts() -> Vec<Vec<u8>> {
+pub(crate) fn transcript_seeds() -> Vec<Vec<u8>> {
     let without_captures = |line: &str| {
         let mut parts = line.split("${");
         let mut line = parts.next().unwrap_or_default().to_owned();
@@ -82,15 +82,15 @@ pub(crate) fn transcripts() -> Vec<Vec<u8>> {
             .into()
     };
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chat-node/session/tests/transcripts");
-    samples::files(directory, "").iter().map(inputs).collect()
+    samples::read_files(directory, "").iter().map(inputs).collect()
 }
 
 /// Fuzzes SASL authentication.
 ///
 /// The first line of `input` is the mechanism. Each further line is a client message before Base64 encoding,
 /// in which `$nonce` is replaced by the server's nonce.
-pub(crate) fn sasl(input: &[u8]) {
-    let mut chat = Chat::new(10_000);
+pub(crate) fn fuzz_sasl(input: &[u8]) {
+    let mut chat = FuzzRoom::new(10_000);
     let text = String::from_utf8_lossy(input);
     let (mechanism, messages) = text.split_once('\n').unwrap_or(("PLAIN", &text));
     chat.send("ann", b"CAP REQ sasl");
@@ -98,8 +98,8 @@ pub(crate) fn sasl(input: &[u8]) {
     let mut nonce = String::new();
     for message in messages.split('\n').take(8) {
         let encoded = STANDARD.encode(message.replacen("$nonce", &nonce, 1));
-        let end = encoded.len().is_multiple_of(SASL_CHUNK).then_some(&b"+"[..]);
-        let chunks = encoded.as_bytes().chunks(SASL_CHUNK).chain(end);
+        let end = encoded.len().is_multiple_of(MAX_SASL_CHUNK_LEN).then_some(&b"+"[..]);
+        let chunks = encoded.as_bytes().chunks(MAX_SASL_CHUNK_LEN).chain(end);
         let replies: Vec<_> =
             chunks.flat_map(|chunk| chat.send("ann", &[b"AUTHENTICATE ", chunk].concat())).collect();
         assert!(!replies.is_empty() || !chat.clients.contains_key("ann"), "a message got no reply");
@@ -111,7 +111,7 @@ pub(crate) fn sasl(input: &[u8]) {
             replies.iter().filter_map(|reply| reply.strip_prefix("AUTHENTICATE ")).collect();
         if let Some((last, full)) = challenge.split_last() {
             assert!(
-                last.len() < SASL_CHUNK && full.iter().all(|chunk| chunk.len() == SASL_CHUNK),
+                last.len() < MAX_SASL_CHUNK_LEN && full.iter().all(|chunk| chunk.len() == MAX_SASL_CHUNK_LEN),
                 "{replies:?}"
             );
             let encoded = full.concat() + if *last == "+" { "" } else { last };
@@ -120,19 +120,19 @@ pub(crate) fn sasl(input: &[u8]) {
                 String::from_utf8_lossy(&decoded).chars().skip(2).take_while(|char| *char != ',').collect();
         }
     }
-    chat.check_end();
+    chat.assert_healthy();
 }
 
 /// An in-memory chat room with simulated clients, which validate every line that they receive.
-struct Chat {
+struct FuzzRoom {
     room: Room,
     /// The open connections, keyed by client name.
     clients: BTreeMap<String, ConnectionId>,
     /// The latest session resume tokens, keyed by the first letter of the client's name.
-    tokens: BTreeMap<Option<char>, String>,
+    resume_tokens: BTreeMap<Option<char>, String>,
 }
 
-impl Chat {
+impl FuzzRoom {
     fn new(command_burst: u32) -> Self {
         let limits = ConnectionLimits { command_burst, ..ConnectionLimits::default() };
         let mut room = Room::new(2, Settings::default(), limits, FeatureLevel::SUPPORTED, |config| {
@@ -140,17 +140,17 @@ impl Chat {
             config.server_operators = vec!["ann".into()];
         });
         room.manage_account("ann", Some(PASSWORD));
-        Self { room, clients: BTreeMap::new(), tokens: BTreeMap::new() }
+        Self { room, clients: BTreeMap::new(), resume_tokens: BTreeMap::new() }
     }
 
     /// Runs `line` as a transcript step. Returns `None` if it is not a valid step.
-    fn step(&mut self, line: &str) -> Option<()> {
+    fn run_step(&mut self, line: &str) -> Option<()> {
         let (verb, rest) = line.split_once(' ')?;
         let (first, others) = rest.split_once(' ').unwrap_or((rest, ""));
         match verb {
             "@register" => self.register(first, others),
             "@disconnect" => self.room.disconnect(self.clients.remove(first)?),
-            "@account" if chat_protocol::name::is_nick(first, 30) => {
+            "@account" if chat_protocol::name::is_valid_nick(first, 30) => {
                 self.room.manage_account(first, Some(others));
             }
             "@hold" | "@release" => self.room.pause_logs(first == "directory", verb == "@hold"),
@@ -160,7 +160,7 @@ impl Chat {
             }
             _ => {
                 let name = verb.strip_suffix('>')?;
-                let token = self.tokens.get(&name.chars().next()).map_or("", String::as_str);
+                let token = self.resume_tokens.get(&name.chars().next()).map_or("", String::as_str);
                 let line = rest.replacen("$token", token, 1);
                 self.send(name, line.as_bytes());
             }
@@ -208,9 +208,9 @@ impl Chat {
         let mut lines = Vec::new();
         self.clients.retain(|name, id| {
             let output = String::from_utf8(self.room.output(*id)).expect("output is UTF-8");
-            for line in output.split_inclusive('\n').map(|line| irc::one_line(line.as_bytes())) {
+            for line in output.split_inclusive('\n').map(|line| irc::assert_valid_line(line.as_bytes())) {
                 if let Some(token) = line.strip_prefix(":irc.test RESUME TOKEN ") {
-                    self.tokens.insert(name.chars().next(), token.to_owned());
+                    self.resume_tokens.insert(name.chars().next(), token.to_owned());
                 }
                 if name == recipient {
                     lines.push(line.to_owned());
@@ -230,11 +230,11 @@ impl Chat {
     ///
     /// Every client must get a reply to `PING` or be disconnected, and the room's state must be restorable
     /// from a snapshot.
-    fn check_end(mut self) {
+    fn assert_healthy(mut self) {
         self.receive("");
         for name in self.clients.clone().keys() {
             let mut replies = self.send(name, b"PING end");
-            let mut seconds = 0..ANSWER_WITHIN_S;
+            let mut seconds = 0..REPLY_TIMEOUT_SECS;
             while self.clients.contains_key(name) && !replies.iter().any(|line| line.contains(" PONG ")) {
                 seconds.next().expect("a client got no reply and was not disconnected");
                 self.room.advance_time(1000);
@@ -242,7 +242,7 @@ impl Chat {
             }
         }
         assert!(self.room.worker.stop_reason().is_none());
-        state::check_directory(self.room.worker.directory());
-        self.room.worker.channels().iter().for_each(state::check_channels);
+        state::assert_directory_round_trips(self.room.worker.directory());
+        self.room.worker.channels().iter().for_each(state::assert_channel_shard_round_trips);
     }
 }

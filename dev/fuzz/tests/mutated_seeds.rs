@@ -8,9 +8,9 @@ use fuzz::{TARGETS, corpus};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// Maximum total size of the mutated inputs for one target.
-const MUTATED_BYTES: usize = 200_000;
+const MAX_MUTATED_BYTES: usize = 200_000;
 /// Maximum number of mutated inputs for one target.
-const MUTATIONS: usize = 500;
+const MAX_MUTATIONS: usize = 500;
 
 #[test]
 fn no_input_breaks_a_target() {
@@ -20,11 +20,12 @@ fn no_input_breaks_a_target() {
     for target in TARGETS {
         let (seeds, mut random) = (target.seeds(), StdRng::seed_from_u64(seed));
         let mut bytes = 0;
-        let mutations = (0..MUTATIONS).map(|_| mutation(&seeds, &words, &mut random)).take_while(|input| {
-            // Count at most 1000 bytes per input, so that a few long seeds do not exhaust the budget.
-            bytes += input.len().min(1000);
-            bytes <= MUTATED_BYTES
-        });
+        let mutations =
+            (0..MAX_MUTATIONS).map(|_| mutate_random_seed(&seeds, &words, &mut random)).take_while(|input| {
+                // Count at most 1000 bytes per input, so that a few long seeds do not exhaust the budget.
+                bytes += input.len().min(1000);
+                bytes <= MAX_MUTATED_BYTES
+            });
         let mut inputs = seeds.iter().cloned().chain(mutations);
         if let Some(input) = inputs.find(|input| panic::catch_unwind(|| target.run(input)).is_err()) {
             failures.push(format!("dev/fuzz/corpus/{}.txt:\n{}", target.name, input.escape_ascii()));
@@ -42,7 +43,7 @@ fn every_corpus_has_a_target() {
     assert_eq!(files, TARGETS.iter().map(|target| format!("{}.txt", target.name)).collect());
 }
 
-fn mutation(seeds: &[Vec<u8>], words: &[Vec<u8>], random: &mut StdRng) -> Vec<u8> {
+fn mutate_random_seed(seeds: &[Vec<u8>], words: &[Vec<u8>], random: &mut StdRng) -> Vec<u8> {
     let one_of =
         |inputs: &[Vec<u8>], random: &mut StdRng| inputs[random.random_range(0..inputs.len())].clone();
     let mut input = one_of(seeds, random);

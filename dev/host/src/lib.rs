@@ -2,7 +2,7 @@
 //! installation, and timeouts that tolerate a slow host.
 
 pub mod packages;
-mod patience;
+mod progress_timeout;
 pub mod root;
 
-pub use patience::Patience;
+pub use progress_timeout::ProgressTimeout;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::root;
 
 /// Timeout for an installation, including downloads, in the syntax of the `timeout` command.
-const DEADLINE: &str = "30m";
+const INSTALL_TIMEOUT: &str = "30m";
 
 /// Installs Debian packages, through sudo if necessary. Each element may list several packages, separated by
 /// spaces.
@@ -20,10 +20,10 @@ const DEADLINE: &str = "30m";
 /// packages manually.
 pub fn install(packages: &[&str]) -> Result<()> {
     let names = packages.join(" ");
-    if root::find("apt-get").is_none() {
+    if root::find_program("apt-get").is_none() {
         bail!("these Debian packages, or their equivalents in your distribution, are missing: {names}");
     }
-    apt(&format!("to install {names}"), &names).with_context(|| {
+    run_apt(&format!("to install {names}"), &names).with_context(|| {
         format!(
             "cannot install missing packages (as root: apt-get update && apt-get install \
              --no-install-recommends {names})"
@@ -36,15 +36,17 @@ pub fn install(packages: &[&str]) -> Result<()> {
 /// # Errors
 /// Fails if root is unavailable or apt-get fails.
 pub fn update_lists() -> Result<()> {
-    apt("to download the Debian package lists", "")
+    run_apt("to download the Debian package lists", "")
 }
 
-fn apt(purpose: &str, names: &str) -> Result<()> {
+fn run_apt(purpose: &str, names: &str) -> Result<()> {
     root::obtain(purpose)?;
     let mut script = Command::new("sh");
-    script.args(["-c", include_str!("packages.sh"), "packages", DEADLINE]).args(names.split_whitespace());
+    script
+        .args(["-c", include_str!("packages.sh"), "packages", INSTALL_TIMEOUT])
+        .args(names.split_whitespace());
     // Redirect to stderr, because some callers print their result, such as a path, to stdout.
     let status = root::elevated(script).stdin(Stdio::null()).stdout(io::stderr()).status()?;
-    ensure!(status.success(), "apt-get failed or took longer than {DEADLINE} ({status})");
+    ensure!(status.success(), "apt-get failed or took longer than {INSTALL_TIMEOUT} ({status})");
     Ok(())
 }

@@ -19,15 +19,15 @@ use anyhow::{Result, anyhow};
 
 /// Environment variable that passes the result of the sudo request to child processes. Its value is
 /// [`GRANTED`], or the reason why root is unavailable.
-const ANSWER_VARIABLE: &str = "CHATROOM_ROOT";
+const SUDO_RESULT_ENV_VAR: &str = "CHATROOM_ROOT";
 const GRANTED: &str = "granted";
 
 /// Interval at which sudo's cached credentials are refreshed. By default they expire after 5 or 15 minutes.
-const RENEW_EVERY: Duration = Duration::from_secs(30);
+const SUDO_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Proxy, CA and logging environment variables that are preserved through sudo. Names are matched
 /// case-insensitively.
-const KEPT_VARIABLES: [&str; 8] = [
+const PRESERVED_ENV_VARS: [&str; 8] = [
     "HTTP_PROXY",
     "HTTPS_PROXY",
     "ALL_PROXY",
@@ -39,9 +39,9 @@ const KEPT_VARIABLES: [&str; 8] = [
 ];
 
 /// Directories that are in root's PATH, but often not in that of other users.
-const SYSTEM_PATH: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
+const SBIN_DIRECTORIES: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
 
-static ANSWER: OnceLock<String> = OnceLock::new();
+static SUDO_RESULT: OnceLock<String> = OnceLock::new();
 
 /// Returns whether this process runs as root.
 pub fn is_root() -> bool {
@@ -60,8 +60,8 @@ pub fn sudo_user() -> Option<(u32, u32)> {
 ///
 /// Callers reject such an invocation, because it would leave root-owned build output and downloads that the
 /// user cannot modify.
-pub fn needless_sudo(path: &Path) -> Option<u32> {
-    let (user, _) = sudo_user().filter(|_| !was_asked_by_caller())?;
+pub fn owner_if_run_with_sudo(path: &Path) -> Option<u32> {
+    let (user, _) = sudo_user().filter(|_| !was_requested_by_parent())?;
     fs::metadata(path).is_ok_and(|file| file.uid() == user).then_some(user)
 }
 
@@ -77,7 +77,10 @@ pub fn obtain(purpose: &str) -> Result<()> {
     if is_root() {
         return Ok(());
     }
-    match ANSWER.get_or_init(|| env::var(ANSWER_VARIABLE).unwrap_or_else(|_| ask(purpose))).as_str() {
+    match SUDO_RESULT
+        .get_or_init(|| env::var(SUDO_RESULT_ENV_VAR).unwrap_or_else(|_| request_sudo(purpose)))
+        .as_str()
+    {
         GRANTED => Ok(()),
         reason => Err(anyhow!("root is needed {purpose}, but {reason}")),
     }
@@ -85,17 +88,17 @@ pub fn obtain(purpose: &str) -> Result<()> {
 
 /// Returns whether this process runs as root or has obtained root through sudo. Never prompts for a password.
 pub fn is_granted() -> bool {
-    is_root() || ANSWER.get().is_some_and(|answer| answer == GRANTED)
+    is_root() || SUDO_RESULT.get().is_some_and(|answer| answer == GRANTED)
 }
 
 /// Returns whether a parent process has already requested root with [`obtain`].
-pub fn was_asked_by_caller() -> bool {
-    env::var_os(ANSWER_VARIABLE).is_some()
+pub fn was_requested_by_parent() -> bool {
+    env::var_os(SUDO_RESULT_ENV_VAR).is_some()
 }
 
 /// Passes the result of the sudo request to a child process, so that the child does not prompt again.
-pub fn pass_on_answer(command: &mut Command) {
-    command.envs(ANSWER.get().map(|answer| (ANSWER_VARIABLE, answer)));
+pub fn forward_sudo_result(command: &mut Command) {
+    command.envs(SUDO_RESULT.get().map(|answer| (SUDO_RESULT_ENV_VAR, answer)));
 }
 
 /// Wraps `command` in sudo, unless this process already runs as root.
@@ -104,19 +107,19 @@ pub fn pass_on_answer(command: &mut Command) {
 /// variables, only `PATH` and the proxy, CA and logging variables are preserved. Configure stdio on the
 /// returned command.
 pub fn elevated(command: Command) -> Command {
-    if is_root() { command } else { through_sudo(&command, env::vars_os().map(|(name, _)| name)) }
+    if is_root() { command } else { wrap_in_sudo(&command, env::vars_os().map(|(name, _)| name)) }
 }
 
 /// Searches for an executable in the `PATH` that [`elevated`] commands use. An absolute path is returned
 /// unchanged if the file exists.
-pub fn find(program: &str) -> Option<PathBuf> {
+pub fn find_program(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let path = if is_root() { path } else { with_system_path(path) };
+    let path = if is_root() { path } else { with_sbin_directories(path) };
     env::split_paths(&path).map(|directory| directory.join(program)).find(|file| file.is_file())
 }
 
-fn ask(purpose: &str) -> String {
-    if find("sudo").is_none() {
+fn request_sudo(purpose: &str) -> String {
+    if find_program("sudo").is_none() {
         return "sudo is not installed".to_owned();
     }
     eprintln!("Root is needed {purpose}. Only the commands that need root run through sudo.");
@@ -126,7 +129,7 @@ fn ask(purpose: &str) -> String {
     }
     thread::spawn(|| {
         loop {
-            thread::sleep(RENEW_EVERY);
+            thread::sleep(SUDO_REFRESH_INTERVAL);
             let mut renew = Command::new("sudo");
             renew.args(["--non-interactive", "true"]);
             // If the refresh fails, for example after a suspend, the next command prompts again.
@@ -136,7 +139,7 @@ fn ask(purpose: &str) -> String {
     GRANTED.to_owned()
 }
 
-fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) -> Command {
+fn wrap_in_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) -> Command {
     let mut sudo = Command::new("sudo");
     // Programs such as kubectl write caches into the home directory.
     sudo.arg("--set-home");
@@ -144,12 +147,12 @@ fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) ->
     // arguments.
     let kept: Vec<_> = inherited
         .filter_map(|name| name.into_string().ok())
-        .filter(|name| KEPT_VARIABLES.contains(&name.to_uppercase().as_str()))
+        .filter(|name| PRESERVED_ENV_VARS.contains(&name.to_uppercase().as_str()))
         .collect();
     if !kept.is_empty() {
         sudo.arg(format!("--preserve-env={}", kept.join(",")));
     }
-    sudo.args(["--", "env", &format!("{ANSWER_VARIABLE}={GRANTED}")]);
+    sudo.args(["--", "env", &format!("{SUDO_RESULT_ENV_VAR}={GRANTED}")]);
     let mut path = env::var_os("PATH").unwrap_or_default();
     for (name, value) in command.get_envs() {
         match value {
@@ -159,7 +162,7 @@ fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) ->
             None => {}
         }
     }
-    sudo.arg(["PATH".into(), with_system_path(path)].join("=".as_ref()));
+    sudo.arg(["PATH".into(), with_sbin_directories(path)].join("=".as_ref()));
     sudo.arg(command.get_program()).args(command.get_args());
     if let Some(directory) = command.get_current_dir() {
         sudo.current_dir(directory);
@@ -167,8 +170,8 @@ fn through_sudo(command: &Command, inherited: impl Iterator<Item = OsString>) ->
     sudo
 }
 
-fn with_system_path(mut path: OsString) -> OsString {
-    for directory in SYSTEM_PATH {
+fn with_sbin_directories(mut path: OsString) -> OsString {
+    for directory in SBIN_DIRECTORIES {
         // An empty entry would stand for the current directory.
         path.push(if path.is_empty() { "" } else { ":" });
         path.push(directory);
@@ -185,7 +188,7 @@ mod tests {
         let mut command = Command::new("nft");
         command.args(["list", "two words"]).env("PATH", "/tools").env("SEED", "7").current_dir("/tmp");
         let inherited = ["HOME", "https_proxy", "XDG_CACHE_HOME", "SSL_CERT_FILE"].map(OsString::from);
-        let sudo = through_sudo(&command, inherited.into_iter());
+        let sudo = wrap_in_sudo(&command, inherited.into_iter());
         assert_eq!(
             sudo.get_args().collect::<Vec<_>>(),
             [
@@ -206,7 +209,7 @@ mod tests {
 
     #[test]
     fn programs_are_looked_up_in_path() {
-        assert!(find("sh").is_some());
-        assert_eq!(find("no-such-program-anywhere"), None);
+        assert!(find_program("sh").is_some());
+        assert_eq!(find_program("no-such-program-anywhere"), None);
     }
 }

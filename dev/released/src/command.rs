@@ -28,7 +28,7 @@ struct Argument {
     required: bool,
     /// Minimum and maximum number of values per occurrence of the argument.
     #[serde(rename = "takes")]
-    takes: (usize, usize),
+    value_count_range: (usize, usize),
     #[serde(skip_serializing_if = "is_false")]
     repeats: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ fn describe(command: &clap::Command) -> Command {
     Command {
         names: names.map(str::to_owned).collect(),
         needs_subcommand: command.is_subcommand_required_set(),
-        arguments: command.get_arguments().map(argument).collect(),
+        arguments: command.get_arguments().map(describe_argument).collect(),
         // Skip the generated `help` subcommand, which duplicates all other subcommands.
         commands: command
             .get_subcommands()
@@ -68,7 +68,7 @@ fn describe(command: &clap::Command) -> Command {
     }
 }
 
-fn argument(argument: &Arg) -> Argument {
+fn describe_argument(argument: &Arg) -> Argument {
     let longs = argument.get_long().into_iter().chain(argument.get_all_aliases().unwrap_or_default());
     let shorts = argument.get_short().into_iter().chain(argument.get_all_short_aliases().unwrap_or_default());
     let names = longs.map(|long| format!("--{long}")).chain(shorts.map(|short| format!("-{short}")));
@@ -77,7 +77,7 @@ fn argument(argument: &Arg) -> Argument {
     Argument {
         names: names.chain(argument.get_index().map(|index| index.to_string())).collect(),
         required: argument.is_required_set(),
-        takes: (takes.min_values(), takes.max_values()),
+        value_count_range: (takes.min_values(), takes.max_values()),
         repeats: matches!(argument.get_action(), ArgAction::Append | ArgAction::Count),
         env: argument.get_env().map(|name| name.to_string_lossy().into_owned()),
         // Replace the version number in defaults, because it differs in every release.
@@ -100,7 +100,7 @@ fn compare(path: &str, released: &Command, current: &Command, removed: &mut Vec<
         for name in &before.names {
             match find(name) {
                 Some(now) => {
-                    for change in changes(before, now) {
+                    for change in compare_arguments(before, now) {
                         removed.push(format!("{path} {name}: {change}"));
                     }
                 }
@@ -124,15 +124,21 @@ fn compare(path: &str, released: &Command, current: &Command, removed: &mut Vec<
     }
 }
 
-fn changes(released: &Argument, current: &Argument) -> Vec<String> {
+fn compare_arguments(released: &Argument, current: &Argument) -> Vec<String> {
     let mut changes = Vec::new();
     if current.required && !released.required {
         changes.push("required now".to_owned());
     }
-    if current.takes.0 > released.takes.0 || current.takes.1 < released.takes.1 {
+    if current.value_count_range.0 > released.value_count_range.0
+        || current.value_count_range.1 < released.value_count_range.1
+    {
         let values =
             |(least, most)| if least == most { format!("{least}") } else { format!("{least} to {most}") };
-        changes.push(format!("accepted {} values, now {}", values(released.takes), values(current.takes)));
+        changes.push(format!(
+            "accepted {} values, now {}",
+            values(released.value_count_range),
+            values(current.value_count_range)
+        ));
     }
     if released.repeats && !current.repeats {
         changes.push("can only be given once now".to_owned());
@@ -187,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn old_names_may_be_hidden_aliases_of_better_ones() {
+    fn renaming_is_compatible_if_the_old_name_is_an_alias() {
         let current = Command::new("serve")
             .arg(Arg::new("data").long("data-dir").alias("data").short('d').default_value("data"))
             .arg(Arg::new("only").long("only").action(ArgAction::Append).env("ONLY"))

@@ -7,20 +7,20 @@ use crate::{data, schema};
 
 /// Asserts that a CRD is backward compatible with the file `sample` of every release.
 pub fn check(sample: &str, current: &Value) {
-    schema::check_with(sample, current, removed);
+    schema::check_with(sample, current, breaking_changes);
 }
 
 /// Returns the breaking changes between two CRDs.
 ///
 /// Compares the resource's names, and the schema, printer columns and subresources of every served version.
-fn removed(released: &Value, current: &Value) -> Vec<String> {
+fn breaking_changes(released: &Value, current: &Value) -> Vec<String> {
     let (before, now) = (&released["spec"], &current["spec"]);
     let mut removed = Vec::new();
     for part in ["group", "scope"] {
-        removed.extend(in_part(part, &before[part], &now[part]));
+        removed.extend(breaking_changes_in_field(part, &before[part], &now[part]));
     }
     for part in ["kind", "listKind", "plural", "singular"] {
-        removed.extend(in_part(part, &before["names"][part], &now["names"][part]));
+        removed.extend(breaking_changes_in_field(part, &before["names"][part], &now["names"][part]));
     }
     for part in ["shortNames", "categories"] {
         let names = |names: &Value| names["names"][part].as_array().cloned().unwrap_or_default();
@@ -36,7 +36,11 @@ fn removed(released: &Value, current: &Value) -> Vec<String> {
         let name = version["name"].as_str().unwrap_or_default();
         match elements(&now["versions"]).find(|now| now["name"] == name && now["served"] == true) {
             Some(now) => {
-                removed.extend(in_version(version, now).into_iter().map(|what| format!("{name} {what}")));
+                removed.extend(
+                    breaking_changes_in_version(version, now)
+                        .into_iter()
+                        .map(|what| format!("{name} {what}")),
+                );
             }
             None => removed.push(format!("{name}: the version is no longer served")),
         }
@@ -44,10 +48,14 @@ fn removed(released: &Value, current: &Value) -> Vec<String> {
     removed
 }
 
-fn in_version(released: &Value, current: &Value) -> Vec<String> {
+fn breaking_changes_in_version(released: &Value, current: &Value) -> Vec<String> {
     let schema = |version: &Value| version["schema"]["openAPIV3Schema"].clone();
-    let mut removed = schema::narrower(&schema(released), &schema(current));
-    removed.extend(in_part("subresources", &released["subresources"], &current["subresources"]));
+    let mut removed = schema::breaking_changes(&schema(released), &schema(current));
+    removed.extend(breaking_changes_in_field(
+        "subresources",
+        &released["subresources"],
+        &current["subresources"],
+    ));
     for column in elements(&released["additionalPrinterColumns"]) {
         let name = column["name"].as_str().unwrap_or_default();
         let Some(now) = elements(&current["additionalPrinterColumns"]).find(|now| now["name"] == name) else {
@@ -55,7 +63,7 @@ fn in_version(released: &Value, current: &Value) -> Vec<String> {
             continue;
         };
         for part in ["jsonPath", "type"] {
-            removed.extend(in_part(&format!("column {name}"), &column[part], &now[part]));
+            removed.extend(breaking_changes_in_field(&format!("column {name}"), &column[part], &now[part]));
         }
         let priority = |column: &Value| column["priority"].as_i64().unwrap_or(0);
         if priority(column) == 0 && priority(now) > 0 {
@@ -65,8 +73,8 @@ fn in_version(released: &Value, current: &Value) -> Vec<String> {
     removed
 }
 
-fn in_part(part: &str, released: &Value, current: &Value) -> Vec<String> {
-    let changes = data::changed(released, current);
+fn breaking_changes_in_field(part: &str, released: &Value, current: &Value) -> Vec<String> {
+    let changes = data::changed_values(released, current);
     changes
         .into_iter()
         .filter(|(_, what)| what != "null was removed")
@@ -100,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn additions_are_no_finding() {
+    fn additions_are_compatible() {
         let mut current = definition();
         current["spec"]["names"]["shortNames"] = json!(["room", "chat"]);
         current["spec"]["names"]["categories"] = json!(["all"]);
@@ -108,7 +116,7 @@ mod tests {
         next["name"] = json!("v1beta1");
         next["subresources"]["scale"]["labelSelectorPath"] = json!(".status.selector");
         current["spec"]["versions"] = json!([next, current["spec"]["versions"][0]]);
-        assert_eq!(removed(&definition(), &current), [""; 0]);
+        assert_eq!(breaking_changes(&definition(), &current), [""; 0]);
     }
 
     #[test]
@@ -120,7 +128,7 @@ mod tests {
         version["subresources"] = json!({"scale": {"specReplicasPath": ".spec.nodes"}});
         version["additionalPrinterColumns"][0]["priority"] = json!(1);
         assert_eq!(
-            removed(&definition(), &current),
+            breaking_changes(&definition(), &current),
             [
                 "shortNames: \"chat\" was removed",
                 "v1alpha1 spec: the field was removed",
@@ -130,6 +138,9 @@ mod tests {
             ]
         );
         current["spec"]["versions"][0]["served"] = json!(false);
-        assert_eq!(removed(&definition(), &current)[1..], ["v1alpha1: the version is no longer served"]);
+        assert_eq!(
+            breaking_changes(&definition(), &current)[1..],
+            ["v1alpha1: the version is no longer served"]
+        );
     }
 }

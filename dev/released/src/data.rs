@@ -8,7 +8,7 @@ use serde_json::Value;
 /// allowed.
 pub fn check_defaults(sample: &str, current: &str) {
     crate::check(sample, current, |released, current| {
-        let changes = changed(&yaml(released), &yaml(current));
+        let changes = changed_values(&parse_yaml(released), &parse_yaml(current));
         changes.into_iter().map(|(path, what)| format!("{path}: {what}")).collect()
     });
 }
@@ -18,19 +18,19 @@ pub fn check_defaults(sample: &str, current: &str) {
 /// # Panics
 ///
 /// Panics if `text` is not valid YAML.
-pub fn yaml(text: &str) -> Value {
+pub fn parse_yaml(text: &str) -> Value {
     serde_yaml::from_str(text).unwrap_or_else(|error| panic!("{error}:\n{text}"))
 }
 
 /// Returns the leaves of a JSON value (scalars, empty objects and empty arrays) with their paths.
 pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
     let mut leaves = Vec::new();
-    visit("", value, None, &mut |path, value, _| leaves.push((path.to_owned(), value)));
+    visit_leaves("", value, None, &mut |path, value, _| leaves.push((path.to_owned(), value)));
     leaves
 }
 
 /// Removes the array indexes from a path. For example, `ports[0].name` becomes `ports[].name`.
-pub fn without_indexes(path: &str) -> String {
+pub fn strip_array_indexes(path: &str) -> String {
     path.split('[').enumerate().fold(String::new(), |path, (at, part)| {
         if at == 0 {
             part.to_owned()
@@ -43,9 +43,9 @@ pub fn without_indexes(path: &str) -> String {
 /// Returns the path and a description of each value in `released` that is missing or different in `current`.
 ///
 /// Keys that exist only in `current` are ignored.
-pub fn changed(released: &Value, current: &Value) -> Vec<(String, String)> {
+pub fn changed_values(released: &Value, current: &Value) -> Vec<(String, String)> {
     let mut changes = Vec::new();
-    visit("", released, Some(current), &mut |path, before, now| match now {
+    visit_leaves("", released, Some(current), &mut |path, before, now| match now {
         Some(now) if before == now => {}
         Some(now) => changes.push((path.to_owned(), format!("{before} changed to {now}"))),
         None => changes.push((path.to_owned(), format!("{before} was removed"))),
@@ -56,7 +56,7 @@ pub fn changed(released: &Value, current: &Value) -> Vec<(String, String)> {
 /// Returns a message for each key in `released` that is missing or has a different type in `current`.
 ///
 /// Only the first element of each array is compared.
-pub fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
+pub fn incompatible_keys(released: &Value, current: &Value) -> Vec<String> {
     let mut missing = Vec::new();
     let mut compare = |path: &str, before: &Value, now: Option<&Value>| match now {
         None => missing.push(format!("{path}: the key was removed")),
@@ -65,7 +65,7 @@ pub fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
         }
         Some(_) => {}
     };
-    visit("", &first_elements(released), Some(&first_elements(current)), &mut compare);
+    visit_leaves("", &truncate_arrays(released), Some(&truncate_arrays(current)), &mut compare);
     missing
 }
 
@@ -73,7 +73,7 @@ pub fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
 ///
 /// `parsed` is the result of parsing `file` and serializing it again. A value may appear there under a new
 /// key, because the parser may accept the old key as an alias.
-pub fn unread(file: &Value, parsed: &Value) -> Vec<String> {
+pub fn lost_config_values(file: &Value, parsed: &Value) -> Vec<String> {
     let known: BTreeSet<_> = leaves(file).into_iter().map(|(path, _)| path).collect();
     let mut renamed: Vec<_> = leaves(parsed)
         .into_iter()
@@ -81,7 +81,7 @@ pub fn unread(file: &Value, parsed: &Value) -> Vec<String> {
         .map(|(_, value)| value)
         .collect();
     let mut lost = Vec::new();
-    visit("", file, Some(parsed), &mut |path, value, now| {
+    visit_leaves("", file, Some(parsed), &mut |path, value, now| {
         if now.unwrap_or(&Value::Null) == value {
             return;
         }
@@ -106,7 +106,7 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
 }
 
 /// Calls `callback` for each leaf of `value`, with the leaf's path and the value at the same path in `other`.
-fn visit<'a>(
+fn visit_leaves<'a>(
     path: &str,
     value: &'a Value,
     other: Option<&'a Value>,
@@ -116,12 +116,17 @@ fn visit<'a>(
         Value::Object(fields) if !fields.is_empty() => {
             for (name, field) in fields {
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                visit(&path, field, other.and_then(|other| other.get(name)), callback);
+                visit_leaves(&path, field, other.and_then(|other| other.get(name)), callback);
             }
         }
         Value::Array(elements) if !elements.is_empty() => {
             for (at, element) in elements.iter().enumerate() {
-                visit(&format!("{path}[{at}]"), element, other.and_then(|other| other.get(at)), callback);
+                visit_leaves(
+                    &format!("{path}[{at}]"),
+                    element,
+                    other.and_then(|other| other.get(at)),
+                    callback,
+                );
             }
         }
         // An empty object or array matches any value of the same type, since it has no contents to lose.
@@ -132,11 +137,11 @@ fn visit<'a>(
 }
 
 /// Returns a copy of `value` in which every array is truncated to its first element.
-fn first_elements(value: &Value) -> Value {
+fn truncate_arrays(value: &Value) -> Value {
     match value {
-        Value::Array(elements) => elements.iter().take(1).map(first_elements).collect(),
+        Value::Array(elements) => elements.iter().take(1).map(truncate_arrays).collect(),
         Value::Object(fields) => {
-            fields.iter().map(|(name, field)| (name.clone(), first_elements(field))).collect()
+            fields.iter().map(|(name, field)| (name.clone(), truncate_arrays(field))).collect()
         }
         _ => value.clone(),
     }
@@ -149,13 +154,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn further_keys_are_no_change() {
+    fn additional_keys_are_not_a_change() {
         let released = json!({"a": {"b": 1, "list": ["x"]}, "empty": {}});
         assert!(
-            changed(&released, &json!({"a": {"b": 1, "c": 2, "list": ["x", "y"]}, "empty": {"d": 1}}))
+            changed_values(&released, &json!({"a": {"b": 1, "c": 2, "list": ["x", "y"]}, "empty": {"d": 1}}))
                 .is_empty()
         );
-        let changes = changed(&released, &json!({"a": {"b": 2, "list": []}, "empty": {}}));
+        let changes = changed_values(&released, &json!({"a": {"b": 2, "list": []}, "empty": {}}));
         assert_eq!(
             changes,
             [("a.b".into(), "1 changed to 2".into()), ("a.list[0]".into(), "\"x\" was removed".into())]
@@ -167,22 +172,22 @@ mod tests {
         let released = json!({"shards": [{"shard": 0}, {"shard": 1}], "state": "Serving", "users": 3});
         let current =
             json!({"state": "ReadOnly", "users": 0, "new": true, "shards": [{"shard": 7, "lag": 0}]});
-        assert!(missing_keys(&released, &current).is_empty());
+        assert!(incompatible_keys(&released, &current).is_empty());
         let current = json!({"state": "Serving", "users": "3", "shards": [{"number": 0}]});
         assert_eq!(
-            missing_keys(&released, &current),
+            incompatible_keys(&released, &current),
             ["shards[0].shard: the key was removed", "users: integer changed to string"]
         );
     }
 
     #[test]
-    fn a_key_may_be_read_under_a_better_name() {
+    fn a_renamed_key_keeps_its_value() {
         let file = json!({"limits": {"maxConnections": 5000}, "workers": 2});
         let read = json!({"limits": {"connections": 5000}, "workers": 2, "new": null});
-        assert!(unread(&file, &read).is_empty());
+        assert!(lost_config_values(&file, &read).is_empty());
         let read = json!({"limits": {"connections": 10_000}, "workers": 1});
         assert_eq!(
-            unread(&file, &read),
+            lost_config_values(&file, &read),
             ["limits.maxConnections: 5000 is read as null", "workers: 2 is read as 1"]
         );
     }

@@ -9,7 +9,7 @@ pub mod command;
 pub mod crd;
 pub mod data;
 pub mod name_lists;
-pub mod programs;
+pub mod parsers;
 pub mod schema;
 
 use std::{
@@ -21,23 +21,23 @@ use std::{
 use serde::Deserialize;
 
 /// Environment variable that makes [`Release::check`] record the missing samples of the current version.
-const WRITE: &str = "WRITE_RELEASED";
+const WRITE_SAMPLES_ENV: &str = "WRITE_RELEASED";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Name of the allowlist file. It lists reported differences that were reviewed and found to be compatible.
-const ACCEPTED: &str = "accepted.yaml";
+const ALLOWLIST_FILE: &str = "accepted.yaml";
 
 /// A released version and the directory with the recorded samples of its interfaces.
 pub struct Release {
     pub version: String,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// An allowlist entry: a reported difference from a release that was reviewed and found to be compatible.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Accepted {
+struct AcceptedFinding {
     sample: String,
     finding: String,
     #[serde(rename = "reason")]
@@ -53,7 +53,10 @@ struct Accepted {
 /// Panics with a list of the incompatibilities if there are any, or if no release has the sample.
 pub fn check(sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) {
     let checked = releases().iter().filter(|release| release.check(sample, current, &compare)).count();
-    assert!(checked > 0, "no release has a sample {sample}: run the test with {WRITE}=1 to write it");
+    assert!(
+        checked > 0,
+        "no release has a sample {sample}: run the test with {WRITE_SAMPLES_ENV}=1 to write it"
+    );
 }
 
 /// Returns all releases that have recorded samples.
@@ -67,7 +70,7 @@ pub fn releases() -> Vec<Release> {
         .map(|entry| entry.expect("the directory can be read"))
         .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
         .filter(|(version, _)| version.starts_with(|first: char| first.is_ascii_digit()))
-        .map(|(version, path)| Release { version, folder: path })
+        .map(|(version, path)| Release { version, directory: path })
         .collect();
     releases.sort_by(|one, other| one.version.cmp(&other.version));
     releases
@@ -78,16 +81,16 @@ impl Release {
     ///
     /// Returns `false` if this release does not have the file `sample`.
     pub fn check(&self, sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) -> bool {
-        self.write(sample, current);
-        let Some(released) = self.read(sample) else { return false };
-        let text = fs::read_to_string(root().join(ACCEPTED)).expect("the list is in the repository");
-        let accepted: Vec<Accepted> = serde_yaml::from_str(&text).expect("a list of findings");
-        let findings = not_accepted(compare(&released, current), sample, &accepted);
+        self.record_sample(sample, current);
+        let Some(released) = self.read_sample(sample) else { return false };
+        let text = fs::read_to_string(root().join(ALLOWLIST_FILE)).expect("the list is in the repository");
+        let accepted: Vec<AcceptedFinding> = serde_yaml::from_str(&text).expect("a list of findings");
+        let findings = remove_accepted(compare(&released, current), sample, &accepted);
         assert!(
             findings.is_empty(),
             "\nThis is not compatible with version {} ({sample}):\n\n  {}\n\n\
              Restore it, or accept the old name as an alias of the new one. If everything that worked still works, add \
-             the finding with its reason to dev/released/{ACCEPTED}.\n",
+             the finding with its reason to dev/released/{ALLOWLIST_FILE}.\n",
             self.version,
             findings.join("\n  "),
         );
@@ -97,8 +100,8 @@ impl Release {
     /// Records `text` as the sample file `sample`, unless the file already exists.
     ///
     /// Does nothing unless `WRITE_RELEASED` is set and this release is the current version.
-    pub fn write(&self, sample: &str, text: &str) {
-        let file = self.folder.join(sample);
+    pub fn record_sample(&self, sample: &str, text: &str) {
+        let file = self.directory.join(sample);
         if is_writing() && self.version == VERSION && !file.exists() {
             fs::create_dir_all(file.parent().expect("a sample has a parent directory"))
                 .expect("the directory can be created");
@@ -106,19 +109,19 @@ impl Release {
         }
     }
 
-    pub fn read(&self, sample: &str) -> Option<String> {
-        fs::read_to_string(self.folder.join(sample)).ok()
+    pub fn read_sample(&self, sample: &str) -> Option<String> {
+        fs::read_to_string(self.directory.join(sample)).ok()
     }
 
     /// Returns the name and contents of each sample file in `subdirectory`, sorted by name.
     pub fn samples(&self, subdirectory: &str) -> Vec<(String, String)> {
-        let Ok(entries) = fs::read_dir(self.folder.join(subdirectory)) else { return Vec::new() };
+        let Ok(entries) = fs::read_dir(self.directory.join(subdirectory)) else { return Vec::new() };
         let names: BTreeSet<_> =
             entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
         names
             .into_iter()
             .map(|name| {
-                let text = self.read(&format!("{subdirectory}/{name}")).expect("a sample can be read");
+                let text = self.read_sample(&format!("{subdirectory}/{name}")).expect("a sample can be read");
                 (name, text)
             })
             .collect()
@@ -130,10 +133,10 @@ fn root() -> PathBuf {
 }
 
 fn is_writing() -> bool {
-    env::var_os(WRITE).is_some()
+    env::var_os(WRITE_SAMPLES_ENV).is_some()
 }
 
-fn not_accepted(findings: Vec<String>, sample: &str, accepted: &[Accepted]) -> Vec<String> {
+fn remove_accepted(findings: Vec<String>, sample: &str, accepted: &[AcceptedFinding]) -> Vec<String> {
     let is_accepted = |finding: &String| {
         accepted.iter().any(|accepted| accepted.sample == sample && accepted.finding == *finding)
     };
@@ -145,20 +148,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_is_accepted_for_its_own_sample_alone() {
-        let accepted = [Accepted {
+    fn accepted_finding_applies_only_to_its_sample() {
+        let accepted = [AcceptedFinding {
             sample: "crd.yaml".into(),
             finding: "spec: a new rule".into(),
             _reason: "it accepts everything that was valid before".into(),
         }];
         let findings = || vec!["spec: a new rule".to_owned(), "spec.chat: removed".to_owned()];
-        assert_eq!(not_accepted(findings(), "crd.yaml", &accepted), ["spec.chat: removed"]);
-        assert_eq!(not_accepted(findings(), "values.yaml", &accepted), findings());
+        assert_eq!(remove_accepted(findings(), "crd.yaml", &accepted), ["spec.chat: removed"]);
+        assert_eq!(remove_accepted(findings(), "values.yaml", &accepted), findings());
     }
 
     #[test]
     #[should_panic(expected = "no release has a sample nowhere.txt")]
-    fn a_comparison_with_nothing_fails() {
+    fn check_fails_if_no_release_has_the_sample() {
         check("nowhere.txt", "", |_, _| Vec::new());
     }
 }

@@ -11,18 +11,21 @@ use crate::data;
 
 /// JSON Schema keywords that set a lower bound, so raising them is a breaking change. A missing length or
 /// count bound defaults to 0.
-const LOWER_BOUNDS: [&str; 5] = ["minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties"];
+const LOWER_BOUND_KEYWORDS: [&str; 5] =
+    ["minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties"];
 /// JSON Schema keywords that set an upper bound, so lowering them is a breaking change.
-const UPPER_BOUNDS: [&str; 5] = ["maximum", "exclusiveMaximum", "maxLength", "maxItems", "maxProperties"];
+const UPPER_BOUND_KEYWORDS: [&str; 5] =
+    ["maximum", "exclusiveMaximum", "maxLength", "maxItems", "maxProperties"];
 /// JSON Schema keywords for which any new or changed value may reject previously valid input.
-const CONSTRAINTS: [&str; 8] =
+const CONSTRAINT_KEYWORDS: [&str; 8] =
     ["pattern", "format", "multipleOf", "uniqueItems", "not", "allOf", "anyOf", "oneOf"];
 /// Schema keywords that control how server-side apply merges lists and maps.
-const MERGING: [&str; 3] = ["x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"];
+const MERGE_STRATEGY_KEYWORDS: [&str; 3] =
+    ["x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"];
 
 /// Asserts that a JSON schema is backward compatible with the file `sample` of every release.
 pub fn check(sample: &str, current: &Value) {
-    check_with(sample, current, narrower);
+    check_with(sample, current, breaking_changes);
 }
 
 /// Like [`check`], but uses `find_changes` to find the breaking changes.
@@ -57,9 +60,9 @@ fn without_descriptions(value: &Value) -> Value {
 ///
 /// A change is breaking if `current` rejects a value that `released` accepted, drops a field, or changes a
 /// default.
-pub(crate) fn narrower(released: &Value, current: &Value) -> Vec<String> {
+pub(crate) fn breaking_changes(released: &Value, current: &Value) -> Vec<String> {
     let mut findings = Findings::default();
-    compare(&At::default(), released, current, &mut findings);
+    compare(&FieldPath::default(), released, current, &mut findings);
     findings.0
 }
 
@@ -68,55 +71,57 @@ struct Findings(Vec<String>);
 
 /// The path of a field in a schema, such as `spec.chat.channels[].name`.
 #[derive(Clone, Default)]
-struct At(String);
+struct FieldPath(String);
 
-impl At {
+impl FieldPath {
     fn field(&self, name: &str) -> Self {
         if self.0.is_empty() { Self(name.to_owned()) } else { Self(format!("{}.{name}", self.0)) }
     }
 
-    fn inner(&self, suffix: &str) -> Self {
+    fn with_suffix(&self, suffix: &str) -> Self {
         Self(format!("{}{suffix}", self.0))
     }
 }
 
 impl Findings {
-    fn add(&mut self, at: &At, what: impl Into<String>) {
+    fn add(&mut self, at: &FieldPath, what: impl Into<String>) {
         let path = if at.0.is_empty() { "the document" } else { &at.0 };
         self.0.push(format!("{path}: {}", what.into()));
     }
 }
 
-fn compare(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
-    types(at, released, current, findings);
-    values(at, released, current, findings);
-    bounds(at, released, current, findings);
-    constraints(at, released, current, findings);
-    default(at, released, current, findings);
-    properties(at, released, current, findings);
-    further_keys(at, released, current, findings);
+fn compare(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
+    compare_types(at, released, current, findings);
+    compare_enum_values(at, released, current, findings);
+    compare_bounds(at, released, current, findings);
+    compare_constraints(at, released, current, findings);
+    compare_defaults(at, released, current, findings);
+    compare_properties(at, released, current, findings);
+    compare_additional_properties(at, released, current, findings);
     if let Some(items) = current.get("items") {
-        compare(&at.inner("[]"), released.get("items").unwrap_or(&Value::Null), items, findings);
+        compare(&at.with_suffix("[]"), released.get("items").unwrap_or(&Value::Null), items, findings);
     }
 }
 
-fn types(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
-    let Some(allowed) = types_of(current) else { return };
-    let Some(before) = types_of(released) else {
-        findings.add(at, format!("any type was accepted, now only {}", listed(&allowed)));
+fn compare_types(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
+    let Some(allowed) = allowed_types(current) else { return };
+    let Some(before) = allowed_types(released) else {
+        findings.add(at, format!("any type was accepted, now only {}", join_with_or(&allowed)));
         return;
     };
     let is_accepted =
         |name: &&str| allowed.contains(name) || (*name == "integer" && allowed.contains("number"));
     let removed: BTreeSet<_> = before.iter().copied().filter(|name| !is_accepted(name)).collect();
     if !removed.is_empty() {
-        findings
-            .add(at, format!("type {} is no longer accepted, now {}", listed(&removed), listed(&allowed)));
+        findings.add(
+            at,
+            format!("type {} is no longer accepted, now {}", join_with_or(&removed), join_with_or(&allowed)),
+        );
     }
 }
 
 /// Returns the JSON types that `schema` allows, or `None` if it allows any type.
-fn types_of(schema: &Value) -> Option<BTreeSet<&str>> {
+fn allowed_types(schema: &Value) -> Option<BTreeSet<&str>> {
     let mut types: BTreeSet<&str> = if schema["x-kubernetes-int-or-string"] == true {
         ["integer", "string"].into()
     } else {
@@ -133,7 +138,7 @@ fn types_of(schema: &Value) -> Option<BTreeSet<&str>> {
     Some(types)
 }
 
-fn values(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+fn compare_enum_values(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
     let Some(allowed) = current["enum"].as_array() else { return };
     match released["enum"].as_array() {
         Some(before) => {
@@ -145,8 +150,8 @@ fn values(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
     }
 }
 
-fn bounds(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
-    for (names, is_upper) in [(LOWER_BOUNDS, false), (UPPER_BOUNDS, true)] {
+fn compare_bounds(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
+    for (names, is_upper) in [(LOWER_BOUND_KEYWORDS, false), (UPPER_BOUND_KEYWORDS, true)] {
         for name in names {
             let (before, now) = (&released[name], &current[name]);
             let Some(bound) = now.as_f64() else { continue };
@@ -157,43 +162,43 @@ fn bounds(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
                 None => is_upper || bound > 0.0 || name.ends_with("imum"),
             };
             if is_narrower {
-                findings.add(at, changed(name, before, now));
+                findings.add(at, describe_change(name, before, now));
             }
         }
     }
 }
 
-fn constraints(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
-    for name in CONSTRAINTS {
+fn compare_constraints(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
+    for name in CONSTRAINT_KEYWORDS {
         let (before, now) = (&released[name], &current[name]);
         if !matches!(now, Value::Null | Value::Bool(false)) && before != now {
-            findings.add(at, changed(name, before, now));
+            findings.add(at, describe_change(name, before, now));
         }
     }
-    for name in MERGING {
+    for name in MERGE_STRATEGY_KEYWORDS {
         if released[name] != current[name] {
-            findings.add(at, changed(name, &released[name], &current[name]));
+            findings.add(at, describe_change(name, &released[name], &current[name]));
         }
     }
-    let known: BTreeSet<_> = rules(released).map(|(rule, _)| rule).collect();
-    for (rule, message) in rules(current).filter(|(rule, _)| !known.contains(rule)) {
+    let known: BTreeSet<_> = validation_rules(released).map(|(rule, _)| rule).collect();
+    for (rule, message) in validation_rules(current).filter(|(rule, _)| !known.contains(rule)) {
         findings.add(at, format!("new validation rule: {rule} ({message})"));
     }
 }
 
 /// Returns the CEL validation rules of `schema` as (rule, message) pairs, with each rule's whitespace
 /// normalized.
-fn rules(schema: &Value) -> impl Iterator<Item = (String, &str)> {
+fn validation_rules(schema: &Value) -> impl Iterator<Item = (String, &str)> {
     schema["x-kubernetes-validations"].as_array().into_iter().flatten().map(|rule| {
         let text = rule["rule"].as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
         (text, rule["message"].as_str().unwrap_or("without a message"))
     })
 }
 
-fn default(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+fn compare_defaults(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
     match (released.get("default"), current.get("default")) {
         (Some(before), Some(now)) => {
-            findings.0.extend(data::changed(before, now).into_iter().map(|(path, what)| {
+            findings.0.extend(data::changed_values(before, now).into_iter().map(|(path, what)| {
                 format!("{}: default {what}", if path.is_empty() { at.clone() } else { at.field(&path) }.0)
             }));
         }
@@ -202,7 +207,7 @@ fn default(at: &At, released: &Value, current: &Value, findings: &mut Findings) 
     }
 }
 
-fn properties(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+fn compare_properties(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
     let none = Map::new();
     let fields = |schema: &'_ Value| schema["properties"].as_object().cloned().unwrap_or_default();
     let (before, now) = (fields(released), fields(current));
@@ -225,11 +230,11 @@ fn properties(at: &At, released: &Value, current: &Value, findings: &mut Finding
 }
 
 /// Compares how two schemas treat keys that are not listed in `properties`.
-fn further_keys(at: &At, released: &Value, current: &Value, findings: &mut Findings) {
+fn compare_additional_properties(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
     const PRESERVES_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
     let (before, now) = (&released["additionalProperties"], &current["additionalProperties"]);
     match (before, now) {
-        (Value::Object(_), Value::Object(_)) => compare(&at.inner("{}"), before, now, findings),
+        (Value::Object(_), Value::Object(_)) => compare(&at.with_suffix("{}"), before, now, findings),
         (Value::Object(_) | Value::Bool(true), Value::Null | Value::Bool(false))
         | (Value::Null, Value::Bool(false)) => {
             findings.add(at, "any key was accepted, now only the listed ones");
@@ -241,7 +246,7 @@ fn further_keys(at: &At, released: &Value, current: &Value, findings: &mut Findi
     }
 }
 
-fn changed(name: &str, before: &Value, now: &Value) -> String {
+fn describe_change(name: &str, before: &Value, now: &Value) -> String {
     match (before, now) {
         (Value::Null, _) => format!("{name} {now} was added"),
         (_, Value::Null) => format!("{name} {before} was removed"),
@@ -249,7 +254,7 @@ fn changed(name: &str, before: &Value, now: &Value) -> String {
     }
 }
 
-fn listed(names: &BTreeSet<&str>) -> String {
+fn join_with_or(names: &BTreeSet<&str>) -> String {
     names.iter().copied().collect::<Vec<_>>().join(" or ")
 }
 

@@ -1,6 +1,6 @@
 //! Backup and restore of a single node's disk, possibly onto a host whose clock is behind.
 
-use chat_log::disk::memory::Loss;
+use chat_log::disk::memory::WriteLoss;
 use chat_state::ids::FeatureLevel;
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) struct Backup {
     disk: FaultyDisk,
     /// Total number of log entries in the backup, across all shards.
-    entries: u64,
+    entry_count: u64,
     level: FeatureLevel,
 }
 
@@ -32,17 +32,18 @@ impl World {
         // A backup from an earlier feature level is discarded, because larger clock jumps are injected at
         // later levels.
         let Some(backup) = host.backup.take().filter(|backup| backup.level == level) else {
-            let entry_count = self.reference.shards().map(|shard| self.reference.last(shard).0).sum();
-            host.backup = Some(Backup { disk: host.faulty_disk.flushed_copy(), entries: entry_count, level });
+            let entry_count = self.reference.shards().map(|shard| self.reference.last_index(shard).0).sum();
+            host.backup = Some(Backup { disk: host.faulty_disk.flushed_copy(), entry_count, level });
             return Ok(());
         };
         host.faulty_disk = backup.disk;
-        self.counts.disks_put_back += 1;
-        self.crash(0, Loss::All);
+        self.counts.disk_rollbacks += 1;
+        self.crash(0, WriteLoss::All);
         let behind_minutes = *self.env.rng.pick(&[0, 60, 30 * 24 * 60]);
-        self.env
-            .note(format_args!("the backup is restored, and the clock goes back {behind_minutes} minutes"));
+        self.env.trace_event(format_args!(
+            "the backup is restored, and the clock goes back {behind_minutes} minutes"
+        ));
         self.env.jump_wall_clock(-behind_minutes * 60_000);
-        self.handle_log_loss(usize::try_from(backup.entries).expect("the entries are in memory"))
+        self.handle_log_loss(usize::try_from(backup.entry_count).expect("the entries are in memory"))
     }
 }

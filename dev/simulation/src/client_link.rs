@@ -6,14 +6,14 @@ use chat_session::{ClientInfo, ConnectionId, Framing};
 
 use crate::{
     client::Client,
-    env::{Env, shown},
+    env::{Env, escape_bytes},
     node::Node,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::Violation,
 };
 
 /// A simulated TCP connection between a client and a worker.
-pub(crate) struct Link {
+pub(crate) struct ClientLink {
     pub(crate) client: usize,
     /// Index of the node that the client is connected to.
     pub(crate) slot: usize,
@@ -21,17 +21,17 @@ pub(crate) struct Link {
     pub(crate) connection: ConnectionId,
     framer: LineFramer,
     /// Bytes that the client has sent and the server has not read yet.
-    up: Vec<u8>,
+    unread_input: Vec<u8>,
     /// Whether the client has disconnected. The server may not have noticed yet.
-    pub(crate) dead: bool,
+    pub(crate) is_client_gone: bool,
     /// Whether the server is closing the connection.
-    pub(crate) ending: bool,
+    pub(crate) is_closing: bool,
     /// Whether the server has been notified of the disconnect, but is still executing the client's remaining
     /// commands.
-    has_left: bool,
+    is_disconnect_reported: bool,
 }
 
-impl Link {
+impl ClientLink {
     pub(crate) fn open(node: &mut Node, slot: usize, client: usize, env: &mut Env) -> Self {
         let worker = env.rng.index(node.sim_workers.len());
         let host = format!("10.0.0.{client}");
@@ -44,28 +44,31 @@ impl Link {
             must_resume: false,
         };
         let connection = node.sim_workers[worker].worker.connect(peer, env.now());
-        env.note(format_args!("c{client} connects to node {slot}, worker {worker} as {}", connection.0));
+        env.trace_event(format_args!(
+            "c{client} connects to node {slot}, worker {worker} as {}",
+            connection.0
+        ));
         Self {
             client,
             slot,
             worker,
             connection,
             framer: LineFramer::new(),
-            up: Vec::new(),
-            dead: false,
-            ending: false,
-            has_left: false,
+            unread_input: Vec::new(),
+            is_client_gone: false,
+            is_closing: false,
+            is_disconnect_reported: false,
         }
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.up.extend_from_slice(bytes);
+        self.unread_input.extend_from_slice(bytes);
     }
 
     pub(crate) fn can_be_read(&self, node: &Node) -> bool {
-        !self.ending
-            && !self.has_left
-            && !self.up.is_empty()
+        !self.is_closing
+            && !self.is_disconnect_reported
+            && !self.unread_input.is_empty()
             && node.sim_workers[self.worker].worker.wants_input(self.connection)
     }
 
@@ -74,15 +77,15 @@ impl Link {
     }
 
     /// Returns whether the connection has no pending bytes in either direction and is not closing.
-    pub(crate) fn is_quiet(&self, node: &Node) -> bool {
-        self.up.is_empty() && !self.can_be_written(node) && !self.ending
+    pub(crate) fn is_idle(&self, node: &Node) -> bool {
+        self.unread_input.is_empty() && !self.can_be_written(node) && !self.is_closing
     }
 
     /// Delivers some or all of the client's pending bytes to the server.
-    pub(crate) fn read(&mut self, node: &mut Node, env: &mut Env) {
-        let length = piece(self.up.len(), env);
-        let bytes: Vec<u8> = self.up.drain(..length).collect();
-        env.note(format_args!("c{} > {}", self.client, shown(&bytes)));
+    pub(crate) fn deliver_to_server(&mut self, node: &mut Node, env: &mut Env) {
+        let length = random_fragment_length(self.unread_input.len(), env);
+        let bytes: Vec<u8> = self.unread_input.drain(..length).collect();
+        env.trace_event(format_args!("c{} > {}", self.client, escape_bytes(&bytes)));
         let (sim_worker, now) = (&mut node.sim_workers[self.worker], env.now());
         let mut rest = &bytes[..];
         while let Some(framed) = self.framer.next_line(&mut rest) {
@@ -91,12 +94,12 @@ impl Link {
                 Framed::TooLong => sim_worker.worker.receive_too_long(self.connection, now),
             }
         }
-        sim_worker.collect();
+        sim_worker.collect_requests();
     }
 
     /// Delivers some or all of the server's pending output to the client. The bytes are discarded if the
     /// client has disconnected.
-    pub(crate) fn write(
+    pub(crate) fn deliver_to_client(
         &mut self,
         node: &mut Node,
         client: &mut Client,
@@ -105,16 +108,16 @@ impl Link {
     ) -> Result<(), Violation> {
         let worker = &mut node.sim_workers[self.worker].worker;
         let waiting = worker.output(self.connection);
-        let length = piece(waiting.len(), env);
+        let length = random_fragment_length(waiting.len(), env);
         let bytes = waiting[..length].to_vec();
         worker.consume(self.connection, length);
-        if self.dead { Ok(()) } else { client.receive(&bytes, env, reference) }
+        if self.is_client_gone { Ok(()) } else { client.receive(&bytes, env, reference) }
     }
 
     /// Returns whether the server is closing the connection, or has yet to be notified that the client
     /// disconnected.
     pub(crate) fn can_be_closed(&self) -> bool {
-        self.ending || (self.dead && !self.has_left)
+        self.is_closing || (self.is_client_gone && !self.is_disconnect_reported)
     }
 
     /// Closes the server side of the connection, and reports the disconnect to the worker if the client
@@ -124,19 +127,19 @@ impl Link {
     /// must be kept.
     pub(crate) fn close(&mut self, node: &mut Node, env: &mut Env) -> bool {
         let sim_worker = &mut node.sim_workers[self.worker];
-        if !self.ending
+        if !self.is_closing
             && !sim_worker.worker.disconnect(self.connection, "Connection reset by peer", env.now())
         {
-            self.has_left = true;
+            self.is_disconnect_reported = true;
             return false;
         }
-        sim_worker.worker.forget(self.connection);
-        sim_worker.collect();
+        sim_worker.worker.remove_connection(self.connection);
+        sim_worker.collect_requests();
         true
     }
 }
 
 /// Randomly chooses how many of the `pending` bytes arrive in the next read.
-fn piece(pending: usize, env: &mut Env) -> usize {
+fn random_fragment_length(pending: usize, env: &mut Env) -> usize {
     if env.rng.one_in(3) { env.rng.index(pending + 1).max(1).min(pending) } else { pending }
 }

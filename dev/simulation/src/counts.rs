@@ -8,27 +8,27 @@ pub struct Counts {
     pub steps: u64,
     pub crashes: u64,
     /// Number of nodes that exited because the store or the rest of the room had continued without them.
-    pub ended: u64,
+    pub node_exits: u64,
     /// Number of nodes that exited because their binary was too old to read the log.
-    pub outdated: u64,
+    pub outdated_node_exits: u64,
     pub drained: u64,
     /// Number of times the shared store was restarted.
-    pub restarts: u64,
+    pub store_restarts: u64,
     /// Number of times the log lost entries, through a store restart or a restored backup.
-    pub losses: u64,
+    pub log_losses: u64,
     /// Number of times a node waiting for new log entries was woken by a hint (a wake-up notification).
-    pub hints: u64,
+    pub hints_received: u64,
     /// Number of times a node waiting for new log entries was woken by its fallback timer.
     pub hint_timeouts: u64,
     pub connections: u64,
     /// Number of client connections that were dropped by an injected fault.
-    pub cuts: u64,
+    pub dropped_connections: u64,
     pub snapshots: u64,
     pub disk_full: u64,
     /// Number of times a node lost its entire disk.
     pub disks_lost: u64,
     /// Number of times a node's disk was replaced with an earlier copy.
-    pub disks_put_back: u64,
+    pub disk_rollbacks: u64,
     /// Number of test writes that a majority committed while the remaining nodes were broken. Each check
     /// counts one write per shard.
     pub majority_writes: u64,
@@ -40,7 +40,7 @@ pub struct Counts {
     pub chunks_damaged: u64,
     /// Number of times a Raft member became a voter in a shard whose message history it did not previously
     /// store.
-    pub histories_moved: u64,
+    pub history_transfers: u64,
     pub hours_until_purged: u64,
     pub entries: u64,
     pub acknowledged: u64,
@@ -53,26 +53,26 @@ impl AddAssign for Counts {
         let Self {
             steps,
             crashes,
-            ended: node_exits,
-            outdated: outdated_node_exits,
+            node_exits,
+            outdated_node_exits,
             drained,
-            restarts: store_restarts,
-            losses: log_losses,
-            hints: hints_received,
+            store_restarts,
+            log_losses,
+            hints_received,
             hint_timeouts,
             connections,
-            cuts: dropped_connections,
+            dropped_connections,
             snapshots,
             disk_full,
             disks_lost,
-            disks_put_back: disk_rollbacks,
+            disk_rollbacks,
             majority_writes,
             quiet_periods,
             corruption_refused,
             tolerance_changes,
             erasures,
             chunks_damaged,
-            histories_moved: history_transfers,
+            history_transfers,
             hours_until_purged,
             entries,
             acknowledged,
@@ -80,26 +80,26 @@ impl AddAssign for Counts {
         } = other;
         self.steps += steps;
         self.crashes += crashes;
-        self.ended += node_exits;
-        self.outdated += outdated_node_exits;
+        self.node_exits += node_exits;
+        self.outdated_node_exits += outdated_node_exits;
         self.drained += drained;
-        self.restarts += store_restarts;
-        self.losses += log_losses;
-        self.hints += hints_received;
+        self.store_restarts += store_restarts;
+        self.log_losses += log_losses;
+        self.hints_received += hints_received;
         self.hint_timeouts += hint_timeouts;
         self.connections += connections;
-        self.cuts += dropped_connections;
+        self.dropped_connections += dropped_connections;
         self.snapshots += snapshots;
         self.disk_full += disk_full;
         self.disks_lost += disks_lost;
-        self.disks_put_back += disk_rollbacks;
+        self.disk_rollbacks += disk_rollbacks;
         self.majority_writes += majority_writes;
         self.quiet_periods += quiet_periods;
         self.corruption_refused += corruption_refused;
         self.tolerance_changes += tolerance_changes;
         self.erasures += erasures;
         self.chunks_damaged += chunks_damaged;
-        self.histories_moved += history_transfers;
+        self.history_transfers += history_transfers;
         self.hours_until_purged += hours_until_purged;
         self.entries += entries;
         self.acknowledged += acknowledged;

@@ -46,8 +46,8 @@ impl Env {
         self.wall_offset_ms = EPOCH_MS;
     }
 
-    pub(crate) fn note(&mut self, what: fmt::Arguments<'_>) {
-        self.trace.note(self.monotonic_ms, what);
+    pub(crate) fn trace_event(&mut self, what: fmt::Arguments<'_>) {
+        self.trace.record(self.monotonic_ms, what);
     }
 }
 
@@ -58,9 +58,9 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    fn note(&mut self, now_ms: u64, what: fmt::Arguments<'_>) {
+    fn record(&mut self, now_ms: u64, what: fmt::Arguments<'_>) {
         self.hash.write_u64(now_ms);
-        Hashing(&mut self.hash).write_fmt(what).expect("hashing does not fail");
+        HashWriter(&mut self.hash).write_fmt(what).expect("hashing does not fail");
         if self.print {
             println!("{:>4}.{:03} {what}", now_ms / 1000, now_ms % 1000);
         }
@@ -72,9 +72,9 @@ impl Trace {
     }
 }
 
-struct Hashing<'a>(&'a mut DefaultHasher);
+struct HashWriter<'a>(&'a mut DefaultHasher);
 
-impl Write for Hashing<'_> {
+impl Write for HashWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.write(text.as_bytes());
         Ok(())
@@ -82,6 +82,6 @@ impl Write for Hashing<'_> {
 }
 
 /// Formats bytes as escaped text for the event trace.
-pub(crate) fn shown(bytes: &[u8]) -> String {
+pub(crate) fn escape_bytes(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).escape_debug().to_string()
 }

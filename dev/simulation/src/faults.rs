@@ -3,7 +3,7 @@
 use chat_state::ids::{FeatureLevel, ShardId};
 
 use crate::{
-    faulty_disk::loss,
+    faulty_disk::random_crash_loss,
     node::{LogBackend, NodeLog},
     rng::Rng,
     violation::Violation,
@@ -47,7 +47,7 @@ pub(crate) enum Fault {
 ///
 /// If `room_rejects_jumps` is set, meaning that the room guards against large clock jumps, the error is
 /// sometimes up to 30 days.
-fn clock_error_ms(rng: &mut Rng, room_rejects_jumps: bool) -> i64 {
+fn random_clock_error_ms(rng: &mut Rng, room_rejects_jumps: bool) -> i64 {
     const MINUTE_MS: i64 = 60_000;
     let max_minutes = if room_rejects_jumps && rng.one_in(3) { 30 * 24 * 60 } else { 60 };
     (rng.below(2 * max_minutes).cast_signed() - max_minutes.cast_signed()) * MINUTE_MS
@@ -58,7 +58,7 @@ impl World {
     ///
     /// A fault's rate is in thousandths of the total weight of the other actions, so that it means the same
     /// in every run.
-    pub(crate) fn faults(&self, possible: &mut Vec<(u64, Action)>) {
+    pub(crate) fn add_fault_actions(&self, possible: &mut Vec<(u64, Action)>) {
         let total_weight: u64 = possible.iter().map(|(weight, _)| weight).sum();
         for (weight, _) in &mut *possible {
             *weight *= 1_000;
@@ -74,7 +74,7 @@ impl World {
     pub(crate) fn fault_rates(&self) -> Vec<(u64, Fault)> {
         let rates = self.plan.faults;
         // A single node's disk is instead corrupted when the node starts.
-        let replicated = matches!(self.backend, LogBackend::Nodes(_));
+        let replicated = matches!(self.backend, LogBackend::Raft(_));
         // The second worker keeps running, and removes the users of the abandoned worker.
         let has_spare_worker = matches!(self.backend, LogBackend::Disk(_)) && self.plan.workers > 1;
         vec![
@@ -109,13 +109,13 @@ impl World {
         ]
     }
 
-    pub(crate) fn fault(&mut self, fault: Fault) -> Result<(), Violation> {
-        self.env.note(format_args!("{fault:?}"));
+    pub(crate) fn inject_fault(&mut self, fault: Fault) -> Result<(), Violation> {
+        self.env.trace_event(format_args!("{fault:?}"));
         let slot = self.env.rng.index(self.node_slots.len());
         let room_rejects_jumps = self.reference.lowest_level() >= FeatureLevel(4);
         match (fault, &mut self.backend) {
             (Fault::Crash, _) => {
-                let loss = loss(&mut self.env.rng);
+                let loss = random_crash_loss(&mut self.env.rng);
                 self.crash(slot, loss);
             }
             (Fault::Power, LogBackend::Disk(host)) => {
@@ -132,25 +132,25 @@ impl World {
                 host.faulty_disk.fill(free, all);
             }
             (Fault::LimitHistory, _) => self.change_history_limits(),
-            (Fault::Erase, _) => self.erase_author(slot),
+            (Fault::Erase, _) => self.erase_random_author(slot),
             (Fault::Backup, _) => return self.back_up_or_restore(),
             (Fault::Clock, _) if self.env.rng.one_in(4) => self.correct_clocks(),
             (Fault::Clock, LogBackend::Store(store)) if self.env.rng.one_in(2) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
-                store.set_clock(error_ms);
+                let error_ms = random_clock_error_ms(&mut self.env.rng, room_rejects_jumps);
+                store.set_clock_offset(error_ms);
             }
-            (Fault::Clock, LogBackend::Nodes(cluster)) if self.env.rng.one_in(2) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
-                cluster.set_clock(slot, error_ms);
+            (Fault::Clock, LogBackend::Raft(cluster)) if self.env.rng.one_in(2) => {
+                let error_ms = random_clock_error_ms(&mut self.env.rng, room_rejects_jumps);
+                cluster.shift_wall_clock(slot, error_ms);
             }
             (Fault::Clock, _) => {
-                let error_ms = clock_error_ms(&mut self.env.rng, room_rejects_jumps);
+                let error_ms = random_clock_error_ms(&mut self.env.rng, room_rejects_jumps);
                 // The room compensates for one wrong clock, but not for all clocks being wrong.
                 self.jump_clocks(error_ms);
             }
             (Fault::Restart, LogBackend::Store(_)) => return self.restart_store(),
             (_, LogBackend::Store(store)) => match fault {
-                Fault::ResetConnection => store.reset_one(&mut self.env.rng),
+                Fault::ResetConnection => store.reset_random_connection(&mut self.env.rng),
                 Fault::FullStore => {
                     self.counts.disk_full += 1;
                     store.set_full(!store.is_full());
@@ -163,12 +163,12 @@ impl World {
                 }
                 _ => self.inject_node_fault(slot, fault),
             },
-            (Fault::Power, LogBackend::Nodes(cluster)) => {
+            (Fault::Power, LogBackend::Raft(cluster)) => {
                 let operations = self.env.rng.below(40);
                 cluster.faulty_disk(slot).cut_power_after(operations);
             }
-            (Fault::SyncError, LogBackend::Nodes(cluster)) => cluster.faulty_disk(slot).fail_syncs(),
-            (Fault::FullDisk, LogBackend::Nodes(cluster)) => {
+            (Fault::SyncError, LogBackend::Raft(cluster)) => cluster.faulty_disk(slot).fail_syncs(),
+            (Fault::FullDisk, LogBackend::Raft(cluster)) => {
                 let faulty_disk = cluster.faulty_disk(slot);
                 if faulty_disk.is_full() {
                     faulty_disk.make_space();
@@ -177,22 +177,22 @@ impl World {
                     faulty_disk.fill(self.env.rng.below(16 << 10), self.env.rng.one_in(2));
                 }
             }
-            (Fault::ResetConnection, LogBackend::Nodes(cluster)) => cluster.reset_connection(),
-            (Fault::Partition, LogBackend::Nodes(cluster)) => {
+            (Fault::ResetConnection, LogBackend::Raft(cluster)) => cluster.reset_connection(),
+            (Fault::Partition, LogBackend::Raft(cluster)) => {
                 let max_duration_ms = *self.env.rng.pick(&[500, 5_000, 12_000]);
                 cluster.partition(self.env.now_ms() + self.env.rng.below(max_duration_ms));
             }
-            (Fault::OneWayPartition, LogBackend::Nodes(cluster)) => {
+            (Fault::OneWayPartition, LogBackend::Raft(cluster)) => {
                 let max_duration_ms = *self.env.rng.pick(&[500, 5_000, 12_000]);
                 cluster.partition_one_way(self.env.now_ms() + self.env.rng.below(max_duration_ms));
             }
-            (Fault::TransferLeadership, LogBackend::Nodes(cluster)) => cluster.transfer_leadership(slot),
-            (Fault::ToggleSplit, LogBackend::Nodes(cluster)) => {
+            (Fault::TransferLeadership, LogBackend::Raft(cluster)) => cluster.transfer_leadership(slot),
+            (Fault::ToggleSplit, LogBackend::Raft(cluster)) => {
                 let slots = if self.env.rng.one_in(2) { slot..slot + 1 } else { 0..self.plan.nodes };
-                cluster.set_split(slots, self.env.rng.one_in(2));
+                cluster.set_split_history(slots, self.env.rng.one_in(2));
             }
-            (Fault::RemoveMember, LogBackend::Nodes(cluster)) => cluster.remove_member(slot),
-            (Fault::ChangeTolerance, LogBackend::Nodes(cluster)) => {
+            (Fault::RemoveMember, LogBackend::Raft(cluster)) => cluster.remove_member(slot),
+            (Fault::ChangeTolerance, LogBackend::Raft(cluster)) => {
                 // The new tolerance may be one higher than the number of nodes can support.
                 let bound = usize::from(self.plan.tolerate) + 2;
                 cluster.change_tolerance(u16::try_from(self.env.rng.index(bound)).unwrap_or(0));
@@ -200,19 +200,19 @@ impl World {
                 // Restart the node so that it reads the new configuration.
                 self.drain(slot);
             }
-            (Fault::CorruptDisk, LogBackend::Nodes(cluster)) => {
+            (Fault::CorruptDisk, LogBackend::Raft(cluster)) => {
                 if cluster.corrupt_disk(slot) {
                     self.mark_stopped(slot);
                 }
             }
-            (Fault::LoseDisk, LogBackend::Nodes(cluster)) => {
+            (Fault::LoseDisk, LogBackend::Raft(cluster)) => {
                 if cluster.expendable_member(slot).is_some() {
                     cluster.lose_disk(slot);
                     self.counts.disks_lost += 1;
                     self.mark_stopped(slot);
                 }
             }
-            (_, LogBackend::Disk(_) | LogBackend::Nodes(_)) => self.inject_node_fault(slot, fault),
+            (_, LogBackend::Disk(_) | LogBackend::Raft(_)) => self.inject_node_fault(slot, fault),
         }
         Ok(())
     }
@@ -221,15 +221,15 @@ impl World {
         self.env.correct_wall_clock();
         match &mut self.backend {
             LogBackend::Disk(_) => {}
-            LogBackend::Store(store) => store.set_clock(0),
-            LogBackend::Nodes(cluster) => cluster.correct_clocks(),
+            LogBackend::Store(store) => store.set_clock_offset(0),
+            LogBackend::Raft(cluster) => cluster.correct_clocks(),
         }
     }
 
     pub(crate) fn jump_clocks(&mut self, ms: i64) {
         self.env.jump_wall_clock(ms);
-        if let LogBackend::Nodes(cluster) = &self.backend {
-            (0..self.plan.nodes).for_each(|slot| cluster.set_clock(slot, ms));
+        if let LogBackend::Raft(cluster) = &self.backend {
+            (0..self.plan.nodes).for_each(|slot| cluster.shift_wall_clock(slot, ms));
         }
     }
 
@@ -247,9 +247,9 @@ impl World {
                     store_log.reader_stuck_until_ms = now + self.env.rng.below(max_duration_ms);
                 }
             }
-            Fault::AbandonWorker => self.abandon_worker(slot),
+            Fault::AbandonWorker => self.stall_worker_and_drop_clients(slot),
             Fault::Drain => self.drain(slot),
-            Fault::Cut => self.cut_one(),
+            Fault::Cut => self.drop_random_connection(),
             Fault::Block => {
                 let Some(node) = &mut node_slot.node else { return };
                 // Prefer a shard that has pending requests.
@@ -257,7 +257,9 @@ impl World {
                     .sim_workers
                     .iter()
                     .enumerate()
-                    .flat_map(|(number, sim_worker)| sim_worker.waiting().map(move |shard| (number, shard)))
+                    .flat_map(|(number, sim_worker)| {
+                        sim_worker.pending_request_shards().map(move |shard| (number, shard))
+                    })
                     .collect();
                 let (sim_worker, shard) = if waiting.is_empty() {
                     let shard = self.env.rng.below(u64::from(self.plan.shards) + 1);
@@ -266,7 +268,7 @@ impl World {
                     *self.env.rng.pick(&waiting)
                 };
                 let until = now + self.env.rng.below(200 * self.plan.step_ms);
-                node.sim_workers[sim_worker].block(shard, until);
+                node.sim_workers[sim_worker].block_shard(shard, until);
             }
             Fault::Stall => {
                 let until = now + self.env.rng.below(2_000);
@@ -289,7 +291,7 @@ impl World {
     ///
     /// Each client sends a final `JOIN`, which reaches the log late, possibly after the user has been
     /// removed.
-    fn abandon_worker(&mut self, slot: usize) {
+    fn stall_worker_and_drop_clients(&mut self, slot: usize) {
         let Some(node) = &mut self.node_slots[slot].node else { return };
         let worker = node.sim_workers.len() - 1;
         let until_ms = self.env.now_ms() + self.env.rng.below(4_000);
@@ -297,29 +299,30 @@ impl World {
             node.sim_workers[worker].stalled_until_ms = until_ms;
         } else {
             for shard in 1..=self.plan.shards {
-                node.sim_workers[worker].block(ShardId(shard), until_ms);
+                node.sim_workers[worker].block_shard(ShardId(shard), until_ms);
             }
         }
         let links = self.links.values_mut();
-        for link in links.filter(|link| (link.slot, link.worker) == (slot, worker) && !link.dead) {
+        for link in links.filter(|link| (link.slot, link.worker) == (slot, worker) && !link.is_client_gone) {
             link.send(format!("JOIN {}\r\n", self.env.rng.pick(crate::client::CHANNELS)).as_bytes());
-            link.dead = true;
-            self.counts.cuts += 1;
-            self.clients[link.client].disconnected(&mut self.env);
-            self.clients[link.client].quits_next = self.env.rng.one_in(2);
+            link.is_client_gone = true;
+            self.counts.dropped_connections += 1;
+            self.clients[link.client].on_disconnect(&mut self.env);
+            self.clients[link.client].should_quit = self.env.rng.one_in(2);
         }
     }
 
-    fn cut_one(&mut self) {
-        let alive: Vec<u64> = self.links.iter().filter(|(_, link)| !link.dead).map(|(id, _)| *id).collect();
+    fn drop_random_connection(&mut self) {
+        let alive: Vec<u64> =
+            self.links.iter().filter(|(_, link)| !link.is_client_gone).map(|(id, _)| *id).collect();
         if alive.is_empty() {
             return;
         }
-        self.counts.cuts += 1;
+        self.counts.dropped_connections += 1;
         let id = *self.env.rng.pick(&alive);
         if let Some(link) = self.links.get_mut(&id) {
-            link.dead = true;
-            self.clients[link.client].disconnected(&mut self.env);
+            link.is_client_gone = true;
+            self.clients[link.client].on_disconnect(&mut self.env);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_log::disk::{
     Disk,
-    memory::{Loss, MemoryDisk},
+    memory::{MemoryDisk, WriteLoss},
 };
 
 use crate::rng::Rng;
@@ -13,7 +13,7 @@ use crate::rng::Rng;
 pub(crate) struct FaultyDisk {
     disk: MemoryDisk,
     /// Operation count at which the disk loses power, or `None` if no power failure is scheduled.
-    cut_at: Option<u64>,
+    power_fails_at: Option<u64>,
     syncs_fail: bool,
     full: bool,
 }
@@ -25,7 +25,7 @@ impl FaultyDisk {
 
     pub(crate) fn cut_power_after(&mut self, operations: u64) {
         self.disk.cut_power_after(operations);
-        self.cut_at = Some(self.disk.operations() + operations);
+        self.power_fails_at = Some(self.disk.operation_count() + operations);
     }
 
     pub(crate) fn fail_syncs(&mut self) {
@@ -34,12 +34,12 @@ impl FaultyDisk {
     }
 
     /// Returns whether a power failure or fsync failure has been injected, so that I/O errors are expected.
-    pub(crate) fn excuses_failure(&self) -> bool {
+    pub(crate) fn is_failure_expected(&self) -> bool {
         self.syncs_fail || self.has_no_power()
     }
 
     pub(crate) fn has_no_power(&self) -> bool {
-        self.cut_at.is_some_and(|at| self.disk.operations() >= at)
+        self.power_fails_at.is_some_and(|at| self.disk.operation_count() >= at)
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -56,21 +56,21 @@ impl FaultyDisk {
             .map(|files| files.iter().map(|file| file.length).sum())
             .expect("listing does not fail");
         self.disk.set_capacity(Some(used + free_bytes));
-        self.disk.fail_writes_full(fail_preallocated_writes);
+        self.disk.fail_writes_with_disk_full(fail_preallocated_writes);
         self.full = true;
     }
 
     pub(crate) fn make_space(&mut self) {
         self.disk.set_capacity(None);
-        self.disk.fail_writes_full(false);
+        self.disk.fail_writes_with_disk_full(false);
         self.full = false;
     }
 
     /// Simulates a crash and clears injected power and fsync failures. `loss` determines which unflushed
     /// writes are lost.
-    pub(crate) fn crash(&mut self, loss: Loss) {
+    pub(crate) fn crash(&mut self, loss: WriteLoss) {
         self.disk.crash(loss);
-        self.cut_at = None;
+        self.power_fails_at = None;
         self.syncs_fail = false;
     }
 
@@ -82,7 +82,7 @@ impl FaultyDisk {
     /// Returns a copy of the disk that contains only flushed data and has no capacity limit.
     pub(crate) fn flushed_copy(&self) -> Self {
         let mut copy = self.copy_without_faults();
-        copy.crash(Loss::All);
+        copy.crash(WriteLoss::All);
         copy.make_space();
         copy
     }
@@ -100,12 +100,12 @@ impl FaultyDisk {
 }
 
 /// Randomly chooses which unflushed writes are lost in a crash.
-pub(crate) fn loss(rng: &mut Rng) -> Loss {
+pub(crate) fn random_crash_loss(rng: &mut Rng) -> WriteLoss {
     match rng.below(6) {
         // Only the process crashed, not the host.
-        0 | 1 => Loss::Nothing,
-        2 => Loss::All,
-        3 => Loss::TornAt(rng.index(4096)),
-        _ => Loss::Random(rng.next()),
+        0 | 1 => WriteLoss::Nothing,
+        2 => WriteLoss::All,
+        3 => WriteLoss::TornAt(rng.index(4096)),
+        _ => WriteLoss::Random(rng.next()),
     }
 }

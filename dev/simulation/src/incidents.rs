@@ -3,7 +3,7 @@
 //! Each incident combines faults in a way that random injection hardly ever produces. The seed chooses the
 //! nodes and the timing.
 
-use chat_log::disk::memory::Loss;
+use chat_log::disk::memory::WriteLoss;
 use chat_state::ids::ShardId;
 
 use crate::{
@@ -43,56 +43,57 @@ struct Voters {
 }
 
 impl World {
-    pub(crate) fn incident(&mut self, incident: Incident) -> Result<(), Violation> {
+    pub(crate) fn run_incident(&mut self, incident: Incident) -> Result<(), Violation> {
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
         self.activity = Activity::Clients;
-        self.run_between(500, 1_500)?;
+        self.run_for_random_duration(500, 1_500)?;
         let needs_chunks = matches!(incident, Incident::Lag | Incident::DamagedChunk | Incident::Resize);
         if self.plan.splits_history {
-            self.run_at_most(8_000, |world| world.cluster().has_released())?;
+            self.run_until_or_timeout(8_000, |world| world.cluster().has_partial_history())?;
         }
         if !needs_chunks && self.env.rng.one_in(3) {
-            self.begin_quiet_period()?;
+            self.start_quiet_period()?;
         }
         self.run_until(|world| world.cluster().is_fully_replicated(3))?;
         // Snapshots of the directory shard have no history chunks.
         let shards = self.reference.shards().filter(|shard| !needs_chunks || !shard.is_directory());
         let shard = *self.env.rng.pick(&shards.collect::<Vec<_>>());
-        let Some((leader, followers)) = self.cluster().voters(shard) else { return Ok(()) };
+        let Some((leader, followers)) = self.cluster().leader_and_followers(shard) else { return Ok(()) };
         let followers = self.env.rng.shuffled(followers);
-        self.env.note(format_args!("{incident:?}: node {leader} leads {followers:?} in shard {shard}"));
+        self.env
+            .trace_event(format_args!("{incident:?}: node {leader} leads {followers:?} in shard {shard}"));
         let voters = Voters { shard, leader, followers };
         match incident {
-            Incident::Outage => self.outage_of_minority(),
-            Incident::Bridge => self.bridge(&voters),
+            Incident::Outage => self.run_minority_outage(),
+            Incident::Bridge => self.run_bridge_partition(&voters),
             Incident::LostDisks => self.lose_disks(),
-            Incident::OldDisk => self.put_disk_back(&voters),
-            Incident::Lag => self.lag(&voters),
-            Incident::Resize => self.resize(&voters),
+            Incident::OldDisk => self.run_disk_rollback(&voters),
+            Incident::Lag => self.run_lagging_follower(&voters),
+            Incident::Resize => self.run_resize(&voters),
             Incident::DamagedChunk => {
                 let slot = *self.env.rng.pick(&[leader, voters.followers[0]]);
-                self.damage_chunk(slot, shard)
+                self.corrupt_chunk(slot, shard)
             }
         }
     }
 
-    fn bridge(&mut self, Voters { leader, followers, .. }: &Voters) -> Result<(), Violation> {
+    fn run_bridge_partition(&mut self, Voters { leader, followers, .. }: &Voters) -> Result<(), Violation> {
         let majority = &followers[..=followers.len() / 2];
         self.cluster().isolate(majority);
         self.cluster().isolate(&[*leader]);
-        self.cluster().connect(&[*leader, majority[0]]);
-        self.demand_progress(majority)
+        self.cluster().reconnect(&[*leader, majority[0]]);
+        self.check_majority_progress(majority)
     }
 
-    fn resize(&mut self, Voters { leader, followers, .. }: &Voters) -> Result<(), Violation> {
+    fn run_resize(&mut self, Voters { leader, followers, .. }: &Voters) -> Result<(), Violation> {
         let slot = *self.env.rng.pick(&[*leader, followers[0]]);
         self.cluster().remove_member(slot);
         for _ in 0..self.env.rng.below(3) {
-            self.run_between(1_000, 4_000)?;
+            self.run_for_random_duration(1_000, 4_000)?;
             let slot = self.env.rng.index(self.plan.nodes);
-            self.crash(slot, Loss::All);
+            self.crash(slot, WriteLoss::All);
         }
-        self.run_at_most(10_000, |world| world.cluster().is_idle()).map(drop)
+        self.run_until_or_timeout(10_000, |world| world.cluster().is_membership_stable()).map(drop)
     }
 
     fn lose_disks(&mut self) -> Result<(), Violation> {
@@ -103,7 +104,7 @@ impl World {
             self.counts.disks_lost += 1;
             self.mark_stopped(slot);
         }
-        self.demand_progress(&others)
+        self.check_majority_progress(&others)
     }
 
     /// Restarts a follower from an outdated copy of its disk, then partitions it together with voters that
@@ -111,44 +112,49 @@ impl World {
     ///
     /// The leader stays reachable until the follower has asked which entries it had acknowledged. Otherwise,
     /// no reachable node would know what the follower lost.
-    fn put_disk_back(&mut self, Voters { shard, leader, followers }: &Voters) -> Result<(), Violation> {
+    fn run_disk_rollback(&mut self, Voters { shard, leader, followers }: &Voters) -> Result<(), Violation> {
         let majority = &followers[..=followers.len() / 2];
         let (slot, behind) = (majority[0], &majority[1..]);
         let copy = self.cluster().faulty_disk(slot).flushed_copy();
         self.cluster().isolate(behind);
         self.cluster().append_empty(*leader, *shard, std::sync::mpsc::channel().0);
-        self.run_between(300, 2_000)?;
+        self.run_for_random_duration(300, 2_000)?;
         // Stop the clients: no other node knows yet what the follower has just committed in the shards that
         // it leads.
-        self.activity = Activity::Nothing;
-        if !self.run_at_most(2_000, |world| world.cluster().knows_as_much(*leader, slot))? {
+        self.activity = Activity::RetriesOnly;
+        if !self.run_until_or_timeout(2_000, |world| world.cluster().has_caught_up_with(*leader, slot))? {
             self.end_outage();
             return Ok(());
         }
-        let loss = *self.env.rng.pick(&[Loss::Nothing, Loss::All]);
-        self.cluster().put_disk_back(slot, loss, copy);
+        let loss = *self.env.rng.pick(&[WriteLoss::Nothing, WriteLoss::All]);
+        self.cluster().roll_back_disk(slot, loss, copy);
         self.mark_stopped(slot);
-        self.counts.disks_put_back += 1;
-        self.cluster().connect(majority);
+        self.counts.disk_rollbacks += 1;
+        self.cluster().reconnect(majority);
         self.boot(slot)?;
-        self.run_until(|world| world.cluster().node(slot).is_some_and(|node| node.knows_acknowledged()))?;
-        self.env.note(format_args!("nodes {majority:?} are cut off"));
+        self.run_until(|world| {
+            world.cluster().node(slot).is_some_and(|node| node.has_queried_acknowledged())
+        })?;
+        self.env.trace_event(format_args!("nodes {majority:?} are cut off"));
         self.cluster().isolate(majority);
-        self.run_between(1_000, 3_000)?;
+        self.run_for_random_duration(1_000, 3_000)?;
         self.end_outage();
         // Wait for recovery, because another fault could stop the only nodes that have the lost entries.
-        self.run_until(|world| world.is_up())
+        self.run_until(|world| world.are_nodes_ready_and_idle())
     }
 
-    fn lag(&mut self, Voters { shard, leader, followers }: &Voters) -> Result<(), Violation> {
+    fn run_lagging_follower(
+        &mut self,
+        Voters { shard, leader, followers }: &Voters,
+    ) -> Result<(), Violation> {
         let slot = followers[0];
-        self.cluster().stall(slot).set_due(true);
-        self.run_at_most(4_000, |world| !world.cluster().stall(slot).is_due())?;
-        self.cluster().stall(slot).set_due(false);
+        self.cluster().snapshot_stall(slot).set_armed(true);
+        self.run_until_or_timeout(4_000, |world| !world.cluster().snapshot_stall(slot).is_armed())?;
+        self.cluster().snapshot_stall(slot).set_armed(false);
         self.cluster().isolate(&[slot]);
         // Until the follower's connections time out, they buffer the entries for it.
         self.run_for(3_500)?;
-        self.run_at_most(8_000, |world| world.cluster().needs_snapshot(slot, *leader, *shard))?;
+        self.run_until_or_timeout(8_000, |world| world.cluster().needs_snapshot(slot, *leader, *shard))?;
         // Stall the workers, which would otherwise exit as soon as they read that their node was declared
         // dead.
         let until_ms = self.env.now_ms() + self.env.rng.below(3_000);
@@ -156,6 +162,6 @@ impl World {
             sim_worker.stalled_until_ms = until_ms;
         }
         self.end_outage();
-        self.run_between(1_000, 2_000)
+        self.run_for_random_duration(1_000, 2_000)
     }
 }

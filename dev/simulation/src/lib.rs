@@ -50,13 +50,12 @@ mod cluster;
 mod counts;
 pub mod crowd;
 mod env;
-mod expected;
 mod faults;
 mod faulty_disk;
 mod history;
 mod incidents;
 mod lifecycle;
-mod local;
+mod local_log;
 mod log_handle;
 #[cfg(feature = "mutations")]
 pub mod mutations;
@@ -64,13 +63,14 @@ mod node;
 mod panics;
 mod plan;
 mod progress;
-mod quiet;
+mod quiet_period;
 mod recovery;
-mod reference;
+mod reference_replica;
 mod rng;
 mod runtime;
 mod second_session;
-mod settled;
+mod session_checks;
+mod settling;
 mod shared;
 mod sim_worker;
 mod snapshot_writer;
@@ -91,7 +91,7 @@ pub struct Report {
     pub seed: u64,
     pub room: RoomKind,
     /// Hash of the run's event trace. Identical runs have the same hash.
-    pub trace: u64,
+    pub trace_hash: u64,
     pub counts: Counts,
     pub violation: Option<Violation>,
 }
@@ -100,13 +100,13 @@ pub struct Report {
 pub fn run(seed: u64, print_trace: bool) -> Report {
     let room = RoomKind::from_seed(seed);
     let mut world = World::new(seed, room, print_trace);
-    panics::record();
+    panics::start_recording();
     let result = catch_unwind(AssertUnwindSafe(|| world.run()));
     // A panic takes precedence, because any other violation may be a consequence of it.
     let violation = panics::check().err().or_else(|| result.ok()?.err());
     if let node::LogBackend::Store(store) = &world.backend {
-        world.counts.hints = store.hints.received;
+        world.counts.hints_received = store.hints.received;
         world.counts.hint_timeouts = store.hints.timeouts;
     }
-    Report { seed, room, trace: world.env.trace.digest(), counts: world.counts, violation }
+    Report { seed, room, trace_hash: world.env.trace.digest(), counts: world.counts, violation }
 }

@@ -25,24 +25,24 @@ pub(crate) struct LogHandle {
     pub(crate) history: NodeHistory,
     saving: BTreeMap<ShardId, oneshot::Receiver<Result<Snapshot, SnapshotError>>>,
     /// Number of snapshots saved successfully.
-    pub(crate) saved: u64,
+    pub(crate) snapshots_saved: u64,
 }
 
 /// Returns `defaults` with the batch, buffer and snapshot sizes taken from `plan`.
-pub(crate) fn options_of(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
+pub(crate) fn log_options(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
     SharedOptions {
-        append_bytes: plan.append_bytes,
+        max_append_bytes: plan.append_bytes,
         subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
-        snapshot_bytes: plan.snapshot_bytes,
+        snapshot_threshold_bytes: plan.snapshot_bytes,
         // Simulated rooms have little traffic.
-        busy_reads: 1,
+        busy_read_threshold: 1,
         ..defaults.clone()
     }
 }
 
 impl LogHandle {
     pub(crate) fn new(slot: usize, log: Arc<dyn Log>, history: NodeHistory) -> Self {
-        Self { slot, log, history, saving: BTreeMap::new(), saved: 0 }
+        Self { slot, log, history, saving: BTreeMap::new(), snapshots_saved: 0 }
     }
 
     pub(crate) fn leadership(&self) -> Leadership {
@@ -58,10 +58,15 @@ impl LogHandle {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.log.status().waiting == 0
+        self.log.status().queued_requests == 0
     }
 
-    pub(crate) fn take(&self, worker: &Worker, from: SubscriberId, waiting: BTreeMap<ShardId, Vec<Request>>) {
+    pub(crate) fn append_requests(
+        &self,
+        worker: &Worker,
+        from: SubscriberId,
+        waiting: BTreeMap<ShardId, Vec<Request>>,
+    ) {
         for (shard, requests) in waiting {
             // The log only rejects requests when the process is exiting.
             let _ = self.log.append_with_hint(from, shard, requests, &|requests| worker.hint_for(requests));
@@ -77,16 +82,16 @@ impl LogHandle {
     ///
     /// Like the real snapshot writer, this allows one save per shard at a time, because the next snapshot
     /// builds on the result.
-    pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) {
+    pub(crate) fn start_snapshot(&mut self, worker: &Worker, shard: ShardId) {
         if !self.saving.contains_key(&shard)
-            && let Some(new) = self.history.prepare(worker, shard)
+            && let Some(new) = self.history.prepare_snapshot(worker, shard)
         {
             self.saving.insert(shard, self.log.save_snapshot(new));
         }
     }
 
     /// Processes the results of finished snapshot saves. Returns a violation if a save found damaged data.
-    pub(crate) fn settle(&mut self, env: &mut Env) -> Result<(), Violation> {
+    pub(crate) fn poll_snapshot_results(&mut self, env: &mut Env) -> Result<(), Violation> {
         for (shard, mut receiver) in std::mem::take(&mut self.saving) {
             let result = match receiver.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => {
@@ -95,11 +100,11 @@ impl LogHandle {
                 }
                 result => result.unwrap_or(Err(SnapshotError::Stopped)),
             };
-            self.history.writer.saved(shard, &result);
+            self.history.writer.finish_save(shard, &result);
             match result {
-                Ok(_) => self.saved += 1,
+                Ok(_) => self.snapshots_saved += 1,
                 Err(error) => {
-                    env.note(format_args!(
+                    env.trace_event(format_args!(
                         "cannot save a snapshot of shard {shard} on node {}: {error}",
                         self.slot
                     ));

@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let mut only = None;
     if let [.., "--only", name] = arguments[..] {
-        only = RoomKind::named(name);
+        only = RoomKind::from_cli_name(name);
         if only.is_none() {
             eprintln!("unknown kind of room: {name:?}\n{USAGE}");
             return ExitCode::from(2);
@@ -46,20 +46,20 @@ fn main() -> ExitCode {
 
 #[cfg(feature = "mutations")]
 fn run_mutations(words: &str) -> ExitCode {
-    use chat_simulation::mutations::{ALL, SEEDS};
+    use chat_simulation::mutations::{ALL, MAX_SEEDS};
 
     std::panic::set_hook(Box::new(|_| {}));
     println!("| mutation | rooms of | first seed | caught by |\n|---|---|---|---|");
     let mut survivors = 0;
     for known in ALL.iter().filter(|known| known.name.contains(words)) {
-        for (rooms, caught) in known.first_catches() {
+        for (rooms, caught) in known.first_failing_runs() {
             match caught {
                 Some(Report { seed, violation: Some(violation), .. }) => {
                     println!("| {} | {rooms} | {seed} | {} |", known.name, violation.checker);
                 }
                 _ => {
                     survivors += 1;
-                    println!("| {} | {rooms} | none in {SEEDS} | **nothing** |", known.name);
+                    println!("| {} | {rooms} | none in {MAX_SEEDS} | **nothing** |", known.name);
                 }
             }
         }
@@ -73,7 +73,7 @@ fn run_one(seed: &str, trace: bool) -> ExitCode {
         return ExitCode::from(2);
     };
     let report = run(seed, trace);
-    println!("seed {seed}: trace {:016x}, {:?}", report.trace, report.counts);
+    println!("seed {seed}: trace {:016x}, {:?}", report.trace_hash, report.counts);
     print_result(&report)
 }
 

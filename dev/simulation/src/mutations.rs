@@ -6,7 +6,7 @@ use chat_state::known_bugs::{Mutation, activate};
 use crate::{Report, plan::RoomKind, run};
 
 /// Maximum number of seeds within which a mutation must be caught, for each kind of room.
-pub const SEEDS: usize = 200;
+pub const MAX_SEEDS: usize = 200;
 
 /// A known bug that can be reintroduced, with the kinds of room in which the simulation must catch it.
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +103,7 @@ pub const ALL: &[KnownMutation] = &[
 
 /// Known bugs that turn a mass reconnect into a lasting reconnection storm. [`crate::crowd::check`] must
 /// detect each of them.
-pub const STORMS: [(&str, Mutation); 4] = [
+pub const STORM_MUTATIONS: [(&str, Mutation); 4] = [
     ("connected clients are moved while a crowd connects", Mutation::CrowdIsMoved),
     ("a resume reads everything", Mutation::ReplayReadsAll),
     ("clients that have gone are served", Mutation::GoneAreServed),
@@ -114,21 +114,21 @@ impl KnownMutation {
     /// Searches for a seed that catches the bug in each kind of room that the bug affects.
     ///
     /// Yields the name of the room kind and the report of the first failing run, or `None` if no run failed.
-    pub fn first_catches(&self) -> impl Iterator<Item = (&'static str, Option<Report>)> + '_ {
+    pub fn first_failing_runs(&self) -> impl Iterator<Item = (&'static str, Option<Report>)> + '_ {
         self.rooms.iter().map(|room| (room.name(), self.first_failing_run(*room)))
     }
 
     fn first_failing_run(&self, room: RoomKind) -> Option<Report> {
         (0..)
             .filter(|seed| RoomKind::from_seed(*seed) == room)
-            .take(SEEDS)
+            .take(MAX_SEEDS)
             .map(|seed| run_with(self.mutation, seed))
             .find(|report| report.violation.is_some())
     }
 }
 
 /// Runs the reconnection storm check with `mutation` enabled. An error means that the bug was detected.
-pub fn storm_with(mutation: Mutation) -> Result<(), String> {
+pub fn check_storm_with_mutation(mutation: Mutation) -> Result<(), String> {
     activate(Some(mutation));
     let checked = crate::crowd::check();
     activate(None);

@@ -17,37 +17,37 @@ use contract::config::ConnectionLimits;
 use crate::{
     cluster::{Cluster, ConfiguredTolerance, RaftNodeLog},
     env::Env,
-    history::{NodeHistory, audit::Failure},
-    local::{LocalHost, LocalNodeLog, LocalWork, OpenedLog},
+    history::{NodeHistory, audit::AuditError},
+    local_log::{LocalHost, LocalNodeLog, LocalWork, OpenedLog},
     log_handle::LogHandle,
     plan::Plan,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     shared::{SharedWork, Store, StoreNodeLog},
-    sim_worker::{Item, SimWorker},
-    versions::Program,
+    sim_worker::{InboxItem, SimWorker},
+    versions::BinaryVersion,
     violation::{Checker, Violation},
 };
 
-const BACKGROUND_JOBS_MS: u64 = 1_000;
+const BACKGROUND_JOBS_INTERVAL_MS: u64 = 1_000;
 /// A worker may apply one extra entry per simulation step for every this many entries in its backlog.
-const MANY: usize = 4;
+const BACKLOG_PER_EXTRA_ENTRY: usize = 4;
 
 /// The reason why a node process stopped without being asked to.
-pub(crate) enum Stop {
+pub(crate) enum ExitCause {
     /// An injected fault on the host stopped the process. The node is restarted.
     Fault,
     /// The node exited on its own, with the given reason. The node is restarted.
-    Ended(String),
+    Exited(String),
     /// The node's binary is too old for the log's feature level. The node is restarted with the current
     /// version.
     Outdated,
     /// An invariant was violated, which fails the simulation run.
-    Broken(Violation),
+    Violation(Violation),
 }
 
-impl From<Violation> for Stop {
+impl From<Violation> for ExitCause {
     fn from(violation: Violation) -> Self {
-        Self::Broken(violation)
+        Self::Violation(violation)
     }
 }
 
@@ -56,18 +56,20 @@ pub(crate) enum LogBackend {
     Disk(Box<LocalHost>),
     Store(Box<Store>),
     /// The nodes replicate the log among themselves with Raft.
-    Nodes(Box<Cluster>),
+    Raft(Box<Cluster>),
 }
 
 impl LogBackend {
     /// Classifies a failure to read message history, which stops the node. The failure is a violation unless
     /// an injected fault explains it.
-    fn unreadable(&self, error: &HistoryError) -> Stop {
+    fn classify_history_error(&self, error: &HistoryError) -> ExitCause {
         match self {
-            Self::Disk(host) if host.faulty_disk.excuses_failure() => Stop::Fault,
-            Self::Store(store) if store.has_lost_history() => Stop::Ended(error.to_string()),
-            Self::Nodes(_) if matches!(error, HistoryError::Unavailable(_)) => Stop::Ended(error.to_string()),
-            _ => Stop::Broken(Violation::new(Checker::Reading, error.to_string())),
+            Self::Disk(host) if host.faulty_disk.is_failure_expected() => ExitCause::Fault,
+            Self::Store(store) if store.has_lost_history() => ExitCause::Exited(error.to_string()),
+            Self::Raft(_) if matches!(error, HistoryError::Unavailable(_)) => {
+                ExitCause::Exited(error.to_string())
+            }
+            _ => ExitCause::Violation(Violation::new(Checker::Reading, error.to_string())),
         }
     }
 }
@@ -101,7 +103,7 @@ impl NodeLog {
 
 pub(crate) struct Node {
     slot: usize,
-    version: Program,
+    version: BinaryVersion,
     pub(crate) sim_workers: Vec<SimWorker>,
     pub(crate) log: NodeLog,
     background_jobs: BackgroundJobs,
@@ -110,7 +112,7 @@ pub(crate) struct Node {
     /// until every worker has reached these indexes.
     log_ends_at_start: BTreeMap<ShardId, Index>,
     /// Whether the node has caught up with the log and is ready to accept clients.
-    settled: bool,
+    is_ready: bool,
     pub(crate) draining: bool,
     /// Whether the node has read log entries that the store has since lost. The node must detect this and
     /// exit.
@@ -147,25 +149,25 @@ impl Node {
     /// Starts a node process and restores its state from the log.
     pub(crate) fn boot(
         slot: usize,
-        version: Program,
+        version: BinaryVersion,
         plan: &Plan,
         env: &mut Env,
         backend: &mut LogBackend,
         reference: &mut ReferenceReplica,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, ExitCause> {
         let nonce = env.rng.next();
         let (mut log, member, recovery_point, entries) = match backend {
             LogBackend::Disk(host) => {
                 let OpenedLog { log, member, recovery_point, entries } =
                     LocalNodeLog::open(plan, env, host, reference)?;
-                host.started();
+                host.mark_started();
                 (NodeLog::Local(Box::new(log)), member, recovery_point, entries)
             }
             LogBackend::Store(store) => {
                 let (store_log, recovery_point) = StoreNodeLog::open(slot, plan, env, store, reference)?;
                 (NodeLog::Store(Box::new(store_log)), MemberId(env.rng.next()), recovery_point, Vec::new())
             }
-            LogBackend::Nodes(cluster) => {
+            LogBackend::Raft(cluster) => {
                 let (raft_log, member, recovery_point) = RaftNodeLog::open(slot, plan, cluster)?;
                 (NodeLog::Raft(Box::new(raft_log)), member, recovery_point, Vec::new())
             }
@@ -173,22 +175,22 @@ impl Node {
         let segments = Arc::clone(&log.history().store);
         let mut sim_workers = Vec::new();
         for number in 0..plan.workers {
-            let worker = worker(number, nonce, plan, env, &recovery_point, reference)?;
+            let worker = restore_worker(number, nonce, plan, env, &recovery_point, reference)?;
             version.check_supports(&worker)?;
             let subscriber = match (&log, &*backend) {
                 (NodeLog::Store(store_log), _) => Some(store_log.subscribe(&recovery_point, reference)?),
-                (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
-                    Some(raft_log.subscribe(recovery_point.follow_from(), cluster)?)
+                (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
+                    Some(raft_log.subscribe(recovery_point.next_indexes(), cluster)?)
                 }
                 _ => None,
             };
             let mut sim_worker = SimWorker::new(worker, Arc::clone(&segments), subscriber, env.now_ms());
             for (shard, entry) in &entries {
-                sim_worker.push(*shard, Item::Entry(Arc::clone(entry)));
+                sim_worker.push(*shard, InboxItem::Entry(Arc::clone(entry)));
             }
             sim_workers.push(sim_worker);
         }
-        let mut settings = settings(plan);
+        let mut settings = room_settings(plan);
         // Wait until every shard has settings, because a shard's first settings do not count as lowering a
         // limit.
         let has_settings = reference.channels.iter().all(|shard| shard.settings().revision > 0);
@@ -207,7 +209,7 @@ impl Node {
             background_jobs
                 .set_deletion_rules(DeletionRules { grace_period_ms: 0, ..DeletionRules::default() });
         }
-        if let LogBackend::Nodes(cluster) = backend {
+        if let LogBackend::Raft(cluster) = backend {
             let ConfiguredTolerance { revision, node_failures } = cluster.tolerance;
             background_jobs = background_jobs.with_tolerance(revision, node_failures);
         }
@@ -218,8 +220,8 @@ impl Node {
             log,
             background_jobs,
             incarnation: None,
-            log_ends_at_start: reference.shards().map(|shard| (shard, reference.last(shard))).collect(),
-            settled: false,
+            log_ends_at_start: reference.shards().map(|shard| (shard, reference.last_index(shard))).collect(),
+            is_ready: false,
             draining: false,
             has_lost_entries: false,
             next_background_jobs_ms: env.now_ms(),
@@ -229,17 +231,22 @@ impl Node {
     }
 
     /// Simulates a configuration reload that sets the given history retention limits.
-    pub(crate) fn limit_history(&mut self, plan: &Plan, history_max_messages: u32, history_max_age_ms: u64) {
-        let settings = Settings { history_max_messages, history_max_age_ms, ..settings(plan) };
+    pub(crate) fn set_history_limits(
+        &mut self,
+        plan: &Plan,
+        history_max_messages: u32,
+        history_max_age_ms: u64,
+    ) {
+        let settings = Settings { history_max_messages, history_max_age_ms, ..room_settings(plan) };
         self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
     }
 
     pub(crate) fn restore_settings(&mut self, plan: &Plan) {
-        self.background_jobs.set_settings(settings(plan), SettingsRevision::Automatic);
+        self.background_jobs.set_settings(room_settings(plan), SettingsRevision::Automatic);
     }
 
     pub(crate) fn accepts_clients(&self) -> bool {
-        self.settled && self.may_drain()
+        self.is_ready && self.may_drain()
     }
 
     pub(crate) fn may_drain(&self) -> bool {
@@ -247,16 +254,16 @@ impl Node {
     }
 
     /// Returns whether the node is ready and has nothing in flight between its workers and the log.
-    pub(crate) fn is_quiet(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
+    pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
         let is_log_idle = match (&self.log, backend) {
-            (NodeLog::Local(log), _) => log.is_quiet(),
+            (NodeLog::Local(log), _) => log.is_idle(),
             (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_quiet(store),
-            (NodeLog::Raft(raft_log), LogBackend::Nodes(cluster)) => {
-                raft_log.handle.is_idle() && cluster.has_all(self.slot, reference)
+            (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
+                raft_log.handle.is_idle() && cluster.has_applied_all(self.slot, reference)
             }
             _ => true,
         };
-        self.settled && is_log_idle && self.sim_workers.iter().all(SimWorker::is_quiet)
+        self.is_ready && is_log_idle && self.sim_workers.iter().all(SimWorker::is_idle)
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
@@ -278,22 +285,22 @@ impl Node {
         self.draining = true;
         for sim_worker in &mut self.sim_workers {
             sim_worker.worker.drain(50, now);
-            sim_worker.collect();
+            sim_worker.collect_requests();
         }
     }
 
     /// Appends all work that the node can currently perform to `out`, each with its weight for the random
     /// choice.
-    pub(crate) fn possible(&self, now_ms: u64, backend: &LogBackend, out: &mut Vec<(u64, Work)>) {
+    pub(crate) fn add_possible_work(&self, now_ms: u64, backend: &LogBackend, out: &mut Vec<(u64, Work)>) {
         match (&self.log, backend) {
             (NodeLog::Local(log), _) => {
                 let mut work = Vec::with_capacity(4);
-                log.possible(now_ms, &mut work);
+                log.add_possible_work(now_ms, &mut work);
                 out.extend(work.into_iter().map(|(weight, work)| (weight, Work::Local(work))));
             }
             (NodeLog::Store(store_log), LogBackend::Store(store)) => {
                 let mut work = Vec::with_capacity(8);
-                store_log.possible(now_ms, store, &mut work);
+                store_log.collect_ready_work(now_ms, store, &mut work);
                 out.extend(work.into_iter().map(|(weight, work)| (weight, Work::Shared(work))));
             }
             _ => {}
@@ -336,14 +343,14 @@ impl Node {
         all.filter(|at| *at > now_ms).min().unwrap_or(u64::MAX)
     }
 
-    pub(crate) fn work(
+    pub(crate) fn perform_work(
         &mut self,
         work: Work,
         plan: &Plan,
         env: &mut Env,
         backend: &mut LogBackend,
         reference: &mut ReferenceReplica,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ExitCause> {
         let now = env.now();
         if let LogBackend::Store(store) = backend {
             store.chunks();
@@ -351,12 +358,12 @@ impl Node {
         match work {
             Work::Local(work) => {
                 if let (NodeLog::Local(log), LogBackend::Disk(host)) = (&mut self.log, backend) {
-                    log.work(work, plan, env, host, reference, &mut self.sim_workers)?;
+                    log.perform_work(work, plan, env, host, reference, &mut self.sim_workers)?;
                 }
             }
             Work::Shared(work) => {
                 if let (NodeLog::Store(store_log), LogBackend::Store(store)) = (&mut self.log, backend) {
-                    store_log.work(work, env, store, reference)?;
+                    store_log.run_work(work, env, store, reference)?;
                 }
             }
             Work::ReceiveDelivery { worker } => {
@@ -365,7 +372,7 @@ impl Node {
                     && usize::from(shard.0) % self.sim_workers.len() == worker
                     && let Some(handle) = self.log.handle()
                 {
-                    handle.save(&self.sim_workers[worker].worker, shard);
+                    handle.start_snapshot(&self.sim_workers[worker].worker, shard);
                 }
             }
             Work::Deliver { worker, shard } => {
@@ -373,7 +380,7 @@ impl Node {
                     self.sim_workers[worker].inbox.get(&shard).map_or(0, std::collections::VecDeque::len);
                 // Apply several entries at once if the backlog is large. Otherwise, startup would take one
                 // step per entry.
-                let max_entries = 1 + waiting / MANY;
+                let max_entries = 1 + waiting / BACKLOG_PER_EXTRA_ENTRY;
                 for _ in 0..env.rng.between(1, max_entries as u64) {
                     self.deliver(worker, shard, env, reference)?;
                 }
@@ -388,32 +395,33 @@ impl Node {
                 let sim_worker = &mut self.sim_workers[worker];
                 let waiting = sim_worker.take_outgoing(now.monotonic_ms);
                 if let NodeLog::Local(log) = &mut self.log {
-                    log.take(worker, waiting, env);
+                    log.enqueue_requests(worker, waiting, env);
                 } else if let (Some(handle), Some(subscriber)) = (self.log.handle(), &sim_worker.subscriber) {
                     if let LogBackend::Store(store) = backend {
-                        store.hints.note_views(&sim_worker.worker, &waiting);
+                        store.hints.record_sender_positions(&sim_worker.worker, &waiting);
                     }
-                    handle.take(&sim_worker.worker, subscriber.id(), waiting);
+                    handle.append_requests(&sim_worker.worker, subscriber.id(), waiting);
                 }
             }
             Work::Tick { worker } => {
-                self.use_history(worker, env, reference).map_err(|failure| match failure {
-                    Failure::Unreadable(error) => backend.unreadable(&error),
-                    Failure::Wrong(violation) => Stop::Broken(violation),
+                self.tick_history(worker, env, reference).map_err(|failure| match failure {
+                    AuditError::Unreadable(error) => backend.classify_history_error(&error),
+                    AuditError::Violation(violation) => ExitCause::Violation(violation),
                 })?;
                 self.sim_workers[worker].tick(now);
             }
             Work::BackgroundJobs => {
-                self.next_background_jobs_ms = now.monotonic_ms + BACKGROUND_JOBS_MS;
+                self.next_background_jobs_ms = now.monotonic_ms + BACKGROUND_JOBS_INTERVAL_MS;
                 if let NodeLog::Raft(raft_log) = &mut self.log {
-                    raft_log.handle.settle(env)?;
+                    raft_log.handle.poll_snapshot_results(env)?;
                 }
                 if let Some(handle) = self.log.handle().filter(|_| plan.has_hints) {
                     handle.set_feature_level(self.sim_workers[0].worker.directory().level());
                 }
                 self.log.history().compact(&mut env.rng);
                 if self.log.handle().is_some() {
-                    self.background_jobs.want_sweeps(self.log.history().writer.waiting_shards());
+                    self.background_jobs
+                        .request_snapshots(self.log.history().writer.shards_needing_snapshot());
                 }
                 self.set_leadership();
                 let requests = self.background_jobs.tick(&self.sim_workers[0].worker, now);
@@ -430,19 +438,19 @@ impl Node {
         shard: ShardId,
         env: &mut Env,
         reference: &ReferenceReplica,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), ExitCause> {
         let now = env.now();
         let sim_worker = &mut self.sim_workers[worker];
         match sim_worker.inbox.get_mut(&shard).and_then(std::collections::VecDeque::pop_front) {
-            Some(Item::Entry(entry)) => {
-                env.note(format_args!(
+            Some(InboxItem::Entry(entry)) => {
+                env.trace_event(format_args!(
                     "worker {worker} of node {} applies {shard}/{}",
                     self.slot, entry.index
                 ));
-                sim_worker.worker.committed(shard, &entry, now);
+                sim_worker.worker.on_committed(shard, &entry, now);
                 self.version.check_supports(&sim_worker.worker)?;
                 if !self.has_lost_entries {
-                    reference.compare(
+                    reference.check_replica_matches(
                         sim_worker.worker.directory(),
                         sim_worker.worker.channels(),
                         shard,
@@ -450,33 +458,38 @@ impl Node {
                     )?;
                 }
             }
-            Some(Item::Refused(request, reason)) => {
-                env.note(format_args!(
+            Some(InboxItem::Refused(request, reason)) => {
+                env.trace_event(format_args!(
                     "worker {worker} of node {} is refused: {reason}: {:?}",
                     self.slot, request.command
                 ));
                 if worker == 0 && is_background_job(&request) {
-                    self.background_jobs.refused();
+                    self.background_jobs.on_request_rejected();
                 }
-                sim_worker.worker.refused(request.origin, &request.command, &reason.to_string(), now);
+                sim_worker.worker.on_request_rejected(
+                    request.origin,
+                    &request.command,
+                    &reason.to_string(),
+                    now,
+                );
             }
-            Some(Item::InDoubt(request)) => {
-                env.note(format_args!(
+            Some(InboxItem::InDoubt(request)) => {
+                env.trace_event(format_args!(
                     "worker {worker} of node {} has a command in doubt: {:?}",
                     self.slot, request.command
                 ));
-                sim_worker.worker.in_doubt(request.origin, &request.command, now);
+                sim_worker.worker.on_request_in_doubt(request.origin, &request.command, now);
             }
             None => {}
         }
         if let Some(stop_reason) = sim_worker.worker.stop_reason() {
-            return Err(Stop::Ended(format!("{stop_reason:?}")));
+            return Err(ExitCause::Exited(format!("{stop_reason:?}")));
         }
         // Sometimes skip the replay, as a busy worker would postpone it.
         if env.rng.one_in(2) {
             sim_worker.worker.replay_missed(now, || false);
         }
-        sim_worker.collect();
+        sim_worker.collect_requests();
         if worker == 0 {
             self.run_background_jobs(now);
         }
@@ -506,7 +519,7 @@ impl Node {
         {
             raft_log.control.set_tolerated_failures(failures);
         }
-        let requests = if self.settled {
+        let requests = if self.is_ready {
             self.background_jobs.run(worker, now)
         } else {
             self.background_jobs.tick(worker, now)
@@ -516,11 +529,11 @@ impl Node {
             NodeLog::Local(_) => sim_worker.is_caught_up(&self.log_ends_at_start),
             NodeLog::Store(_) | NodeLog::Raft(_) => sim_worker.worker.incarnation().is_some(),
         });
-        self.settled |= caught_up && self.background_jobs.is_initialized(&self.sim_workers[0].worker);
+        self.is_ready |= caught_up && self.background_jobs.is_initialized(&self.sim_workers[0].worker);
     }
 }
 
-fn worker(
+fn restore_worker(
     number: u16,
     nonce: u64,
     plan: &Plan,
@@ -532,27 +545,32 @@ fn worker(
         Violation::new(Checker::Recovery, format!("a snapshot cannot be restored: {error}"))
     })?;
     for shard in reference.shards() {
-        reference.compare(&directory, &channels, shard, "a replica restored from its snapshot")?;
+        reference.check_replica_matches(
+            &directory,
+            &channels,
+            shard,
+            "a replica restored from its snapshot",
+        )?;
     }
     let random: Box<dyn Random> = Box::new(env.rng.fork());
-    Ok(Worker::new(config(plan, number), nonce, random, directory, channels))
+    Ok(Worker::new(worker_config(plan, number), nonce, random, directory, channels))
 }
 
 fn is_background_job(request: &Request) -> bool {
     let opens = match &request.command {
         Command::Directory(DirectoryCommand::Attach(_)) => true,
-        Command::Directory(command) => command.opens().is_some(),
+        Command::Directory(command) => command.session_to_open().is_some(),
         Command::Common(_) | Command::Channel(_) => false,
     };
     request.origin.is_none() && !opens
 }
 
-fn settings(plan: &Plan) -> Settings {
+fn room_settings(plan: &Plan) -> Settings {
     let channels = vec![DeclaredChannel { name: "#Lounge".to_owned(), topic: "always here".to_owned() }];
     Settings { channels, resume_window_ms: plan.resume_window_ms, ..Settings::default() }
 }
 
-fn config(plan: &Plan, worker: u16) -> SessionConfig {
+fn worker_config(plan: &Plan, worker: u16) -> SessionConfig {
     SessionConfig { limits: plan.limits, ..session_config(plan.shards, worker) }
 }
 

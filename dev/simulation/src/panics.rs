@@ -11,7 +11,7 @@ thread_local! {
 }
 
 /// Starts recording panics on this thread, and discards any panic recorded earlier.
-pub(crate) fn record() {
+pub(crate) fn start_recording() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let previous_hook = panic::take_hook();

@@ -32,7 +32,7 @@ impl RoomKind {
     }
 
     /// Parses a value of the `--only` option. Returns `None` for an unknown value.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_cli_name(name: &str) -> Option<Self> {
         match name {
             "alone" => Some(Self::SingleNode),
             "replicated" => Some(Self::Replicated),
@@ -221,9 +221,9 @@ impl Faults {
 }
 
 impl Plan {
-    pub(crate) fn of(room: RoomKind, rng: &mut Rng) -> Self {
+    pub(crate) fn generate(room: RoomKind, rng: &mut Rng) -> Self {
         if room == RoomKind::Split {
-            return Self::of(RoomKind::Replicated, rng).with_split_history(rng);
+            return Self::generate(RoomKind::Replicated, rng).with_split_history(rng);
         }
         let is_calm = rng.one_in(8);
         let rate = |max_rate: u64| if is_calm { 0 } else { rng.below(max_rate + 1) };

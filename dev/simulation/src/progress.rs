@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::mpsc};
 use chat_state::ids::ShardId;
 
 use crate::{
-    faulty_disk::loss,
+    faulty_disk::random_crash_loss,
     violation::{Violation, ensure},
     world::World,
 };
@@ -17,37 +17,37 @@ use crate::{
 const PROGRESS_TIMEOUT_MS: u64 = 10_000;
 /// Maximum number of times the progress timeout is reset because a node of the majority restarted. A fault
 /// injected earlier can cause such a restart.
-const MAX_RESTARTS: u32 = 8;
+const MAX_TIMEOUT_RESETS: u32 = 8;
 const APPEND_INTERVAL_MS: u64 = 400;
 
 impl World {
     /// Crashes, pauses or partitions a random minority of the nodes, and checks that the remaining majority
     /// can still commit writes.
-    pub(crate) fn outage_of_minority(&mut self) -> Result<(), Violation> {
+    pub(crate) fn run_minority_outage(&mut self) -> Result<(), Violation> {
         let mut majority = self.env.rng.shuffled((0..self.plan.nodes).collect());
         let minority = majority.split_off(self.plan.nodes / 2 + 1);
         for slot in minority {
             match self.env.rng.below(5) {
                 0 => {
-                    let loss = loss(&mut self.env.rng);
+                    let loss = random_crash_loss(&mut self.env.rng);
                     self.crash(slot, loss);
                     self.node_slots[slot].boots_at_ms = u64::MAX;
                 }
                 1 => self.node_slots[slot].paused_until_ms = u64::MAX,
                 2 => self.cluster().isolate(&[slot]),
-                _ => self.cluster().cut_some_links(slot),
+                _ => self.cluster().block_random_links(slot),
             }
         }
-        self.demand_progress(&majority)
+        self.check_majority_progress(&majority)
     }
 
     /// Checks that the nodes in `majority` can commit writes without the other nodes.
     ///
     /// First repairs these nodes and the links between them. Every shard in which they form a quorum must
     /// then acknowledge an append. Afterwards, the outage ends for all nodes.
-    pub(crate) fn demand_progress(&mut self, majority: &[usize]) -> Result<(), Violation> {
-        self.env.note(format_args!("nodes {majority:?} must make progress"));
-        self.cluster().connect(majority);
+    pub(crate) fn check_majority_progress(&mut self, majority: &[usize]) -> Result<(), Violation> {
+        self.env.trace_event(format_args!("nodes {majority:?} must make progress"));
+        self.cluster().reconnect(majority);
         for slot in majority {
             self.node_slots[*slot].paused_until_ms = 0;
             self.cluster().faulty_disk(*slot).make_space();
@@ -63,10 +63,10 @@ impl World {
                 self.cluster().describe()
             );
             for slot in majority {
-                if !self.cluster().runs(*slot) {
+                if !self.cluster().is_running(*slot) {
                     self.boot(*slot)?;
                     restarts += 1;
-                    if restarts <= MAX_RESTARTS {
+                    if restarts <= MAX_TIMEOUT_RESETS {
                         since_ms = self.env.now_ms();
                     }
                 }
@@ -79,8 +79,8 @@ impl World {
                 self.counts.majority_writes += u64::from(waiting.remove(&shard));
             }
             let cluster = self.cluster();
-            if majority.iter().all(|slot| cluster.runs(*slot)) {
-                waiting.retain(|shard| cluster.is_majority(majority, *shard));
+            if majority.iter().all(|slot| cluster.is_running(*slot)) {
+                waiting.retain(|shard| cluster.is_quorum(majority, *shard));
             }
         }
         self.end_outage();
@@ -88,7 +88,7 @@ impl World {
     }
 
     pub(crate) fn end_outage(&mut self) {
-        self.env.note(format_args!("the outage ends"));
+        self.env.trace_event(format_args!("the outage ends"));
         self.cluster().heal();
         for node_slot in &mut self.node_slots {
             node_slot.boots_at_ms = 0;

@@ -13,20 +13,20 @@ use chat_state::{
 use crate::{
     env::Env,
     faulty_disk::FaultyDisk,
-    local::options,
+    local_log::local_options,
     plan::Plan,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
 /// Upper bound on the size of the record that marks the end of the write-ahead log.
-const MARK_BYTES: u64 = 64;
+const MAX_END_MARKER_BYTES: u64 = 64;
 
 /// Flips a bit on a copy of the disk, and checks that the log either detects the corruption or recovers all
 /// entries.
 ///
 /// Returns `true` if the corrupted data was rejected.
-pub(crate) fn try_corruption(
+pub(crate) fn check_corruption_handling(
     plan: &Plan,
     env: &mut Env,
     faulty_disk: &FaultyDisk,
@@ -35,9 +35,11 @@ pub(crate) fn try_corruption(
     let mut corrupted = faulty_disk.copy_without_faults();
     // Opening the log writes a marker that proves where it ends. Damage before the marker cannot be mistaken
     // for a torn write.
-    let Ok((log, recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(false) };
+    let Ok((log, recovered)) = LocalLog::open(corrupted.disk(), &local_options(plan)) else {
+        return Ok(false);
+    };
     let Some((last, end)) = recovered.report.end.clone() else { return Ok(false) };
-    if reference.shards().any(|shard| log.last(shard) < reference.last(shard)) {
+    if reference.shards().any(|shard| log.last_index(shard) < reference.last_index(shard)) {
         // Entries are missing even without corruption. The node's actual startup must detect that.
         return Ok(false);
     }
@@ -47,7 +49,8 @@ pub(crate) fn try_corruption(
         // Opening the log removed this file.
         return Ok(false);
     }
-    let is_last_file_full = files.iter().any(|file| file.name == last && file.length < end + MARK_BYTES);
+    let is_last_file_full =
+        files.iter().any(|file| file.name == last && file.length < end + MAX_END_MARKER_BYTES);
     if is_last_file_full && files.iter().all(|file| !file.name.starts_with("wal-") || file.name <= last) {
         // The disk had no space for the end marker.
         return Ok(false);
@@ -59,10 +62,12 @@ pub(crate) fn try_corruption(
         let file = *env.rng.pick(&others);
         corrupted.flip_bit(&file.name, file.length, &mut env.rng);
     }
-    let Ok((log, mut recovered)) = LocalLog::open(corrupted.disk(), &options(plan)) else { return Ok(true) };
+    let Ok((log, mut recovered)) = LocalLog::open(corrupted.disk(), &local_options(plan)) else {
+        return Ok(true);
+    };
     let recovery_point = RecoveryPoint::new(&mut recovered, log.snapshots().clone());
     let mut reached: BTreeMap<ShardId, Index> =
-        reference.shards().map(|shard| (shard, recovery_point.index(shard))).collect();
+        reference.shards().map(|shard| (shard, recovery_point.snapshot_index(shard))).collect();
     for entry in recovered.entries {
         let Ok((shard, entry)) = entry else { return Ok(true) };
         reached.insert(shard, entry.index);
@@ -75,7 +80,7 @@ pub(crate) fn try_corruption(
         );
     }
     for (shard, index) in reached {
-        let last = reference.last(shard);
+        let last = reference.last_index(shard);
         ensure!(
             index >= last,
             Recovery,
@@ -89,14 +94,14 @@ pub(crate) fn try_corruption(
 /// Checks that the recovered log contains every committed entry, and no entry that was never requested.
 ///
 /// Entries that reached the disk but were not acknowledged before the crash are applied to `reference`.
-pub(crate) fn check_recovered(
+pub(crate) fn check_recovered_entries(
     reference: &mut ReferenceReplica,
     recovery_point: &RecoveryPoint,
     recovered_entries: &[(ShardId, Arc<Entry>)],
     in_flight: &[PendingRequest],
 ) -> Result<(), Violation> {
     let mut last: BTreeMap<ShardId, u64> =
-        reference.shards().map(|shard| (shard, recovery_point.index(shard).0)).collect();
+        reference.shards().map(|shard| (shard, recovery_point.snapshot_index(shard).0)).collect();
     for (shard, entry) in recovered_entries {
         let last = last.entry(*shard).or_default();
         ensure!(
@@ -133,10 +138,10 @@ pub(crate) fn check_recovered(
     }
     for (shard, last) in last {
         ensure!(
-            last >= reference.last(shard).0,
+            last >= reference.last_index(shard).0,
             Acknowledged,
             "shard {shard} recovered only {last} of {} committed entries",
-            reference.last(shard)
+            reference.last_index(shard)
         );
     }
     Ok(())

@@ -44,7 +44,7 @@ impl Rng {
 
     /// Picks a random choice with probability proportional to its weight. Returns `None` if the total weight
     /// is zero.
-    pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> Option<T> {
+    pub(crate) fn pick_weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> Option<T> {
         let mut drawn = self.below(choices.iter().map(|(weight, _)| weight).sum());
         for (weight, choice) in choices {
             if drawn < *weight {

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::rng::Rng;
 
-pub(crate) fn paused(rng: &mut Rng) -> Runtime {
+pub(crate) fn new_paused(rng: &mut Rng) -> Runtime {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().start_paused(true);
     let seed = rng.next().to_le_bytes();

@@ -4,7 +4,7 @@
 use chat_state::hint::Hint;
 
 use crate::{
-    client_link::Link,
+    client_link::ClientLink,
     node::LogBackend,
     violation::{Violation, ensure},
     world::World,
@@ -12,7 +12,7 @@ use crate::{
 
 const LAPTOP: usize = 0;
 const PHONE: usize = 1;
-const ANSWER_WITHIN_MS: u64 = 10_000;
+const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 
 /// One step of the scripted conversation between a user's two sessions.
 struct Exchange {
@@ -52,26 +52,26 @@ const CONVERSATION: [Exchange; 8] = [
 impl World {
     pub(crate) fn check_second_session(&mut self) -> Result<(), Violation> {
         let has_hints = self.plan.has_hints && self.reference.lowest_level() >= Hint::SINCE;
-        let has_intact_store = matches!(&self.backend, LogBackend::Store(store) if !store.has_lost());
+        let has_intact_store = matches!(&self.backend, LogBackend::Store(store) if !store.has_lost_entries());
         if !has_intact_store || !has_hints || self.plan.nodes < 2 {
             return Ok(());
         }
         self.run_until(|world| world.is_settled())?;
         let mut links = [LAPTOP, PHONE].map(|slot| {
             let node = self.node_slots[slot].node.as_mut().expect("the room is up");
-            Link::open(node, slot, self.clients.len(), &mut self.env)
+            ClientLink::open(node, slot, self.clients.len(), &mut self.env)
         });
         for Exchange { sender, lines, reader, expected } in CONVERSATION {
-            self.run_until(|world| world.is_up())?;
+            self.run_until(|world| world.are_nodes_ready_and_idle())?;
             links[sender].send(format!("{lines}\r\n").as_bytes());
-            let (mut output, end_ms) = (String::new(), self.env.now_ms() + ANSWER_WITHIN_MS);
+            let (mut output, end_ms) = (String::new(), self.env.now_ms() + RESPONSE_TIMEOUT_MS);
             while !output.contains(expected) {
                 ensure!(
                     self.env.now_ms() < end_ms,
                     Liveness,
                     "expected {expected:?} after sending {lines:?}, but received: {output}"
                 );
-                output += &links.each_mut().map(|link| self.exchange(link))[reader];
+                output += &links.each_mut().map(|link| self.pump_connection(link))[reader];
                 self.run_for(20)?;
             }
         }
@@ -80,10 +80,10 @@ impl World {
 
     /// Delivers the connection's pending input to the node, and returns the node's output. Replies to any
     /// `PING`.
-    fn exchange(&mut self, link: &mut Link) -> String {
+    fn pump_connection(&mut self, link: &mut ClientLink) -> String {
         let node = self.node_slots[link.slot].node.as_mut().expect("the faults have stopped");
         while link.can_be_read(node) {
-            link.read(node, &mut self.env);
+            link.deliver_to_server(node, &mut self.env);
         }
         let worker = &mut node.sim_workers[link.worker].worker;
         let output = String::from_utf8_lossy(worker.output(link.connection)).into_owned();

@@ -7,7 +7,7 @@ mod chunks;
 mod client;
 mod data;
 mod hints;
-mod mutated;
+mod known_bugs;
 mod store;
 mod store_log;
 

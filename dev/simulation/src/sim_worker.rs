@@ -8,7 +8,7 @@ use std::{
 
 use chat_history::{HistoryError, SegmentStore, check_catalog_reaches};
 use chat_log::{
-    log::{Delivery, Reason, Request},
+    log::{Delivery, RejectReason, Request},
     subscriber::Subscriber,
 };
 use chat_session::{HistoryJob, Now, Worker};
@@ -24,21 +24,21 @@ pub(crate) struct SimWorker {
     pub(crate) segments: Arc<SegmentStore>,
     /// The worker's subscription to a shared-store or Raft log. `None` if the log is local.
     pub(crate) subscriber: Option<Subscriber>,
-    pub(crate) inbox: BTreeMap<ShardId, VecDeque<Item>>,
-    pub(crate) read_only: VecDeque<Option<Reason>>,
+    pub(crate) inbox: BTreeMap<ShardId, VecDeque<InboxItem>>,
+    pub(crate) read_only: VecDeque<Option<RejectReason>>,
     outgoing: VecDeque<(ShardId, Request)>,
     /// Pending history queries. Each query holds back later output on its connection until it completes.
     history_jobs: Vec<HistoryJob>,
     /// For each blocked shard, the time until which this worker's requests are withheld from the log.
-    blocked: BTreeMap<ShardId, u64>,
+    blocked_until_ms: BTreeMap<ShardId, u64>,
     pub(crate) next_tick_ms: u64,
     /// Time until which the worker's thread is stalled and does no work.
     pub(crate) stalled_until_ms: u64,
 }
 
-pub(crate) enum Item {
+pub(crate) enum InboxItem {
     Entry(Arc<Entry>),
-    Refused(Request, Reason),
+    Refused(Request, RejectReason),
     InDoubt(Request),
 }
 
@@ -57,7 +57,7 @@ impl SimWorker {
             read_only: VecDeque::new(),
             outgoing: VecDeque::new(),
             history_jobs: Vec::new(),
-            blocked: BTreeMap::new(),
+            blocked_until_ms: BTreeMap::new(),
             next_tick_ms: now_ms,
             stalled_until_ms: 0,
         }
@@ -66,39 +66,40 @@ impl SimWorker {
     pub(crate) fn tick(&mut self, now: Now) {
         self.next_tick_ms = now.monotonic_ms + TICK_MS;
         for job in self.worker.take_password_jobs() {
-            self.worker.password_hashed(job.run(), now);
+            self.worker.on_password_hashed(job.run(), now);
         }
         self.worker.tick(now);
         self.worker.replay_missed(now, || true);
-        self.collect();
+        self.collect_requests();
     }
 
     /// Runs the pending history queries, then lets the worker free the messages that are already stored in
     /// segments.
     ///
     /// A query error is returned unless `is_expected` returns `true` for it.
-    pub(crate) fn use_segments(
+    pub(crate) fn process_history(
         &mut self,
         now: Now,
         is_expected: impl Fn(&HistoryError) -> bool,
     ) -> Result<(), HistoryError> {
         for job in std::mem::take(&mut self.history_jobs) {
             let mut failure = None;
-            let read = job
-                .run(|query| self.segments.answer(query).map_err(|error| failure.insert(error).to_string()));
+            let read = job.run(|query| {
+                self.segments.execute_query(query).map_err(|error| failure.insert(error).to_string())
+            });
             failure.filter(|error| !is_expected(error)).map_or(Ok(()), Err)?;
-            self.worker.history_read(read, now);
+            self.worker.complete_history_read(read, now);
         }
-        self.collect();
+        self.collect_requests();
         for (at, shard) in self.segments.shards().enumerate() {
             let catalog = self.segments.catalog(shard);
             check_catalog_reaches(&catalog, shard, self.worker.channels()[at].stored_through())?;
-            self.worker.history_stored(shard, catalog.lineage, catalog.through);
+            self.worker.on_history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())
     }
 
-    pub(crate) fn push(&mut self, shard: ShardId, item: Item) {
+    pub(crate) fn push(&mut self, shard: ShardId, item: InboxItem) {
         self.inbox.entry(shard).or_default().push_back(item);
     }
 
@@ -113,14 +114,16 @@ impl SimWorker {
         match self.subscriber.as_mut()?.try_next()? {
             Delivery::Committed(batch) => {
                 for (shard, entry) in batch.iter() {
-                    self.push(*shard, Item::Entry(Arc::clone(entry)));
+                    self.push(*shard, InboxItem::Entry(Arc::clone(entry)));
                 }
             }
-            Delivery::Refused { shard, request, reason } => self.push(shard, Item::Refused(request, reason)),
-            Delivery::InDoubt { shard, request } => self.push(shard, Item::InDoubt(request)),
+            Delivery::Rejected { shard, request, reason } => {
+                self.push(shard, InboxItem::Refused(request, reason))
+            }
+            Delivery::InDoubt { shard, request } => self.push(shard, InboxItem::InDoubt(request)),
             Delivery::ReadOnly(reason) => self.read_only.push_back(reason),
             Delivery::SnapshotWanted { shard } => return Some(shard),
-            Delivery::FoundByTimer => {}
+            Delivery::FoundByPolling => {}
             // The code that drives the failed log stops the node.
             Delivery::Fatal(_) => {}
         }
@@ -128,7 +131,7 @@ impl SimWorker {
     }
 
     /// Returns whether the worker has no pending log requests, deliveries or history queries.
-    pub(crate) fn is_quiet(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.inbox.values().all(VecDeque::is_empty)
             && self.outgoing.is_empty()
             && self.history_jobs.is_empty()
@@ -138,29 +141,30 @@ impl SimWorker {
     }
 
     pub(crate) fn is_caught_up(&self, ends: &BTreeMap<ShardId, Index>) -> bool {
-        self.worker.incarnation().is_some() && ends.iter().all(|(shard, end)| self.index(*shard) >= *end)
+        self.worker.incarnation().is_some()
+            && ends.iter().all(|(shard, end)| self.applied_index(*shard) >= *end)
     }
 
     /// Withholds this worker's requests for `shard` from the log until `until_ms`.
-    pub(crate) fn block(&mut self, shard: ShardId, until_ms: u64) {
-        self.blocked.insert(shard, until_ms);
+    pub(crate) fn block_shard(&mut self, shard: ShardId, until_ms: u64) {
+        self.blocked_until_ms.insert(shard, until_ms);
     }
 
     pub(crate) fn blocked_until(&self) -> impl Iterator<Item = u64> + '_ {
-        self.blocked.values().copied()
+        self.blocked_until_ms.values().copied()
     }
 
     /// Returns the target shard of each request that has not been submitted to the log yet.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = ShardId> + '_ {
+    pub(crate) fn pending_request_shards(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.outgoing.iter().map(|(shard, _)| *shard)
     }
 
     pub(crate) fn can_submit(&self, now_ms: u64) -> bool {
-        self.outgoing.iter().any(|(shard, _)| self.takes(*shard, now_ms))
+        self.outgoing.iter().any(|(shard, _)| self.is_unblocked(*shard, now_ms))
     }
 
-    fn takes(&self, shard: ShardId, now_ms: u64) -> bool {
-        self.blocked.get(&shard).is_none_or(|until| *until <= now_ms)
+    fn is_unblocked(&self, shard: ShardId, now_ms: u64) -> bool {
+        self.blocked_until_ms.get(&shard).is_none_or(|until| *until <= now_ms)
     }
 
     /// Removes and returns the pending requests for all shards that are not blocked. The order within each
@@ -168,7 +172,7 @@ impl SimWorker {
     pub(crate) fn take_outgoing(&mut self, now_ms: u64) -> BTreeMap<ShardId, Vec<Request>> {
         let outgoing = std::mem::take(&mut self.outgoing);
         let (taken, left): (Vec<_>, Vec<_>) =
-            outgoing.into_iter().partition(|(shard, _)| self.takes(*shard, now_ms));
+            outgoing.into_iter().partition(|(shard, _)| self.is_unblocked(*shard, now_ms));
         self.outgoing = left.into();
         let mut waiting: BTreeMap<ShardId, Vec<Request>> = BTreeMap::new();
         for (shard, request) in taken {
@@ -178,7 +182,7 @@ impl SimWorker {
     }
 
     /// Returns the index of the last entry that the worker has applied in `shard`.
-    pub(crate) fn index(&self, shard: ShardId) -> Index {
+    pub(crate) fn applied_index(&self, shard: ShardId) -> Index {
         match shard {
             ShardId::DIRECTORY => self.worker.directory().index(),
             ShardId(n) => self.worker.channels()[usize::from(n) - 1].index(),
@@ -186,7 +190,7 @@ impl SimWorker {
     }
 
     /// Moves the worker's new log requests and history queries into the simulation's queues.
-    pub(crate) fn collect(&mut self) {
+    pub(crate) fn collect_requests(&mut self) {
         let requests = self.worker.take_requests();
         self.enqueue(requests);
         self.history_jobs.extend(self.worker.take_history_jobs());

@@ -31,9 +31,9 @@ impl SnapshotWriter {
     /// Saves a snapshot of `shard`. Returns `false` if nothing has changed since the last snapshot, or if the
     /// shard's history cannot be stored.
     pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) -> Result<bool, SnapshotError> {
-        let Some(new) = self.history.prepare(worker, shard) else { return Ok(false) };
+        let Some(new) = self.history.prepare_snapshot(worker, shard) else { return Ok(false) };
         let saved = self.store.save(&new);
-        self.history.writer.saved(shard, &saved);
+        self.history.writer.finish_save(shard, &saved);
         self.trims.push_back((shard, saved?.meta.index));
         Ok(true)
     }

@@ -12,24 +12,25 @@ use chat_state::{
 };
 
 use crate::{
-    node::Stop,
-    reference::ReferenceReplica,
+    node::ExitCause,
+    reference_replica::ReferenceReplica,
     rng::Rng,
     violation::{Violation, ensure},
 };
 
 /// The feature levels of the older versions that a simulated node may run.
-const EARLIER: [FeatureLevel; 4] = [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
+const OLDER_FEATURE_LEVELS: [FeatureLevel; 4] =
+    [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
 
 /// The version of a node's binary, represented by the highest feature level that it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Program {
+pub(crate) struct BinaryVersion {
     pub(crate) level: FeatureLevel,
 }
 
-impl Program {
-    pub(crate) fn first(rng: &mut Rng) -> Self {
-        Self { level: if rng.one_in(2) { *rng.pick(&EARLIER) } else { FeatureLevel::SUPPORTED } }
+impl BinaryVersion {
+    pub(crate) fn random_initial(rng: &mut Rng) -> Self {
+        Self { level: if rng.one_in(2) { *rng.pick(&OLDER_FEATURE_LEVELS) } else { FeatureLevel::SUPPORTED } }
     }
 
     /// Randomly returns either this version or the current version. This simulates an administrator upgrading
@@ -42,9 +43,9 @@ impl Program {
 
     /// Returns an error if any shard of the worker's replica has a higher feature level than this version
     /// supports.
-    pub(crate) fn check_supports(self, worker: &Worker) -> Result<(), Stop> {
+    pub(crate) fn check_supports(self, worker: &Worker) -> Result<(), ExitCause> {
         let levels = worker.channels().iter().map(ChannelShard::level).chain([worker.directory().level()]);
-        if levels.max() > Some(self.level) { Err(Stop::Outdated) } else { Ok(()) }
+        if levels.max() > Some(self.level) { Err(ExitCause::Outdated) } else { Ok(()) }
     }
 }
 
@@ -56,7 +57,7 @@ impl ReferenceReplica {
     }
 
     /// Checks that every registered node supports the highest feature level of any shard.
-    pub(crate) fn check_levels(&self) -> Result<(), Violation> {
+    pub(crate) fn check_feature_levels(&self) -> Result<(), Violation> {
         let levels = self.channels.iter().map(ChannelShard::level).chain([self.directory.level()]);
         let highest = levels.max().unwrap_or_default();
         for (incarnation, node) in self.directory.nodes() {
@@ -73,15 +74,15 @@ impl ReferenceReplica {
 }
 
 /// Returns the lowest feature level at which the log may contain `proposal`.
-pub(crate) fn needs(proposal: &Proposal) -> FeatureLevel {
+pub(crate) fn required_feature_level(proposal: &Proposal) -> FeatureLevel {
     match &proposal.command {
         Command::Channel(ChannelCommand::Mode { changes, .. }) => {
             let flags = changes.iter().filter_map(|change| match change {
-                ModeChange::Flag { flag, .. } => Some(flag.since()),
+                ModeChange::Flag { flag, .. } => Some(flag.min_feature_level()),
                 _ => None,
             });
             flags.max().unwrap_or_default()
         }
-        command => command.since(),
+        command => command.min_feature_level(),
     }
 }

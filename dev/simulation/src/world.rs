@@ -3,35 +3,35 @@
 
 use std::collections::BTreeMap;
 
-use chat_log::disk::memory::Loss;
+use chat_log::disk::memory::WriteLoss;
 use chat_state::ids::{Lineage, ShardId};
 
 use crate::{
     client::{Client, Phase},
-    client_link::Link,
+    client_link::ClientLink,
     cluster::Cluster,
     counts::Counts,
     env::Env,
-    expected,
     faults::Fault,
-    local::LINEAGE,
-    node::{LogBackend, Node, NodeLog, Stop, Work},
+    local_log::LINEAGE,
+    node::{ExitCause, LogBackend, Node, NodeLog, Work},
     plan::{Plan, RoomKind},
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
+    session_checks,
     shared::{Store, StoreWork},
-    versions::Program,
+    versions::BinaryVersion,
     violation::{Violation, ensure},
 };
 
 /// Maximum number of simulation steps to wait for a condition, such as the room settling after the faults
 /// stop.
 pub(crate) const MAX_WAIT_STEPS: u64 = 60_000;
-const HEALING_STEP_MS: u64 = 5;
+const MAX_FAULT_FREE_STEP_MS: u64 = 5;
 /// Number of steps after which a wait resets all nodes to the same settings.
 ///
 /// Nodes with different settings may keep overwriting each other's settings, so a large room would never
 /// become idle.
-const DIFFERING_FILES_STEPS: u64 = 15_000;
+const STEPS_BEFORE_SETTINGS_RESET: u64 = 15_000;
 
 pub(crate) struct World {
     pub(crate) plan: Plan,
@@ -40,7 +40,7 @@ pub(crate) struct World {
     pub(crate) node_slots: Vec<NodeSlot>,
     pub(crate) reference: ReferenceReplica,
     pub(crate) clients: Vec<Client>,
-    pub(crate) links: BTreeMap<u64, Link>,
+    pub(crate) links: BTreeMap<u64, ClientLink>,
     next_link: u64,
     pub(crate) activity: Activity,
     pub(crate) counts: Counts,
@@ -50,23 +50,23 @@ pub(crate) struct World {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
     /// Clients only connect and retry unanswered commands. No faults are injected.
-    Nothing,
+    RetriesOnly,
     /// Clients send new commands, but no faults are injected.
     Clients,
     /// Clients send new commands, and random faults are injected.
-    Faults,
+    ClientsAndFaults,
 }
 
 /// The state of one node that persists across restarts, together with its current process.
 pub(crate) struct NodeSlot {
-    pub(crate) program: Program,
+    pub(crate) version: BinaryVersion,
     /// The running process, or `None` while the node is down.
     pub(crate) node: Option<Node>,
     pub(crate) boots_at_ms: u64,
     /// Time until which the node's process is paused.
     pub(crate) paused_until_ms: u64,
     /// Time at which a draining node is stopped even if clients are still connected.
-    pub(crate) ends_at_ms: u64,
+    pub(crate) drain_deadline_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,16 +74,16 @@ pub(crate) enum Action {
     Boot(usize),
     Node(usize, Work),
     /// Stops the node with this index after it has finished draining.
-    End(usize),
+    StopDrainedNode(usize),
     Store(StoreWork),
     /// Delivers the client's pending bytes to the server, on the connection with this ID.
-    Read(u64),
+    DeliverToServer(u64),
     /// Delivers the server's pending output to the client, on the connection with this ID.
-    Write(u64),
+    DeliverToClient(u64),
     /// Closes the server side of the connection with this ID, after either side has ended it.
     Close(u64),
     Connect(usize),
-    Act(usize),
+    SendCommand(usize),
     Retry(usize),
     Snapshot,
     Fault(Fault),
@@ -93,15 +93,15 @@ impl World {
     pub(crate) fn new(seed: u64, room: RoomKind, print: bool) -> Self {
         let mut env = Env::new(seed, print);
         // Only half of the runs use hints, because not every kind of store supports them.
-        let plan = Plan { has_hints: seed / 16 % 2 == 1, ..Plan::of(room, &mut env.rng) };
-        env.note(format_args!("{plan:?}"));
+        let plan = Plan { has_hints: seed / 16 % 2 == 1, ..Plan::generate(room, &mut env.rng) };
+        env.trace_event(format_args!("{plan:?}"));
         let clients = (0..plan.clients)
             .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
             .collect();
         let (backend, lineage) = match room {
             RoomKind::SingleNode => (LogBackend::Disk(Box::default()), LINEAGE),
             RoomKind::Replicated | RoomKind::Split => {
-                (LogBackend::Nodes(Box::new(Cluster::new(&plan, &mut env.rng))), Lineage::default())
+                (LogBackend::Raft(Box::new(Cluster::new(&plan, &mut env.rng))), Lineage::default())
             }
             RoomKind::Shared => {
                 (LogBackend::Store(Box::new(Store::new(plan.shards, false))), Lineage::default())
@@ -111,12 +111,16 @@ impl World {
             }
         };
         let node_slot = |slot: usize| NodeSlot {
-            program: if plan.mixes_versions { Program::first(&mut env.rng) } else { Program::CURRENT },
+            version: if plan.mixes_versions {
+                BinaryVersion::random_initial(&mut env.rng)
+            } else {
+                BinaryVersion::CURRENT
+            },
             node: None,
             // Some nodes start later.
             boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.step_ms / 4) } else { 0 },
             paused_until_ms: 0,
-            ends_at_ms: 0,
+            drain_deadline_ms: 0,
         };
         let node_slots = (0..plan.nodes).map(node_slot).collect();
         Self {
@@ -128,40 +132,40 @@ impl World {
             clients,
             links: BTreeMap::new(),
             next_link: 0,
-            activity: Activity::Nothing,
+            activity: Activity::RetriesOnly,
             counts: Counts::default(),
         }
     }
 
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         if self.plan.starts_healthy {
-            self.run_until(|world| world.is_up())?;
+            self.run_until(|world| world.are_nodes_ready_and_idle())?;
         }
         if let Some(incident) = self.plan.incident {
-            self.incident(incident)?;
+            self.run_incident(incident)?;
         }
         for step in 0..self.plan.steps {
             if self.plan.quiet_at == Some(step) {
-                self.quiet_period()?;
+                self.run_quiet_period()?;
             }
-            self.activity = Activity::Faults;
+            self.activity = Activity::ClientsAndFaults;
             self.step()?;
         }
-        self.activity = Activity::Nothing;
-        if let LogBackend::Nodes(_) = self.backend {
-            self.outage_of_minority()?;
+        self.activity = Activity::RetriesOnly;
+        if let LogBackend::Raft(_) = self.backend {
+            self.run_minority_outage()?;
         }
         self.heal();
         self.run_until(|world| world.is_settled())?;
-        self.check()?;
+        self.check_final_invariants()?;
         // Crash every node once more, losing all unflushed writes. Everything else must be recovered.
         for slot in 0..self.node_slots.len() {
-            self.crash(slot, Loss::All);
+            self.crash(slot, WriteLoss::All);
         }
         if let LogBackend::Store(_) = &self.backend {
             self.restart_store()?;
         }
-        self.run_until(|world| world.is_up())?;
+        self.run_until(|world| world.are_nodes_ready_and_idle())?;
         self.check_replicas()?;
         self.check_purge()?;
         self.check_second_session()
@@ -172,9 +176,9 @@ impl World {
     pub(crate) fn run_until(&mut self, is_reached: impl Fn(&mut Self) -> bool) -> Result<(), Violation> {
         let mut steps_left = MAX_WAIT_STEPS;
         while !is_reached(self) {
-            ensure!(steps_left > 0, Liveness, "{}", self.unsettled());
+            ensure!(steps_left > 0, Liveness, "{}", self.describe_unsettled_state());
             steps_left -= 1;
-            if steps_left == MAX_WAIT_STEPS - DIFFERING_FILES_STEPS {
+            if steps_left == MAX_WAIT_STEPS - STEPS_BEFORE_SETTINGS_RESET {
                 let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
                 for node in nodes {
                     node.restore_settings(&self.plan);
@@ -186,12 +190,12 @@ impl World {
     }
 
     pub(crate) fn run_for(&mut self, ms: u64) -> Result<(), Violation> {
-        self.run_at_most(ms, |_| false).map(drop)
+        self.run_until_or_timeout(ms, |_| false).map(drop)
     }
 
     /// Runs the simulation until `is_reached` returns `true` or `timeout_ms` has elapsed. Returns whether the
     /// condition was reached.
-    pub(crate) fn run_at_most(
+    pub(crate) fn run_until_or_timeout(
         &mut self,
         timeout_ms: u64,
         is_reached: impl Fn(&mut Self) -> bool,
@@ -202,23 +206,23 @@ impl World {
     }
 
     /// Runs the simulation for a random duration between `min_ms` and `max_ms`.
-    pub(crate) fn run_between(&mut self, min_ms: u64, max_ms: u64) -> Result<(), Violation> {
+    pub(crate) fn run_for_random_duration(&mut self, min_ms: u64, max_ms: u64) -> Result<(), Violation> {
         let ms = self.env.rng.between(min_ms, max_ms);
         self.run_for(ms)
     }
 
     /// Returns the simulated Raft cluster. Panics if the room does not use Raft.
     pub(crate) fn cluster(&mut self) -> &mut Cluster {
-        let LogBackend::Nodes(cluster) = &mut self.backend else { unreachable!("the room is replicated") };
+        let LogBackend::Raft(cluster) = &mut self.backend else { unreachable!("the room is replicated") };
         cluster
     }
 
     fn heal(&mut self) {
-        self.env.note(format_args!("the faults stop"));
+        self.env.trace_event(format_args!("the faults stop"));
         match &mut self.backend {
             LogBackend::Disk(host) => host.faulty_disk.make_space(),
             LogBackend::Store(store) => store.heal(),
-            LogBackend::Nodes(cluster) => cluster.heal(),
+            LogBackend::Raft(cluster) => cluster.heal(),
         }
         for node_slot in &mut self.node_slots {
             node_slot.paused_until_ms = 0;
@@ -233,25 +237,25 @@ impl World {
         // Every operation takes a certain number of steps, regardless of their duration. While the room
         // settles, steps must be short enough that operations finish within its timeouts.
         let max_ms = match self.activity {
-            Activity::Faults => self.plan.step_ms,
-            Activity::Nothing | Activity::Clients => self.plan.step_ms.min(HEALING_STEP_MS),
+            Activity::ClientsAndFaults => self.plan.step_ms,
+            Activity::RetriesOnly | Activity::Clients => self.plan.step_ms.min(MAX_FAULT_FREE_STEP_MS),
         };
         let time = self.env.rng.below(max_ms + 1);
         self.env.advance(time);
         self.run_store_logs()?;
-        self.run_nodes()?;
+        self.run_raft_nodes()?;
         crate::panics::check()?;
-        let possible = self.possible();
-        match self.env.rng.weighted(&possible) {
+        let possible = self.possible_actions();
+        match self.env.rng.pick_weighted(&possible) {
             Some(action) => self.perform(action)?,
-            None => self.wait(),
+            None => self.advance_to_next_action(),
         }
         Ok(())
     }
 
     /// Advances the clock to the next time at which an action may become possible. Called when no action is
     /// possible.
-    fn wait(&mut self) {
+    fn advance_to_next_action(&mut self) {
         let now = self.env.now_ms();
         let clients = self.clients.iter().filter_map(|client| match client.phase {
             Phase::Offline => Some(client.connect_at_ms),
@@ -266,21 +270,21 @@ impl World {
             // A timer of a node's log may be due at any time.
             LogBackend::Store(store) => store.next_due_ms().chain([now + 100]).collect(),
             // The nodes may have something to send at any time.
-            LogBackend::Nodes(_) => vec![now + 10],
+            LogBackend::Raft(_) => vec![now + 10],
         };
         let next = clients.chain(node_slots).chain(store).filter(|at| *at > now).min().unwrap_or(now + 100);
         self.env.advance(if next == u64::MAX { 100 } else { next - now });
     }
 
-    fn possible(&self) -> Vec<(u64, Action)> {
+    fn possible_actions(&self) -> Vec<(u64, Action)> {
         let now = self.env.now_ms();
         let mut possible = Vec::with_capacity(64);
         for (slot, node_slot) in self.node_slots.iter().enumerate() {
-            self.possible_at(slot, node_slot, &mut possible);
+            self.add_node_actions(slot, node_slot, &mut possible);
         }
         if let LogBackend::Store(store) = &self.backend {
             let mut work = Vec::with_capacity(8);
-            store.possible(now, &mut work);
+            store.collect_ready_work(now, &mut work);
             possible.extend(work.into_iter().map(|(weight, work)| (weight, Action::Store(work))));
         }
         for (id, link) in &self.links {
@@ -288,12 +292,12 @@ impl World {
             let Some(node) = &node_slot.node else { continue };
             let is_worker_running =
                 node.sim_workers[link.worker].stalled_until_ms <= now && node_slot.paused_until_ms <= now;
-            let can_take_output = link.dead || self.clients[link.client].stalled_until_ms <= now;
+            let can_take_output = link.is_client_gone || self.clients[link.client].stalled_until_ms <= now;
             if is_worker_running && link.can_be_read(node) {
-                possible.push((20, Action::Read(*id)));
+                possible.push((20, Action::DeliverToServer(*id)));
             }
             if is_worker_running && can_take_output && link.can_be_written(node) {
-                possible.push((20, Action::Write(*id)));
+                possible.push((20, Action::DeliverToClient(*id)));
             } else if is_worker_running && link.can_be_closed() {
                 possible.push((4, Action::Close(*id)));
             }
@@ -305,26 +309,26 @@ impl World {
                     possible.push((10, Action::Connect(number)));
                 }
                 Phase::Ready if client.retry_is_due(now) => possible.push((20, Action::Retry(number))),
-                Phase::Ready if self.activity != Activity::Nothing && client.stalled_until_ms <= now => {
-                    possible.push((8, Action::Act(number)));
+                Phase::Ready if self.activity != Activity::RetriesOnly && client.stalled_until_ms <= now => {
+                    possible.push((8, Action::SendCommand(number)));
                 }
                 _ => {}
             }
         }
-        if self.activity == Activity::Faults && !possible.is_empty() {
-            self.faults(&mut possible);
+        if self.activity == Activity::ClientsAndFaults && !possible.is_empty() {
+            self.add_fault_actions(&mut possible);
         }
         possible
     }
 
-    fn possible_at(&self, slot: usize, node_slot: &NodeSlot, possible: &mut Vec<(u64, Action)>) {
+    fn add_node_actions(&self, slot: usize, node_slot: &NodeSlot, possible: &mut Vec<(u64, Action)>) {
         let now = self.env.now_ms();
         match &node_slot.node {
             None => {
                 let reachable = match &self.backend {
                     LogBackend::Disk(_) => true,
-                    LogBackend::Store(store) => store.is_up() && !store.is_cut(slot, now),
-                    LogBackend::Nodes(cluster) => !cluster.runs(slot) || cluster.is_ready(slot),
+                    LogBackend::Store(store) => store.is_up() && !store.is_partitioned(slot, now),
+                    LogBackend::Raft(cluster) => !cluster.is_running(slot) || cluster.is_ready(slot),
                 };
                 if reachable && node_slot.boots_at_ms <= now {
                     possible.push((10, Action::Boot(slot)));
@@ -333,11 +337,11 @@ impl World {
             Some(_) if node_slot.paused_until_ms > now => {}
             Some(node) => {
                 let mut work = Vec::with_capacity(16);
-                node.possible(now, &self.backend, &mut work);
+                node.add_possible_work(now, &self.backend, &mut work);
                 possible.extend(work.into_iter().map(|(weight, work)| (weight, Action::Node(slot, work))));
                 let empty = self.links.values().all(|link| link.slot != slot);
-                if node.draining && (empty || node_slot.ends_at_ms <= now) {
-                    possible.push((10, Action::End(slot)));
+                if node.draining && (empty || node_slot.drain_deadline_ms <= now) {
+                    possible.push((10, Action::StopDrainedNode(slot)));
                 }
             }
         }
@@ -354,34 +358,40 @@ impl World {
             Action::Boot(slot) => return self.boot(slot),
             Action::Node(slot, work) => {
                 let Some(node) = &mut self.node_slots[slot].node else { return Ok(()) };
-                let done = node.work(work, &self.plan, &mut self.env, &mut self.backend, &mut self.reference);
+                let done = node.perform_work(
+                    work,
+                    &self.plan,
+                    &mut self.env,
+                    &mut self.backend,
+                    &mut self.reference,
+                );
                 return self.handle_stop(slot, done);
             }
-            Action::End(slot) => self.end(slot),
+            Action::StopDrainedNode(slot) => self.stop_drained_node(slot),
             Action::Store(work) => {
                 if let LogBackend::Store(store) = &mut self.backend {
-                    store.work(work, &mut self.env, &mut self.reference)?;
+                    store.run_work(work, &mut self.env, &mut self.reference)?;
                 }
             }
-            Action::Read(id) => {
+            Action::DeliverToServer(id) => {
                 if let Some(link) = self.links.get_mut(&id)
                     && let Some(node) = &mut self.node_slots[link.slot].node
                 {
-                    link.read(node, &mut self.env);
+                    link.deliver_to_server(node, &mut self.env);
                 }
             }
-            Action::Write(id) => {
+            Action::DeliverToClient(id) => {
                 if let Some(link) = self.links.get_mut(&id)
                     && let Some(node) = &mut self.node_slots[link.slot].node
                 {
                     let client = &mut self.clients[link.client];
-                    link.write(node, client, &mut self.env, &self.reference)?;
+                    link.deliver_to_client(node, client, &mut self.env, &self.reference)?;
                     link.send(&client.take_output());
                 }
             }
             Action::Close(id) => self.close(id),
             Action::Connect(number) => self.connect(number),
-            Action::Act(number) => {
+            Action::SendCommand(number) => {
                 let others: Vec<String> = self
                     .clients
                     .iter()
@@ -390,24 +400,26 @@ impl World {
                     .collect();
                 let accounts: Vec<String> =
                     self.reference.directory.accounts().map(|account| account.name.to_string()).collect();
-                self.clients[number].act(&others, &accounts, &mut self.env);
-                self.submit(number);
+                self.clients[number].send_random_command(&others, &accounts, &mut self.env);
+                self.flush_client_output(number);
             }
             Action::Retry(number) => {
                 self.clients[number].retry(&mut self.env);
-                self.submit(number);
+                self.flush_client_output(number);
             }
-            Action::Snapshot => return self.snapshot(),
-            Action::Fault(fault) => self.fault(fault)?,
+            Action::Snapshot => return self.save_random_snapshot(),
+            Action::Fault(fault) => self.inject_fault(fault)?,
         }
-        self.collect_closing();
+        self.poll_workers();
         Ok(())
     }
 
     /// Moves the pending output of the client with index `client_index` to its connection.
-    fn submit(&mut self, client_index: usize) {
+    fn flush_client_output(&mut self, client_index: usize) {
         let bytes = self.clients[client_index].take_output();
-        if let Some(link) = self.links.values_mut().find(|link| link.client == client_index && !link.dead) {
+        if let Some(link) =
+            self.links.values_mut().find(|link| link.client == client_index && !link.is_client_gone)
+        {
             link.send(&bytes);
         }
     }
@@ -418,7 +430,7 @@ impl World {
         if !store.is_up() {
             return Ok(());
         }
-        self.counts.restarts += 1;
+        self.counts.store_restarts += 1;
         let max_downtime_ms = *self.env.rng.pick(&[10, 1_000, 8_000]);
         let starts_at_ms = self.env.now_ms() + self.env.rng.below(max_downtime_ms);
         match store.restart(starts_at_ms, &mut self.env, &mut self.reference)? {
@@ -430,19 +442,19 @@ impl World {
     /// Updates the reference replica, the nodes and the clients after the log lost all but its first
     /// `kept_entries` entries.
     pub(crate) fn handle_log_loss(&mut self, kept_entries: usize) -> Result<(), Violation> {
-        self.counts.losses += 1;
+        self.counts.log_losses += 1;
         // Check what the clients saw before the loss, while the reference replica still has the lost entries.
         for session in self.clients.iter().flat_map(|client| &client.sessions) {
-            expected::check_session(session, false, &self.reference)?;
+            session_checks::check_session(session, false, &self.reference)?;
         }
         self.reference.rewind(kept_entries)?;
         let mut on_lost_node = vec![false; self.clients.len()];
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {
             if node_slot.node.as_mut().is_some_and(|node| node.handle_log_loss(&self.reference)) {
-                for link in self.links.values_mut().filter(|link| link.slot == slot && !link.dead) {
+                for link in self.links.values_mut().filter(|link| link.slot == slot && !link.is_client_gone) {
                     on_lost_node[link.client] = true;
-                    link.dead = true;
-                    self.clients[link.client].disconnected(&mut self.env);
+                    link.is_client_gone = true;
+                    self.clients[link.client].on_disconnect(&mut self.env);
                 }
             }
         }
@@ -460,21 +472,21 @@ impl World {
         let slot = *self.env.rng.pick(&accepting_nodes);
         let Some(node) = &mut self.node_slots[slot].node else { return };
         self.counts.connections += 1;
-        let mut link = Link::open(node, slot, number, &mut self.env);
+        let mut link = ClientLink::open(node, slot, number, &mut self.env);
         let client = &mut self.clients[number];
-        client.connected(&mut self.env);
+        client.on_connect(&mut self.env);
         link.send(&client.take_output());
         self.links.insert(self.next_link, link);
         self.next_link += 1;
     }
 
     /// Marks the connections that workers have asked to close, and collects the workers' pending requests.
-    pub(crate) fn collect_closing(&mut self) {
+    pub(crate) fn poll_workers(&mut self) {
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {
             let Some(node) = &mut node_slot.node else { continue };
             for (worker, sim_worker) in node.sim_workers.iter_mut().enumerate() {
                 for (connection, close) in sim_worker.worker.take_closing() {
-                    self.env.note(format_args!(
+                    self.env.trace_event(format_args!(
                         "worker {worker} closes connection {}: {}",
                         connection.0,
                         close.text()
@@ -483,15 +495,15 @@ impl World {
                         link.slot == slot && link.worker == worker && link.connection == connection
                     });
                     if let Some(link) = link {
-                        link.ending = true;
-                        if !link.dead {
-                            self.clients[link.client].ended(&self.env);
+                        link.is_closing = true;
+                        if !link.is_client_gone {
+                            self.clients[link.client].on_server_close(&self.env);
                         }
                     }
                 }
                 sim_worker.worker.take_dirty();
                 sim_worker.worker.take_resumed_reading();
-                sim_worker.collect();
+                sim_worker.collect_requests();
             }
         }
     }
@@ -499,17 +511,17 @@ impl World {
     fn close(&mut self, id: u64) {
         let Some(mut link) = self.links.remove(&id) else { return };
         let Some(node) = &mut self.node_slots[link.slot].node else { return };
-        self.env.note(format_args!("c{} is disconnected", link.client));
+        self.env.trace_event(format_args!("c{} is disconnected", link.client));
         if !link.close(node, &mut self.env) {
             self.links.insert(id, link);
             return;
         }
-        if !link.dead {
-            self.clients[link.client].disconnected(&mut self.env);
+        if !link.is_client_gone {
+            self.clients[link.client].on_disconnect(&mut self.env);
         }
     }
 
-    fn snapshot(&mut self) -> Result<(), Violation> {
+    fn save_random_snapshot(&mut self) -> Result<(), Violation> {
         let (Some(node), LogBackend::Disk(host)) = (&mut self.node_slots[0].node, &self.backend) else {
             return Ok(());
         };
@@ -519,12 +531,12 @@ impl World {
         match log.snapshot_writer.save(&node.sim_workers[sim_worker].worker, shard) {
             Ok(saved) => {
                 self.counts.snapshots += u64::from(saved);
-                self.env.note(format_args!("snapshot of shard {shard}: {saved}"));
+                self.env.trace_event(format_args!("snapshot of shard {shard}: {saved}"));
                 Ok(())
             }
-            Err(error) if host.faulty_disk.excuses_failure() => {
-                self.env.note(format_args!("snapshot of shard {shard}: {error}"));
-                self.handle_stop(0, Err(Stop::Fault))
+            Err(error) if host.faulty_disk.is_failure_expected() => {
+                self.env.trace_event(format_args!("snapshot of shard {shard}: {error}"));
+                self.handle_stop(0, Err(ExitCause::Fault))
             }
             Err(chat_log::snapshot::SnapshotError::Full { .. }) if host.faulty_disk.is_full() => Ok(()),
             Err(error) => {

@@ -33,7 +33,7 @@
 //! | `@repeat` | commits every subsequent entry twice |
 //! | `@refuse <reason>` | rejects the requests that are queued in paused logs |
 //! | `@doubt` | reports an unknown outcome for the queued requests, which stay queued |
-//! | `@read-only <reason>` `@read-write` | sets whether the log accepts requests |
+//! | `@read-only <reason>` `@poll_client-write` | sets whether the log accepts requests |
 //! | `@account <name> [<password>]` | creates a managed account, or locks it if there is no password |
 //! | `@scram <name> <account> <password> [<GS2 header>]` | performs the client side of SCRAM-SHA-256 |
 //! | `@token <name> <number>/<account> [<length>]` | signs in with an OAuth token for the user with this number |
@@ -55,7 +55,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-use pattern::{Captures, matches, substitute};
+use pattern::{Captures, match_line, substitute};
 
 /// A chat server that transcripts can run against, together with its client connections.
 pub trait Server: Sized {
@@ -79,21 +79,21 @@ pub trait Server: Sized {
     /// open.
     ///
     /// The code is 0 if the connection was closed without one.
-    fn closed(&mut self, client: usize) -> Option<u16>;
+    fn close_code(&mut self, client: usize) -> Option<u16>;
 
     /// Runs a server-specific directive of the form `@<verb> <arguments>`, such as `@wait 5`.
     ///
     /// `client` is set if the first argument is the name of a client.
-    fn control(&mut self, verb: &str, arguments: &str, client: Option<usize>) -> Result<(), String>;
+    fn run_directive(&mut self, verb: &str, arguments: &str, client: Option<usize>) -> Result<(), String>;
 }
 
-struct ScriptRunner<S> {
+struct TranscriptRunner<S> {
     server: Option<S>,
     settings: Vec<(String, String)>,
     clients: BTreeMap<String, Client>,
-    names: Captures,
+    captures: Captures,
     /// Patterns from consecutive `<~` steps, which may match the received lines in any order.
-    any_order: Vec<String>,
+    unordered_patterns: Vec<String>,
 }
 
 struct Client {
@@ -105,30 +105,30 @@ struct Client {
 
 /// Runs a transcript against a new server. An error includes the number of the line that failed.
 pub fn run<S: Server>(text: &str) -> Result<(), String> {
-    let mut runner = ScriptRunner::<S> {
+    let mut runner = TranscriptRunner::<S> {
         server: None,
         settings: Vec::new(),
         clients: BTreeMap::new(),
-        names: Captures::new(),
-        any_order: Vec::new(),
+        captures: Captures::new(),
+        unordered_patterns: Vec::new(),
     };
     let lines: Vec<&str> = text.lines().collect();
     for (number, line) in lines.iter().enumerate() {
         let next = lines.get(number + 1).copied().unwrap_or_default();
-        runner.step(line, next).map_err(|error| format!("line {}: {error}\n  {line}", number + 1))?;
+        runner.run_step(line, next).map_err(|error| format!("line {}: {error}\n  {line}", number + 1))?;
     }
     let names: Vec<String> = runner.clients.keys().cloned().collect();
     for name in names {
-        let client = runner.read(&name)?;
+        let client = runner.poll_client(&name)?;
         if !client.unread.is_empty() {
-            return Err(format!("at the end: {name} has unread lines:{}", client.rest()));
+            return Err(format!("at the end: {name} has unread lines:{}", client.format_unread()));
         }
     }
     Ok(())
 }
 
-impl<S: Server> ScriptRunner<S> {
-    fn step(&mut self, line: &str, next: &str) -> Result<(), String> {
+impl<S: Server> TranscriptRunner<S> {
+    fn run_step(&mut self, line: &str, next: &str) -> Result<(), String> {
         let line = line.trim_end();
         if line.is_empty() || line.starts_with('#') {
             return Ok(());
@@ -139,7 +139,7 @@ impl<S: Server> ScriptRunner<S> {
         let at = line.find(['<', '>']).ok_or("expected `name> line`, `name< line` or `@directive`")?;
         let (name, rest) = (&line[..at], &line[at + 1..]);
         if line[at..].starts_with('>') {
-            let text = substitute(rest.strip_prefix(' ').unwrap_or(rest), &self.names)?;
+            let text = substitute(rest.strip_prefix(' ').unwrap_or(rest), &self.captures)?;
             let id = self.client(name)?.id;
             self.server()?.send(id, &unescape(&text)?);
             return Ok(());
@@ -147,7 +147,7 @@ impl<S: Server> ScriptRunner<S> {
         let any_order = format!("{name}<~");
         match rest.strip_prefix('~') {
             Some(rest) => {
-                self.any_order.push(substitute(rest.trim_start(), &self.names)?);
+                self.unordered_patterns.push(substitute(rest.trim_start(), &self.captures)?);
                 if next.starts_with(&any_order) { Ok(()) } else { self.expect_any_order(name) }
             }
             None => self.expect(name, rest.strip_prefix(' ').unwrap_or(rest)),
@@ -155,27 +155,27 @@ impl<S: Server> ScriptRunner<S> {
     }
 
     fn expect(&mut self, name: &str, expected: &str) -> Result<(), String> {
-        let expected = substitute(expected, &self.names)?;
-        let client = self.read(name)?;
+        let expected = substitute(expected, &self.captures)?;
+        let client = self.poll_client(name)?;
         match &*expected {
             "..." => {
                 client.skipping = true;
                 return Ok(());
             }
             "-" if client.unread.is_empty() => return Ok(()),
-            "-" => return Err(format!("received{}", client.rest())),
+            "-" => return Err(format!("received{}", client.format_unread())),
             _ => {}
         }
         let skipping = std::mem::take(&mut client.skipping);
         let mut first = None;
         while let Some(line) = client.unread.pop_front() {
-            if let Some(captures) = matches(&expected, &line)? {
-                self.names.extend(captures);
+            if let Some(captures) = match_line(&expected, &line)? {
+                self.captures.extend(captures);
                 return Ok(());
             }
             let line = first.get_or_insert(line);
             if !skipping {
-                return Err(format!("received\n  {line}{}", client.rest()));
+                return Err(format!("received\n  {line}{}", client.format_unread()));
             }
         }
         Err(match first {
@@ -185,8 +185,8 @@ impl<S: Server> ScriptRunner<S> {
     }
 
     fn expect_any_order(&mut self, name: &str) -> Result<(), String> {
-        let mut expected = std::mem::take(&mut self.any_order);
-        let client = self.read(name)?;
+        let mut expected = std::mem::take(&mut self.unordered_patterns);
+        let client = self.poll_client(name)?;
         let mut new_captures = Captures::new();
         while !expected.is_empty() {
             let line = client
@@ -195,21 +195,21 @@ impl<S: Server> ScriptRunner<S> {
                 .ok_or_else(|| format!("received nothing more, expected\n  {expected:?}"))?;
             let mut found = None;
             for (at, pattern) in expected.iter().enumerate() {
-                if let Some(captures) = matches(pattern, &line)? {
+                if let Some(captures) = match_line(pattern, &line)? {
                     found = Some(at);
                     new_captures.extend(captures);
                     break;
                 }
             }
-            let at = found.ok_or_else(|| format!("received\n  {line}{}", client.rest()))?;
+            let at = found.ok_or_else(|| format!("received\n  {line}{}", client.format_unread()))?;
             expected.remove(at);
         }
-        self.names.extend(new_captures);
+        self.captures.extend(new_captures);
         Ok(())
     }
 
     fn run_directive(&mut self, step: &str) -> Result<(), String> {
-        let step = substitute(step, &self.names)?;
+        let step = substitute(step, &self.captures)?;
         let (verb, rest) = step.split_once(' ').unwrap_or((&step, ""));
         let words: Vec<&str> = rest.split(' ').filter(|word| !word.is_empty()).collect();
         let first = words.first().copied().unwrap_or_default();
@@ -229,16 +229,16 @@ impl<S: Server> ScriptRunner<S> {
                 }
             }
             "disconnect" => {
-                let client = self.read(first)?;
+                let client = self.poll_client(first)?;
                 client.open = false;
                 let id = client.id;
                 self.server()?.disconnect(id);
             }
             "closed" => {
-                let client = self.read(first)?;
+                let client = self.poll_client(first)?;
                 client.open = false;
                 let id = client.id;
-                let code = self.server()?.closed(id).ok_or("the connection is open")?;
+                let code = self.server()?.close_code(id).ok_or("the connection is open")?;
                 let is_wrong_code = |wanted: &&&str| code != 0 && **wanted != code.to_string();
                 if let Some(wanted) = words.get(1).filter(is_wrong_code) {
                     return Err(format!("closed with {code}, not {wanted}"));
@@ -247,12 +247,12 @@ impl<S: Server> ScriptRunner<S> {
             "clear" => {
                 let all: Vec<String> = self.clients.keys().cloned().collect();
                 for name in all.iter().filter(|name| words.is_empty() || words.contains(&&***name)) {
-                    self.read(name)?.unread.clear();
+                    self.poll_client(name)?.unread.clear();
                 }
             }
             "device" => {
                 let id = self.client(first)?.id;
-                let token = substitute(words.get(1).unwrap_or(&""), &self.names)?;
+                let token = substitute(words.get(1).unwrap_or(&""), &self.captures)?;
                 self.server()?.send(id, b"AUTHENTICATE CHATROOM-TOKEN");
                 self.expect(first, "AUTHENTICATE +")?;
                 self.server()?.send(id, format!("AUTHENTICATE {}", STANDARD.encode(token)).as_bytes());
@@ -272,11 +272,11 @@ impl<S: Server> ScriptRunner<S> {
                 let [name, account, password, ref header @ ..] = words[..] else {
                     return Err("`@scram <name> <account> <password> [<GS2 header>]`".into());
                 };
-                self.scram(name, header.first().unwrap_or(&"n,,"), account, password)?;
+                self.authenticate_with_scram(name, header.first().unwrap_or(&"n,,"), account, password)?;
             }
             _ => {
                 let client = self.clients.get(first).map(|client| client.id);
-                self.server()?.control(verb, rest, client)?;
+                self.server()?.run_directive(verb, rest, client)?;
                 if matches!(verb, "restart" | "upgrade" | "leave") {
                     self.clients.clear();
                 }
@@ -316,7 +316,7 @@ impl<S: Server> ScriptRunner<S> {
         for line in lines {
             self.server()?.send(id, line.as_bytes());
         }
-        let client = self.read(name)?;
+        let client = self.poll_client(name)?;
         let end = client.unread.iter().position(|line| line.contains(" 376 ") || line.contains(" 422 "));
         let end = end.ok_or_else(|| format!("no end of the MOTD among\n  {:?}", client.unread))?;
         client.unread.drain(..=end);
@@ -329,25 +329,35 @@ impl<S: Server> ScriptRunner<S> {
     /// Performs the client side of a SCRAM-SHA-256 exchange.
     ///
     /// The client must already have sent `AUTHENTICATE SCRAM-SHA-256`.
-    fn scram(&mut self, name: &str, header: &str, account: &str, password: &str) -> Result<(), String> {
+    fn authenticate_with_scram(
+        &mut self,
+        name: &str,
+        header: &str,
+        account: &str,
+        password: &str,
+    ) -> Result<(), String> {
         self.expect(name, "AUTHENTICATE +")?;
         let id = self.client(name)?.id;
         self.server()?.send(id, format!("AUTHENTICATE {}", scram::first_message(header, account)).as_bytes());
         self.expect(name, "AUTHENTICATE {challenge:any}")?;
         let (response, server_final) =
-            scram::final_message(header, account, password, &self.names["challenge"])
+            scram::final_message(header, account, password, &self.captures["challenge"])
                 .ok_or("the server's first message is invalid")?;
         self.server()?.send(id, format!("AUTHENTICATE {response}").as_bytes());
-        if self.read(name)?.unread.front().is_some_and(|line| *line == format!("AUTHENTICATE {server_final}"))
+        if self
+            .poll_client(name)?
+            .unread
+            .front()
+            .is_some_and(|line| *line == format!("AUTHENTICATE {server_final}"))
         {
-            self.read(name)?.unread.pop_front();
+            self.poll_client(name)?.unread.pop_front();
             self.server()?.send(id, b"AUTHENTICATE +");
         }
         Ok(())
     }
 
     /// Queues the lines that the client `name` has received from the server, and returns the client.
-    fn read(&mut self, name: &str) -> Result<&mut Client, String> {
+    fn poll_client(&mut self, name: &str) -> Result<&mut Client, String> {
         let client = self.clients.get_mut(name).ok_or_else(|| format!("there is no client {name}"))?;
         if client.open {
             let lines = self.server.as_mut().ok_or("there is no server yet")?.receive(client.id);
@@ -370,7 +380,7 @@ fn sasl_chunks(message: &str) -> Vec<String> {
 
 impl Client {
     /// Formats up to 20 unread lines for an error message.
-    fn rest(&self) -> String {
+    fn format_unread(&self) -> String {
         self.unread.iter().take(20).map(|line| format!("\n  {line}")).collect()
     }
 

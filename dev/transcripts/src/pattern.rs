@@ -27,7 +27,7 @@ pub(crate) fn substitute(text: &str, captures: &Captures) -> Result<String, Stri
 }
 
 /// Matches `line` against `pattern`. Returns the captured values, or `None` if the line does not match.
-pub(crate) fn matches(pattern: &str, line: &str) -> Result<Option<Captures>, String> {
+pub(crate) fn match_line(pattern: &str, line: &str) -> Result<Option<Captures>, String> {
     let parts = parse(pattern)?;
     let mut captures = Captures::new();
     Ok(match_parts(&parts, line, &mut captures)?.then_some(captures))
@@ -57,7 +57,7 @@ fn match_parts(parts: &[Part<'_>], line: &str, captures: &mut Captures) -> Resul
             None => Ok(false),
         },
         Part::Placeholder { name, kind } => {
-            let allowed = allowed(kind)?;
+            let allowed = char_class(kind)?;
             let longest: usize = line.chars().take_while(|char| allowed(*char)).map(char::len_utf8).sum();
             let shortest = usize::from(*kind != "any");
             for end in (shortest..=longest).rev().filter(|end| line.is_char_boundary(*end)) {
@@ -73,7 +73,7 @@ fn match_parts(parts: &[Part<'_>], line: &str, captures: &mut Captures) -> Resul
     }
 }
 
-fn allowed(kind: &str) -> Result<fn(char) -> bool, String> {
+fn char_class(kind: &str) -> Result<fn(char) -> bool, String> {
     Ok(match kind {
         "time" => |char| char.is_ascii_digit() || "TZ:.-".contains(char),
         "msgid" => |char| char.is_ascii_digit() || ".-".contains(char),

@@ -30,14 +30,14 @@ pub(crate) fn final_message(
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut salted);
     let without_proof = format!("c={},r={nonce}", STANDARD.encode(header));
     let messages = format!("n={account},r={NONCE},{challenge},{without_proof}");
-    let client_key = mac(&salted, "Client Key");
-    let signature = mac(digest::digest(&digest::SHA256, &client_key).as_ref(), &messages);
+    let client_key = hmac_sha256(&salted, "Client Key");
+    let signature = hmac_sha256(digest::digest(&digest::SHA256, &client_key).as_ref(), &messages);
     let proof: Vec<u8> = client_key.iter().zip(signature).map(|(key, byte)| key ^ byte).collect();
-    let server_signature = mac(&mac(&salted, "Server Key"), &messages);
+    let server_signature = hmac_sha256(&hmac_sha256(&salted, "Server Key"), &messages);
     let client_final = STANDARD.encode(format!("{without_proof},p={}", STANDARD.encode(proof)));
     Some((client_final, STANDARD.encode(format!("v={}", STANDARD.encode(server_signature)))))
 }
 
-fn mac(key: &[u8], text: &str) -> Vec<u8> {
+fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
 }

@@ -5,8 +5,8 @@ use std::{ffi::OsString, fs, path::PathBuf};
 use anyhow::{Context, Result};
 
 use crate::{
+    cmd::{Cmd, print_heading, target_dir},
     requirements,
-    step::{Step, heading, target_dir},
 };
 
 /// Target triple of the binaries that run in the development cluster.
@@ -19,70 +19,70 @@ const TARGET: &str = "x86_64-unknown-linux-gnu";
 const ROLLBACK_RELEASE: &str = "b13d451";
 
 /// Builds the given binaries with the `dev` profile.
-pub(crate) fn debug(names: &[&str]) -> Result<()> {
+pub(crate) fn debug_binaries(names: &[&str]) -> Result<()> {
     // `--workspace` unifies features across all packages. With fewer packages, Cargo would rebuild the
     // dependencies with different features.
-    let cargo = Step::cargo().args(["build", "--workspace"]);
+    let cargo = Cmd::cargo().args(["build", "--workspace"]);
     cargo.args(names.iter().flat_map(|program| ["--bin", program])).run()
 }
 
 /// Builds all binaries and tests of the workspace. Reuses the dependencies compiled by [`debug_binaries`].
 pub(crate) fn debug_with_tests() -> Result<()> {
-    Step::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
+    Cmd::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
 }
 
 /// Returns the path of the debug build of the binary `name`.
-pub(crate) fn program(name: &str) -> PathBuf {
+pub(crate) fn debug_binary_path(name: &str) -> PathBuf {
     target_dir().join("debug").join(name)
 }
 
 /// Builds the `devcluster` binary and returns its path.
 pub(crate) fn devcluster() -> Result<PathBuf> {
-    heading("building `devcluster`");
-    debug(&["devcluster"])?;
-    Ok(program("devcluster"))
+    print_heading("building `devcluster`");
+    debug_binaries(&["devcluster"])?;
+    Ok(debug_binary_path("devcluster"))
 }
 
 /// Cargo packages whose binaries are shipped in the container images.
-pub(crate) const SHIPPED: [&str; 3] = ["operator", "chat-node", "chatctl"];
+pub(crate) const SHIPPED_PACKAGES: [&str; 3] = ["operator", "chat-node", "chatctl"];
 
 /// Paths of the `operator` and `chat-node` binaries. `chatctl` is in the same directory.
-pub(crate) struct Programs {
+pub(crate) struct Binaries {
     pub(crate) operator: PathBuf,
     pub(crate) chat_node: PathBuf,
 }
 
-impl Programs {
+impl Binaries {
     /// Returns the paths of the debug binaries, without building them.
-    pub(crate) fn debug() -> Self {
-        Self { operator: program("operator"), chat_node: program("chat-node") }
+    pub(crate) fn debug_paths() -> Self {
+        Self { operator: debug_binary_path("operator"), chat_node: debug_binary_path("chat-node") }
     }
 
     /// Builds the statically linked release binaries and returns their paths.
-    pub(crate) fn release() -> Result<Self> {
-        heading("operator and chat node, static, for release");
-        static_release(&SHIPPED, Step::cargo().args(["build", "--target", TARGET]))?;
+    pub(crate) fn build_release() -> Result<Self> {
+        print_heading("operator and chat node, static, for release");
+        static_release(&SHIPPED_PACKAGES, Cmd::cargo().args(["build", "--target", TARGET]))?;
         let release = target_dir().join(TARGET).join("release");
         Ok(Self { operator: release.join("operator"), chat_node: release.join("chat-node") })
     }
 }
 
 /// Builds the operator at the commit [`ROLLBACK_RELEASE`]. Returns the directory with that commit's sources.
-pub(crate) fn last_release() -> Result<PathBuf> {
+pub(crate) fn rollback_release() -> Result<PathBuf> {
     let sources = target_dir().join("last-release");
     let archive = sources.with_extension("tar");
     fs::create_dir_all(&sources)?;
-    let export = Step::new("git").args(["archive", ROLLBACK_RELEASE, "--output"]).args([&archive]).run();
+    let export = Cmd::new("git").args(["archive", ROLLBACK_RELEASE, "--output"]).args([&archive]).run();
     export
         .context("this needs the project's Git history; in a shallow clone, run `git fetch --unshallow`")?;
-    Step::new("tar")
+    Cmd::new("tar")
         .args(["--extract", "--file"])
         .args([&archive])
         .args(["--directory"])
         .args([&sources])
         .run()?;
     let build =
-        Step::cargo().args(["build", "--quiet", "--locked", "--package", "operator", "--bin", "operator"]);
+        Cmd::cargo().args(["build", "--quiet", "--locked", "--package", "operator", "--bin", "operator"]);
     let build = build.args(["--manifest-path"]).args([sources.join("Cargo.toml")]);
     build.env("CARGO_TARGET_DIR", sources.join("target")).env("CARGO_PROFILE_DEV_DEBUG", "false").run()?;
     Ok(sources)
@@ -90,15 +90,15 @@ pub(crate) fn last_release() -> Result<PathBuf> {
 
 /// Builds the load generator as a statically linked release binary and returns its path.
 pub(crate) fn bench() -> Result<PathBuf> {
-    heading("the load generator");
-    static_release(&["bench"], Step::cargo().args(["build", "--target", TARGET]))?;
+    print_heading("the load generator");
+    static_release(&["bench"], Cmd::cargo().args(["build", "--target", TARGET]))?;
     Ok(target_dir().join(TARGET).join("release/bench"))
 }
 
 /// Runs the `cargo build` command `build` for `packages`, in release mode and with static linking.
 ///
 /// Static linking lets the binaries run in an otherwise empty image.
-pub(crate) fn static_release(packages: &[&str], build: Step) -> Result<()> {
+pub(crate) fn static_release(packages: &[&str], build: Cmd) -> Result<()> {
     build
         .args(["--release"])
         .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]))
@@ -118,13 +118,13 @@ pub(crate) struct Images {
 
 /// Builds the images and loads them into the development cluster. The store image contains the Valkey or
 /// Redis server that is installed on this host.
-pub(crate) fn images(devcluster: &PathBuf, binaries: &Programs) -> Result<Images> {
-    let server = requirements::store()?;
-    heading("images");
+pub(crate) fn devcluster_images(devcluster: &PathBuf, binaries: &Binaries) -> Result<Images> {
+    let server = requirements::valkey_server()?;
+    print_heading("images");
     let image = |name: &str, binary: &PathBuf, extra_args: &[&str]| -> Result<String> {
         let args = ["image", "--with-libraries", "--name", name, "--binary"].map(OsString::from);
         let args = args.into_iter().chain([binary.as_os_str().to_owned()]);
-        let output = Step::new(devcluster).args(args).args(extra_args).output()?;
+        let output = Cmd::new(devcluster).args(args).args(extra_args).output()?;
         let reference = output.lines().last().unwrap_or_default().trim().to_owned();
         eprintln!("    {reference}");
         Ok(reference)
@@ -140,9 +140,9 @@ pub(crate) fn images(devcluster: &PathBuf, binaries: &Programs) -> Result<Images
 
 /// Returns the `KUBECONFIG` and `PATH` variables that `devcluster env` sets. The cluster's own kubectl and
 /// helm come first in `PATH`.
-pub(crate) fn environment(devcluster: &PathBuf) -> Result<Vec<(String, String)>> {
+pub(crate) fn devcluster_environment(devcluster: &PathBuf) -> Result<Vec<(String, String)>> {
     let script = r#"eval "$("$0" env)" && printf '%s\n%s\n' "$KUBECONFIG" "$PATH""#;
-    let text = Step::new("sh").args(["-c", script]).args([devcluster]).output()?;
+    let text = Cmd::new("sh").args(["-c", script]).args([devcluster]).output()?;
     let names = ["KUBECONFIG", "PATH"].map(str::to_owned);
     Ok(names.into_iter().zip(text.lines().map(str::to_owned)).collect())
 }

@@ -33,17 +33,17 @@ use clap::{Args, ValueEnum};
 use host::root;
 
 use crate::{
-    build::{self, Programs},
-    parts::Parts,
-    step::{Step, results},
-    up::FOR_A_CLUSTER,
+    build::{self, Binaries},
+    cmd::{Cmd, results_dir},
+    runner::Runner,
+    up::CLUSTER_ROOT_PURPOSE,
 };
 use changes::Changes;
 use tiers::{Check, Tier};
 pub(crate) use tools::Tools;
 
 /// Path of the manifest of the image push tool, which is a separate Cargo workspace.
-const PUSH: &str = "dev/xtask/push/Cargo.toml";
+const PUSH_MANIFEST: &str = "dev/xtask/push/Cargo.toml";
 
 #[derive(Args)]
 #[group(multiple = false)]
@@ -108,8 +108,8 @@ fn cli_name<T: ValueEnum>(value: &T) -> String {
 }
 
 pub(crate) fn build_site() -> Result<()> {
-    build::debug(&["devcluster"])?;
-    let start_page = site::build(&Parts::default())?.context(
+    build::debug_binaries(&["devcluster"])?;
+    let start_page = site::build(&Runner::default())?.context(
         "the site needs mdbook, mdbook-mermaid and lychee. Put them into PATH, or install micromamba",
     )?;
     eprintln!("\nOpen {} in a browser.", start_page.display());
@@ -117,10 +117,10 @@ pub(crate) fn build_site() -> Result<()> {
 }
 
 pub(crate) fn test(options: &Options) -> Result<()> {
-    let runner = Parts::default();
+    let runner = Runner::default();
     let outcome = if let Some(chosen) = options.full.as_deref() {
         let chosen = if chosen.is_empty() { full::Part::value_variants() } else { chosen };
-        ask_for_root(chosen.iter().any(full::Part::needs_root), true);
+        request_root_early(chosen.iter().any(full::Part::needs_root), true);
         full::run(&runner, chosen)
     } else {
         let tier = options.tier()?;
@@ -133,14 +133,14 @@ pub(crate) fn test(options: &Options) -> Result<()> {
             );
             return Ok(());
         }
-        ask_for_root(tier.checks().contains(&Check::Cluster), false);
+        request_root_early(tier.checks().contains(&Check::Cluster), false);
         tiers::run(&runner, &tier)
     };
     // Skipped tests fail the run in CI, where the summary of a successful run is rarely read.
     let must_be_complete = env::var_os("CI").is_some_and(|ci| ci == "true") && tools::has_conda();
-    runner.conclude(outcome.and_then(|()| {
+    runner.finish(outcome.and_then(|()| {
         ensure!(
-            runner.is_complete() || !must_be_complete,
+            runner.has_run_all_tests() || !must_be_complete,
             "some tests were skipped, which is an error with CI=true. See the list above"
         );
         Ok(())
@@ -155,30 +155,30 @@ pub(crate) fn test(options: &Options) -> Result<()> {
 }
 
 /// Prompts for the sudo password if root will be needed, before other output can hide the prompt.
-fn ask_for_root(needs_cluster: bool, is_full: bool) {
+fn request_root_early(needs_cluster: bool, is_full: bool) {
     if needs_cluster {
         // If root is unavailable, each skipped step reports the reason.
-        drop(root::obtain(FOR_A_CLUSTER));
+        drop(root::obtain(CLUSTER_ROOT_PURPOSE));
     }
-    packages::ask_for_root(is_full);
+    packages::request_root_if_needed(is_full);
 }
 
 pub(crate) fn generate(check: bool) -> Result<()> {
-    build::debug(&["operator"])?;
+    build::debug_binaries(&["operator"])?;
     run_generate(check)
 }
 
 fn run_generate(check: bool) -> Result<()> {
-    let operator = Step::new(build::program("operator")).args(["generate"]);
+    let operator = Cmd::new(build::debug_binary_path("operator")).args(["generate"]);
     if check { operator.args(["--check"]).run() } else { operator.run() }
 }
 
-pub(crate) fn numbers() -> Result<()> {
-    root::obtain(FOR_A_CLUSTER)?;
-    let page = results()?.join("cluster.md");
-    build::debug(&["devcluster", "e2e"])?;
+pub(crate) fn run_cluster_benchmarks() -> Result<()> {
+    root::obtain(CLUSTER_ROOT_PURPOSE)?;
+    let page = results_dir()?.join("cluster.md");
+    build::debug_binaries(&["devcluster", "e2e"])?;
     let arguments = ["--numbers".as_ref(), page.as_os_str()];
-    as_root::end_to_end(&Tools::default(), &Programs::release()?, &arguments)?;
+    as_root::run_e2e_tests(&Tools::default(), &Binaries::build_release()?, &arguments)?;
     eprintln!("\nThe results are in {}. docs/benchmarks.md has a selection.", page.display());
     Ok(())
 }

@@ -8,52 +8,52 @@ use crate::{
     bench::{self, Arguments},
     build,
     check::Tools,
-    parts::Parts,
+    cmd::{Cmd, print_heading},
     requirements,
-    step::{Step, heading},
+    runner::Runner,
 };
 
 /// Names of the storage backends that a stateless room can use.
 pub(crate) const STORES: [&str; 3] = ["valkey", "postgres", "jetstream"];
 
 /// Reason shown to the user when fault injection requests root.
-const FOR_FAULTS: &str = "to inject faults into networks, disks and processes, in namespaces of their own";
+const ROOT_PURPOSE: &str = "to inject faults into networks, disks and processes, in namespaces of their own";
 
 /// `unshare` flags for new mount and PID namespaces, so that no mounts or processes are left on the host
 /// after a run.
-const NAMESPACE_FLAGS: [&str; 5] = ["--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
+const UNSHARE_FLAGS: [&str; 5] = ["--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let has_store = arguments.words.iter().any(|word| word == "--store" || word.starts_with("--store="));
+    let has_store = arguments.args.iter().any(|word| word == "--store" || word.starts_with("--store="));
     let command = if has_store { "store-faults" } else { "faults" };
-    if arguments.asks_for_help() {
-        return bench::help(&[command, "--help"]);
+    if arguments.is_help_request() {
+        return bench::print_help(&[command, "--help"]);
     }
-    root::obtain(FOR_FAULTS)?;
+    root::obtain(ROOT_PURPOSE)?;
     requirements::install_missing(&requirements::FOR_FAULT_INJECTION)?;
     if has_store {
         // The test requirements include the store servers.
-        requirements::ensure(false)?;
+        requirements::install_for_tests(false)?;
     }
-    heading("chat node and fault injector");
+    print_heading("chat node and fault injector");
     // Use a debug build, so that the chat nodes run with debug assertions.
-    build::debug(&["chat-node", "bench"])?;
+    build::debug_binaries(&["chat-node", "bench"])?;
     let bench = if has_store {
-        heading("injecting store faults into a room");
-        in_namespaces(&[])
+        print_heading("injecting store faults into a room");
+        bench_in_namespaces(&[])
     } else {
-        heading("injecting host, network and disk faults into a room");
+        print_heading("injecting host, network and disk faults into a room");
         // Also create a network namespace for the chat nodes.
-        in_namespaces(&["--net"])
+        bench_in_namespaces(&["--net"])
     };
     // Compile nats-server first. Otherwise the fault injector would compile it as root.
-    let needs_nats = arguments.words.iter().any(|word| word.ends_with("jetstream"));
+    let needs_nats = arguments.args.iter().any(|word| word.ends_with("jetstream"));
     let tools = if needs_nats {
-        build::devcluster().and_then(|_| Tools::default().with_nats_server(&Parts::default()))?
+        build::devcluster().and_then(|_| Tools::default().with_nats_server(&Runner::default()))?
     } else {
         Tools::default()
     };
-    tools.add_to(bench.args([command]).args(&arguments.words))?.elevated().run()
+    tools.add_to_env(bench.args([command]).args(&arguments.args))?.elevated().run()
 }
 
 /// Returns the command that runs the fault injection tests against `store`. The binaries must already be
@@ -61,18 +61,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 ///
 /// If `full` is set, the command runs all scenarios and needs root. Otherwise it only kills the store and
 /// drops connections, which needs no root.
-pub(crate) fn round(store: &str, full: bool) -> Step {
+pub(crate) fn store_faults_command(store: &str, full: bool) -> Cmd {
     let command = ["store-faults", "--store", store];
     if full {
-        in_namespaces(&[]).args(command).args(["--seconds", "60"])
+        bench_in_namespaces(&[]).args(command).args(["--seconds", "60"])
     } else {
         let short = ["--only", "kill-store", "--only", "cut", "--seconds", "4"];
-        Step::new(build::program("bench")).args(command).args(short)
+        Cmd::new(build::debug_binary_path("bench")).args(command).args(short)
     }
 }
 
-fn in_namespaces(extra_flags: &[&str]) -> Step {
+fn bench_in_namespaces(extra_flags: &[&str]) -> Cmd {
     // `unshare` and PID 1 of its namespace ignore Ctrl+C, so `timeout` follows the signal with SIGKILL.
-    let ends_on_signal = Step::new("timeout").args(["--foreground", "--kill-after=1", "0"]);
-    ends_on_signal.args(["unshare"]).args(extra_flags).args(NAMESPACE_FLAGS).args([build::program("bench")])
+    let ends_on_signal = Cmd::new("timeout").args(["--foreground", "--kill-after=1", "0"]);
+    ends_on_signal
+        .args(["unshare"])
+        .args(extra_flags)
+        .args(UNSHARE_FLAGS)
+        .args([build::debug_binary_path("bench")])
 }

@@ -11,13 +11,13 @@ use clap::Args;
 
 use crate::{
     build,
+    cmd::{Cmd, print_heading, target_dir},
     requirements::{self, Requirement},
-    step::{Step, heading, target_dir},
 };
 
 /// Arguments for libFuzzer. The maximum input size exceeds the longest IRC line, and an input that takes ten
 /// seconds counts as a hang.
-const ARGUMENTS: [&str; 5] =
+const LIBFUZZER_ARGS: [&str; 5] =
     ["-max_len=8192", "-timeout=10", "-dict=dictionary", "-exact_artifact_path=failure", "inputs"];
 
 #[derive(Args)]
@@ -31,22 +31,22 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let known = targets()?;
+    let known = list_targets()?;
     for target in &options.target {
         ensure!(known.contains(target), "there is no target {target}. Choose from: {}", known.join(", "));
     }
     requirements::install_missing(&[Requirement::new(&["c++"], "g++")])?;
-    heading("the fuzzer");
-    Step::cargo()
+    print_heading("the fuzzer");
+    Cmd::cargo()
         .args(["build", "--quiet", "--workspace", "--bin", "fuzzer", "--features", "fuzz/libfuzzer"])
         .env("RUSTC_WORKSPACE_WRAPPER", path::absolute("dev/fuzz/instrument")?)
         .run()?;
-    let fuzzer = path::absolute(build::program("fuzzer"))?;
+    let fuzzer = path::absolute(build::debug_binary_path("fuzzer"))?;
 
-    heading(&format!("{} s for each target", options.seconds));
+    print_heading(&format!("{} s for each target", options.seconds));
     let mut failed = Vec::new();
     for target in if options.target.is_empty() { &known } else { &options.target } {
-        if !passes(&fuzzer, target, options.seconds)? {
+        if !run_target(&fuzzer, target, options.seconds)? {
             failed.push(target.as_str());
         }
     }
@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn targets() -> Result<Vec<String>> {
+fn list_targets() -> Result<Vec<String>> {
     let mut names = Vec::new();
     for file in fs::read_dir("dev/fuzz/corpus").context("cannot list dev/fuzz/corpus")? {
         names.extend(file?.file_name().to_string_lossy().strip_suffix(".txt").map(str::to_owned));
@@ -65,7 +65,7 @@ fn targets() -> Result<Vec<String>> {
 
 /// Runs a fuzz target, prints the result, and returns whether the target passed. The generated corpus is kept
 /// for the next run.
-fn passes(fuzzer: &Path, target: &str, seconds: u32) -> Result<bool> {
+fn run_target(fuzzer: &Path, target: &str, seconds: u32) -> Result<bool> {
     let directory = target_dir().join("fuzz").join(target);
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     let (log, failure) = (directory.join("log"), directory.join("failure"));
@@ -75,7 +75,7 @@ fn passes(fuzzer: &Path, target: &str, seconds: u32) -> Result<bool> {
     }
     let status = Command::new(fuzzer)
         .arg(format!("-max_total_time={seconds}"))
-        .args(ARGUMENTS)
+        .args(LIBFUZZER_ARGS)
         .env("FUZZ_TARGET", target)
         .current_dir(&directory)
         .stderr(File::create(&log)?)

@@ -11,9 +11,10 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
 use crate::{
-    build, push,
+    build,
+    cmd::{Cmd, print_heading, target_dir},
+    push,
     requirements::{self, Requirement},
-    step::{Step, heading, target_dir},
 };
 
 /// The images to build, as pairs of the main Cargo package and the additional packages in the same image.
@@ -40,7 +41,7 @@ pub(crate) enum Platform {
 
 impl Platform {
     /// Parses the CPU architecture that a Kubernetes node reports, such as `amd64`.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_architecture(name: &str) -> Option<Self> {
         Self::from_str(name, false).ok()
     }
 
@@ -64,10 +65,10 @@ impl Platform {
     }
 
     /// Returns a `cargo build` command for this platform. Installs a cross-compiler if necessary.
-    fn cargo_build(self) -> Result<Step> {
+    fn cargo_build(self) -> Result<Cmd> {
         let target = self.target();
         check_standard_library(target)?;
-        let build = Step::cargo().args(["build", "--target", target]);
+        let build = Cmd::cargo().args(["build", "--target", target]);
         let linker = format!("CARGO_TARGET_{}_LINKER", target.replace('-', "_").to_uppercase());
         if target.starts_with(ARCH) || env::var_os(&linker).is_some() {
             return Ok(build);
@@ -80,11 +81,11 @@ impl Platform {
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     if options.push.is_some() {
-        push::check()?;
+        push::check_prerequisites()?;
     }
-    let archives = build(&options.platform, &Tag::Version)?;
-    heading("images: digest, name, archive");
-    for Archive { digest, image, file } in &archives {
+    let archives = build(&options.platform, &TagStrategy::Version)?;
+    print_heading("images: digest, name, archive");
+    for ImageArchive { digest, reference: image, file } in &archives {
         println!("{digest}  {image}  {}", file.display());
     }
     let Some(registry) = &options.push else { return Ok(()) };
@@ -93,27 +94,27 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// How the tag of an image is chosen.
-pub(crate) enum Tag {
+pub(crate) enum TagStrategy {
     Version,
     /// The package version plus a hash of the binaries, so that a cluster never reuses a stale image.
-    Content,
+    ContentHash,
 }
 
 /// A container image archive for one CPU architecture.
-pub(crate) struct Archive {
+pub(crate) struct ImageArchive {
     digest: String,
     /// Image reference, such as `localhost/chat/operator:0.1.0`.
-    pub(crate) image: String,
+    pub(crate) reference: String,
     pub(crate) file: PathBuf,
 }
 
 /// Builds the operator and chat node images for each of `platforms`.
-pub(crate) fn build(platforms: &[Platform], tag: &Tag) -> Result<Vec<Archive>> {
-    heading("building the image writer");
-    build::debug(&["images"])?;
+pub(crate) fn build(platforms: &[Platform], tag: &TagStrategy) -> Result<Vec<ImageArchive>> {
+    print_heading("building the image writer");
+    build::debug_binaries(&["images"])?;
     for platform in platforms {
-        heading(&format!("operator and chat node for {}", platform.target()));
-        build::static_release(&build::SHIPPED, platform.cargo_build()?)?;
+        print_heading(&format!("operator and chat node for {}", platform.target()));
+        build::static_release(&build::SHIPPED_PACKAGES, platform.cargo_build()?)?;
     }
     let mut archives = Vec::new();
     for (package, with) in IMAGES {
@@ -123,13 +124,13 @@ pub(crate) fn build(platforms: &[Platform], tag: &Tag) -> Result<Vec<Archive>> {
         };
         let programs = binary_paths(package);
         let tag = match tag {
-            Tag::Version => None,
-            Tag::Content => Some(content_tag(
+            TagStrategy::Version => None,
+            TagStrategy::ContentHash => Some(content_tag(
                 programs.iter().chain(&with.iter().flat_map(|name| binary_paths(name)).collect::<Vec<_>>()),
             )?),
         };
         for (platform, program) in platforms.iter().zip(&programs) {
-            archives.push(image((package, with), platform.target(), program, tag.as_deref())?);
+            archives.push(write_image((package, with), platform.target(), program, tag.as_deref())?);
         }
     }
     Ok(archives)
@@ -143,15 +144,15 @@ fn content_tag<'a>(programs: impl Iterator<Item = &'a PathBuf>) -> Result<String
     Ok(format!("{}-{:016x}", env!("CARGO_PKG_VERSION"), hasher.finish()))
 }
 
-fn image(
+fn write_image(
     (package, with): (&str, &[&str]),
     target: &str,
     program: &Path,
     tag: Option<&str>,
-) -> Result<Archive> {
-    let revision = revision().map(|commit| ["--revision".to_owned(), commit]);
+) -> Result<ImageArchive> {
+    let revision = git_revision().map(|commit| ["--revision".to_owned(), commit]);
     let output = target_dir().join("images");
-    let written = Step::new(build::program("images"))
+    let written = Cmd::new(build::debug_binary_path("images"))
         .args(["--package", package, "--target", target])
         .args(["--binary".as_ref(), program.as_os_str(), "--output".as_ref(), output.as_os_str()])
         .args(with.iter().flat_map(|name| ["--with", name]))
@@ -160,12 +161,12 @@ fn image(
         .output()?;
     let mut words = written.trim_end().splitn(3, "  ").map(str::to_owned);
     let mut word = || words.next().with_context(|| format!("unexpected output of `images`: {written}"));
-    Ok(Archive { digest: word()?, image: word()?, file: word()?.into() })
+    Ok(ImageArchive { digest: word()?, reference: word()?, file: word()?.into() })
 }
 
 /// Returns the current Git commit, or `None` if there are uncommitted changes or this is not a Git checkout.
-fn revision() -> Option<String> {
-    let git = |arguments: &[&str]| Step::new("git").args(arguments).output().ok();
+fn git_revision() -> Option<String> {
+    let git = |arguments: &[&str]| Cmd::new("git").args(arguments).output().ok();
     let unchanged = git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty();
     unchanged.then(|| git(&["rev-parse", "HEAD"]))?.map(|commit| commit.trim().to_owned())
 }
@@ -174,7 +175,7 @@ fn check_standard_library(target: &str) -> Result<()> {
     let rustc = env::var_os("RUSTC").map(PathBuf::from);
     let beside_cargo = || Some(PathBuf::from(env::var_os("CARGO")?).with_file_name("rustc"));
     let rustc = rustc.or_else(beside_cargo).unwrap_or_else(|| "rustc".into());
-    let directory = Step::new(rustc).args(["--print", "target-libdir", "--target", target]).output()?;
+    let directory = Cmd::new(rustc).args(["--print", "target-libdir", "--target", target]).output()?;
     let mut files = Path::new(directory.trim()).read_dir().into_iter().flatten().flatten();
     if files.any(|file| file.file_name().to_string_lossy().starts_with("libstd")) {
         return Ok(());

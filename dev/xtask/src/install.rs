@@ -8,30 +8,30 @@ use anyhow::{Context, Result};
 
 use crate::{
     build::Images,
-    step::{Step, heading, target_dir},
+    cmd::{Cmd, print_heading, target_dir},
 };
 
 const OPERATOR_NAMESPACE: &str = "chatroom-system";
 
 /// Connection settings for the Kubernetes cluster to install into.
-pub(crate) struct Target {
+pub(crate) struct TargetCluster {
     /// Environment variables for kubectl and helm.
     pub(crate) environment: Vec<(String, String)>,
     /// The kubeconfig context, or `None` to use the current context.
     pub(crate) context: Option<String>,
 }
 
-impl Target {
-    pub(crate) fn kubectl(&self) -> Step {
-        self.step("kubectl", "--context").args(["--request-timeout=60s"])
+impl TargetCluster {
+    pub(crate) fn kubectl(&self) -> Cmd {
+        self.command("kubectl", "--context").args(["--request-timeout=60s"])
     }
 
-    pub(crate) fn helm(&self) -> Step {
-        self.step("helm", "--kube-context")
+    pub(crate) fn helm(&self) -> Cmd {
+        self.command("helm", "--kube-context")
     }
 
-    fn step(&self, program: &str, context_flag: &str) -> Step {
-        let mut command = Step::new(program);
+    fn command(&self, program: &str, context_flag: &str) -> Cmd {
+        let mut command = Cmd::new(program);
         for (name, value) in &self.environment {
             command = command.env(name, value);
         }
@@ -43,33 +43,34 @@ impl Target {
 }
 
 /// Installs the Helm charts for the CRDs and the operator.
-pub(crate) fn operator(target: &Target, images: &Images) -> Result<()> {
-    heading("operator");
+pub(crate) fn install_operator(target: &TargetCluster, images: &Images) -> Result<()> {
+    print_heading("operator");
     let upgrade = |release: &str, values: &[String]| {
         let helm = target.helm().args(["upgrade", "--install", release, &format!("charts/{release}")]);
         let helm =
             helm.args(["--namespace", OPERATOR_NAMESPACE, "--create-namespace", "--wait"]).args(values);
-        progress::run(helm, target, OPERATOR_NAMESPACE, &format!("app.kubernetes.io/instance={release}"))
+        progress::run_helm(helm, target, OPERATOR_NAMESPACE, &format!("app.kubernetes.io/instance={release}"))
     };
     upgrade("chatroom-operator-crds", &[])?;
     let mut values =
         [image_values("image", &images.operator), image_values("nodeImage", &images.chat_node)].concat();
     values.extend(images.store.iter().flat_map(|store| image_values("storeImage", store)));
-    values.extend(pull_secret(images));
+    values.extend(pull_secret_arg(images));
     upgrade("chatroom-operator", &values)
 }
 
 /// Path of the introductory example ChatRoom, which users apply with kubectl.
-const LOUNGE: &str = "manifests/examples/lounge.yaml";
+const LOUNGE_MANIFEST: &str = "manifests/examples/lounge.yaml";
 
 /// Timeout for the `helm test` pod, including its startup on a slow host. The pod exits early if a client
 /// fails.
-const TALK_WITHIN_SECONDS: u32 = 300;
+const HELM_TEST_TIMEOUT_SECONDS: u32 = 300;
 
 /// Installs the example room `lounge` with Helm, and checks that two clients can exchange messages in it.
-pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
-    heading("the room `lounge`");
-    let example = fs::read_to_string(LOUNGE).with_context(|| format!("cannot read {LOUNGE}"))?;
+pub(crate) fn install_example_room(target: &TargetCluster, images: &Images) -> Result<()> {
+    print_heading("the room `lounge`");
+    let example =
+        fs::read_to_string(LOUNGE_MANIFEST).with_context(|| format!("cannot read {LOUNGE_MANIFEST}"))?;
     let values = target_dir().join("lounge-values.yaml");
     fs::create_dir_all(target_dir())
         .and_then(|()| fs::write(&values, chart_values(&example)))
@@ -79,13 +80,13 @@ pub(crate) fn room(target: &Target, images: &Images) -> Result<()> {
         .args(["upgrade", "--install", "lounge", "charts/chatroom", "--namespace", "default"])
         .args(["--values".as_ref(), values.as_os_str()])
         .args(image_values("test.image", &images.chat_node))
-        .args(pull_secret(images))
-        .args([format!("--set=test.timeoutSeconds={TALK_WITHIN_SECONDS}")])
+        .args(pull_secret_arg(images))
+        .args([format!("--set=test.timeoutSeconds={HELM_TEST_TIMEOUT_SECONDS}")])
         .args(["--wait"]);
-    progress::run(upgrade, target, "default", "chatroom.dev/room=lounge")?;
-    heading("testing the room with two clients");
+    progress::run_helm(upgrade, target, "default", "chatroom.dev/room=lounge")?;
+    print_heading("testing the room with two clients");
     // Longer than the pod's own timeout, which gives a more useful error.
-    let timeout = format!("--timeout={}s", TALK_WITHIN_SECONDS + 60);
+    let timeout = format!("--timeout={}s", HELM_TEST_TIMEOUT_SECONDS + 60);
     target.helm().args(["test", "lounge", "--namespace", "default", "--logs", &timeout]).run()?;
     target.kubectl().args(["get", "chatrooms", "--namespace", "default", "--output", "wide"]).run()
 }
@@ -98,7 +99,7 @@ fn chart_values(manifest: &str) -> String {
 
 /// Returns the Helm argument that sets the image pull Secret, if any. The operator also uses this Secret for
 /// the rooms' pods.
-fn pull_secret(images: &Images) -> Option<String> {
+fn pull_secret_arg(images: &Images) -> Option<String> {
     images.pull_secret.as_ref().map(|name| format!("--set-string=global.imagePullSecrets[0]={name}"))
 }
 
@@ -118,7 +119,7 @@ mod tests {
 
     #[test]
     fn chart_gets_the_spec_of_the_example() {
-        let example = fs::read_to_string(format!("../../{LOUNGE}")).unwrap();
+        let example = fs::read_to_string(format!("../../{LOUNGE_MANIFEST}")).unwrap();
         let values = chart_values(&example);
         let top: Vec<_> = values.lines().filter(|line| !line.starts_with([' ', '-'])).collect();
         assert_eq!(top, ["chat:", "mode:"], "{values}");

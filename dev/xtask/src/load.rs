@@ -5,10 +5,10 @@ use host::root;
 
 use crate::{
     build,
-    images::{Archive, Platform},
-    install::Target,
+    cmd::{Cmd, print_heading},
+    images::{ImageArchive, Platform},
+    install::TargetCluster,
     requirements,
-    step::{Step, heading},
 };
 
 /// Information about the nodes of a Kubernetes cluster.
@@ -16,13 +16,13 @@ pub(crate) struct KubernetesNodes {
     pub(crate) platforms: Vec<Platform>,
     count: usize,
     /// Whether the nodes run k3s.
-    k3s: bool,
+    is_k3s: bool,
     /// The minikube profile name, or `None` if this is not a minikube cluster.
-    minikube: Option<String>,
+    minikube_profile: Option<String>,
 }
 
 impl KubernetesNodes {
-    pub(crate) fn read(target: &Target) -> Result<Self> {
+    pub(crate) fn read(target: &TargetCluster) -> Result<Self> {
         let columns = r"jsonpath={range .items[*]}{.status.nodeInfo.architecture},{.status.nodeInfo.kubeletVersion},{.metadata.labels.minikube\.k8s\.io/name}{'\n'}{end}";
         let text = target.kubectl().args(["get", "nodes", "--output", columns]).output()?;
         Self::parse(&text)
@@ -33,7 +33,7 @@ impl KubernetesNodes {
         let first = rows.first().context("the cluster has no nodes")?;
         let mut platforms = Vec::new();
         for row in &rows {
-            let platform = Platform::named(row[0]).with_context(|| {
+            let platform = Platform::from_architecture(row[0]).with_context(|| {
                 format!("cannot build images for Kubernetes nodes with the architecture {}", row[0])
             })?;
             if !platforms.contains(&platform) {
@@ -42,14 +42,19 @@ impl KubernetesNodes {
         }
         let column = |at: usize| first.get(at).copied().unwrap_or_default();
         let minikube = Some(column(2)).filter(|profile| !profile.is_empty()).map(str::to_owned);
-        Ok(Self { platforms, count: rows.len(), k3s: column(1).contains("+k3s"), minikube })
+        Ok(Self {
+            platforms,
+            count: rows.len(),
+            is_k3s: column(1).contains("+k3s"),
+            minikube_profile: minikube,
+        })
     }
 
     /// Returns the command that loads an image archive into the cluster, or `None` if the cluster needs a
     /// registry. The caller appends the archive's path.
-    fn command(&self, context: &str) -> Option<Vec<String>> {
+    fn load_command(&self, context: &str) -> Option<Vec<String>> {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect();
-        if let Some(profile) = &self.minikube {
+        if let Some(profile) = &self.minikube_profile {
             return Some(words(&format!("minikube image load --profile {profile}")));
         }
         if let Some(name) = context.strip_prefix("kind-") {
@@ -60,10 +65,10 @@ impl KubernetesNodes {
         }
         match context {
             "devcluster" => {
-                Some(vec![build::program("devcluster").display().to_string(), "load-image".into()])
+                Some(vec![build::debug_binary_path("devcluster").display().to_string(), "load-image".into()])
             }
             "docker-desktop" | "orbstack" => Some(words("docker load --input")),
-            _ if self.k3s && self.count == 1 && requirements::find("k3s").is_some() => {
+            _ if self.is_k3s && self.count == 1 && requirements::find_program("k3s").is_some() => {
                 Some(words("k3s ctr images import"))
             }
             _ => None,
@@ -71,7 +76,7 @@ impl KubernetesNodes {
     }
 
     pub(crate) fn check_loadable(&self, context: &str) -> Result<()> {
-        let command = self.command(context).with_context(|| {
+        let command = self.load_command(context).with_context(|| {
             format!(
                 "cannot load images into the cluster of context {context}: only kind, minikube, k3d, Docker Desktop \
                  and a local k3s are supported. Run `docker login` for a registry that the cluster can pull from, \
@@ -81,11 +86,11 @@ impl KubernetesNodes {
         if needs_root(&command) { root::obtain("to load images into the containerd of k3s") } else { Ok(()) }
     }
 
-    pub(crate) fn load(&self, context: &str, archives: &[Archive]) -> Result<()> {
-        heading(&format!("images for the cluster of context {context}"));
+    pub(crate) fn load(&self, context: &str, archives: &[ImageArchive]) -> Result<()> {
+        print_heading(&format!("images for the cluster of context {context}"));
         for archive in archives {
-            let command = self.command(context).context("the cluster cannot load image archives")?;
-            let load = Step::new(&command[0]).args(&command[1..]).args([&archive.file]);
+            let command = self.load_command(context).context("the cluster cannot load image archives")?;
+            let load = Cmd::new(&command[0]).args(&command[1..]).args([&archive.file]);
             if needs_root(&command) { load.elevated() } else { load }.run()?;
         }
         Ok(())
@@ -110,7 +115,7 @@ mod tests {
             ("production", "amd64,v1.35.0,\namd64,v1.35.0,", ""),
         ] {
             let nodes = KubernetesNodes::parse(nodes).unwrap();
-            assert_eq!(nodes.command(context).unwrap_or_default().join(" "), expected, "{context}");
+            assert_eq!(nodes.load_command(context).unwrap_or_default().join(" "), expected, "{context}");
             assert_eq!(nodes.check_loadable(context).is_ok(), !expected.is_empty());
         }
     }

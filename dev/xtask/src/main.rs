@@ -10,17 +10,17 @@
 mod bench;
 mod build;
 mod check;
+mod cmd;
 mod faults;
 mod fuzz;
 mod images;
 mod install;
 mod load;
 mod new_machine;
-mod parts;
 mod privileges;
 mod push;
 mod requirements;
-mod step;
+mod runner;
 mod up;
 mod watchdog;
 
@@ -34,11 +34,11 @@ use clap::{Parser, Subcommand};
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
     #[command(subcommand)]
-    command: Verb,
+    command: Command,
 }
 
 #[derive(Subcommand)]
-enum Verb {
+enum Command {
     /// Start a Kubernetes cluster on this host (or use an existing one), install the operator, and
     /// create a chat room.
     Up(up::Options),
@@ -90,20 +90,22 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: Verb) -> Result<()> {
-    step::enter_workspace()?;
-    privileges::refuse_sudo()?;
+fn run(command: Command) -> Result<()> {
+    cmd::enter_workspace()?;
+    privileges::reject_sudo()?;
     match command {
-        Verb::Up(options) => up::up(&options),
-        Verb::Down => up::down(),
-        Verb::Images(options) => parts::with_limit(parts::LONG, || images::run(&options)),
-        Verb::Test(options) => check::test(&options),
-        Verb::Faults(arguments) => faults::run(&arguments),
-        Verb::Fuzz(options) => fuzz::run(&options),
-        Verb::Bench(arguments) => bench::run(&arguments),
-        Verb::Generate { check } => check::generate(check),
-        Verb::Site => check::build_site(),
-        Verb::Numbers => check::numbers(),
-        Verb::NewMachine(options) => new_machine::run(&options),
+        Command::Up(options) => up::up(&options),
+        Command::Down => up::down(),
+        Command::Images(options) => {
+            runner::with_command_timeout(runner::LONG_TIMEOUT, || images::run(&options))
+        }
+        Command::Test(options) => check::test(&options),
+        Command::Faults(arguments) => faults::run(&arguments),
+        Command::Fuzz(options) => fuzz::run(&options),
+        Command::Bench(arguments) => bench::run(&arguments),
+        Command::Generate { check } => check::generate(check),
+        Command::Site => check::build_site(),
+        Command::Numbers => check::run_cluster_benchmarks(),
+        Command::NewMachine(options) => new_machine::run(&options),
     }
 }

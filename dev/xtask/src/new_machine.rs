@@ -24,14 +24,14 @@ use host::root;
 
 use self::{
     debian::Tool,
-    namespaces::{Afterwards, Files, NO_LIMIT, Namespaces},
-    stages::{Stage, Typed},
-    steps::Ran,
+    namespaces::{CleanupPolicy, InitialFiles, NO_TIMEOUT, Namespaces},
+    stages::{Stage, TestCommand},
+    steps::CommandResult,
 };
 use crate::{
+    cmd::{Cmd, print_heading, target_dir},
     privileges,
     requirements::{self, Requirement},
-    step::{Step, heading, target_dir},
 };
 
 #[derive(Args)]
@@ -69,15 +69,15 @@ pub(crate) struct Options {
 
 /// Sysfs path of the development cluster's network interface. It exists while a cluster runs, and a host can
 /// run only one cluster.
-const CLUSTER: &str = "/sys/class/net/chat-devcluster";
+const DEVCLUSTER_INTERFACE_PATH: &str = "/sys/class/net/chat-devcluster";
 
 /// Name of the test machine's root directory. A new run deletes this directory, so the name must not clash
 /// with anything else.
-const FILES: &str = "chatroom-new-machine";
+const ROOT_DIRECTORY_NAME: &str = "chatroom-new-machine";
 
 /// Name of the file that captures the output of the commands.
-const LOG: &str = "output.log";
-const PAGE: &str = "results.md";
+const LOG_FILE: &str = "output.log";
+const RESULTS_FILE: &str = "results.md";
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let results = target_dir().join("new-machine");
@@ -86,53 +86,54 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     }
     if !root::is_root() {
-        return run_as_root();
+        return reexec_as_root();
     }
     let directory = fs::canonicalize(directory)?;
-    if (options.shell || options.kept) && !directory.join(FILES).exists() {
+    if (options.shell || options.kept) && !directory.join(ROOT_DIRECTORY_NAME).exists() {
         bail!("there is no test machine in {}. Create one with --keep", directory.display());
     }
     if options.shell {
         return open_shell(&directory);
     }
     check_file_system(&directory)?;
-    if options.command.is_empty() && Path::new(CLUSTER).exists() {
+    if options.command.is_empty() && Path::new(DEVCLUSTER_INTERFACE_PATH).exists() {
         bail!("a development cluster is running on this host. Remove it: cargo xtask down");
     }
     requirements::install_missing(&[Requirement::new(&["debootstrap"], "debootstrap")])?;
 
     let start = Instant::now();
-    let cleanup = if options.keep || options.kept { Afterwards::Keep } else { Afterwards::Remove };
-    let files = if options.kept { Files::Kept } else { Files::New };
-    let namespaces = Namespaces::start(&directory.join(FILES), options.minutes, files, cleanup)?;
-    let outcome = use_machine(&namespaces, &directory.join(FILES), &results, options);
+    let cleanup = if options.keep || options.kept { CleanupPolicy::Keep } else { CleanupPolicy::Remove };
+    let files = if options.kept { InitialFiles::Kept } else { InitialFiles::Empty };
+    let namespaces =
+        Namespaces::start(&directory.join(ROOT_DIRECTORY_NAME), options.minutes, files, cleanup)?;
+    let outcome = run_on_machine(&namespaces, &directory.join(ROOT_DIRECTORY_NAME), &results, options);
     // Stop the test machine. This takes a while, so the outcome is printed afterwards.
     drop(namespaces);
-    if root::was_asked_by_caller() {
-        privileges::give_back(
-            [LOG, PAGE].map(|name| results.join(name)).into_iter().filter(|file| file.exists()),
+    if root::was_requested_by_parent() {
+        privileges::chown_to_sudo_user(
+            [LOG_FILE, RESULTS_FILE].map(|name| results.join(name)).into_iter().filter(|file| file.exists()),
         )?;
     }
     outcome.map_err(|error| {
         let timed_out = start.elapsed() >= Duration::from_secs(60 * u64::from(options.minutes));
         let reason = if timed_out { "The run timed out (see --minutes). " } else { "" };
-        anyhow!("{error:#}. {reason}{}", how_to_look(options))
+        anyhow!("{error:#}. {reason}{}", debugging_hint(options))
     })
 }
 
 /// Re-executes this command through sudo. Preserves the user's environment variables that are needed to set
 /// up the test machine.
-fn run_as_root() -> Result<()> {
+fn reexec_as_root() -> Result<()> {
     root::obtain("to install a Debian system, and to run it in namespaces of its own")?;
     let user_vars = ["HOME", "CARGO_HOME", "CARGO_TARGET_DIR", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
     let user_vars = user_vars.into_iter().filter_map(|name| Some((name, env::var_os(name)?)));
     let mut command = Command::new(env::current_exe()?);
-    command.args(env::args_os().skip(1)).envs(user_vars).envs(debian::variables());
+    command.args(env::args_os().skip(1)).envs(user_vars).envs(debian::registry_env_vars());
     Err(root::elevated(command).exec()).context("cannot start sudo")
 }
 
 fn check_file_system(directory: &Path) -> Result<()> {
-    let file_system = Step::new("stat").args(["--file-system", "--format=%T"]).args([directory]).output()?;
+    let file_system = Cmd::new("stat").args(["--file-system", "--format=%T"]).args([directory]).output()?;
     if file_system.trim() == "overlayfs" {
         bail!(
             "{} is on overlayfs, which cannot hold the containers' own overlay file systems. Choose another \
@@ -143,81 +144,83 @@ fn check_file_system(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn use_machine(namespaces: &Namespaces, root: &Path, results: &Path, options: &Options) -> Result<()> {
+fn run_on_machine(namespaces: &Namespaces, root: &Path, results: &Path, options: &Options) -> Result<()> {
     if options.kept {
         namespaces.change_root(root)?;
     } else {
         set_up(namespaces, root, options)?;
     }
-    let log = results.join(LOG);
+    let log = results.join(LOG_FILE);
     let mut output = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
     let mut completed = Vec::new();
-    let outcome = lines(options).iter().try_for_each(|command| {
-        let title = title(command);
-        heading(&format!("on the new machine: {title}"));
-        debian::allow_sudo(namespaces, command.may_use_sudo)?;
-        let result = steps::run(title.clone(), debian::in_terminal(namespaces, &command.line), &mut output)?;
-        let checked = command.check(&result).and_then(|()| debian::check_owners(namespaces));
+    let outcome = selected_commands(options).iter().try_for_each(|command| {
+        let title = command_title(command);
+        print_heading(&format!("on the new machine: {title}"));
+        debian::set_sudo_allowed(namespaces, command.may_use_sudo)?;
+        let result =
+            steps::run(title.clone(), debian::terminal_command(namespaces, &command.line), &mut output)?;
+        let checked = command.check(&result).and_then(|()| debian::check_file_ownership(namespaces));
         completed.push(result);
         checked.with_context(|| {
             format!("`{title}` on the new machine (its output is above and in {})", log.display())
         })
     });
-    write_results(&completed, namespaces, &results.join(PAGE))?;
+    write_results(&completed, namespaces, &results.join(RESULTS_FILE))?;
     outcome
 }
 
 fn set_up(namespaces: &Namespaces, root: &Path, options: &Options) -> Result<()> {
-    heading("a new machine");
+    print_heading("a new machine");
     // Without `--no-optional-locks`, Git would rewrite its index as root.
-    if !Step::new("git").args(["--no-optional-locks", "status", "--porcelain"]).output()?.is_empty() {
+    if !Cmd::new("git").args(["--no-optional-locks", "status", "--porcelain"]).output()?.is_empty() {
         eprintln!("    uncommitted changes are not included");
     }
     let start = Instant::now();
-    debian::install(namespaces, root, &tools(options))?;
+    debian::install(namespaces, root, &selected_tools(options))?;
     namespaces.change_root(root)?;
     debian::configure(namespaces)?;
     eprintln!("    took {} s", start.elapsed().as_secs());
     Ok(())
 }
 
-fn tools(options: &Options) -> Vec<Tool> {
-    let installed = || requirements::find("micromamba").map(|_| Tool::Micromamba).into_iter().collect();
+fn selected_tools(options: &Options) -> Vec<Tool> {
+    let installed =
+        || requirements::find_program("micromamba").map(|_| Tool::Micromamba).into_iter().collect();
     if options.with.is_empty() && !options.bare { installed() } else { options.with.clone() }
 }
 
-fn lines(options: &Options) -> Vec<Typed> {
+fn selected_commands(options: &Options) -> Vec<TestCommand> {
     if !options.command.is_empty() {
-        return vec![Typed::new(
-            &options.command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        return vec![TestCommand::new(
+            &options.command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" "),
         )];
     }
     let is_chosen = |stage: &&Stage| options.only.is_empty() || options.only.contains(stage);
-    Stage::value_variants().iter().filter(is_chosen).flat_map(|stage| stage.lines()).collect()
+    Stage::value_variants().iter().filter(is_chosen).flat_map(|stage| stage.commands()).collect()
 }
 
 /// Quotes `word` for a POSIX shell, if necessary.
-fn quoted(word: &str) -> String {
+fn shell_quote(word: &str) -> String {
     let is_plain =
         !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || "-_./=".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Returns the command's title for reports: its first line, with a note if sudo is not allowed.
-fn title(command: &Typed) -> String {
+fn command_title(command: &TestCommand) -> String {
     let line = command.line.split_once('\n').map_or(command.line.clone(), |(first, _)| format!("{first} …"));
     if command.may_use_sudo { line } else { format!("{line} # without sudo") }
 }
 
-fn write_results(completed: &[Ran], namespaces: &Namespaces, page: &Path) -> Result<()> {
-    let size = debian::mebibytes(namespaces)
+fn write_results(completed: &[CommandResult], namespaces: &Namespaces, page: &Path) -> Result<()> {
+    let size = debian::disk_usage_mib(namespaces)
         .map_or(String::new(), |size| format!(" Afterwards, the machine's files took {size} MiB."));
-    let commit = Step::new("git").args(["describe", "--always"]).output()?;
+    let commit = Cmd::new("git").args(["describe", "--always"]).output()?;
     let text = format!(
         "# On a new machine\n\nMeasured by `cargo xtask new-machine` at commit {}, downloads included.{size}\n\n\
          {}",
         commit.trim(),
-        steps::table(completed)
+        steps::format_timing_table(completed)
     );
     fs::write(page, &text).with_context(|| format!("cannot write {}", page.display()))?;
     println!("\n{text}");
@@ -225,7 +228,7 @@ fn write_results(completed: &[Ran], namespaces: &Namespaces, page: &Path) -> Res
 }
 
 /// Returns instructions for opening a shell on the test machine after a failure.
-fn how_to_look(options: &Options) -> String {
+fn debugging_hint(options: &Options) -> String {
     let directory = options.directory.as_ref();
     let directory = directory.map_or(String::new(), |path| format!(" --directory {}", path.display()));
     let shell = format!("`cargo xtask new-machine --shell{directory}`");
@@ -237,13 +240,13 @@ fn how_to_look(options: &Options) -> String {
 }
 
 fn open_shell(directory: &Path) -> Result<()> {
-    let root = directory.join(FILES);
-    let namespaces = Namespaces::start(&root, NO_LIMIT, Files::Kept, Afterwards::Keep)?;
+    let root = directory.join(ROOT_DIRECTORY_NAME);
+    let namespaces = Namespaces::start(&root, NO_TIMEOUT, InitialFiles::Kept, CleanupPolicy::Keep)?;
     namespaces.change_root(&root)?;
-    debian::allow_sudo(&namespaces, true)?;
+    debian::set_sudo_allowed(&namespaces, true)?;
     eprintln!("The password for sudo is `{}`.", debian::PASSWORD);
     // Ignore the exit status, which is that of the user's last command.
-    debian::in_terminal(&namespaces, "bash").status().context("cannot start a shell on the machine")?;
+    debian::terminal_command(&namespaces, "bash").status().context("cannot start a shell on the machine")?;
     eprintln!("The machine's files were kept. Remove them as root: rm -r {}", root.display());
     Ok(())
 }

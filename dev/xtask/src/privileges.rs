@@ -6,14 +6,14 @@ use std::{env, fs, os::unix::fs::MetadataExt, path::PathBuf};
 use anyhow::{Result, bail};
 use host::root;
 
-use crate::step::{Step, target_dir};
+use crate::cmd::{Cmd, target_dir};
 
 /// Fails if the checkout's owner ran `sudo cargo xtask`, which would fill the checkout and caches with
 /// root-owned files.
 ///
 /// Files that Cargo has already written as root are returned to the user first.
-pub(crate) fn refuse_sudo() -> Result<()> {
-    let Some(user) = root::needless_sudo(".".as_ref()) else { return Ok(()) };
+pub(crate) fn reject_sudo() -> Result<()> {
+    let Some(user) = root::owner_if_run_with_sudo(".".as_ref()) else { return Ok(()) };
     let at_home = |name| env::home_dir().map(|home| home.join(name));
     let rust = [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")]
         .map(|(variable, name)| env::var_os(variable).map(PathBuf::from).or_else(|| at_home(name)));
@@ -21,7 +21,7 @@ pub(crate) fn refuse_sudo() -> Result<()> {
         let owns = |path: PathBuf| fs::metadata(path).is_ok_and(|file| file.uid() == user);
         owns(directory.clone()) || owns(directory.join(".."))
     };
-    give_back(rust.into_iter().flatten().chain([target_dir()]).filter(is_owned_by_user))?;
+    chown_to_sudo_user(rust.into_iter().flatten().chain([target_dir()]).filter(is_owned_by_user))?;
     let words: Vec<_> = env::args().skip(1).collect();
     bail!(
         "this command uses sudo itself where it needs root, so that your files do not become owned by root. \
@@ -32,8 +32,8 @@ pub(crate) fn refuse_sudo() -> Result<()> {
 
 /// Recursively changes the owner of root-owned files under `paths` to the user who invoked sudo. Does nothing
 /// if sudo was not used.
-pub(crate) fn give_back(paths: impl IntoIterator<Item = PathBuf>) -> Result<()> {
+pub(crate) fn chown_to_sudo_user(paths: impl IntoIterator<Item = PathBuf>) -> Result<()> {
     let paths: Vec<_> = paths.into_iter().collect();
     let Some((user, group)) = root::sudo_user().filter(|_| !paths.is_empty()) else { return Ok(()) };
-    Step::new("chown").args(["--recursive", "--from=0", &format!("{user}:{group}"), "--"]).args(paths).run()
+    Cmd::new("chown").args(["--recursive", "--from=0", &format!("{user}:{group}"), "--"]).args(paths).run()
 }

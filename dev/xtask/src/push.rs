@@ -8,26 +8,26 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 use crate::{
-    images::Archive,
+    cmd::{Cmd, print_heading, target_dir},
+    images::ImageArchive,
     requirements,
-    step::{Step, heading, target_dir},
 };
 
 const CHARTS: [&str; 3] = ["chatroom-operator-crds", "chatroom-operator", "chatroom"];
 
 /// Checks that Helm is installed. Called before the slow image builds, to fail early.
-pub(crate) fn check() -> Result<()> {
-    if requirements::find("helm").is_none() {
+pub(crate) fn check_prerequisites() -> Result<()> {
+    if requirements::find_program("helm").is_none() {
         bail!("pushing charts needs helm, which is not in PATH. Install it: https://helm.sh");
     }
     Ok(())
 }
 
-pub(crate) fn images(registry: &str, archives: &[Archive]) -> Result<()> {
-    heading("building the image push tool");
+pub(crate) fn images(registry: &str, archives: &[ImageArchive]) -> Result<()> {
+    print_heading("building the image push tool");
     // The push tool is not a workspace member, so that the tests do not build it.
     let build = target_dir().join("push");
-    Step::cargo()
+    Cmd::cargo()
         .args([
             "build",
             "--quiet",
@@ -38,22 +38,22 @@ pub(crate) fn images(registry: &str, archives: &[Archive]) -> Result<()> {
         ])
         .args([&build])
         .run()?;
-    heading(&format!("images to {registry}"));
-    Step::new(build.join("debug/push"))
+    print_heading(&format!("images to {registry}"));
+    Cmd::new(build.join("debug/push"))
         .args(["--registry", registry])
-        .args(plain_http(registry))
+        .args(plain_http_flag(registry))
         .args(archives.iter().map(|archive| &archive.file))
         .run()
 }
 
 pub(crate) fn charts(registry: &str) -> Result<()> {
-    heading(&format!("charts to {registry}"));
+    print_heading(&format!("charts to {registry}"));
     for chart in CHARTS {
-        let package = package(chart, registry)?;
-        Step::new("helm")
+        let package = package_chart(chart, registry)?;
+        Cmd::new("helm")
             .args(["push".as_ref(), package.as_os_str()])
             .args([format!("oci://{registry}/charts")])
-            .args(plain_http(registry))
+            .args(plain_http_flag(registry))
             .run()?;
     }
     Ok(())
@@ -61,26 +61,26 @@ pub(crate) fn charts(registry: &str) -> Result<()> {
 
 /// Returns the `--plain-http` flag if `registry` is on a loopback address. Docker does not require TLS for
 /// these either.
-fn plain_http(registry: &str) -> Option<&'static str> {
+fn plain_http_flag(registry: &str) -> Option<&'static str> {
     is_loopback(registry).then_some("--plain-http")
 }
 
 /// Packages a Helm chart with its default images pointing to `registry`. Returns the path of the package.
-fn package(chart: &str, registry: &str) -> Result<PathBuf> {
+fn package_chart(chart: &str, registry: &str) -> Result<PathBuf> {
     let directory = target_dir().join("charts");
     let copy = directory.join(chart);
     if copy.exists() {
         fs::remove_dir_all(&copy).with_context(|| format!("cannot remove {}", copy.display()))?;
     }
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    Step::new("cp")
+    Cmd::new("cp")
         .args(["-r".as_ref(), Path::new("charts").join(chart).as_os_str(), copy.as_os_str()])
         .run()?;
     let values = copy.join("values.yaml");
     let text = fs::read_to_string(&values).with_context(|| format!("cannot read {}", values.display()))?;
     fs::write(&values, text.replace("localhost/chat/", &format!("{registry}/")))
         .with_context(|| format!("cannot write {}", values.display()))?;
-    Step::new("helm")
+    Cmd::new("helm")
         .args(["package".as_ref(), copy.as_os_str(), "--destination".as_ref(), directory.as_os_str()])
         .run()?;
     Ok(directory.join(format!("{chart}-{}.tgz", env!("CARGO_PKG_VERSION"))))

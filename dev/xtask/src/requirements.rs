@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-pub(crate) use host::root::find;
+pub(crate) use host::root::find_program;
 
-use crate::step::heading;
+use crate::cmd::print_heading;
 
 /// A required system program and the Debian package that provides it.
 #[derive(Clone, Copy)]
@@ -36,13 +36,13 @@ pub(crate) const FOR_TESTS: [Requirement; 15] = [
     Requirement::new(&["chromium", "chromium-browser", "google-chrome"], "chromium"),
     // Creates certificates the way users do.
     Requirement::new(&["openssl"], "openssl"),
-    Requirement::new(STORE, "redis-tools"),
-    Requirement::new(POSTGRES, "postgresql"),
+    Requirement::new(VALKEY_SERVER_NAMES, "redis-tools"),
+    Requirement::new(POSTGRES_SERVER_NAMES, "postgresql"),
     Requirement::new(&["pgbouncer", "/usr/sbin/pgbouncer"], "pgbouncer"),
     // Common IRC clients, and a Python library for IRC bots.
     Requirement::new(&["irssi"], "irssi"),
     Requirement::new(&["weechat-headless"], "weechat-headless"),
-    Requirement::new(WEECHAT_FIFO, "weechat-plugins"),
+    Requirement::new(WEECHAT_FIFO_PLUGIN_PATHS, "weechat-plugins"),
     Requirement::new(&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
 ];
 
@@ -50,7 +50,7 @@ pub(crate) const FOR_TESTS: [Requirement; 15] = [
 pub(crate) const GO: Requirement = Requirement::new(&["go", "/usr/local/go/bin/go"], "golang-go");
 
 /// Possible paths of WeeChat's FIFO plugin, through which the tests send input to WeeChat.
-const WEECHAT_FIFO: &[&str] = &[
+const WEECHAT_FIFO_PLUGIN_PATHS: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/weechat/plugins/fifo.so",
     "/usr/lib/aarch64-linux-gnu/weechat/plugins/fifo.so",
     "/usr/lib/weechat/plugins/fifo.so",
@@ -79,11 +79,11 @@ pub(crate) const FOR_FAULT_INJECTION: [Requirement; 5] = [
 ///
 /// `redis-check-rdb` from `redis-tools` is the same binary as `redis-server`, and selects its mode by the
 /// name that it is invoked with.
-const STORE: &[&str] = &["valkey-server", "redis-server", "redis-check-rdb"];
+const VALKEY_SERVER_NAMES: &[&str] = &["valkey-server", "redis-server", "redis-check-rdb"];
 
 /// Possible names and paths of the PostgreSQL server binary. Debian installs it in a versioned directory
 /// outside `PATH`.
-const POSTGRES: &[&str] = &[
+const POSTGRES_SERVER_NAMES: &[&str] = &[
     "postgres",
     "/usr/lib/postgresql/15/bin/postgres",
     "/usr/lib/postgresql/16/bin/postgres",
@@ -93,7 +93,7 @@ const POSTGRES: &[&str] = &[
 
 /// Installs any missing system programs that the tests need. If `full` is set, includes the programs for
 /// `--full`.
-pub(crate) fn ensure(full: bool) -> Result<()> {
+pub(crate) fn install_for_tests(full: bool) -> Result<()> {
     install_missing(&FOR_TESTS)?;
     if full { install_missing(&FOR_FULL_TESTS) } else { Ok(()) }
 }
@@ -101,13 +101,13 @@ pub(crate) fn ensure(full: bool) -> Result<()> {
 /// Installs the Debian packages for any missing programs in `needed`. On failure, the error explains how to
 /// install them manually.
 pub(crate) fn install_missing(needed: &[Requirement]) -> Result<()> {
-    let packages = missing(needed);
+    let packages = missing_packages(needed);
     if packages.is_empty() {
         return Ok(());
     }
-    heading(&format!("installing {}", packages.join(" ")));
+    print_heading(&format!("installing {}", packages.join(" ")));
     host::packages::install(&packages)?;
-    match missing(needed)[..] {
+    match missing_packages(needed)[..] {
         [] => Ok(()),
         ref still => bail!("{} was installed, but its programs are not in PATH", still.join(" ")),
     }
@@ -115,16 +115,16 @@ pub(crate) fn install_missing(needed: &[Requirement]) -> Result<()> {
 
 /// Returns the path of the Valkey or Redis server, and installs it if necessary. The development cluster uses
 /// this binary for its store image.
-pub(crate) fn store() -> Result<PathBuf> {
-    install_missing(&[Requirement::new(STORE, "redis-tools")])?;
-    STORE
+pub(crate) fn valkey_server() -> Result<PathBuf> {
+    install_missing(&[Requirement::new(VALKEY_SERVER_NAMES, "redis-tools")])?;
+    VALKEY_SERVER_NAMES
         .iter()
-        .find_map(|name| find(name))
+        .find_map(|name| find_program(name))
         .context("cannot find valkey-server or redis-server, although it is installed")
 }
 
 /// Returns the Debian packages of the programs in `needed` that are not installed.
-pub(crate) fn missing(needed: &[Requirement]) -> Vec<&'static str> {
-    let found = |names: &[&str]| names.iter().any(|name| find(name).is_some());
+pub(crate) fn missing_packages(needed: &[Requirement]) -> Vec<&'static str> {
+    let found = |names: &[&str]| names.iter().any(|name| find_program(name).is_some());
     needed.iter().filter(|required| !found(required.names)).map(|required| required.package).collect()
 }

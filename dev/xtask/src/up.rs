@@ -5,20 +5,20 @@ use clap::Args;
 use host::root;
 
 use crate::{
-    build::{self, Images, Programs},
-    images::{self, Tag},
-    install::{self, Target},
+    build::{self, Binaries, Images},
+    cmd::{Cmd, print_heading},
+    images::{self, TagStrategy},
+    install::{self, TargetCluster},
     load::KubernetesNodes,
-    parts::{LONG, side_by_side, with_limit},
     push,
-    step::{Step, heading},
+    runner::{LONG_TIMEOUT, run_concurrently, with_command_timeout},
 };
 
 /// Reason shown to the user when a command requests root to start a cluster.
-pub(crate) const FOR_A_CLUSTER: &str =
+pub(crate) const CLUSTER_ROOT_PURPOSE: &str =
     "to run a Kubernetes cluster (namespaces, cgroups, mounts, routes) and to install missing packages";
 
-const WITHOUT_ROOT: &str = "These alternatives do not need root:
+const ROOTLESS_ALTERNATIVES: &str = "These alternatives do not need root:
   cargo run --bin chat-node -- --data ./data    # one chat node; then open http://localhost:8080/
   cargo xtask up --context CONTEXT              # in an existing cluster; see --help";
 
@@ -51,40 +51,40 @@ pub(crate) struct Options {
 
 pub(crate) fn up(options: &Options) -> Result<()> {
     let (target, images) = match &options.context {
-        Some(context) => with_limit(LONG, || use_existing_cluster(context, options))?,
+        Some(context) => with_command_timeout(LONG_TIMEOUT, || use_existing_cluster(context, options))?,
         None => start_devcluster(options.nodes, options.release)?,
     };
-    install::operator(&target, &images)?;
-    install::room(&target, &images)?;
+    install::install_operator(&target, &images)?;
+    install::install_example_room(&target, &images)?;
     print_next_steps(&target)
 }
 
-fn start_devcluster(nodes: u8, release: bool) -> Result<(Target, Images)> {
-    root::obtain(FOR_A_CLUSTER).map_err(|error| anyhow!("{error}.\n\n{WITHOUT_ROOT}"))?;
-    heading("the project's binaries");
+fn start_devcluster(nodes: u8, release: bool) -> Result<(TargetCluster, Images)> {
+    root::obtain(CLUSTER_ROOT_PURPOSE).map_err(|error| anyhow!("{error}.\n\n{ROOTLESS_ALTERNATIVES}"))?;
+    print_heading("the project's binaries");
     if !release {
         eprintln!(
             "    using a debug build: an idle chat node takes twice the CPU time of a release build. For \
              benchmarks, use --release"
         );
     }
-    build::debug(&["devcluster", "operator", "chat-node"])?;
-    let devcluster = build::program("devcluster");
-    let programs = if release { Programs::release()? } else { Programs::debug() };
-    heading("a Kubernetes cluster on this host");
+    build::debug_binaries(&["devcluster", "operator", "chat-node"])?;
+    let devcluster = build::debug_binary_path("devcluster");
+    let programs = if release { Binaries::build_release()? } else { Binaries::debug_paths() };
+    print_heading("a Kubernetes cluster on this host");
     // Starting the cluster mostly downloads and waits, so compile the remaining binaries concurrently.
-    side_by_side(
-        || Step::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run(),
-        || build::debug(&["chatctl", "kubectl-chatroom"]),
+    run_concurrently(
+        || Cmd::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run(),
+        || build::debug_binaries(&["chatctl", "kubectl-chatroom"]),
     )?;
-    let images = build::images(&devcluster, &programs)?;
-    let environment = build::environment(&devcluster)?;
-    Ok((Target { environment, context: None }, images))
+    let images = build::devcluster_images(&devcluster, &programs)?;
+    let environment = build::devcluster_environment(&devcluster)?;
+    Ok((TargetCluster { environment, context: None }, images))
 }
 
-fn use_existing_cluster(context: &str, options: &Options) -> Result<(Target, Images)> {
-    let target = Target { environment: Vec::new(), context: Some(context.to_owned()) };
-    heading(&format!("the Kubernetes cluster of context {context}"));
+fn use_existing_cluster(context: &str, options: &Options) -> Result<(TargetCluster, Images)> {
+    let target = TargetCluster { environment: Vec::new(), context: Some(context.to_owned()) };
+    print_heading(&format!("the Kubernetes cluster of context {context}"));
     target.kubectl().args(["version"]).run().with_context(|| {
         format!(
             "kubectl cannot reach the cluster of context {context}. `kubectl config get-contexts` lists all contexts"
@@ -111,13 +111,13 @@ fn use_existing_cluster(context: &str, options: &Options) -> Result<(Target, Ima
 
 /// Builds images for the cluster's CPU architectures and returns their references. Pushes the images to
 /// `registry` if given, and otherwise loads them into the cluster.
-fn build_images(target: &Target, context: &str, registry: Option<&str>) -> Result<Vec<String>> {
+fn build_images(target: &TargetCluster, context: &str, registry: Option<&str>) -> Result<Vec<String>> {
     let nodes = KubernetesNodes::read(target)?;
     if registry.is_none() {
         nodes.check_loadable(context)?;
     }
-    let archives = images::build(&nodes.platforms, &Tag::Content)?;
-    let names = archives.iter().map(|archive| archive.image.clone());
+    let archives = images::build(&nodes.platforms, &TagStrategy::ContentHash)?;
+    let names = archives.iter().map(|archive| archive.reference.clone());
     let Some(registry) = registry else {
         nodes.load(context, &archives)?;
         return Ok(names.collect());
@@ -127,7 +127,7 @@ fn build_images(target: &Target, context: &str, registry: Option<&str>) -> Resul
     Ok(names.filter_map(|image| name(&image)).collect())
 }
 
-fn print_next_steps(target: &Target) -> Result<()> {
+fn print_next_steps(target: &TargetCluster) -> Result<()> {
     println!("\nThe room `lounge` is running. Next steps:\n");
     let suggest = |command: &str, what: &str| println!("  {command:<58} # {what}");
     let kubectl = match &target.context {
@@ -135,7 +135,7 @@ fn print_next_steps(target: &Target) -> Result<()> {
             // Unlike a port-forward, the Service's address keeps working when pods are replaced.
             let address = ["get", "service", "lounge", "--namespace", "default", "--output"];
             let address = target.kubectl().args(address).args(["jsonpath={.spec.clusterIP}"]).output()?;
-            println!("  Open http://{}:8080/ in two tabs, or", bracketed(&address));
+            println!("  Open http://{}:8080/ in two tabs, or", url_host(&address));
             suggest(&format!("irssi --connect {address}"), "and /join #lounge");
             suggest("eval \"$(target/debug/devcluster env)\"", "use this cluster's kubectl and helm");
             suggest("kubectl chatroom status lounge", "nodes, guarantees and problems");
@@ -170,11 +170,11 @@ fn print_next_steps(target: &Target) -> Result<()> {
 }
 
 /// Formats an IP address as the host of a URL. IPv6 addresses are enclosed in brackets.
-fn bracketed(address: &str) -> String {
+fn url_host(address: &str) -> String {
     if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
 }
 
 pub(crate) fn down() -> Result<()> {
     let devcluster = build::devcluster()?;
-    Step::new(&devcluster).args(["down"]).run().context("cannot remove the cluster completely")
+    Cmd::new(&devcluster).args(["down"]).run().context("cannot remove the cluster completely")
 }

@@ -11,17 +11,21 @@ use std::{
 use anyhow::{Result, bail};
 use host::root;
 
-use crate::parts;
+use crate::runner;
 
 /// Time that processes are given to exit after each signal.
-const GRACE: Duration = Duration::from_secs(20);
+const SIGNAL_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
 /// Waits for `child` by calling `wait`. If the [command timeout](runner::command_timeout) expires, kills the
 /// child's process tree and fails.
 ///
 /// `command_line` identifies the child in error messages.
-pub(crate) fn watch<T>(child: Child, command_line: &str, wait: impl FnOnce(Child) -> Result<T>) -> Result<T> {
-    let Some(limit) = parts::limit() else { return wait(child) };
+pub(crate) fn wait_with_watchdog<T>(
+    child: Child,
+    command_line: &str,
+    wait: impl FnOnce(Child) -> Result<T>,
+) -> Result<T> {
+    let Some(limit) = runner::command_timeout() else { return wait(child) };
     let error = &format!("`{command_line}` timed out after {} s", limit.as_secs());
     let id = child.id();
     let (waiting, ended) = mpsc::channel::<()>();
@@ -32,8 +36,8 @@ pub(crate) fn watch<T>(child: Child, command_line: &str, wait: impl FnOnce(Child
                 return false;
             }
             for signal in ["TERM", "KILL"] {
-                send(signal, &with_descendants(id));
-                if ends_within(GRACE) {
+                send_signal(signal, &process_tree(id));
+                if ends_within(SIGNAL_GRACE_PERIOD) {
                     return true;
                 }
             }
@@ -50,7 +54,7 @@ pub(crate) fn watch<T>(child: Child, command_line: &str, wait: impl FnOnce(Child
     })
 }
 
-fn send(signal: &str, processes: &[u32]) {
+fn send_signal(signal: &str, processes: &[u32]) {
     // Use the shell's built-in `kill`. It fails for processes that have already exited.
     let mut kill = Command::new("sh");
     kill.args(["-c", r#"kill -s "$0" "$@""#, signal]).args(processes.iter().map(u32::to_string));
@@ -61,7 +65,7 @@ fn send(signal: &str, processes: &[u32]) {
 /// Returns the PIDs of the process `root` and all of its descendants.
 ///
 /// Signalling a process group would be simpler, but Ctrl+C does not reach a command in a separate group.
-fn with_descendants(root: u32) -> Vec<u32> {
+fn process_tree(root: u32) -> Vec<u32> {
     let with_parent = |entry: fs::DirEntry| {
         let status = fs::read_to_string(entry.path().join("status")).ok()?;
         let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;

@@ -25,7 +25,7 @@ const MIN_SHED_RATE: u32 = 50;
 
 /// Returns how many clients per second a node should disconnect to shed `surplus` clients. The result is at
 /// most `max_rate`.
-pub fn move_rate(surplus: u32, max_rate: u32) -> u32 {
+pub fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
     (surplus / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
 }
 

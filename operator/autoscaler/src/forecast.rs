@@ -16,7 +16,7 @@ const MIN_OBSERVATIONS: usize = 5;
 
 /// Forecasts the required number of nodes from a linear trend, and tracks its own accuracy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Forecast {
+pub(crate) struct TrendForecaster {
     /// Recent observations as `(time, required nodes)`, oldest first. The node count is not rounded.
     history: VecDeque<(Duration, f64)>,
     /// Past forecasts for times that are still in the future. Their errors are not known yet.
@@ -34,7 +34,7 @@ struct PendingForecast {
     naive_prediction: f64,
 }
 
-impl Forecast {
+impl TrendForecaster {
     /// Records the number of nodes `needed` now, and returns the number predicted for `now + horizon`.
     ///
     /// Returns `None` if the history is too short, or if recent forecasts were not clearly better than
@@ -88,7 +88,7 @@ mod tests {
 
     /// Returns the forecast made at each second, for a load given as a function of time in seconds.
     fn forecasts(load: impl Fn(f64) -> f64, seconds: u32) -> Vec<Option<f64>> {
-        let mut forecast = Forecast::default();
+        let mut forecast = TrendForecaster::default();
         let at =
             |second: u32| forecast.predict(load(second.into()), Duration::from_secs(second.into()), HORIZON);
         (0..seconds).map(at).collect()

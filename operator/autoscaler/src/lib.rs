@@ -18,7 +18,7 @@ mod window;
 
 use std::time::Duration;
 
-pub use balance::{REBALANCE_INTERVAL, clients_to_keep, move_rate};
+pub use balance::{REBALANCE_INTERVAL, clients_to_keep, shed_rate};
 pub use objective::Objective;
 pub use recommendation::{Load, Targets};
 pub use saturation::Saturation;
@@ -122,7 +122,7 @@ impl Observation {
 
     /// Returns the number of nodes that are accepting clients, and the total number of connections on those
     /// nodes.
-    pub fn serving_totals(&self) -> (u32, u64) {
+    pub fn count_nodes_and_connections(&self) -> (u32, u64) {
         self.accepting_nodes()
             .fold((0, 0), |(nodes, connections), load| (nodes + 1, connections + u64::from(load.connections)))
     }
@@ -137,7 +137,7 @@ impl Observation {
     /// Returns whether the room is healthy and every replica has reported its load.
     ///
     /// If not, the observed load may be lower than the real load.
-    fn is_complete(&self) -> bool {
+    fn is_healthy_and_fully_reported(&self) -> bool {
         self.is_healthy
             && self.nodes.iter().all(Option::is_some)
             && self.nodes.len() >= self.replicas as usize

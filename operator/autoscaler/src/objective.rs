@@ -111,7 +111,7 @@ impl ObjectiveScaler {
             && observation.accepting_nodes().any(|load| load.is_overrun);
         self.start_time.observe(observation, now);
         // A decision takes up to one step, and clients need another step to reach the new node.
-        let horizon = self.start_time.expected() + 2 * STEP;
+        let horizon = self.start_time.estimate() + 2 * STEP;
         if let Some(steps) = self.demand.observe(observation, policy.max_connections, is_full, now) {
             steps.into_iter().for_each(|clients| self.forecaster.update(clients, horizon));
             let allowed = objective.waiting_percent / 100.0;
@@ -124,7 +124,7 @@ impl ObjectiveScaler {
         let expected = (clients + change).max(0.0);
         let mut capacity = (expected + headroom).max(clients * (1.0 + MIN_HEADROOM_FRACTION));
         if is_full {
-            capacity = capacity.max(self.demand.connected() * self.growth_when_full(now));
+            capacity = capacity.max(self.demand.connected() * self.record_full_and_get_growth_factor(now));
         }
         let per_node = self.demand.node_capacity(policy.max_connections);
         let nodes = |capacity: f64| objective.replicas_for_capacity(capacity, per_node);
@@ -141,7 +141,7 @@ impl ObjectiveScaler {
             "{:.0} connections now and {expected:.0} expected in {} s (the node start time), plus headroom of {:.0} for \
              at most {}% waiting time, need {} at {per_node:.0} connections each",
             self.demand.connected(),
-            self.start_time.expected().as_secs(),
+            self.start_time.estimate().as_secs(),
             capacity - expected,
             objective.waiting_percent,
             format_node_count(needed - objective.node_failures.min(needed)),
@@ -160,12 +160,12 @@ impl ObjectiveScaler {
         let is_warm = now - *self.observing_since.get_or_insert(now) >= WARM_UP_HORIZONS * horizon;
         let (replicas, why) = if bounded(needed) >= replicas || replicas > policy.max {
             (bounded(needed.max(replicas)), "")
-        } else if !observation.is_complete() {
+        } else if !observation.is_healthy_and_fully_reported() {
             (replicas, SCALE_DOWN_BLOCKED_REASON)
         } else if !is_warm {
             (replicas, "; not scaling down until the autoscaler has more load history")
         } else {
-            match self.scale_down_floors.within(STABILIZATION_WINDOW, now).max() {
+            match self.scale_down_floors.values_within(STABILIZATION_WINDOW, now).max() {
                 Some(floor) if floor < replicas => (floor, ""),
                 _ => (replicas, "; not scaling down until the load falls further and stays low"),
             }
@@ -174,13 +174,13 @@ impl ObjectiveScaler {
     }
 
     /// Records that the room is full at `now`, and returns the factor by which to grow its capacity.
-    fn growth_when_full(&mut self, now: Duration) -> f64 {
+    fn record_full_and_get_growth_factor(&mut self, now: Duration) -> f64 {
         let first = self
             .full_period
             .filter(|(_, last)| now - *last <= STABILIZATION_WINDOW)
             .map_or(now, |(first, _)| first);
         self.full_period = Some((first, now));
-        if now - first >= self.start_time.expected() {
+        if now - first >= self.start_time.estimate() {
             STILL_FULL_GROWTH_FACTOR
         } else {
             FULL_ROOM_GROWTH_FACTOR

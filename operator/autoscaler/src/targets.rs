@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::{
     Decision, Observation, Policy, SCALE_DOWN_BLOCKED_REASON, Saturation,
-    forecast::Forecast,
+    forecast::TrendForecaster,
     recommendation::{self, Recommendation},
     window::Window,
 };
@@ -27,7 +27,7 @@ const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TargetScaler {
     samples: Window<Sample>,
-    forecast: Forecast,
+    forecast: TrendForecaster,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -61,30 +61,31 @@ impl TargetScaler {
         }
         if recommended.replicas > *replicas {
             let stabilized =
-                self.samples.within(policy.scale_up_window, now).map(|sample| sample.needed).min();
+                self.samples.values_within(policy.scale_up_window, now).map(|sample| sample.needed).min();
             let wanted =
                 stabilized.filter(|_| self.samples.covers(policy.scale_up_window, now)).unwrap_or(*replicas);
             if wanted <= *replicas {
                 return decision(*replicas, "; waiting for the scale-up stabilization window");
             }
-            let before = self.samples.within(SCALE_UP_PERIOD, now).map(|sample| sample.replicas).min();
+            let before = self.samples.values_within(SCALE_UP_PERIOD, now).map(|sample| sample.replicas).min();
             let most = scale_up_limit(before.unwrap_or(*replicas)).max(*replicas);
             let limited = if wanted > most { "; limited by the maximum scale-up rate" } else { "" };
             return decision(wanted.min(most), limited);
         }
         if recommended.replicas < *replicas {
-            if !observation.is_complete() {
+            if !observation.is_healthy_and_fully_reported() {
                 return decision(*replicas, SCALE_DOWN_BLOCKED_REASON);
             }
             let stabilized =
-                self.samples.within(policy.scale_down_window, now).map(|sample| sample.needed).max();
+                self.samples.values_within(policy.scale_down_window, now).map(|sample| sample.needed).max();
             let wanted = stabilized
                 .filter(|_| self.samples.covers(policy.scale_down_window, now))
                 .unwrap_or(*replicas);
             if wanted >= *replicas {
                 return decision(*replicas, "; waiting for the scale-down stabilization window");
             }
-            let before = self.samples.within(SCALE_DOWN_PERIOD, now).map(|sample| sample.replicas).max();
+            let before =
+                self.samples.values_within(SCALE_DOWN_PERIOD, now).map(|sample| sample.replicas).max();
             let least = scale_down_limit(before.unwrap_or(*replicas)).min(*replicas);
             let limited = if wanted < least { "; limited by the maximum scale-down rate" } else { "" };
             return decision(wanted.max(least), limited);
@@ -93,7 +94,7 @@ impl TargetScaler {
     }
 
     pub(crate) fn recently_needed_more_than_min(&self, policy: &Policy, now: Duration) -> bool {
-        self.samples.within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
+        self.samples.values_within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
     }
 
     /// Recommends 25% more replicas if most nodes exceed the maximum processing delay.
@@ -120,7 +121,7 @@ impl TargetScaler {
             return;
         }
         let is_in_cooldown =
-            self.samples.within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
+            self.samples.values_within(DELAY_SCALE_UP_COOLDOWN, now).any(|sample| sample.replicas < replicas);
         let more = if is_in_cooldown { 0 } else { replicas.div_ceil(4) };
         recommended.replicas = (replicas + more).min(policy.max);
         recommended.reason = format!(

@@ -38,7 +38,7 @@ impl<T: Copy + PartialEq> Window<T> {
 
     /// Returns the values recorded within `window` before `now`, latest first. Consecutive duplicates are
     /// merged.
-    pub(crate) fn within(&self, window: Duration, now: Duration) -> impl Iterator<Item = T> {
+    pub(crate) fn values_within(&self, window: Duration, now: Duration) -> impl Iterator<Item = T> {
         let start = now.saturating_sub(window);
         self.0.iter().rev().take_while(move |run| run.to >= start).map(|run| run.value)
     }

@@ -47,7 +47,7 @@ impl Curve {
     /// Returns the curve's value at the end of each second.
     ///
     /// A stage of zero duration that falls on a second boundary takes effect in the following second.
-    fn each_second(&self) -> impl Iterator<Item = f64> {
+    fn values_per_second(&self) -> impl Iterator<Item = f64> {
         let mut stages = self.stages.iter().peekable();
         let (mut from, mut begin) = (f64::from(self.start), Duration::ZERO);
         let end = self.duration();
@@ -76,7 +76,7 @@ impl Demand {
                 departures: std::mem::replace(&mut before, clients).saturating_sub(clients),
             }
         };
-        Self { initial_clients: first, seconds: curve.each_second().map(to_sample).collect() }
+        Self { initial_clients: first, seconds: curve.values_per_second().map(to_sample).collect() }
     }
 
     /// Creates random demand whose client count is Poisson-distributed around `curve`.
@@ -100,7 +100,7 @@ impl Demand {
             mean = next;
             DemandSample { clients, departures }
         };
-        Self { initial_clients: first, seconds: curve.each_second().map(to_sample).collect() }
+        Self { initial_clients: first, seconds: curve.values_per_second().map(to_sample).collect() }
     }
 
     pub fn peak_clients(&self) -> u32 {

@@ -13,7 +13,7 @@ mod tests;
 
 use std::{collections::VecDeque, time::Duration};
 
-pub use behavior::{Amount, Behavior, Rules, Select, StepPolicy};
+pub use behavior::{Amount, Behavior, Rules, ScalingPolicy, SelectPolicy};
 use behavior::{DOWN_STABILIZATION, ScaleEvents};
 pub use metric::Metric;
 
@@ -115,7 +115,7 @@ impl Hpa {
         self.recommendations.push_back((now, recommended));
         bounded(match &self.settings.behavior {
             Some(behavior) => {
-                self.scale_events.limit(behavior, replicas, replicas.clamp(lowest, highest), now)
+                self.scale_events.apply_rate_limit(behavior, replicas, replicas.clamp(lowest, highest), now)
             }
             // The legacy algorithm can scale up towards a peak that has already passed.
             None => highest.min(replicas.saturating_mul(2).max(4)),

@@ -17,7 +17,7 @@ pub struct SloSummary {
     pub missed_percent: f64,
     /// Highest connection count of any node while the SLO was met.
     #[serde(rename = "keptWith")]
-    pub kept_with: u32,
+    pub max_connections_within_slo: u32,
     /// Percentage of time in which message latency exceeded the SLO although enough nodes were serving.
     ///
     /// Only time with enough nodes is counted, excluding the first seconds after a node is added. Clients
@@ -88,7 +88,7 @@ pub struct MetricsConfig {
     pub acknowledged_within_ms: Option<u32>,
     /// Mean node count of an ideal autoscaler that knows future demand. It is the baseline for the cost
     /// metric.
-    pub hindsight_nodes: Option<f64>,
+    pub ideal_mean_nodes: Option<f64>,
 }
 
 /// Running totals from which a run's [`Summary`] is computed. Each sample is weighted by the number of
@@ -134,7 +134,7 @@ impl ConditionTimer {
 
 /// Returns Jain's fairness index, `(Σx)² / (n · Σx²)`, of the serving nodes' client counts. The index is 1 if
 /// all counts are equal.
-fn fairness(nodes: &[Node]) -> f64 {
+fn jain_fairness_index(nodes: &[Node]) -> f64 {
     let (mut count, mut sum, mut squares) = (0_u32, 0_u64, 0_u64);
     for clients in nodes.iter().filter(|node| node.serves).map(|node| u64::from(node.connections)) {
         count += 1;
@@ -153,7 +153,7 @@ impl MetricsAccumulator {
         self.client_seconds += f64::from(totals.clients) * step;
         self.waiting_client_seconds += f64::from(totals.waiting()) * step;
         self.under_provisioned.add(serving < needed, step);
-        self.imbalanced.add(fairness(nodes) < MIN_FAIRNESS, step);
+        self.imbalanced.add(jain_fairness_index(nodes) < MIN_FAIRNESS, step);
         self.over_provisioned_seconds += if serving > needed { step } else { 0.0 };
         self.missing += part(needed.saturating_sub(serving), needed);
         self.spare += part(serving.saturating_sub(needed), serving);
@@ -193,14 +193,14 @@ impl MetricsAccumulator {
             spare_percent: of_time(self.spare),
             excess_percent: Some(of_time(self.excess)),
             scaling_actions: Some(self.actions),
-            cost_multiple: config.hindsight_nodes.map(|nodes| ratio(self.node_seconds, nodes * self.time)),
+            cost_multiple: config.ideal_mean_nodes.map(|nodes| ratio(self.node_seconds, nodes * self.time)),
             node_minutes: self.node_seconds / 60.0,
             reconnects_per_client_hour: ratio(reconnects as f64 * 3600.0, self.client_seconds),
             p99_ms: self.p99.get(self.p99.len() / 2).copied().unwrap_or_default(),
             longest_uneven_seconds: self.imbalanced.longest,
             slo: config.has_slo.then(|| SloSummary {
                 missed_percent: of_time(self.slo_missed_seconds),
-                kept_with: self.max_connections_within_slo,
+                max_connections_within_slo: self.max_connections_within_slo,
                 missed_with_enough_nodes_percent: ratio(
                     100.0 * self.slow_provisioned_seconds,
                     self.provisioned_seconds,
@@ -267,7 +267,7 @@ pub(crate) mod tests {
             slo: None,
         };
         assert_eq!(
-            summary(MetricsConfig { hindsight_nodes: Some(2.0), ..config_with_capacity(10) }, &samples),
+            summary(MetricsConfig { ideal_mean_nodes: Some(2.0), ..config_with_capacity(10) }, &samples),
             expected
         );
     }
@@ -301,7 +301,7 @@ pub(crate) mod tests {
         let slow = Totals { p99_ms: 150.0, ..totals(4.0, 30, 30, 3) };
         let expected = SloSummary {
             missed_percent: 100.0 * 3.0 / 8.0,
-            kept_with: 15,
+            max_connections_within_slo: 15,
             // Two of the three seconds with as many nodes as the clients needed.
             missed_with_enough_nodes_percent: 100.0 * 2.0 / 3.0,
         };

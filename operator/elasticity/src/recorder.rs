@@ -11,12 +11,12 @@ use crate::{
 };
 
 /// Maximum number of nodes in a sample. In a larger room, samples omit the per-node connection counts.
-const MAX_SHOWN_NODES: usize = 20;
+const MAX_NODES_PER_SAMPLE: usize = 20;
 /// Maximum number of node start times recorded per run.
-const MAX_STARTS: usize = 100;
+const MAX_RECORDED_START_TIMES: usize = 100;
 
 /// The name and connection count of each node.
-type Connections = Vec<(Arc<str>, u32)>;
+type NodeConnections = Vec<(Arc<str>, u32)>;
 
 /// Downsampling intervals, in seconds, for the two time series of a [`Recording`]. One sample is kept per
 /// interval.
@@ -33,7 +33,7 @@ pub struct Recording {
     /// Time series of room-wide totals. It has a finer resolution than `samples`, but no per-node data.
     pub rows: Vec<Totals>,
     /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
-    pub starts: Vec<f64>,
+    pub start_times: Vec<f64>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct Recorder {
     intervals: Intervals,
     sample_count: usize,
     metrics: MetricsAccumulator,
-    samples: Vec<(Totals, Connections)>,
+    samples: Vec<(Totals, NodeConnections)>,
     rows: Vec<Totals>,
     starts: StartTimeTracker,
 }
@@ -64,7 +64,7 @@ impl Recorder {
         }
         let at = self.sample_count / self.intervals.samples;
         if self.samples.get(at).is_none_or(|(worst, _)| totals.is_worse_than(worst)) {
-            let shown = if nodes.len() <= MAX_SHOWN_NODES { nodes } else { &[] };
+            let shown = if nodes.len() <= MAX_NODES_PER_SAMPLE { nodes } else { &[] };
             self.samples.truncate(at);
             self.samples
                 .push((totals, shown.iter().map(|node| (node.name.clone(), node.connections)).collect()));
@@ -78,7 +78,7 @@ impl Recorder {
             summary: self.metrics.summary(&self.config, reconnects),
             samples: self.samples.into_iter().map(sample).collect(),
             rows: self.rows,
-            starts: self.starts.measured,
+            start_times: self.starts.measured,
         }
     }
 }
@@ -96,7 +96,8 @@ impl StartTimeTracker {
     pub fn record(&mut self, totals: &Totals) {
         self.pending_scale_ups.retain(|(size, _)| *size <= totals.running);
         let grown = self.last.replace(*totals).filter(|last| totals.running > last.running);
-        if let Some(last) = grown.filter(|_| self.measured.len() + self.pending_scale_ups.len() < MAX_STARTS)
+        if let Some(last) =
+            grown.filter(|_| self.measured.len() + self.pending_scale_ups.len() < MAX_RECORDED_START_TIMES)
         {
             // The node was requested right after the previous sample.
             self.pending_scale_ups.push_back((totals.running, last.seconds));

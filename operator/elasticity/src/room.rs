@@ -121,7 +121,7 @@ impl Room {
     }
 
     /// Drops the given percentage of connections. The affected clients then reconnect.
-    pub(crate) fn reconnect(&mut self, percent: u32) {
+    pub(crate) fn drop_connections(&mut self, percent: u32) {
         let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
         self.remove_connections(clients);
         self.waiting_returning += clients;
@@ -263,7 +263,7 @@ impl Room {
         let Some(keep) = autoscaler::clients_to_keep(&clients, saturation, has_new_node) else { return };
         for (clients, state) in clients.into_iter().zip(&mut self.states) {
             state.to_move = clients.saturating_sub(keep);
-            state.rate = autoscaler::move_rate(state.to_move, max_rate);
+            state.rate = autoscaler::shed_rate(state.to_move, max_rate);
         }
         self.last_rebalance_at = Some(self.now);
     }

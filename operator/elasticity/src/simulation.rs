@@ -46,14 +46,14 @@ pub struct Scenario<'a> {
 
 /// An autoscaler callback. It receives an observation and the simulated time, and returns the desired replica
 /// count.
-pub type Decide<'a, E> = dyn FnMut(&Observation, Duration) -> Result<u32, E> + 'a;
+pub type DecideFn<'a, E> = dyn FnMut(&Observation, Duration) -> Result<u32, E> + 'a;
 
 /// Simulates `scenario` with the autoscaler `decide`, and returns the recording. Stops at the first error
 /// from `decide` and returns that error.
 pub fn simulate<E>(
     scenario: &Scenario<'_>,
     recorder: Recorder,
-    decide: &mut Decide<'_, E>,
+    decide: &mut DecideFn<'_, E>,
 ) -> Result<Recording, E> {
     let mut error = None;
     // `run` is not generic, so it is compiled in this crate and stays optimized in debug builds of other
@@ -84,7 +84,7 @@ fn run(
         room.add_clients(clients - room.clients());
         while let Some((_, fault)) = faults.next_if(|(at, _)| at.as_secs() <= room.now) {
             match fault {
-                Fault::ReconnectPercent(percent) => room.reconnect(*percent),
+                Fault::ReconnectPercent(percent) => room.drop_connections(*percent),
                 Fault::KillNodes(nodes) => {
                     let killed = (0..*nodes).take_while(|_| room.kill_node()).count();
                     (0..killed).for_each(|_| start_node(&mut room));

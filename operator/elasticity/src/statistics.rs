@@ -18,7 +18,7 @@ impl Difference {
     /// Computes the paired t-interval from the differences between pairs of runs with the same seed.
     ///
     /// Returns `None` if there are fewer than two differences.
-    pub fn paired(differences: &[f64]) -> Option<Self> {
+    pub fn from_paired_differences(differences: &[f64]) -> Option<Self> {
         let freedom = differences.len().checked_sub(1).filter(|freedom| *freedom > 0)?;
         let (count, degrees) = (differences.len() as f64, freedom as f64);
         let mean = differences.iter().sum::<f64>() / count;
@@ -88,12 +88,13 @@ mod tests {
     #[test]
     fn paired_interval_matches_the_t_distribution() {
         // The additional hours of sleep in Student's paper of 1908.
-        let sleep = Difference::paired(&[1.2, 2.4, 1.3, 1.3, 0.0, 1.0, 1.8, 0.8, 4.6, 1.4]).unwrap();
+        let sleep =
+            Difference::from_paired_differences(&[1.2, 2.4, 1.3, 1.3, 0.0, 1.0, 1.8, 0.8, 4.6, 1.4]).unwrap();
         assert!((sleep.lower - 0.700).abs() < 0.001 && (sleep.upper - 2.460).abs() < 0.001, "{sleep:?}");
         assert!(sleep.is_significant());
         // With 29 degrees of freedom, t is 2.045.
-        let noise = Difference::paired(&[1.0, -1.0].repeat(15)).unwrap();
+        let noise = Difference::from_paired_differences(&[1.0, -1.0].repeat(15)).unwrap();
         assert!((noise.upper * 29_f64.sqrt() - 2.045).abs() < 0.001 && !noise.is_significant(), "{noise:?}");
-        assert_eq!(Difference::paired(&[1.0]), None);
+        assert_eq!(Difference::from_paired_differences(&[1.0]), None);
     }
 }

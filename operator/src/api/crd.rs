@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 
 use super::{
-    CRD_REVISIONS, ChatExperiment, ChatRoom, HasCrdRevision, crd_revision,
+    CRD_REVISIONS_FIELD, ChatExperiment, ChatRoom, HasCrdRevision, crd_revision,
     validation_rules::{experiment_rules, room_rules},
 };
 
@@ -63,12 +63,12 @@ const EXPERIMENT_COLUMNS: [PrinterColumn; 4] = [
 ];
 
 /// Returns the ChatRoom CRD, including printer columns and object-level validation rules.
-pub fn custom_resource_definition() -> CustomResourceDefinition {
+pub fn chat_room_crd() -> CustomResourceDefinition {
     build_crd::<ChatRoom>(&ROOM_COLUMNS, &room_rules())
 }
 
 /// Returns the ChatExperiment CRD.
-pub fn experiment_definition() -> CustomResourceDefinition {
+pub fn chat_experiment_crd() -> CustomResourceDefinition {
     build_crd::<ChatExperiment>(&EXPERIMENT_COLUMNS, &experiment_rules())
 }
 
@@ -94,7 +94,7 @@ fn build_crd<K: HasCrdRevision>(
             status
                 .properties
                 .get_or_insert_default()
-                .insert(CRD_REVISIONS.into(), crd_revision::schema::<K>());
+                .insert(CRD_REVISIONS_FIELD.into(), crd_revision::schema::<K>());
         }
         normalize_schema(root);
     }

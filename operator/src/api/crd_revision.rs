@@ -19,7 +19,7 @@ use super::{ChatExperiment, ChatRoom};
 use crate::build::hash;
 
 /// Name of the status field that lists the schema revisions that the installed CRD supports.
-pub const CRD_REVISIONS: &str = "crdRevisions";
+pub const CRD_REVISIONS_FIELD: &str = "crdRevisions";
 
 /// Value of `status.crdRevisions`. The keys are the schema hashes that the installed CRD supports, and every
 /// value is `true`.
@@ -50,7 +50,7 @@ pub trait HasCrdRevision:
     /// API server rejects the write if the installed CRD is outdated.
     fn status_with_revision(status: impl Serialize) -> Value {
         let mut status = json!(status);
-        status[CRD_REVISIONS] = json!({Self::revision(): true});
+        status[CRD_REVISIONS_FIELD] = json!({Self::revision(): true});
         status
     }
 }
@@ -59,7 +59,7 @@ impl HasCrdRevision for ChatRoom {
     const RELEASED_REVISIONS: &[&str] = &["r23f452d1"];
 
     fn revision() -> &'static str {
-        static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatRoom::crd()));
+        static REVISION: LazyLock<String> = LazyLock::new(|| compute_revision(&ChatRoom::crd()));
         &REVISION
     }
 
@@ -72,7 +72,7 @@ impl HasCrdRevision for ChatExperiment {
     const RELEASED_REVISIONS: &[&str] = &["r14eba808"];
 
     fn revision() -> &'static str {
-        static REVISION: LazyLock<String> = LazyLock::new(|| revision_of(&ChatExperiment::crd()));
+        static REVISION: LazyLock<String> = LazyLock::new(|| compute_revision(&ChatExperiment::crd()));
         &REVISION
     }
 
@@ -97,7 +97,7 @@ pub(super) fn schema<K: HasCrdRevision>() -> JSONSchemaProps {
 }
 
 /// Returns the revision of a CRD's schema: `r` followed by an 8-character hash of its fields.
-fn revision_of(crd: &CustomResourceDefinition) -> String {
+fn compute_revision(crd: &CustomResourceDefinition) -> String {
     let schemas =
         crd.spec.versions.iter().filter_map(|version| version.schema.as_ref()?.open_api_v3_schema.as_ref());
     format!("r{}", &hash(&schemas.map(field_structure).collect::<Vec<_>>())[..8])
@@ -125,7 +125,7 @@ mod tests {
             let mut crd = json!(ChatRoom::crd());
             let pointer = format!("/spec/versions/0/schema/openAPIV3Schema/properties/{pointer}");
             change(crd.pointer_mut(&pointer).unwrap());
-            revision_of(&serde_json::from_value(crd).unwrap())
+            compute_revision(&serde_json::from_value(crd).unwrap())
         };
         assert_eq!(changed("spec", |spec| spec["description"] = "other".into()), ChatRoom::revision());
         for parent in ["spec/properties/backup", "status/properties/nodes/items"] {

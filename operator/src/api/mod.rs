@@ -38,8 +38,8 @@ pub use backup::{
     S3Bucket,
 };
 pub use chat::{Accounts, Chat, IdentityProvider, Registration};
-pub use crd::{custom_resource_definition, experiment_definition};
-pub use crd_revision::{CRD_REVISIONS, CrdRevisions, HasCrdRevision};
+pub use crd::{chat_experiment_crd, chat_room_crd};
+pub use crd_revision::{CRD_REVISIONS_FIELD, CrdRevisions, HasCrdRevision};
 pub use data::{DataLoss, RoomData};
 pub use experiment::{
     ChatExperiment, ChatExperimentSpec, ChatExperimentStatus, Fault, InitialState, Load, RandomSessions, Slo,

@@ -60,7 +60,7 @@ impl Resources {
         // The API server stores the default requests in every room that is created without resources, so they
         // may exceed limits that are added later.
         if requests == defaults {
-            quantity::lower_requests_to_limits(&mut requirements);
+            quantity::cap_requests_at_limits(&mut requirements);
         }
         requirements
     }

@@ -7,7 +7,7 @@ use k8s_openapi::api::{
 };
 use kube::api::DeleteParams;
 
-use super::{Purpose, Writer};
+use super::{ObjectPurpose, Writer};
 use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 
 impl Writer<'_> {
@@ -44,7 +44,7 @@ impl Writer<'_> {
         if let Some(target) = &delete_backup_job
             && self.delete::<Job>("Job", target, DeleteParams::background()).await
         {
-            self.write(Purpose::Backup, replacement_job, None, None).await;
+            self.write(ObjectPurpose::Backup, replacement_job, None, None).await;
         }
         if let Some(target) = &delete_restore_job {
             // Foreground deletion keeps the Job until its pod is gone, so that neither the next Job nor a
@@ -53,11 +53,11 @@ impl Writer<'_> {
         }
         let BackupObjects { cron_job, service, network_policy, restore_job, restore_claim } = write;
         let policy =
-            self.write(Purpose::Backup, network_policy, existing.network_policy.as_deref(), None).await;
-        let service = self.write(Purpose::Backup, service, existing.service.as_deref(), None).await;
-        let claim = self.write(Purpose::Chat, restore_claim, None, None).await;
+            self.write(ObjectPurpose::Backup, network_policy, existing.network_policy.as_deref(), None).await;
+        let service = self.write(ObjectPurpose::Backup, service, existing.service.as_deref(), None).await;
+        let claim = self.write(ObjectPurpose::Chat, restore_claim, None, None).await;
         self.write(
-            Purpose::Chat,
+            ObjectPurpose::Chat,
             restore_job,
             None,
             restore_blocker.or(policy.missing()).or(claim.missing()),
@@ -67,6 +67,6 @@ impl Writer<'_> {
         // suspend it.
         let cron_job_blocker =
             backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| existing.cron_job.is_none());
-        self.write(Purpose::Backup, cron_job, existing.cron_job.as_deref(), cron_job_blocker).await;
+        self.write(ObjectPurpose::Backup, cron_job, existing.cron_job.as_deref(), cron_job_blocker).await;
     }
 }

@@ -11,7 +11,9 @@ impl Writer<'_> {
     /// A node that misses the request, or is too old to support it, shuts down as it would for a rollout.
     pub(super) async fn announce_hibernation(&self, notices: &[HibernationNotice]) {
         join_all(notices.iter().map(async |HibernationNotice { pod, uid, request }| {
-            if let Err(error) = self.caches.node_monitor.request(uid, NodeRequest::Hibernate(request)).await {
+            if let Err(error) =
+                self.caches.node_monitor.send_request(uid, NodeRequest::Hibernate(request)).await
+            {
                 tracing::info!(
                     pod,
                     error,

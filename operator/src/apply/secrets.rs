@@ -6,7 +6,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 
-use super::{Purpose, Writer};
+use super::{ObjectPurpose, Writer};
 use crate::{names, plan::CertificateWrite, validate::Room};
 
 /// The certificate Secrets that could not be written, by kind and name.
@@ -24,7 +24,7 @@ impl Writer<'_> {
     ) -> MissingCertificates {
         let backup_secret_name = names::backup_secret(&room.name, &room.identity);
         let purpose = |secret: &Secret| {
-            if secret.name_any() == backup_secret_name { Purpose::Backup } else { Purpose::Chat }
+            if secret.name_any() == backup_secret_name { ObjectPurpose::Backup } else { ObjectPurpose::Chat }
         };
         let mut missing = MissingCertificates::default();
         match plan {
@@ -32,7 +32,7 @@ impl Writer<'_> {
                 let before = self.outcome.written.len();
                 for secret in &secrets {
                     if !self.apply_secret(purpose(secret), secret).await {
-                        let is_backup_secret = purpose(secret) == Purpose::Backup;
+                        let is_backup_secret = purpose(secret) == ObjectPurpose::Backup;
                         let slot = if is_backup_secret {
                             &mut missing.backup_secret
                         } else {
@@ -59,7 +59,7 @@ impl Writer<'_> {
     }
 
     /// Writes a Secret with server-side apply, and returns whether the API server accepted it.
-    async fn apply_secret(&mut self, purpose: Purpose, secret: &Secret) -> bool {
+    async fn apply_secret(&mut self, purpose: ObjectPurpose, secret: &Secret) -> bool {
         let name = secret.name_any();
         self.metrics.count_write("Secret");
         let params = PatchParams::apply(names::OPERATOR).force();
@@ -76,7 +76,7 @@ impl Writer<'_> {
     }
 
     /// Creates a Secret if it does not exist. An existing Secret with the same name is left unchanged.
-    pub(super) async fn create_missing_secret(&mut self, purpose: Purpose, secret: &Secret) {
+    pub(super) async fn create_missing_secret(&mut self, purpose: ObjectPurpose, secret: &Secret) {
         let name = secret.name_any();
         let params = PostParams { field_manager: Some(names::OPERATOR.into()), ..PostParams::default() };
         self.metrics.count_write("Secret");
@@ -97,7 +97,7 @@ impl Writer<'_> {
             Ok(_) => self.outcome.written.push(format!("Secret {name}")),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
             Err(error) => {
-                self.record_failure(Purpose::Chat, "Secret", name, error);
+                self.record_failure(ObjectPurpose::Chat, "Secret", name, error);
                 return false;
             }
         }

@@ -7,7 +7,7 @@ pub(crate) fn value(name: &str, value: &str) -> EnvVar {
 }
 
 /// Returns an environment variable that the downward API sets to a pod field, such as `metadata.name`.
-pub(crate) fn field(name: &str, path: &str) -> EnvVar {
+pub(crate) fn from_pod_field(name: &str, path: &str) -> EnvVar {
     let field_ref = Some(ObjectFieldSelector { field_path: path.into(), api_version: None });
     let value_from = Some(EnvVarSource { field_ref, ..EnvVarSource::default() });
     EnvVar { name: name.into(), value: None, value_from }

@@ -82,7 +82,8 @@ fn workload_annotations(
 ) -> BTreeMap<String, String> {
     let hash = hash(template);
     let upgrade = build_inputs.is_upgrade.then(|| (names::UPGRADE_ANNOTATION.into(), hash.clone()));
-    let fixed = (names::FIXED_CONFIG_ANNOTATION.into(), self::hash(&room.config.fixed_part()));
+    let fixed =
+        (names::STARTUP_CONFIG_HASH_ANNOTATION.into(), self::hash(&room.config.without_reloadable_keys()));
     [(names::TEMPLATE_HASH_ANNOTATION.into(), hash), fixed].into_iter().chain(upgrade).collect()
 }
 
@@ -186,7 +187,7 @@ pub fn certificate_secrets(room: &Room, now: Timestamp) -> Vec<Secret> {
     let control = certificate_secret::build(
         room,
         names::control_secret(&room.name, identity),
-        &room.authority.control_files(now),
+        &room.authority.control_port_files(now),
     );
     let peers = room.stateful().map(|_| {
         certificate_secret::build(

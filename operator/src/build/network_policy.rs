@@ -30,7 +30,7 @@ pub(super) fn build(room: &Room) -> NetworkPolicy {
         vec![NetworkPolicyIngressRule { ports: Some(client_ports), ..NetworkPolicyIngressRule::default() }];
     ingress.extend(room.operator_namespace.as_deref().map(from_operator));
     ingress.extend(room.stateful().map(|_| NetworkPolicyIngressRule {
-        from: Some(vec![peers(room)]),
+        from: Some(vec![chat_nodes_peer(room)]),
         ports: Some(vec![tcp(ports::PEER)]),
     }));
     ingress.extend(room.has_backup_clients().then(|| NetworkPolicyIngressRule {
@@ -66,15 +66,16 @@ fn from_operator(namespace: &str) -> NetworkPolicyIngressRule {
 }
 
 /// Returns a NetworkPolicy peer that selects the room's chat nodes.
-fn peers(room: &Room) -> NetworkPolicyPeer {
+fn chat_nodes_peer(room: &Room) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(metadata::selector(room)), ..NetworkPolicyPeer::default() }
 }
 
 fn egress(room: &Room) -> Vec<NetworkPolicyEgressRule> {
     let to_log = match &room.mode {
-        RoomMode::Stateful(_) => {
-            NetworkPolicyEgressRule { to: Some(vec![peers(room)]), ports: Some(vec![tcp(ports::PEER)]) }
-        }
+        RoomMode::Stateful(_) => NetworkPolicyEgressRule {
+            to: Some(vec![chat_nodes_peer(room)]),
+            ports: Some(vec![tcp(ports::PEER)]),
+        },
         RoomMode::Stateless(Store::Managed(_)) => NetworkPolicyEgressRule {
             to: Some(vec![NetworkPolicyPeer {
                 pod_selector: Some(store::selector(room)),

@@ -104,7 +104,7 @@ fn base_template(room: &Room) -> PodTemplateSpec {
             labels: Some(names::labels(&room.name)),
             annotations: Some(
                 [
-                    (names::CONFIG_ANNOTATION.into(), room.config_hash.clone()),
+                    (names::CONFIG_HASH_ANNOTATION.into(), room.config_hash.clone()),
                     (names::ROOM_UID_ANNOTATION.into(), room.identity.clone()),
                 ]
                 .into_iter()
@@ -128,10 +128,10 @@ fn base_template(room: &Room) -> PodTemplateSpec {
                         .map_or(room.stop_delay_seconds, |sleep| sleep.seconds),
             ),
             security_context: Some(security::pod_context(room.cluster_assigns_users)),
-            affinity: matches!(room.mode, RoomMode::Stateful(_)).then(|| spread_over_zones(room)),
+            affinity: matches!(room.mode, RoomMode::Stateful(_)).then(|| zone_anti_affinity(room)),
             topology_spread_constraints: Some(match room.mode {
                 RoomMode::Stateful(_) => vec![TopologySpreadConstraint {
-                    label_selector: Some(permanent_pods(room)),
+                    label_selector: Some(permanent_pods_selector(room)),
                     ..spread_constraint(room, names::HOST_LABEL)
                 }],
                 // Count only pods of the same revision, so that the pods which a rollout is about to stop do
@@ -170,9 +170,9 @@ fn spread_constraint(room: &Room, topology_key: &str) -> TopologySpreadConstrain
 
 /// Returns a label selector for the room's chat node pods, excluding temporary replacements for unavailable
 /// pods.
-fn permanent_pods(room: &Room) -> LabelSelector {
+fn permanent_pods_selector(room: &Room) -> LabelSelector {
     let is_permanent = LabelSelectorRequirement {
-        key: names::ADDITIONAL_LABEL.into(),
+        key: names::REPLACEMENT_POD_LABEL.into(),
         operator: "DoesNotExist".into(),
         values: None,
     };
@@ -183,9 +183,9 @@ fn permanent_pods(room: &Room) -> LabelSelector {
 ///
 /// A second topology spread constraint would not work: the scheduler ignores both constraints if the
 /// Kubernetes nodes have no zone label.
-fn spread_over_zones(room: &Room) -> Affinity {
+fn zone_anti_affinity(room: &Room) -> Affinity {
     let term = PodAffinityTerm {
-        label_selector: Some(permanent_pods(room)),
+        label_selector: Some(permanent_pods_selector(room)),
         topology_key: names::ZONE_LABEL.into(),
         ..PodAffinityTerm::default()
     };
@@ -308,9 +308,9 @@ fn container(room: &Room, mounts: Vec<VolumeMount>) -> Container {
         ),
         resources: (room.resources != ResourceRequirements::default()).then(|| room.resources.clone()),
         lifecycle: pre_stop_delay(room),
-        startup_probe: Some(probe(status::LIVEZ, 1, STARTUP_FAILURE_THRESHOLD)),
-        liveness_probe: Some(probe(status::LIVEZ, 10, 3)),
-        readiness_probe: Some(probe(status::READYZ, 1, 3)),
+        startup_probe: Some(probe(status::LIVEZ_PATH, 1, STARTUP_FAILURE_THRESHOLD)),
+        liveness_probe: Some(probe(status::LIVEZ_PATH, 10, 3)),
+        readiness_probe: Some(probe(status::READYZ_PATH, 1, 3)),
         // The last log lines explain why a chat node exited, and the room's status shows them.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         security_context: Some(security::container_context()),
@@ -334,7 +334,7 @@ fn pre_stop_delay(room: &Room) -> Option<Lifecycle> {
 
 /// Returns the `preStop` hook that the user has set for the chat node container in `spec.podTemplate`.
 fn user_pre_stop_hook(room: &Room) -> Option<&LifecycleHandler> {
-    pod_overrides::container(room, names::NODE_CONTAINER)?.lifecycle.as_ref()?.pre_stop.as_ref()
+    pod_overrides::find_container(room, names::NODE_CONTAINER)?.lifecycle.as_ref()?.pre_stop.as_ref()
 }
 
 /// Returns the environment variables of the chat node container.
@@ -352,10 +352,10 @@ fn identity_variables(room: &Room) -> Vec<EnvVar> {
     let service = format!("{}.{}.svc", names::peer_service(&room.name), room.namespace);
     let address = format!("$({}).{service}:{}", process::NAME_VARIABLE, ports::PEER);
     vec![
-        env::field(process::NAME_VARIABLE, "metadata.name"),
+        env::from_pod_field(process::NAME_VARIABLE, "metadata.name"),
         env::value(process::ADVERTISE_VARIABLE, &address),
-        env::field(process::HOST_VARIABLE, "spec.nodeName"),
-        env::field(process::ZONE_VARIABLE, &format!("metadata.labels['{}']", names::ZONE_LABEL)),
+        env::from_pod_field(process::HOST_VARIABLE, "spec.nodeName"),
+        env::from_pod_field(process::ZONE_VARIABLE, &format!("metadata.labels['{}']", names::ZONE_LABEL)),
     ]
 }
 

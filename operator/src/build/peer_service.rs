@@ -10,11 +10,16 @@ use super::metadata;
 use crate::{names, validate::Room};
 
 pub(super) fn build(room: &Room) -> Service {
-    headless(room, metadata::for_room(room, names::peer_service(&room.name)), names::PEER_PORT, ports::PEER)
+    headless_service(
+        room,
+        metadata::for_room(room, names::peer_service(&room.name)),
+        names::PEER_PORT,
+        ports::PEER,
+    )
 }
 
 /// Builds a headless Service that resolves to all chat nodes of the room, including those that are not ready.
-pub(super) fn headless(room: &Room, metadata: ObjectMeta, port_name: &str, port: u16) -> Service {
+pub(super) fn headless_service(room: &Room, metadata: ObjectMeta, port_name: &str, port: u16) -> Service {
     Service {
         metadata,
         spec: Some(ServiceSpec {

@@ -27,7 +27,7 @@ pub(super) fn apply_to_store(mut template: PodTemplateSpec, room: &Room) -> PodT
         .spec
         .get_or_insert_default()
         .containers
-        .extend(container(room, names::STORE_CONTAINER).cloned());
+        .extend(find_container(room, names::STORE_CONTAINER).cloned());
     merge(&mut template, overrides);
     template
 }
@@ -83,7 +83,7 @@ fn add_tolerations(tolerations: &mut Vec<Toleration>, overrides: Option<Vec<Tole
 }
 
 /// Returns the container called `name` in the room's `spec.podTemplate`.
-pub(super) fn container<'a>(room: &'a Room, name: &str) -> Option<&'a Container> {
+pub(super) fn find_container<'a>(room: &'a Room, name: &str) -> Option<&'a Container> {
     room.pod_template.spec.as_ref()?.containers.iter().find(|container| container.name == name)
 }
 

@@ -9,20 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use contract::{
     even_placement::{self, Candidate},
     history_size,
-    split_history::{HistoryExtent, StoredHistory, name_shards},
-    status::{Group, Member, NodeState},
+    split_history::{HistoryExtent, StoredHistory, format_shards},
+    status::{Member, NodeState, RaftGroup},
 };
 
 use super::{ClusterNode, ClusterView, DIRECTORY_SHARD};
 use crate::{quantity, validate::Stateful};
 
 impl<'a> ClusterView<'a> {
-    fn node_of(&self, id: &str) -> Option<&ClusterNode<'a>> {
+    fn node_by_member_id(&self, id: &str) -> Option<&ClusterNode<'a>> {
         self.nodes.iter().find(|node| node.member_id() == Some(id))
     }
 
     fn stored_history(&self, id: &str) -> Option<&'a StoredHistory> {
-        self.node_of(id)?.cluster()?.history.as_deref()
+        self.node_by_member_id(id)?.cluster()?.history.as_deref()
     }
 
     /// Returns each member's report of the message history that it stores, ordered by StatefulSet ordinal.
@@ -32,7 +32,7 @@ impl<'a> ClusterView<'a> {
             .filter_map(|node| Some((self.member(node.member_id()?)?, node.cluster()?.history.as_deref()?)))
     }
 
-    fn lacks_history(&self, id: &str, shard: u16) -> bool {
+    fn has_incomplete_history(&self, id: &str, shard: u16) -> bool {
         self.stored_history(id).is_some_and(|stored| stored.shard(shard).extent != HistoryExtent::Whole)
     }
 
@@ -40,16 +40,17 @@ impl<'a> ClusterView<'a> {
     ///
     /// A member that is starting or unreachable cannot report its history. Such a member is included if it is
     /// a voter and the shard's leader has the history.
-    fn members_with_history(&self, group: &'a Group) -> impl Iterator<Item = &'a Member> {
+    fn members_with_history(&self, group: &'a RaftGroup) -> impl Iterator<Item = &'a Member> {
         self.members().iter().filter(move |member| {
-            let status = self.node_of(&member.id).and_then(ClusterNode::status);
+            let status = self.node_by_member_id(&member.id).and_then(ClusterNode::status);
             let is_known = status.is_some_and(|status| status.state != NodeState::Recovering)
-                || (group.voters.contains(&member.id) && !self.lacks_history(&group.leader, group.shard));
-            self.is_alive(member) && is_known && !self.lacks_history(&member.id, group.shard)
+                || (group.voters.contains(&member.id)
+                    && !self.has_incomplete_history(&group.leader, group.shard));
+            self.is_alive(member) && is_known && !self.has_incomplete_history(&member.id, group.shard)
         })
     }
 
-    pub(super) fn hosts_with_history(&self, group: &'a Group) -> usize {
+    pub(super) fn count_hosts_with_history(&self, group: &'a RaftGroup) -> usize {
         self.members_with_history(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
     }
 
@@ -57,16 +58,16 @@ impl<'a> ClusterView<'a> {
     /// restore.
     ///
     /// Returns `None` if no member has the history, because there is nothing to copy.
-    pub(super) fn voter_without_history(&self, group: &'a Group) -> Option<&'a String> {
-        let voter = group.voters.iter().find(|id| self.lacks_history(id, group.shard))?;
+    pub(super) fn voter_without_history(&self, group: &'a RaftGroup) -> Option<&'a String> {
+        let voter = group.voters.iter().find(|id| self.has_incomplete_history(id, group.shard))?;
         self.members_with_history(group).next().map(|_| voter)
     }
 
     /// Returns the shards that have a leader but whose older history is not stored on any live member.
     pub fn shards_with_missing_history(&self) -> Vec<u16> {
-        let is_missing = |group: &&&'a Group| {
+        let is_missing = |group: &&&'a RaftGroup| {
             self.directory_report.is_some()
-                && self.lacks_history(&group.leader, group.shard)
+                && self.has_incomplete_history(&group.leader, group.shard)
                 && self.members_with_history(group).next().is_none()
         };
         self.groups.values().filter(is_missing).map(|group| group.shard).collect()
@@ -75,7 +76,7 @@ impl<'a> ClusterView<'a> {
     /// Returns whether any shard has too few voters that store its message history.
     ///
     /// Pod readiness does not show this, because pods are ready while they copy history.
-    pub fn awaits_history(&self, stateful: &Stateful) -> bool {
+    pub fn is_history_under_replicated(&self, stateful: &Stateful) -> bool {
         self.history_reports().next().is_some()
             && self.groups.values().any(|group| {
                 group.voters.len() < self.expected_voters(stateful).min(self.members().len())
@@ -96,12 +97,12 @@ impl<'a> ClusterView<'a> {
         let describe = |(member, stored): (&Member, &StoredHistory)| {
             let shards =
                 Some(stored.shards_with(HistoryExtent::Copying)).filter(|shards| !shards.is_empty())?;
-            let space = if stored.shortfall(self.history_sizes(shards.clone())) > 0 {
+            let space = if stored.missing_disk_bytes(self.history_sizes(shards.clone())) > 0 {
                 ", but is short of space: increase spec.mode.stateful.storage.size or add nodes"
             } else {
                 ""
             };
-            Some(format!("node {} is copying the history of {}{space}", member.name, name_shards(&shards)))
+            Some(format!("node {} is copying the history of {}{space}", member.name, format_shards(&shards)))
         };
         let copies: Vec<_> = self.history_reports().filter_map(describe).collect();
         (!copies.is_empty()).then(|| copies.join("; "))
@@ -119,7 +120,7 @@ impl<'a> ClusterView<'a> {
             .collect();
         let groups = || self.groups.values().filter(|group| group.shard != DIRECTORY_SHARD);
         let current_voters: Vec<_> = groups().map(|group| group.voters.iter().collect()).collect();
-        let planned_voters = even_placement::voters(&current_voters, &candidates, |members| {
+        let planned_voters = even_placement::target_voters(&current_voters, &candidates, |members| {
             members.min(stateful.voters().into())
         });
         let shards_of = |member: &Member| {
@@ -144,9 +145,9 @@ impl<'a> ClusterView<'a> {
     ) -> Option<String> {
         let shortfalls = self
             .history_reports()
-            .map(|(member, stored)| stored.shortfall(self.history_sizes(shards_of(member))));
+            .map(|(member, stored)| stored.missing_disk_bytes(self.history_sizes(shards_of(member))));
         let shortfall = shortfalls.max().filter(|bytes| *bytes > 0)?;
         let size = quantity::parse_bytes(&stateful.volume.size.0).unwrap_or(0);
-        Some(history_size::text(history_size::round_up(size + shortfall)))
+        Some(history_size::format_quantity(history_size::round_up(size + shortfall)))
     }
 }

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use contract::status::{Cluster, Group, Member, Membership, NodeStatus};
+use contract::status::{Cluster, Member, Membership, NodeStatus, RaftGroup};
 use serde_json::json;
 
 use super::*;
@@ -35,20 +35,20 @@ impl Fixture {
                 alive: true,
             })
             .collect();
-        let group = |shard| Group {
+        let group = |shard| RaftGroup {
             shard,
             leader: "m0".into(),
             term: 1,
             voters: ids.clone(),
             learners: Vec::new(),
-            current: Vec::new(),
+            caught_up: Vec::new(),
             failover: None,
         };
         let mut fixture = Self { observed: Observed::default(), stateful };
         for (at, id) in ids.iter().enumerate() {
             let mut groups: Vec<_> = (0..=2).map(group).collect();
             if at == 0 {
-                groups.iter_mut().for_each(|group| group.current.clone_from(&ids));
+                groups.iter_mut().for_each(|group| group.caught_up.clone_from(&ids));
             }
             let cluster = Cluster {
                 id: "room".into(),
@@ -90,7 +90,7 @@ impl Fixture {
     }
 
     fn redundancy_gap(&self) -> String {
-        self.cluster_view().redundancy_gap(&self.stateful, None).unwrap_or_default()
+        self.cluster_view().describe_under_replication(&self.stateful, None).unwrap_or_default()
     }
 }
 
@@ -115,13 +115,16 @@ fn tolerated_failures_keep_quorum_in_every_shard() {
 #[test]
 fn lagging_dead_and_missing_voters_do_not_count() {
     let mut fixture = Fixture::new(2, &["a", "b", "c", "d", "e"]);
-    fixture.edit_report(0, |cluster| cluster.groups[2].current.retain(|id| id != "m4"));
+    fixture.edit_report(0, |cluster| cluster.groups[2].caught_up.retain(|id| id != "m4"));
     assert_eq!(fixture.tolerated_failures(), Some(1), "the weakest shard decides");
     assert_eq!(fixture.redundancy_gap(), "node lounge-4 has not caught up with shard 2 yet");
-    assert!(fixture.cluster_view().redundancy_gap(&fixture.stateful, Some("m4")).is_none());
+    assert!(fixture.cluster_view().describe_under_replication(&fixture.stateful, Some("m4")).is_none());
     fixture.edit_report(0, |cluster| cluster.members[3].alive = false);
     assert_eq!(fixture.tolerated_failures(), Some(0));
-    assert_eq!(fixture.redundancy_gap(), "the leader of the directory shard receives no heartbeats from node lounge-3");
+    assert_eq!(
+        fixture.redundancy_gap(),
+        "the leader of the directory shard receives no heartbeats from node lounge-3"
+    );
     let mut fixture = Fixture::new(1, &["a", "b", "c"]);
     fixture.edit_report(0, |cluster| drop(cluster.groups[1].voters.pop()));
     assert_eq!(fixture.redundancy_gap(), "shard 1 has 2 of 3 voters");
@@ -156,7 +159,7 @@ fn reports_of_other_clusters_and_removed_nodes_are_ignored() {
 }
 
 #[test]
-fn dead_member_can_be_spared_while_every_shard_keeps_quorum() {
+fn dead_member_is_removable_while_every_shard_keeps_quorum() {
     let mut fixture = Fixture::new(1, &["a", "b", "c"]);
     fixture.edit_report(0, |cluster| cluster.members[2].alive = false);
     assert!(fixture.cluster_view().has_quorum_without("m2", &fixture.stateful));

@@ -23,5 +23,5 @@ fn nodes_of_every_release_understand_the_requests() {
         let (method, path, body) = request.to_http_parts();
         format!("{method} {path} {}\n", String::from_utf8_lossy(&body))
     });
-    released::check("orders.txt", &sent.concat(), name_lists::removed);
+    released::check("orders.txt", &sent.concat(), name_lists::removed_lines);
 }

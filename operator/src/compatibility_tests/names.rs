@@ -17,7 +17,11 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
     let metrics = Metrics::new(Default::default());
     metrics.count_reconcile("ok", Duration::ZERO);
     metrics.count_write("ConfigMap");
-    released::check("metrics/operator.txt", &name_lists::metrics(&metrics.text()), name_lists::removed);
+    released::check(
+        "metrics/operator.txt",
+        &name_lists::metric_names(&metrics.text()),
+        name_lists::removed_lines,
+    );
 }
 
 /// Checks that released condition types, reasons, events and labels have not been renamed.
@@ -28,10 +32,11 @@ fn metrics_of_every_release_keep_their_names_types_and_labels() {
 fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let literals_in = |part: &str, is_name: fn(&str) -> bool| -> BTreeSet<String> {
-        let texts = files(&sources.join(part)).into_iter().map(|file| fs::read_to_string(file).unwrap());
+        let texts =
+            source_files(&sources.join(part)).into_iter().map(|file| fs::read_to_string(file).unwrap());
         texts
             .flat_map(|text| {
-                name_lists::literals(&text)
+                name_lists::string_literals(&text)
                     .filter(|word| is_name(word))
                     .map(str::to_owned)
                     .collect::<Vec<_>>()
@@ -48,7 +53,7 @@ fn conditions_events_labels_and_annotations_of_every_release_keep_their_names() 
             literals_in("names.rs", |word| word.contains('/') && !word.contains([' ', ':'])),
         ),
     ] {
-        released::check(sample, &lines(names), |released, _| name_lists::removed(released, &current));
+        released::check(sample, &lines(names), |released, _| name_lists::removed_lines(released, &current));
     }
 }
 
@@ -58,7 +63,7 @@ fn is_reason(word: &str) -> bool {
 }
 
 /// Returns the source files under `path`, excluding test code.
-fn files(path: &Path) -> Vec<PathBuf> {
+fn source_files(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path.to_owned()];
     }
@@ -67,5 +72,5 @@ fn files(path: &Path) -> Vec<PathBuf> {
         path.file_stem()
             .is_some_and(|name| name == "tests" || name == "testing" || name == "compatibility_tests")
     };
-    entries.filter(|path| !is_test_code(path)).flat_map(|path| files(&path)).collect()
+    entries.filter(|path| !is_test_code(path)).flat_map(|path| source_files(&path)).collect()
 }

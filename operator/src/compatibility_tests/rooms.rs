@@ -2,7 +2,7 @@
 //! objects for them as that release did.
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
-use released::{Release, data, name_lists, programs::programs_since};
+use released::{Release, data, name_lists, parsers::parsers_since};
 use serde_json::{Value, json};
 
 use crate::{
@@ -15,19 +15,19 @@ use crate::{
 };
 
 #[test]
-fn rooms_of_every_release_are_still_built_as_they_were() {
+fn rooms_of_every_release_produce_the_same_objects() {
     for release in released::releases() {
         save_examples(&release);
         let rooms = release.samples("rooms");
         assert!(!rooms.is_empty(), "{} has no rooms", release.version);
         for (file, text) in rooms {
-            let room = read(&text);
+            let room = parse_room(&text);
             let room = validate(&room, &Default::default(), &defaults())
                 .unwrap_or_else(|errors| panic!("{file} of {} is rejected now: {errors:?}", release.version));
-            let objects = objects(&room);
+            let objects = build_objects(&room);
             let config = objects.iter().find_map(|object| object["data"][CONFIG_FILE].as_str()).unwrap();
-            for programs in programs_since(&release.version) {
-                let read = (programs.read_config)(config);
+            for programs in parsers_since(&release.version) {
+                let read = (programs.parse_config)(config);
                 assert_eq!(
                     read,
                     Ok(()),
@@ -37,7 +37,7 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
                 );
             }
             let changed = |released: &str, current: &str| {
-                let changed = data::changed(&data::yaml(released), &data::yaml(current));
+                let changed = data::changed_values(&data::parse_yaml(released), &data::parse_yaml(current));
                 changed.into_iter().map(|(key, what)| format!("{key}: {what}")).collect()
             };
             assert!(
@@ -46,7 +46,11 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
             );
             let names = file.replace(".yaml", ".txt");
             assert!(
-                release.check(&format!("objects/{names}"), &stable_properties(&objects), name_lists::removed),
+                release.check(
+                    &format!("objects/{names}"),
+                    &stable_properties(&objects),
+                    name_lists::removed_lines
+                ),
                 "{file} has no sample of its objects"
             );
         }
@@ -56,16 +60,16 @@ fn rooms_of_every_release_are_still_built_as_they_were() {
 /// Saves the example manifests as compatibility samples for this release. Does nothing unless the test run is
 /// recording samples.
 fn save_examples(release: &Release) {
-    for (path, text) in generate::files().unwrap() {
+    for (path, text) in generate::generated_files().unwrap() {
         if let Some(name) = path.to_str().and_then(|path| path.strip_prefix("manifests/examples/")) {
             let (_header, example) = text.split_once('\n').unwrap();
-            release.write(&format!("rooms/{name}"), example);
+            release.record_sample(&format!("rooms/{name}"), example);
         }
     }
 }
 
 /// Parses a ChatRoom manifest, and adds the namespace and UID that the API server would assign.
-fn read(manifest: &str) -> ChatRoom {
+fn parse_room(manifest: &str) -> ChatRoom {
     let mut room: ChatRoom = serde_yaml::from_str(manifest).unwrap();
     room.metadata.namespace = Some("default".into());
     room.metadata.uid = Some("room-uid".into());
@@ -73,7 +77,7 @@ fn read(manifest: &str) -> ChatRoom {
 }
 
 /// Returns all Kubernetes objects that the operator builds for a room, as JSON.
-fn objects(room: &Room) -> Vec<Value> {
+fn build_objects(room: &Room) -> Vec<Value> {
     let build_inputs = BuildInputs {
         revision: 1,
         certificates_hash: "hash".into(),
@@ -136,7 +140,7 @@ fn without_values(mut secret: Secret) -> Secret {
 ///
 /// Users rely on these properties, or Kubernetes treats them as immutable.
 fn stable_properties(objects: &[Value]) -> String {
-    const WITH_VALUE: [&str; 11] = [
+    const PATHS_WITH_VALUE: [&str; 11] = [
         "metadata.labels.",
         "spec.clusterIP",
         "spec.podManagementPolicy",
@@ -151,7 +155,7 @@ fn stable_properties(objects: &[Value]) -> String {
     ];
     /// Prefixes of the field paths that are listed without their values, because the values are hashes or
     /// secrets.
-    const WITHOUT_VALUE: [&str; 4] =
+    const PATHS_WITHOUT_VALUE: [&str; 4] =
         ["data.", "metadata.annotations.", "spec.template.metadata.annotations.", "stringData."];
     let mut properties = String::new();
     for object in objects {
@@ -159,10 +163,10 @@ fn stable_properties(objects: &[Value]) -> String {
         let id = format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"]));
         properties += &format!("{id}\n");
         for (path, value) in data::leaves(object) {
-            let path = data::without_indexes(&path);
-            if WITH_VALUE.iter().any(|part| path.starts_with(part)) {
+            let path = data::strip_array_indexes(&path);
+            if PATHS_WITH_VALUE.iter().any(|part| path.starts_with(part)) {
                 properties += &format!("{id} {path}={}\n", text(value));
-            } else if WITHOUT_VALUE.iter().any(|part| path.starts_with(part)) {
+            } else if PATHS_WITHOUT_VALUE.iter().any(|part| path.starts_with(part)) {
                 properties += &format!("{id} {path}\n");
             }
         }

@@ -8,10 +8,9 @@ use crate::api;
 
 #[test]
 fn manifests_of_every_release_are_still_accepted() {
-    for (sample, definition) in [
-        ("crd.yaml", api::custom_resource_definition()),
-        ("experiment-crd.yaml", api::experiment_definition()),
-    ] {
+    for (sample, definition) in
+        [("crd.yaml", api::chat_room_crd()), ("experiment-crd.yaml", api::chat_experiment_crd())]
+    {
         crd::check(sample, &serde_json::to_value(definition).unwrap());
     }
 }

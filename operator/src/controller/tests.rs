@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::{
-    api::CRD_REVISIONS,
+    api::CRD_REVISIONS_FIELD,
     report::condition_types::{BACKED_UP, READY, RECONCILING, ROLLED_OUT, STALLED},
     testing::{ApiServer, Model, condition, room},
 };
@@ -24,7 +24,7 @@ fn stateless() -> Value {
 
 fn server_with_backup(mode: &Value) -> ApiServer {
     let backup = json!({"to": {"volume": {"claimName": "typo"}}, "schedule": "* * * * *"});
-    ApiServer::with(&room(json!({"replicas": 1, "mode": mode, "backup": backup})))
+    ApiServer::with_room(&room(json!({"replicas": 1, "mode": mode, "backup": backup})))
 }
 
 /// Creates an object that does not belong to the room.
@@ -143,7 +143,7 @@ async fn status_lists_every_object_that_cannot_be_written() {
 #[tokio::test]
 async fn name_conflict_is_ignored_for_an_unneeded_object() {
     let spec = json!({"replicas": 1, "mode": stateful(), "networkPolicy": {"enabled": false}});
-    let server = ApiServer::with(&room(spec));
+    let server = ApiServer::with_room(&room(spec));
     create_foreign_object(&server, "networkpolicies/lounge");
     server.reconcile().await.unwrap();
     assert!(server.get(NODES).is_some() && server.get("networkpolicies/lounge").is_some());
@@ -190,7 +190,7 @@ async fn stateful_set_is_deleted_only_if_it_can_be_recreated() {
 #[tokio::test]
 async fn restore_does_not_start_without_its_network_policy() {
     let restore = json!({"from": {"volume": {"claimName": "backups"}}});
-    let server = ApiServer::with(&room(json!({"replicas": 1, "mode": stateless(), "restore": restore})));
+    let server = ApiServer::with_room(&room(json!({"replicas": 1, "mode": stateless(), "restore": restore})));
     fail(&server, "PATCH networkpolicies/lounge-backup", 403);
     server.reconcile().await.unwrap();
     assert!(server.get("jobs/lounge-restore").is_none() && server.get(DEPLOYMENT).is_none());
@@ -206,7 +206,7 @@ fn server_with_ready_room() -> ApiServer {
     let mut model = Model::new(room(json!({"replicas": 1, "mode": stateless()})));
     model.settle();
     assert!(condition(model.status(), READY).starts_with("True"));
-    ApiServer::with(&model.room)
+    ApiServer::with_room(&model.room)
 }
 
 fn assert_status_is_unknown(server: &ApiServer, reason: &str) {
@@ -232,13 +232,13 @@ async fn room_that_cannot_be_observed_has_unknown_status() {
     let server = server_with_ready_room();
     let operator = server.start_operator().await;
     fail(&server, "GET services/lounge", 500);
-    server.reconcile_by(&operator).await.unwrap_err();
+    server.reconcile_with(&operator).await.unwrap_err();
     assert!(
         condition(&server.status(), READY).starts_with("True"),
         "a single failure does not change the status"
     );
     for _ in 0..10 {
-        server.reconcile_by(&operator).await.unwrap_err();
+        server.reconcile_with(&operator).await.unwrap_err();
     }
     assert_status_is_unknown(&server, "ReconcileFailed");
     assert!(server.status().message.contains("reading Service lounge"));
@@ -281,7 +281,7 @@ async fn nothing_is_written_while_the_crd_is_outdated() {
     for is_deleted in [false, true] {
         let server = server_with_ready_room();
         server.edit_room(|room| {
-            room["status"].as_object_mut().unwrap().remove(CRD_REVISIONS);
+            room["status"].as_object_mut().unwrap().remove(CRD_REVISIONS_FIELD);
             room["metadata"]["deletionTimestamp"] = if is_deleted { ago(0) } else { Value::Null };
         });
         let before = server.store().objects.clone();
@@ -296,10 +296,10 @@ async fn status_timestamp_metric_is_set_only_after_a_successful_write() {
     let operator = server.start_operator().await;
     let never = r#"chatroom_operator_room_status_timestamp_seconds{namespace="default",chatroom="lounge"} 0"#;
     fail(&server, "PATCH chatrooms/lounge/status", 403);
-    server.reconcile_by(&operator).await.unwrap_err();
+    server.reconcile_with(&operator).await.unwrap_err();
     assert!(operator.context.metrics.text().contains(never));
     server.store().failures.clear();
-    server.reconcile_by(&operator).await.unwrap();
+    server.reconcile_with(&operator).await.unwrap();
     assert!(!operator.context.metrics.text().contains(never));
 }
 
@@ -334,7 +334,7 @@ fn start_job(server: &ApiServer, state: &Value) {
     let uid = &cron_job["metadata"]["uid"];
     job["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "batch/v1", "kind": "CronJob", "name": "lounge-backup", "uid": uid}]);
-    let mut pod = json!(crate::testing::backup::with_state(state));
+    let mut pod = json!(crate::testing::backup::pod_with_container_state(state));
     pod["metadata"]["labels"] = json!({crate::jobs::UID_LABEL: "job-uid"});
     server.store().objects.extend([("jobs/first".into(), job), ("pods/first".into(), pod)]);
 }

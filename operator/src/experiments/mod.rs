@@ -30,7 +30,7 @@ use crate::{
     backoff, controller,
     error::{Error, rejection_message},
     jobs, names,
-    observe::{managed_by_another, refused_pods},
+    observe::{creation_errors, find_other_operator},
     pods,
     scope_controller::log_reconcile_result,
     watch_scope::WatchScope,
@@ -107,7 +107,7 @@ async fn wait_until_listable(experiments: &Api<StoredExperiment>) {
 
 async fn reconcile(stored: Arc<StoredExperiment>, context: Arc<Context>) -> Result<Action, Error> {
     let controller::Context { client, caches, metrics, .. } = context.room_context.as_ref();
-    if let Some(other) = managed_by_another(caches, &stored.namespace().unwrap_or_default()).await {
+    if let Some(other) = find_other_operator(caches, &stored.namespace().unwrap_or_default()).await {
         return Ok(Action::requeue(other.abandoned_in));
     }
     metrics
@@ -235,13 +235,13 @@ impl NamespacedClient<'_> {
         let of_job = ListParams::default().labels(&format!("{}={name}", objects::JOB_NAME_LABEL));
         let found = self.api::<Pod>().list(&of_job).await;
         let found = found.map_err(|source| Error::read("pods of Job", &name, source))?.items;
-        if let Some(problem) = found.iter().find_map(pods::problem) {
+        if let Some(problem) = found.iter().find_map(pods::find_problem) {
             return Ok(Some(problem.detail.message));
         }
         if !found.is_empty() {
             return Ok(None);
         }
-        let why = refused_pods::last_failure_message(self.client, self.namespace, job).await?;
+        let why = creation_errors::last_failure_message(self.client, self.namespace, job).await?;
         Ok(why.map(|why| {
             format!(
                 "Kubernetes cannot create the pod of Job {name}: {why}. If a quota or LimitRange is the cause, \

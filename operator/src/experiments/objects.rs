@@ -115,7 +115,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
             env::value("EXPERIMENT", &name),
             env::value("JOB", &job_name),
             env::value("GENERATION", &generation.to_string()),
-            env::field("POD_NAMESPACE", "metadata.namespace"),
+            env::from_pod_field("POD_NAMESPACE", "metadata.namespace"),
         ]),
         resources: Some(resources(experiment)),
         security_context: Some(security::container_context()),

@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use serde_json::Value;
 
 /// JSON Schema keywords that limit a value, with their labels on the reference page.
-const LIMITS: [(&str, &str); 6] = [
+const LIMIT_LABELS: [(&str, &str); 6] = [
     ("minimum", "Minimum"),
     ("maximum", "Maximum"),
     ("minLength", "Minimum length"),
@@ -16,7 +16,7 @@ const LIMITS: [(&str, &str); 6] = [
 
 /// Renders the API reference page of `crd` as Markdown. `guide` is a sentence that links to complete
 /// examples.
-pub(super) fn page(crd: &CustomResourceDefinition, guide: &str) -> anyhow::Result<String> {
+pub(super) fn render_page(crd: &CustomResourceDefinition, guide: &str) -> anyhow::Result<String> {
     let version = crd.spec.versions.first().context("the CRD has no version")?;
     let schema = &serde_json::to_value(&version.schema)?["openAPIV3Schema"];
     let kind = &crd.spec.names.kind;
@@ -44,7 +44,7 @@ fn write_sections(page: &mut String, path: &str, schema: &Value) {
     let level = if path.contains('.') { "###" } else { "##" };
     *page += &format!("\n{level} `{path}`\n\n");
     if let Some(description) = schema["description"].as_str() {
-        *page += &format!("{}\n\n", escape(description));
+        *page += &format!("{}\n\n", escape_markdown(description));
     }
 
     let mut fields: Vec<_> = object["properties"].as_object().into_iter().flatten().collect();
@@ -52,12 +52,12 @@ fn write_sections(page: &mut String, path: &str, schema: &Value) {
     *page += "| Field | Type | Description |\n|---|---|---|\n";
     for (name, field) in &fields {
         let label = match nested_object(&format!("{path}.{name}"), field) {
-            Some((section, _)) => format!("[`{name}`](#{})", anchor(&section)),
+            Some((section, _)) => format!("[`{name}`](#{})", heading_anchor(&section)),
             None => format!("`{name}`"),
         };
-        let is_required = list(&object["required"]).any(|required| required == *name);
+        let is_required = array_items(&object["required"]).any(|required| required == *name);
         let required = if is_required { ", *required*" } else { "" };
-        *page += &format!("| {label} | {}{required} | {} |\n", type_name(field), describe(field));
+        *page += &format!("| {label} | {}{required} | {} |\n", type_name(field), describe_field(field));
     }
 
     write_rules(page, object);
@@ -103,19 +103,20 @@ fn type_name(schema: &Value) -> String {
 }
 
 /// Returns the table cell with a field's description, allowed values, default and limits.
-fn describe(field: &Value) -> String {
-    let mut sentences = vec![escape(field["description"].as_str().unwrap_or_default())];
-    let values: Vec<_> = list(&field["enum"]).chain(list(&field["items"]["enum"])).map(code).collect();
+fn describe_field(field: &Value) -> String {
+    let mut sentences = vec![escape_markdown(field["description"].as_str().unwrap_or_default())];
+    let values: Vec<_> =
+        array_items(&field["enum"]).chain(array_items(&field["items"]["enum"])).map(inline_code).collect();
     if !values.is_empty() {
         sentences.push(format!("Values: {}.", values.join(", ")));
     }
     // The defaults and rules of an object are listed in its own section.
     let has_section = field["properties"].is_object();
     if !has_section && !field["default"].is_null() {
-        sentences.push(format!("Default: {}.", code(&field["default"])));
+        sentences.push(format!("Default: {}.", inline_code(&field["default"])));
     }
-    sentences.extend(limits(field));
-    let item_limits = limits(&field["items"]);
+    sentences.extend(describe_limits(field));
+    let item_limits = describe_limits(&field["items"]);
     if !item_limits.is_empty() {
         sentences.push(format!("For each item: {}", item_limits.join(" ")));
     }
@@ -126,24 +127,27 @@ fn describe(field: &Value) -> String {
 }
 
 /// Returns one sentence for each limit of a value, including its pattern.
-fn limits(schema: &Value) -> Vec<String> {
-    let numeric =
-        LIMITS.iter().filter_map(|(keyword, label)| Some(format!("{label}: {}.", schema[keyword].as_f64()?)));
+fn describe_limits(schema: &Value) -> Vec<String> {
+    let numeric = LIMIT_LABELS
+        .iter()
+        .filter_map(|(keyword, label)| Some(format!("{label}: {}.", schema[keyword].as_f64()?)));
     numeric.chain(schema["pattern"].as_str().map(|pattern| format!("Pattern: `{pattern}`."))).collect()
 }
 
 /// Returns the error messages of the schema's CEL validation rules.
 fn rule_messages(schema: &Value) -> impl Iterator<Item = String> {
-    list(&schema["x-kubernetes-validations"]).filter_map(|rule| rule["message"].as_str()).map(escape)
+    array_items(&schema["x-kubernetes-validations"])
+        .filter_map(|rule| rule["message"].as_str())
+        .map(escape_markdown)
 }
 
 /// Iterates over a JSON array. Any other value counts as an empty array.
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
 /// Formats a value as inline code.
-fn code(value: &Value) -> String {
+fn inline_code(value: &Value) -> String {
     match value {
         Value::String(text) if !text.is_empty() => format!("`{text}`"),
         other => format!("`{other}`"),
@@ -151,7 +155,7 @@ fn code(value: &Value) -> String {
 }
 
 /// Joins `text` into one line and escapes Markdown syntax, except within inline code.
-fn escape(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut parts: Vec<String> = line.split('`').map(str::to_owned).collect();
     for prose in parts.iter_mut().step_by(2) {
@@ -161,7 +165,7 @@ fn escape(text: &str) -> String {
 }
 
 /// Returns the anchor that GitHub and mdBook generate for the heading of a field path.
-fn anchor(path: &str) -> String {
+fn heading_anchor(path: &str) -> String {
     path.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_lowercase()
 }
 

@@ -32,11 +32,11 @@ pub(super) fn reference_page() -> anyhow::Result<String> {
     let schema = schema();
     let mut top_level = format!("\n## Top-level keys\n\n{TABLE_HEAD}");
     let mut sections = String::new();
-    for key in keys(&schema) {
+    for key in collect_keys(&schema) {
         let table = if key.is_section() {
             sections += &format!("\n## {}\n\n{}\n", key.name, key.description()?);
             if let Some(default) = key.mapping_default(&schema) {
-                sections += &format!("\nDefault: `{}`.\n", flow_style(default));
+                sections += &format!("\nDefault: `{}`.\n", to_flow_yaml(default));
             }
             sections += &format!("\n{TABLE_HEAD}");
             continue;
@@ -63,7 +63,7 @@ struct ConfigKey {
 }
 
 /// Returns all configuration keys in `schema`, with parents before their children.
-fn keys(schema: &Value) -> Vec<ConfigKey> {
+fn collect_keys(schema: &Value) -> Vec<ConfigKey> {
     fn descend(parent: &str, schema: &Value, keys: &mut Vec<ConfigKey>) {
         if schema["items"].is_object() {
             return descend(&format!("{parent}[]"), &schema["items"], keys);
@@ -111,17 +111,21 @@ impl ConfigKey {
     fn table_row(&self, root: &Value) -> anyhow::Result<String> {
         let (name, meaning) = (&self.name, self.description()?);
         if self.is_mapping() {
-            let default = self.mapping_default(root).map(|value| format!("`{}`", flow_style(value)));
+            let default = self.mapping_default(root).map(|value| format!("`{}`", to_flow_yaml(value)));
             return Ok(format!("| `{name}` | mapping | {} | | {meaning} |\n", default.unwrap_or_default()));
         }
         let [one, other] =
             example_values(&self.name, &self.schema).map(|value| self.parse_sample(root, Some(&value)));
         let (one, other) = (one?, other?);
         ensure!(one != other, "both example values result in the same configuration");
-        let change = if one.fixed_part() == other.fixed_part() { "reload" } else { "restart" };
-        let default = match self.default() {
+        let change = if one.without_reloadable_keys() == other.without_reloadable_keys() {
+            "reload"
+        } else {
+            "restart"
+        };
+        let default = match self.default_value() {
             _ if self.parse_sample(root, None).is_err() => "required".to_owned(),
-            Some(value) => format!("`{}`", flow_style(value)),
+            Some(value) => format!("`{}`", to_flow_yaml(value)),
             None => "none".to_owned(),
         };
         Ok(format!(
@@ -137,18 +141,18 @@ impl ConfigKey {
     }
 
     /// Returns the key's default value, or `None` if it is null or empty.
-    fn default(&self) -> Option<&Value> {
+    fn default_value(&self) -> Option<&Value> {
         Some(&self.schema["default"]).filter(|value| ![Value::Null, json!(""), json!([])].contains(value))
     }
 
     /// Returns the default value of a key that has nested keys. Returns `None` if the defaults of the nested
     /// keys already imply it.
     fn mapping_default(&self, root: &Value) -> Option<&Value> {
-        self.default().filter(|_| self.parse_sample(root, Some(&json!({}))).is_err())
+        self.default_value().filter(|_| self.parse_sample(root, Some(&json!({}))).is_err())
     }
 
     fn range(&self) -> String {
-        match (ranges::of_number(&self.name), ranges::of_duration(&self.name)) {
+        match (ranges::number_range(&self.name), ranges::duration_range(&self.name)) {
             (Some((low, u64::MAX)), _) => format!(", {low} or more"),
             (Some((low, high)), _) => format!(", {low} to {high}"),
             (_, Some((low, high))) => format!(", {low} to {high}"),
@@ -162,19 +166,19 @@ impl ConfigKey {
     /// Parses a sample configuration in which this key is set to `value`, or omitted if `value` is `None`.
     /// All other keys have example values.
     fn parse_sample(&self, root: &Value, value: Option<&Value>) -> serde_json::Result<NodeConfig> {
-        serde_json::from_value(example("", root, &self.name, value).unwrap_or_default())
+        serde_json::from_value(build_example("", root, &self.name, value).unwrap_or_default())
     }
 }
 
 /// Builds an example value for the key `name`, including its nested keys.
 ///
 /// The key at the path `replaced` is set to `replacement`, or omitted if `replacement` is `None`.
-fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
+fn build_example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
     if name == replaced {
         return replacement.cloned();
     }
     if !fields(&schema["items"]).is_empty() {
-        return Some(json!([example(&format!("{name}[]"), &schema["items"], replaced, replacement)]));
+        return Some(json!([build_example(&format!("{name}[]"), &schema["items"], replaced, replacement)]));
     }
     let mut fields = fields(schema);
     if fields.is_empty() {
@@ -185,7 +189,7 @@ fn example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Valu
         fields = vec![fields.swap_remove(chosen.unwrap_or(0))];
     }
     let entries = fields.into_iter().filter_map(|(field, schema)| {
-        let value = example(&child_path(name, &field), &schema, replaced, replacement)?;
+        let value = build_example(&child_path(name, &field), &schema, replaced, replacement)?;
         Some((field, value))
     });
     Some(Value::Object(entries.collect::<Map<_, _>>()))
@@ -201,8 +205,10 @@ fn example_values(name: &str, schema: &Value) -> [Value; 2] {
         "duration" => [json!("1s"), json!("2s")],
         "address" => [json!("127.0.0.1:1"), json!("127.0.0.1:2")],
         "network" => [json!([]), json!(["10.0.0.0/8"])],
-        "object" => [json!({}), json!({"one": example("", &schema["additionalProperties"], "none", None)})],
-        "array" => [json!([]), json!([example("[]", &schema["items"], "", None)])],
+        "object" => {
+            [json!({}), json!({"one": build_example("", &schema["additionalProperties"], "none", None)})]
+        }
+        "array" => [json!([]), json!([build_example("[]", &schema["items"], "", None)])],
         _ if schema["enum"].is_array() => [schema["enum"][0].clone(), schema["enum"][1].clone()],
         _ => [json!("one"), json!("other")],
     }
@@ -218,7 +224,11 @@ fn value_kind(schema: &Value) -> &str {
 
 fn type_name(schema: &Value) -> String {
     if let Some(values) = schema["enum"].as_array() {
-        return values.iter().map(|value| format!("`{}`", flow_style(value))).collect::<Vec<_>>().join(", ");
+        return values
+            .iter()
+            .map(|value| format!("`{}`", to_flow_yaml(value)))
+            .collect::<Vec<_>>()
+            .join(", ");
     }
     match value_kind(schema) {
         "network" => "list of networks".into(),
@@ -229,14 +239,14 @@ fn type_name(schema: &Value) -> String {
 }
 
 /// Formats a value as single-line (flow style) YAML.
-fn flow_style(value: &Value) -> String {
+fn to_flow_yaml(value: &Value) -> String {
     match value {
         Value::String(text) if text.chars().all(|char| char.is_ascii_alphanumeric() || char == '.') => {
             text.clone()
         }
         Value::Object(entries) => {
             let mut entries: Vec<_> =
-                entries.iter().map(|(key, value)| format!("{key}: {}", flow_style(value))).collect();
+                entries.iter().map(|(key, value)| format!("{key}: {}", to_flow_yaml(value))).collect();
             entries.sort();
             format!("{{{}}}", entries.join(", "))
         }
@@ -253,10 +263,10 @@ mod tests {
     #[test]
     fn documented_default_is_equivalent_to_omitting_the_key() {
         let root = schema();
-        for key in keys(&root).iter().filter(|key| !key.is_mapping()) {
+        for key in collect_keys(&root).iter().filter(|key| !key.is_mapping()) {
             let Ok(omitted) = key.parse_sample(&root, None) else { continue };
-            let documented = match key.default() {
-                Some(value) => vec![serde_yaml::from_str(&flow_style(value)).unwrap()],
+            let documented = match key.default_value() {
+                Some(value) => vec![serde_yaml::from_str(&to_flow_yaml(value)).unwrap()],
                 None => vec![Value::Null, json!(""), json!([])],
             };
             let is_default =

@@ -45,7 +45,7 @@ pub(super) fn cluster_wide_objects() -> anyhow::Result<Vec<Value>> {
         aggregation_rule: None,
     })?);
     objects.push(json(&ClusterRole {
-        metadata: ObjectMeta { namespace: None, ..metadata(names::EXPERIMENT_ROLE) },
+        metadata: ObjectMeta { namespace: None, ..metadata(names::DEFAULT_EXPERIMENT_ROLE) },
         rules: Some(rbac::experiment_pod_rules()),
         aggregation_rule: None,
     })?);
@@ -66,7 +66,7 @@ pub(super) fn cluster_wide_objects() -> anyhow::Result<Vec<Value>> {
 /// Returns the manifests for an operator that watches only its own namespace.
 pub(super) fn namespaced_objects() -> anyhow::Result<Vec<Value>> {
     // Read the namespace from the pod, since kustomize may move all objects to a different namespace.
-    let watched = env::field(WATCH_VARIABLE, "metadata.namespace");
+    let watched = env::from_pod_field(WATCH_VARIABLE, "metadata.namespace");
     Ok([
         common_objects()?,
         watched_namespace_objects(NAMESPACE)?,
@@ -96,7 +96,7 @@ fn watched_namespace_objects(namespace: &str) -> anyhow::Result<Vec<Value>> {
     Ok(vec![
         json(&Role { metadata: metadata(&name), rules: Some(rules) })?,
         json(&Role {
-            metadata: metadata(names::EXPERIMENT_ROLE),
+            metadata: metadata(names::DEFAULT_EXPERIMENT_ROLE),
             rules: Some(rbac::experiment_pod_rules()),
         })?,
         json(&RoleBinding {
@@ -109,7 +109,7 @@ fn watched_namespace_objects(namespace: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 fn common_objects() -> anyhow::Result<Vec<Value>> {
-    let crds = [api::custom_resource_definition(), api::experiment_definition()];
+    let crds = [api::chat_room_crd(), api::chat_experiment_crd()];
     let [view, edit] = rbac::user_roles();
     Ok(vec![
         json(&crds[0])?,
@@ -122,7 +122,7 @@ fn common_objects() -> anyhow::Result<Vec<Value>> {
 }
 
 fn operator_rules() -> Vec<PolicyRule> {
-    let binds = vec![rbac::bind_rule(names::EXPERIMENT_ROLE)];
+    let binds = vec![rbac::bind_rule(names::DEFAULT_EXPERIMENT_ROLE)];
     [rbac::room_rules(), rbac::experiment_rules(), binds].concat()
 }
 
@@ -243,10 +243,10 @@ fn pod(watched: Option<EnvVar>) -> PodSpec {
 
 fn environment() -> [EnvVar; 5] {
     [
-        env::field("POD_NAME", "metadata.name"),
-        env::field("POD_NAMESPACE", "metadata.namespace"),
+        env::from_pod_field("POD_NAME", "metadata.name"),
+        env::from_pod_field("POD_NAMESPACE", "metadata.namespace"),
         env::value("DEFAULT_NODE_IMAGE", NODE_IMAGE),
-        env::value("STORE_IMAGE", names::STORE_IMAGE),
+        env::value("STORE_IMAGE", names::DEFAULT_STORE_IMAGE),
         env::value("EXPERIMENT_IMAGE", OPERATOR_IMAGE),
     ]
 }

@@ -61,7 +61,7 @@ pub(super) fn cluster_rules() -> Vec<PolicyRule> {
         // This rule is not in a Role in the Lease's namespace, because kustomize would move that Role along
         // with all other objects.
         lease_rule(names::CLUSTER_LEASE),
-        lease(names::NAMESPACE_LEASE, &["list", "watch"]),
+        named_lease_rule(names::NAMESPACE_LEASE, &["list", "watch"]),
         rule("", &["nodes", "persistentvolumes"], &["get"]),
     ]
 }
@@ -104,7 +104,7 @@ pub(super) fn experiment_pod_rules() -> Vec<PolicyRule> {
 /// Returns the rule for the leader election Lease. The Lease is part of the install manifests, so that
 /// uninstalling removes it. The operator creates it if it is missing.
 pub(super) fn lease_rule(name: &str) -> PolicyRule {
-    lease(name, &["get", "patch", "create"])
+    named_lease_rule(name, &["get", "patch", "create"])
 }
 
 /// Returns the user-facing ClusterRoles, which are aggregated into the built-in `view`, `edit` and `admin`
@@ -144,7 +144,7 @@ pub(super) fn master_key_rules(name: &str) -> Vec<PolicyRule> {
     ]
 }
 
-fn lease(name: &str, verbs: &[&str]) -> PolicyRule {
+fn named_lease_rule(name: &str, verbs: &[&str]) -> PolicyRule {
     let resource_names = Some(vec![name.into()]);
     PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], verbs) }
 }

@@ -26,7 +26,7 @@ fn drifted_file_is_reported() {
 #[test]
 fn every_field_is_documented_for_kubectl_explain() {
     let mut missing = Vec::new();
-    for crd in [api::custom_resource_definition(), api::experiment_definition()] {
+    for crd in [api::chat_room_crd(), api::chat_experiment_crd()] {
         let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
         for part in ["spec", "status"] {
             collect_undocumented(part, &schema.properties.as_ref().unwrap()[part], &mut missing);
@@ -51,7 +51,7 @@ fn collect_undocumented(path: &str, schema: &JSONSchemaProps, missing: &mut Vec<
 
 #[test]
 fn replicas_have_no_default() {
-    let crd = api::custom_resource_definition();
+    let crd = api::chat_room_crd();
     let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
     let spec = &schema.properties.as_ref().unwrap()["spec"];
     assert!(spec.properties.as_ref().unwrap()["replicas"].default.is_none());
@@ -59,7 +59,7 @@ fn replicas_have_no_default() {
 
 #[test]
 fn items_of_lists_have_no_defaults() {
-    let crd = api::custom_resource_definition();
+    let crd = api::chat_room_crd();
     let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
     let schema = serde_json::to_value(schema).unwrap();
     let channel = &schema["properties"]["spec"]["properties"]["chat"]["properties"]["channels"]["items"];

@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use crate::api;
 
 pub(super) fn schema_json() -> anyhow::Result<String> {
-    let mut crd = serde_json::to_value(api::custom_resource_definition())?;
+    let mut crd = serde_json::to_value(api::chat_room_crd())?;
     let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
-    simplify(&mut schema);
-    accept_null(&mut schema);
+    to_strict_json_schema(&mut schema);
+    make_optional_fields_nullable(&mut schema);
     // The chart provides a default for the required `mode` field.
     schema.as_object_mut().context("the schema of the spec is an object")?.remove("required");
     schema["properties"]["test"] = helm_test_schema();
@@ -25,7 +25,7 @@ pub(super) fn schema_json() -> anyhow::Result<String> {
     schema["properties"]["enabled"] = json!({"type": ["boolean", "null"]});
     schema["properties"]["global"] = json!({
         "type": "object",
-        "properties": {"imageRegistry": {"type": ["string", "null"]}, "imagePullSecrets": pull_secrets()},
+        "properties": {"imageRegistry": {"type": ["string", "null"]}, "imagePullSecrets": pull_secrets_schema()},
     });
     schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
     schema["description"] = json!(
@@ -38,29 +38,29 @@ pub(super) fn schema_json() -> anyhow::Result<String> {
 
 /// Removes Kubernetes extensions and defaults from a schema, and forbids unknown properties so that typos are
 /// caught.
-fn simplify(schema: &mut Value) {
+fn to_strict_json_schema(schema: &mut Value) {
     let Value::Object(map) = schema else { return };
     map.retain(|key, _| !key.starts_with("x-kubernetes-") && key != "default");
     if map.contains_key("properties") {
         map.insert("additionalProperties".into(), json!(false));
     }
     if let Some(Value::Object(properties)) = map.get_mut("properties") {
-        properties.values_mut().for_each(simplify);
+        properties.values_mut().for_each(to_strict_json_schema);
     }
     for key in ["items", "additionalProperties"] {
         if let Some(inner) = map.get_mut(key) {
-            simplify(inner);
+            to_strict_json_schema(inner);
         }
     }
 }
 
 /// Allows `null` for every optional property. The chart omits null values, so that a parent chart can unset a
 /// value that it sets itself.
-fn accept_null(schema: &mut Value) {
+fn make_optional_fields_nullable(schema: &mut Value) {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {
         for (name, property) in properties {
-            accept_null(property);
+            make_optional_fields_nullable(property);
             if required.iter().any(|required| required == name) {
                 continue;
             }
@@ -73,7 +73,7 @@ fn accept_null(schema: &mut Value) {
         }
     }
     if let Some(items) = schema.get_mut("items") {
-        accept_null(items);
+        make_optional_fields_nullable(items);
     }
 }
 
@@ -87,7 +87,7 @@ fn helm_test_schema() -> Value {
         "additionalProperties": false,
         "properties": {
             "image": {"type": "object", "additionalProperties": false, "properties": image},
-            "imagePullSecrets": pull_secrets(),
+            "imagePullSecrets": pull_secrets_schema(),
             "channel": {"type": "string", "pattern": "^#[^ ,:]+$"},
             "timeoutSeconds": {"type": "integer", "minimum": 1},
         },
@@ -129,7 +129,7 @@ fn string_list() -> Value {
 
 /// Returns the schema of a list of image pull Secrets. Each item is either a name or, as in a pod spec, an
 /// object with a `name`.
-fn pull_secrets() -> Value {
+fn pull_secrets_schema() -> Value {
     json!({
         "type": ["array", "null"],
         "items": {

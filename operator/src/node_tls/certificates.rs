@@ -9,11 +9,11 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Authority, NODE_DNS_NAME, Window, keys::KeyRole, window::Validity};
+use super::{Authority, NODE_DNS_NAME, RotationWindow, keys::KeyRole, window::Validity};
 
 /// Common name in the operator's client certificates. It is informational only.
-const OPERATOR_NAME: &str = "operator.chatroom.dev";
-const BACKUP_NAME: &str = "backup.chatroom.dev";
+const OPERATOR_COMMON_NAME: &str = "operator.chatroom.dev";
+const BACKUP_COMMON_NAME: &str = "backup.chatroom.dev";
 
 /// PEM-encoded certificate, private key and CA bundle for one side of a mutual TLS connection.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) struct ClientIdentity {
 
 impl Authority {
     /// Returns the TLS files with which a chat node serves its admin API at time `now`.
-    pub fn control_files(&self, now: Timestamp) -> TlsFiles {
+    pub fn control_port_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let issuer = self.issuer(Purpose::Control, window);
         let key = self.key(KeyRole::Node, window);
@@ -71,7 +71,7 @@ impl Authority {
         let window = self.window(now);
         let previous = window.previous();
         let key = self.key(KeyRole::Backup, previous);
-        let params = leaf_params(previous, BACKUP_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        let params = leaf_params(previous, BACKUP_COMMON_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
         TlsFiles {
             certificate: sign(&params, &key, &self.issuer(Purpose::Control, previous)).pem(),
             key: key.serialize_pem(),
@@ -86,10 +86,10 @@ impl Authority {
     ///
     /// The certificate is valid for client authentication only, so it cannot be used to impersonate a chat
     /// node.
-    pub(super) fn client_identity(&self, window: Window) -> ClientIdentity {
+    pub(super) fn client_identity(&self, window: RotationWindow) -> ClientIdentity {
         let issuer = self.issuer(Purpose::Control, window);
         let key = self.key(KeyRole::Operator, window);
-        let params = leaf_params(window, OPERATOR_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
+        let params = leaf_params(window, OPERATOR_COMMON_NAME, &[ExtendedKeyUsagePurpose::ClientAuth]);
         ClientIdentity {
             ca_certificate: issuer.der().clone(),
             certificate: sign(&params, &key, &issuer).der().clone(),
@@ -97,7 +97,7 @@ impl Authority {
         }
     }
 
-    fn issuer(&self, purpose: Purpose, window: Window) -> CertifiedIssuer<'static, KeyPair> {
+    fn issuer(&self, purpose: Purpose, window: RotationWindow) -> CertifiedIssuer<'static, KeyPair> {
         let (common_name, role) = match purpose {
             Purpose::Control => ("control of a chat room", KeyRole::Authority),
             Purpose::Peers => ("nodes of a chat room", KeyRole::PeerAuthority),
@@ -119,7 +119,7 @@ enum Purpose {
     Peers,
 }
 
-fn leaf_params(window: Window, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> CertificateParams {
+fn leaf_params(window: RotationWindow, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> CertificateParams {
     let alternative = CertificateParams::new([name.to_owned()]).expect("the name is ASCII");
     let mut params = base_params(window, name);
     params.subject_alt_names = alternative.subject_alt_names;
@@ -128,7 +128,7 @@ fn leaf_params(window: Window, name: &str, usages: &[ExtendedKeyUsagePurpose]) -
     params
 }
 
-fn base_params(window: Window, name: &str) -> CertificateParams {
+fn base_params(window: RotationWindow, name: &str) -> CertificateParams {
     let Validity { not_before, not_after } = window.validity();
     let epoch = date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();

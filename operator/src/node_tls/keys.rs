@@ -7,13 +7,13 @@ use rcgen::{KeyPair, PKCS_ED25519};
 use ring::hkdf;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
-use super::Window;
+use super::RotationWindow;
 
 /// Length of the master key and of every derived key, in bytes.
 pub(super) const SECRET_BYTES: usize = 32;
 
 /// HKDF salt for domain separation. Its version suffix allows the derivation scheme to change.
-const SALT: &[u8] = b"chatroom.dev/control/1";
+const HKDF_SALT: &[u8] = b"chatroom.dev/control/1";
 
 /// PKCS #8 prefix of an Ed25519 private key, to which the 32 key bytes are appended (RFC 8410, section 7).
 const ED25519_PKCS8_PREFIX: [u8; 16] =
@@ -32,8 +32,8 @@ impl MasterKey {
     ///
     /// Including the namespace prevents a pod in another namespace from impersonating the room's nodes by
     /// claiming the room's UID.
-    pub fn authority(&self, namespace: &str, uid: &str) -> Authority {
-        Authority(derive(&self.0, &["room", namespace, uid]))
+    pub fn derive_authority(&self, namespace: &str, uid: &str) -> Authority {
+        Authority(derive_secret(&self.0, &["room", namespace, uid]))
     }
 }
 
@@ -61,12 +61,12 @@ pub(super) enum KeyRole {
 }
 
 impl Authority {
-    pub fn window(&self, now: Timestamp) -> Window {
-        let [a, b, c, d, ..] = derive(&self.0, &["shift"]);
-        Window::containing(now, u32::from_be_bytes([a, b, c, d]))
+    pub fn window(&self, now: Timestamp) -> RotationWindow {
+        let [a, b, c, d, ..] = derive_secret(&self.0, &["shift"]);
+        RotationWindow::containing(now, u32::from_be_bytes([a, b, c, d]))
     }
 
-    pub(super) fn key(&self, role: KeyRole, window: Window) -> KeyPair {
+    pub(super) fn key(&self, role: KeyRole, window: RotationWindow) -> KeyPair {
         let role = match role {
             KeyRole::Authority => "authority",
             KeyRole::Node => "node",
@@ -75,7 +75,7 @@ impl Authority {
             KeyRole::Peer => "peer",
             KeyRole::Backup => "backup",
         };
-        let private_key = derive(&self.0, &["key", role, &window.number().to_string()]);
+        let private_key = derive_secret(&self.0, &["key", role, &window.number().to_string()]);
         let key = PrivatePkcs8KeyDer::from([ED25519_PKCS8_PREFIX.as_slice(), &private_key].concat());
         KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519).expect("any 32 bytes are a key")
     }
@@ -91,10 +91,10 @@ impl fmt::Debug for Authority {
 ///
 /// The elements of `purpose` are joined with `/` to form the HKDF info. They must not contain `/`, or two
 /// purposes could collide.
-fn derive(secret: &[u8; SECRET_BYTES], purpose: &[&str]) -> [u8; SECRET_BYTES] {
+fn derive_secret(secret: &[u8; SECRET_BYTES], purpose: &[&str]) -> [u8; SECRET_BYTES] {
     let purpose = purpose.join("/");
     let mut key = [0; SECRET_BYTES];
-    hkdf::Salt::new(hkdf::HKDF_SHA256, SALT)
+    hkdf::Salt::new(hkdf::HKDF_SHA256, HKDF_SALT)
         .extract(secret)
         .expand(&[purpose.as_bytes()], hkdf::HKDF_SHA256)
         .and_then(|output| output.fill(&mut key))

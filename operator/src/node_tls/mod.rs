@@ -21,7 +21,7 @@ pub use certificates::TlsFiles;
 pub use client::connector;
 pub use keys::{Authority, MasterKey};
 pub use master_key::{MasterKeyError, load_or_create};
-pub use window::Window;
+pub use window::RotationWindow;
 
 /// DNS name in the server certificate of every chat node.
 ///

@@ -22,22 +22,22 @@ fn master_key() -> MasterKey {
 
 /// UID of a test room that does not rotate its certificates within a day of the current time. This matters
 /// because TLS handshakes use the real clock.
-static UID: LazyLock<String> = LazyLock::new(|| {
+static ROOM_UID: LazyLock<String> = LazyLock::new(|| {
     let now = Timestamp::now();
     let mut uids = (0..).map(|number| format!("lounge-uid-{number}"));
     let is_mid_window = |uid: &String| {
-        let room = master_key().authority("default", uid);
+        let room = master_key().derive_authority("default", uid);
         [now - DAY, now + DAY].iter().all(|time| room.window(*time) == room.window(now))
     };
     uids.find(is_mid_window).unwrap()
 });
 
 fn lounge() -> Authority {
-    master_key().authority("default", &UID)
+    master_key().derive_authority("default", &ROOM_UID)
 }
 
 /// Returns the start time of the room's current certificate rotation window.
-fn start_of_a_window(authority: &Authority) -> Timestamp {
+fn current_window_start(authority: &Authority) -> Timestamp {
     let now = Timestamp::now();
     let not_before = authority.window(now).validity().not_before;
     let start = Timestamp::from_second(i64::try_from(not_before.as_secs()).unwrap()).unwrap() + DAY;
@@ -75,11 +75,15 @@ pub(crate) fn acceptor(files: &TlsFiles) -> TlsAcceptor {
 
 /// Performs a TLS handshake with a mock chat node and echoes one byte. If both sides fail, returns the node's
 /// error.
-async fn exchange(node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
-    exchange_as(NODE_DNS_NAME, node, operator).await
+async fn handshake_and_echo(node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
+    handshake_and_echo_with_name(NODE_DNS_NAME, node, operator).await
 }
 
-async fn exchange_as(name: &'static str, node: &TlsFiles, operator: TlsConnector) -> Result<(), String> {
+async fn handshake_and_echo_with_name(
+    name: &'static str,
+    node: &TlsFiles,
+    operator: TlsConnector,
+) -> Result<(), String> {
     let (near, far) = tokio::io::duplex(64 * 1024);
     let acceptor = acceptor(node);
     let served = tokio::spawn(async move {
@@ -101,15 +105,18 @@ async fn exchange_as(name: &'static str, node: &TlsFiles, operator: TlsConnector
 
 #[test]
 fn certificates_are_deterministic_per_master_key_room_and_window() {
-    let start = start_of_a_window(&lounge());
-    let files = lounge().control_files(start);
-    assert!(files == lounge().control_files(start));
-    assert!(files == lounge().control_files(start + DAY * 29), "for the whole window");
+    let start = current_window_start(&lounge());
+    let files = lounge().control_port_files(start);
+    assert!(files == lounge().control_port_files(start));
+    assert!(files == lounge().control_port_files(start + DAY * 29), "for the whole window");
     for (what, other) in [
-        ("next window", lounge().control_files(start + DAY * 30)),
-        ("another room", master_key().authority("default", "plaza-uid").control_files(start)),
-        ("another namespace", master_key().authority("other", &UID).control_files(start)),
-        ("another master key", MasterKey::new([8; 32]).authority("default", &UID).control_files(start)),
+        ("next window", lounge().control_port_files(start + DAY * 30)),
+        ("another room", master_key().derive_authority("default", "plaza-uid").control_port_files(start)),
+        ("another namespace", master_key().derive_authority("other", &ROOM_UID).control_port_files(start)),
+        (
+            "another master key",
+            MasterKey::new([8; 32]).derive_authority("default", &ROOM_UID).control_port_files(start),
+        ),
     ] {
         assert!(files.key != other.key && files.certificate != other.certificate, "{what}");
         assert!(files.ca_bundle != other.ca_bundle, "{what}");
@@ -121,7 +128,11 @@ fn windows_of_rooms_start_at_different_times() {
     let now = Timestamp::now();
     let starts: std::collections::BTreeSet<_> = (0..100)
         .map(|number| {
-            master_key().authority("default", &format!("uid-{number}")).window(now).validity().not_before
+            master_key()
+                .derive_authority("default", &format!("uid-{number}"))
+                .window(now)
+                .validity()
+                .not_before
         })
         .collect();
     assert_eq!(starts.len(), 100);
@@ -130,7 +141,7 @@ fn windows_of_rooms_start_at_different_times() {
 #[test]
 fn windows_are_consecutive_and_their_certificates_overlap() {
     let authority = lounge();
-    let start = start_of_a_window(&authority);
+    let start = current_window_start(&authority);
     let now = authority.window(start);
     assert_eq!(authority.window(start - SignedDuration::from_secs(1)), now.previous());
     assert_eq!(authority.window(start + DAY * 30).previous(), now);
@@ -148,7 +159,7 @@ fn debug_output_hides_keys() {
 #[tokio::test]
 async fn node_and_operator_authenticate_each_other() {
     let now = Timestamp::now();
-    exchange(&lounge().control_files(now), connector(&lounge(), now)).await.unwrap();
+    handshake_and_echo(&lounge().control_port_files(now), connector(&lounge(), now)).await.unwrap();
 }
 
 #[tokio::test]
@@ -156,26 +167,30 @@ async fn authentication_works_across_certificate_renewal() {
     let room = lounge();
     // The next window's certificates become valid only one day before that window starts, so the test replays
     // the most recent rotation instead.
-    let start = start_of_a_window(&room);
+    let start = current_window_start(&room);
     let before = start - DAY;
     for (what, node, operator) in [
         ("the node has not seen the new one yet", before, start),
         ("the room was paused over a whole window", start - DAY * 31, start),
     ] {
-        exchange(&room.control_files(node), connector(&room, operator)).await.expect(what);
+        handshake_and_echo(&room.control_port_files(node), connector(&room, operator)).await.expect(what);
     }
-    let error = exchange(&room.control_files(start - DAY * 61), connector(&room, start)).await.unwrap_err();
+    let error = handshake_and_echo(&room.control_port_files(start - DAY * 61), connector(&room, start))
+        .await
+        .unwrap_err();
     assert!(error.contains("CertificateExpired"), "{error}");
 }
 
 #[tokio::test]
 async fn certificates_of_another_room_are_rejected() {
     let now = Timestamp::now();
-    let other = master_key().authority("default", "plaza-uid");
-    exchange(&lounge().control_files(now), connector(&other, now)).await.expect_err("a node of another room");
+    let other = master_key().derive_authority("default", "plaza-uid");
+    handshake_and_echo(&lounge().control_port_files(now), connector(&other, now))
+        .await
+        .expect_err("a node of another room");
     // This operator trusts the node, but presents the certificate of another room.
     let mixed = mismatched_connector(&lounge(), &other, now);
-    let error = exchange(&lounge().control_files(now), mixed).await.unwrap_err();
+    let error = handshake_and_echo(&lounge().control_port_files(now), mixed).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
 }
 
@@ -205,10 +220,10 @@ fn client(
 #[tokio::test]
 async fn node_certificate_is_rejected_by_other_control_ports() {
     let now = Timestamp::now();
-    let files = lounge().control_files(now);
+    let files = lounge().control_port_files(now);
     let key = PrivateKeyDer::from_pem_slice(files.key.as_bytes()).unwrap();
     let node = client(vec![authority_of(&lounge(), now)], certificates(&files.certificate), key);
-    let error = exchange(&files, node).await.unwrap_err();
+    let error = handshake_and_echo(&files, node).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
 }
 
@@ -220,12 +235,12 @@ fn peer_connector(files: &TlsFiles) -> TlsConnector {
 
 /// Performs a TLS handshake between two simulated chat nodes and echoes one byte.
 async fn connect_peers(from: &TlsFiles, to: &TlsFiles) -> Result<(), String> {
-    exchange_as(contract::config::PEER_NAME, to, peer_connector(from)).await
+    handshake_and_echo_with_name(contract::config::PEER_NAME, to, peer_connector(from)).await
 }
 
 #[tokio::test]
 async fn peers_authenticate_each_other_across_renewal() {
-    let start = start_of_a_window(&lounge());
+    let start = current_window_start(&lounge());
     let (now, next, last) = (
         lounge().peer_files(start),
         lounge().peer_files(start + DAY * 30),
@@ -244,15 +259,17 @@ async fn peers_authenticate_each_other_across_renewal() {
 async fn peer_port_accepts_only_peer_certificates_of_the_room() {
     let now = Timestamp::now();
     let files = lounge().peer_files(now);
-    let other = master_key().authority("default", "plaza-uid").peer_files(now);
+    let other = master_key().derive_authority("default", "plaza-uid").peer_files(now);
     connect_peers(&other, &files).await.expect_err("a node of another room connects");
     connect_peers(&files, &other).await.expect_err("a node connects to one of another room");
     let identity = lounge().client_identity(lounge().window(now));
     let operator = client(certificates(&files.ca_bundle), vec![identity.certificate], identity.key);
-    let error = exchange_as(contract::config::PEER_NAME, &files, operator).await.unwrap_err();
+    let error =
+        handshake_and_echo_with_name(contract::config::PEER_NAME, &files, operator).await.unwrap_err();
     assert!(error.contains("the node"), "{error}");
     // A control port rejects a node's certificate for peers, too.
-    let error = exchange(&lounge().control_files(now), peer_connector(&files)).await.unwrap_err();
+    let error =
+        handshake_and_echo(&lounge().control_port_files(now), peer_connector(&files)).await.unwrap_err();
     assert!(error.contains("UnknownIssuer") || error.contains("the node"), "{error}");
-    assert_ne!(files.key, lounge().control_files(now).key);
+    assert_ne!(files.key, lounge().control_port_files(now).key);
 }

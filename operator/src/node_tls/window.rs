@@ -16,7 +16,7 @@ const BACKDATE_SECONDS: i64 = 86_400;
 /// Windows are numbered from the Unix epoch. Each room has its own offset, so that rooms do not all rotate at
 /// once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Window {
+pub struct RotationWindow {
     number: i64,
     offset_seconds: i64,
 }
@@ -28,7 +28,7 @@ pub struct Validity {
     pub not_after: Duration,
 }
 
-impl Window {
+impl RotationWindow {
     /// Returns the window that contains `now`. `room_hash` determines the offset of the room's windows.
     pub fn containing(now: Timestamp, room_hash: u32) -> Self {
         let offset_seconds = i64::from(room_hash) % WINDOW_SECONDS;

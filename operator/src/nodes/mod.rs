@@ -57,7 +57,7 @@ pub enum NodeView {
 pub type ReconcileTriggers = mpsc::Receiver<ObjectRef<StoredRoom>>;
 
 /// Capacity of the channel of reconcile triggers.
-const TRIGGER_CAPACITY: usize = 1_024;
+const TRIGGER_CHANNEL_CAPACITY: usize = 1_024;
 
 /// Time for which a room's client counts must be stable before its clients are rebalanced.
 ///
@@ -68,12 +68,12 @@ const REBALANCE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
 /// Time after a graceful drain during which an unreachable chat node is reported as stopped.
 ///
 /// After this time, the node should have restarted or its pod should be gone.
-const STOPPED_TIMEOUT: Duration = Duration::from_secs(30);
+const STOPPED_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Absolute tolerance for changes in a node's client count. Changes up to this size do not delay rebalancing.
-const STABLE_CLIENT_DELTA: u32 = 3;
+const CLIENT_COUNT_TOLERANCE: u32 = 3;
 /// Relative tolerance for changes in a node's client count, as a divisor: 32 allows a change of 1/32.
-const STABLE_CLIENT_DIVISOR: u32 = 32;
+const CLIENT_COUNT_TOLERANCE_DIVISOR: u32 = 32;
 
 /// Tracks the status of all chat nodes, keyed by pod UID. A background task for each node does the I/O.
 pub struct NodeMonitor {
@@ -106,7 +106,7 @@ impl MonitoredNode {
     ///
     /// Such a node serves no clients. If its Kubernetes node is powered off, the pod stays in this state
     /// until the Node object is deleted.
-    fn is_gone(&self) -> bool {
+    fn is_terminating_and_unreachable(&self) -> bool {
         self.is_terminating && !matches!(self.view, NodeView::Reported(_))
     }
 }
@@ -119,7 +119,7 @@ impl Drop for MonitoredNode {
 
 impl NodeMonitor {
     pub fn new(master_key: MasterKey) -> (Arc<Self>, ReconcileTriggers) {
-        let (triggers, receiver) = mpsc::channel(TRIGGER_CAPACITY);
+        let (triggers, receiver) = mpsc::channel(TRIGGER_CHANNEL_CAPACITY);
         (Arc::new(Self { master_key, nodes: Mutex::default(), triggers }), receiver)
     }
 
@@ -168,7 +168,7 @@ impl NodeMonitor {
             return;
         }
         let mut nodes = self.lock();
-        let Some(endpoint) = endpoint(&self.master_key, pod) else {
+        let Some(endpoint) = endpoint_for_pod(&self.master_key, pod) else {
             nodes.remove(&uid);
             return;
         };
@@ -209,11 +209,12 @@ impl NodeMonitor {
         if let NodeView::Reported(status) = &view {
             monitored_node.drained_at = (status.state == NodeState::Draining).then(Instant::now);
         }
-        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_TIMEOUT);
+        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_GRACE_PERIOD);
         let view =
             if has_stopped && matches!(view, NodeView::Unreachable(_)) { NodeView::Stopped } else { view };
-        let (old_clients, new_clients) = (movable_clients(&monitored_node.view), movable_clients(&view));
-        let tolerance = (old_clients / STABLE_CLIENT_DIVISOR).max(STABLE_CLIENT_DELTA);
+        let (old_clients, new_clients) =
+            (movable_client_count(&monitored_node.view), movable_client_count(&view));
+        let tolerance = (old_clients / CLIENT_COUNT_TOLERANCE_DIVISOR).max(CLIENT_COUNT_TOLERANCE);
         if old_clients.abs_diff(new_clients) > tolerance {
             monitored_node.clients_changed_at = Instant::now();
         }
@@ -250,15 +251,17 @@ impl NodeMonitor {
     }
 
     /// Triggers a reconcile of a room.
-    pub fn trigger(&self, room: ObjectRef<StoredRoom>) {
+    pub fn trigger_reconcile(&self, room: ObjectRef<StoredRoom>) {
         let _ = self.triggers.try_send(room);
     }
 
     /// Returns the load of each chat node, grouped by room. The load is `None` if the node's status is
     /// unknown.
-    pub fn loads(&self) -> HashMap<ObjectRef<StoredRoom>, Vec<Option<Load>>> {
+    pub fn loads_by_room(&self) -> HashMap<ObjectRef<StoredRoom>, Vec<Option<Load>>> {
         let mut loads = HashMap::<_, Vec<_>>::new();
-        for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
+        for monitored_node in
+            self.lock().values().filter(|monitored_node| !monitored_node.is_terminating_and_unreachable())
+        {
             let load = match &monitored_node.view {
                 NodeView::Reported(status) => Some(crate::autoscaling::node_load(status)),
                 NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => None,
@@ -272,9 +275,11 @@ impl NodeMonitor {
     ///
     /// Rooms with an unreachable node, or with no status yet, are omitted. Otherwise an autoscaler would
     /// mistake missing data for a drop in load.
-    pub fn connections(&self) -> BTreeMap<(String, String), u32> {
+    pub fn connections_by_room(&self) -> BTreeMap<(String, String), u32> {
         let (mut connections, mut incomplete_rooms) = (BTreeMap::<_, u32>::new(), Vec::new());
-        for monitored_node in self.lock().values().filter(|monitored_node| !monitored_node.is_gone()) {
+        for monitored_node in
+            self.lock().values().filter(|monitored_node| !monitored_node.is_terminating_and_unreachable())
+        {
             let room = &monitored_node.room;
             let room = (room.namespace.clone().unwrap_or_default(), room.name.clone());
             match &monitored_node.view {
@@ -301,7 +306,7 @@ impl NodeMonitor {
 
 /// Returns the number of clients that a chat node could hand over to other nodes, or 0 if its status is
 /// unknown.
-fn movable_clients(view: &NodeView) -> u32 {
+fn movable_client_count(view: &NodeView) -> u32 {
     match view {
         NodeView::Reported(status) => status.movable.unwrap_or_default(),
         NodeView::Connecting | NodeView::Unreachable(_) | NodeView::Stopped => 0,
@@ -312,7 +317,7 @@ fn movable_clients(view: &NodeView) -> u32 {
 ///
 /// Uses the TLS port if the pod declares one. Falls back to plain HTTP for older chat nodes, so that they can
 /// be monitored during an upgrade.
-fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
+fn endpoint_for_pod(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     let status = pod.status.as_ref()?;
     if status.phase.as_deref() != Some("Running") {
         return None;
@@ -326,7 +331,7 @@ fn endpoint(master_key: &MasterKey, pod: &Pod) -> Option<NodeEndpoint> {
     Some(match (control, pod.annotations().get(names::ROOM_UID_ANNOTATION)) {
         (Some(port), Some(uid)) => NodeEndpoint {
             address: SocketAddr::new(address, port),
-            authority: Some(master_key.authority(&namespace, uid)),
+            authority: Some(master_key.derive_authority(&namespace, uid)),
         },
         _ => NodeEndpoint { address: SocketAddr::new(address, ports::ADMIN), authority: None },
     })
@@ -386,7 +391,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         (durability, durability_caveat),
         (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
         cluster.clone().map(|mut cluster| {
-            cluster.history.iter_mut().for_each(|history| history.round());
+            cluster.history.iter_mut().for_each(|history| history.round_sizes());
             cluster
         }),
     )
@@ -403,7 +408,7 @@ mod tests {
     fn endpoint_is_derived_from_the_pod() {
         let master_key = MasterKey::new([7; 32]);
         let old = testing::pod("lounge-0", &json!({"phase": "Running", "podIP": "10.0.0.1"}));
-        let plain = endpoint(&master_key, &old).unwrap();
+        let plain = endpoint_for_pod(&master_key, &old).unwrap();
         assert_eq!((plain.address.to_string().as_str(), plain.authority), ("10.0.0.1:9090", None));
 
         let mut new = old.clone();
@@ -412,12 +417,12 @@ mod tests {
             json!([{"name": "irc", "containerPort": 6667}, {"name": "control", "containerPort": 9443}]),
         )
         .unwrap();
-        let secure = endpoint(&master_key, &new).unwrap();
+        let secure = endpoint_for_pod(&master_key, &new).unwrap();
         assert_eq!(secure.address.to_string(), "10.0.0.1:9443");
-        assert_eq!(secure.authority, Some(master_key.authority("default", "room-uid")));
+        assert_eq!(secure.authority, Some(master_key.derive_authority("default", "room-uid")));
 
         new.status = None;
-        assert_eq!(endpoint(&master_key, &new), None);
+        assert_eq!(endpoint_for_pod(&master_key, &new), None);
     }
 
     #[test]
@@ -445,7 +450,7 @@ mod tests {
     }
 
     /// Returns a monitor that tracks two chat nodes of the room `lounge`, with the pod UIDs `one` and `two`.
-    fn two_nodes() -> Arc<NodeMonitor> {
+    fn monitor_with_two_nodes() -> Arc<NodeMonitor> {
         let (node_monitor, _) = NodeMonitor::new(MasterKey::new([7; 32]));
         for uid in ["one", "two"] {
             node_monitor.handle_pod_event(&watcher::Event::Apply(running_pod(uid)));
@@ -464,7 +469,7 @@ mod tests {
 
     #[tokio::test]
     async fn terminating_pod_counts_towards_load_only_while_reachable() {
-        let node_monitor = two_nodes();
+        let node_monitor = monitor_with_two_nodes();
         let status = NodeStatus { connections: 50, ..testing::serving_node() };
         for uid in ["one", "two"] {
             node_monitor.update(uid, NodeView::Reported(status.clone().into()));
@@ -473,17 +478,17 @@ mod tests {
         pod.metadata.deletion_timestamp =
             Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(testing::NOW));
         node_monitor.handle_pod_event(&watcher::Event::Apply(pod));
-        let connections = || node_monitor.connections().into_values().collect::<Vec<_>>();
+        let connections = || node_monitor.connections_by_room().into_values().collect::<Vec<_>>();
         assert_eq!(connections(), [100], "its clients are about to move");
         node_monitor.update("two", NodeView::Unreachable("no answer".into()));
         assert_eq!(connections(), [50]);
-        let loads: Vec<_> = node_monitor.loads().into_values().flatten().collect();
+        let loads: Vec<_> = node_monitor.loads_by_room().into_values().flatten().collect();
         assert!(matches!(loads[..], [Some(_)]), "{loads:?}");
     }
 
     #[tokio::test]
     async fn node_that_exits_after_draining_is_stopped_not_unreachable() {
-        let node_monitor = two_nodes();
+        let node_monitor = monitor_with_two_nodes();
         for (uid, state) in [("one", NodeState::Draining), ("two", NodeState::Serving)] {
             node_monitor
                 .update(uid, NodeView::Reported(NodeStatus { state, ..testing::serving_node() }.into()));
@@ -497,21 +502,25 @@ mod tests {
 
     #[tokio::test]
     async fn room_with_an_unreachable_node_reports_no_connection_count() {
-        let node_monitor = two_nodes();
-        assert_eq!(node_monitor.connections(), BTreeMap::new(), "the operator has just started");
+        let node_monitor = monitor_with_two_nodes();
+        assert_eq!(node_monitor.connections_by_room(), BTreeMap::new(), "the operator has just started");
         let status = NodeStatus { connections: 50, ..testing::serving_node() };
         node_monitor.update("one", NodeView::Reported(status.clone().into()));
         let room = ("default".to_owned(), "lounge".to_owned());
-        assert_eq!(node_monitor.connections(), [(room.clone(), 50)].into(), "the other one is starting");
+        assert_eq!(
+            node_monitor.connections_by_room(),
+            [(room.clone(), 50)].into(),
+            "the other one is starting"
+        );
         node_monitor.update("two", NodeView::Reported(status.into()));
-        assert_eq!(node_monitor.connections(), [(room, 100)].into());
+        assert_eq!(node_monitor.connections_by_room(), [(room, 100)].into());
         node_monitor.update("two", NodeView::Unreachable("x".into()));
-        assert_eq!(node_monitor.connections(), BTreeMap::new());
+        assert_eq!(node_monitor.connections_by_room(), BTreeMap::new());
     }
 
     #[tokio::test]
     async fn rebalancing_waits_for_stable_client_counts() {
-        let node_monitor = two_nodes();
+        let node_monitor = monitor_with_two_nodes();
         let report = |uid: &str, clients| {
             let status = NodeStatus { movable: Some(clients), ..testing::serving_node() };
             node_monitor.update(uid, NodeView::Reported(status.into()));

@@ -14,7 +14,7 @@ use super::NodeMonitor;
 /// A short timeout is enough, because nodes respond immediately and carry out the request asynchronously.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 5 });
 /// Maximum number of bytes read from the body of an error response.
-const MAX_REASON_BYTES: usize = 4 * 1024;
+const MAX_ERROR_BODY_BYTES: usize = 4 * 1024;
 
 /// A command that the operator sends to a chat node's admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,18 +39,22 @@ impl NodeRequest<'_> {
         match self {
             Self::Bootstrap { member } => {
                 let bootstrap = BootstrapRequest { member: (*member).to_owned() };
-                (Method::POST, status::BOOTSTRAP.to_owned(), json(serde_json::to_vec(&bootstrap)))
+                (Method::POST, status::BOOTSTRAP_PATH.to_owned(), json(serde_json::to_vec(&bootstrap)))
             }
-            Self::UnsafeRecovery(unsafe_recovery) => {
-                (Method::POST, status::UNSAFE_RECOVERY.to_owned(), json(serde_json::to_vec(unsafe_recovery)))
-            }
+            Self::UnsafeRecovery(unsafe_recovery) => (
+                Method::POST,
+                status::UNSAFE_RECOVERY_PATH.to_owned(),
+                json(serde_json::to_vec(unsafe_recovery)),
+            ),
             Self::MoveClients(request) => {
-                (Method::POST, status::MOVE_CLIENTS.to_owned(), json(serde_json::to_vec(request)))
+                (Method::POST, status::MOVE_CLIENTS_PATH.to_owned(), json(serde_json::to_vec(request)))
             }
             Self::Hibernate(request) => {
-                (Method::POST, status::HIBERNATE.to_owned(), json(serde_json::to_vec(request)))
+                (Method::POST, status::HIBERNATE_PATH.to_owned(), json(serde_json::to_vec(request)))
             }
-            Self::Remove { member } => (Method::DELETE, format!("{}{member}", status::MEMBERS), Bytes::new()),
+            Self::Remove { member } => {
+                (Method::DELETE, format!("{}{member}", status::MEMBERS_PATH_PREFIX), Bytes::new())
+            }
         }
     }
 }
@@ -60,7 +64,7 @@ impl NodeMonitor {
     ///
     /// Returns `true` if the node started the operation, and `false` if there was nothing to do. Fails if the
     /// node is unreachable or rejects the request.
-    pub async fn request(&self, uid: &str, request: NodeRequest<'_>) -> Result<bool, String> {
+    pub async fn send_request(&self, uid: &str, request: NodeRequest<'_>) -> Result<bool, String> {
         let endpoint = self.lock().get(uid).map(|monitored_node| monitored_node.endpoint.clone());
         let endpoint = endpoint.ok_or("its pod is not running")?;
         let (method, path, body) = request.to_http_parts();
@@ -73,7 +77,7 @@ impl NodeMonitor {
             if status.is_success() || is_already_removed {
                 return Ok(status == StatusCode::ACCEPTED);
             }
-            let body = Limited::new(response.into_body(), MAX_REASON_BYTES).collect().await;
+            let body = Limited::new(response.into_body(), MAX_ERROR_BODY_BYTES).collect().await;
             let reason = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
             Err(format!("the node responded with {status}: {}", String::from_utf8_lossy(&reason).trim()))
         };
@@ -105,8 +109,8 @@ mod tests {
         request: NodeRequest<'_>,
         response: &'static str,
     ) -> (String, Result<bool, String>) {
-        let authority = MasterKey::new([7; 32]).authority("default", "room-uid");
-        let files = authority.control_files(Timestamp::now());
+        let authority = MasterKey::new([7; 32]).derive_authority("default", "room-uid");
+        let files = authority.control_port_files(Timestamp::now());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (node_monitor, _triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
@@ -141,7 +145,7 @@ mod tests {
             stream.shutdown().await.unwrap();
             String::from_utf8(request).unwrap()
         });
-        let result = node_monitor.request("uid", request).await;
+        let result = node_monitor.send_request("uid", request).await;
         (node.await.unwrap(), result)
     }
 
@@ -179,7 +183,8 @@ mod tests {
     #[tokio::test]
     async fn stopped_pod_gets_no_request() {
         let (node_monitor, _triggers) = NodeMonitor::new(MasterKey::new([7; 32]));
-        let why = node_monitor.request("uid", NodeRequest::Remove { member: "c0ffee" }).await.unwrap_err();
+        let why =
+            node_monitor.send_request("uid", NodeRequest::Remove { member: "c0ffee" }).await.unwrap_err();
         assert_eq!(why, "its pod is not running");
     }
 }

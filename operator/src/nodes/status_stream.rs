@@ -39,7 +39,7 @@ pub(super) async fn stream_status(node_monitor: Arc<NodeMonitor>, uid: String, e
             }
             Err(why) => why,
         };
-        let why = format!("{} cannot be read: {why}", endpoint.url(status::STATUS));
+        let why = format!("{} cannot be read: {why}", endpoint.url(status::STATUS_PATH));
         tracing::debug!(pod.uid = uid, why, "chat node is unreachable");
         node_monitor.update(&uid, NodeView::Unreachable(why));
         tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
@@ -103,7 +103,8 @@ async fn read_statuses(
 }
 
 async fn open_stream(endpoint: &NodeEndpoint) -> Result<Incoming, String> {
-    let response = endpoint.request(Method::GET, &format!("{}?watch", status::STATUS), Bytes::new()).await?;
+    let response =
+        endpoint.request(Method::GET, &format!("{}?watch", status::STATUS_PATH), Bytes::new()).await?;
     if !response.status().is_success() {
         return Err(format!("the node responded with {}", response.status()));
     }
@@ -180,7 +181,7 @@ mod tests {
         (String::from_utf8_lossy(&request[..length]).into_owned(), write)
     }
 
-    fn line(state: NodeState) -> Vec<u8> {
+    fn status_line(state: NodeState) -> Vec<u8> {
         let mut line = serde_json::to_vec(&NodeStatus { state, ..testing::serving_node() }).unwrap();
         line.push(b'\n');
         line
@@ -191,7 +192,7 @@ mod tests {
         let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
         let (request, mut node) = accept_stream(&listener).await;
         assert!(request.starts_with("GET /v1/status?watch HTTP/1.1"), "{request}");
-        let text = [line(NodeState::Recovering), line(NodeState::Serving)].concat();
+        let text = [status_line(NodeState::Recovering), status_line(NodeState::Serving)].concat();
         for piece in text.chunks(7) {
             node.write_all(piece).await.unwrap();
             tokio::task::yield_now().await;
@@ -209,7 +210,7 @@ mod tests {
     async fn closed_stream_is_unreachable_until_reconnect() {
         let (node_monitor, mut triggers, listener) = monitor_mock_node().await;
         let (_, mut node) = accept_stream(&listener).await;
-        node.write_all(&line(NodeState::Serving)).await.unwrap();
+        node.write_all(&status_line(NodeState::Serving)).await.unwrap();
         triggers.recv().await.unwrap();
         drop(node);
         triggers.recv().await.unwrap();
@@ -217,7 +218,7 @@ mod tests {
             matches!(node_monitor.view(UID), NodeView::Unreachable(why) if why.contains("closed the connection"))
         );
         let (_, mut node) = accept_stream(&listener).await;
-        node.write_all(&line(NodeState::Serving)).await.unwrap();
+        node.write_all(&status_line(NodeState::Serving)).await.unwrap();
         triggers.recv().await.unwrap();
         assert!(matches!(node_monitor.view(UID), NodeView::Reported(_)));
     }
@@ -241,10 +242,10 @@ mod tests {
 
     #[tokio::test]
     async fn control_port_requires_the_certificate_of_the_room() {
-        let authority_of = |uid| MasterKey::new([7; 32]).authority("default", uid);
+        let authority_of = |uid| MasterKey::new([7; 32]).derive_authority("default", uid);
         let (node_monitor, mut triggers, listener) =
             monitor_mock_node_with(Some(authority_of("room-uid"))).await;
-        let files = |authority: Authority| authority.control_files(Timestamp::now());
+        let files = |authority: Authority| authority.control_port_files(Timestamp::now());
 
         let other_room_node = node_tls::tests::acceptor(&files(authority_of("another-uid")));
         let (stream, _) = listener.accept().await.unwrap();
@@ -259,7 +260,7 @@ mod tests {
         let length = stream.read(&mut [0; 1024]).await.unwrap();
         assert!(length > 0);
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
-        stream.write_all(&line(NodeState::Serving)).await.unwrap();
+        stream.write_all(&status_line(NodeState::Serving)).await.unwrap();
         triggers.recv().await.unwrap();
         assert_eq!(node_monitor.view(UID), NodeView::Reported(testing::serving_node().into()));
     }
@@ -282,7 +283,7 @@ mod tests {
         let respond_once = async |state| {
             let (mut stream, _) = listener.accept().await.unwrap();
             assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
-            let body = line(state);
+            let body = status_line(state);
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
             stream.write_all(&[head.into_bytes(), body].concat()).await.unwrap();
         };

@@ -29,14 +29,14 @@ pub(super) fn is_orphan(object: &impl Resource, room: &str) -> bool {
 ///
 /// If the PVC is being deleted along with an earlier room, adds it to `terminating` and returns `None`. A
 /// database that started on that PVC would lose its data at the next restart.
-pub(crate) fn store_claim(
+pub(crate) fn find_store_claim(
     room: &ChatRoom,
     objects: &Objects,
     claims: &[Arc<PersistentVolumeClaim>],
     terminating: &mut Vec<String>,
 ) -> Option<Arc<PersistentVolumeClaim>> {
     let Mode::Stateless(Stateless { store: Store::Managed(_), .. }) = room.spec.mode else { return None };
-    let name = names::store_claim(&room.name_any());
+    let name = names::store_pvc(&room.name_any());
     let claim = claims.iter().find(|claim| claim.name_any() == name)?;
     // Older operator versions made the StatefulSet the owner of the PVC.
     let is_owned_by_set = claim.owner_references().iter().any(|owner| owner.kind == "StatefulSet");
@@ -53,7 +53,7 @@ pub(crate) fn store_claim(
 /// uses its own UID.
 ///
 /// The UID comes from a user's annotation, the room's recorded state, or the adopted workload or PVC.
-pub(crate) fn identity(
+pub(crate) fn inherited_identity(
     room: &ChatRoom,
     objects: &Objects,
     store_claim: Option<&PersistentVolumeClaim>,

@@ -14,7 +14,7 @@ use k8s_openapi::api::{
 };
 use kube::{Api, ResourceExt, api::ListParams};
 
-use super::{Caches, Lookup, refused_pods};
+use super::{Caches, ObjectLookup, creation_errors};
 use crate::{api::ChatRoom, build::backup::BackupObjects, cron, error::Error, jobs, names, pods};
 
 #[derive(Clone, Debug, Default)]
@@ -68,7 +68,10 @@ impl ObservedBackups {
     }
 }
 
-pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<ObservedBackups, Error> {
+pub(super) async fn observe(
+    lookup: &mut ObjectLookup<'_>,
+    caches: &Caches,
+) -> Result<ObservedBackups, Error> {
     let room = lookup.room;
     let name = room.name_any();
     let (backup, restore) = (names::backup(&name), names::restore_job(&name));
@@ -84,14 +87,14 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
         restore_claim: None,
     };
     let is_incomplete = !caches.are_jobs_synced();
-    let all = caches.jobs.of_room(&room.namespace().unwrap_or_default(), &name);
+    let all = caches.jobs.list_for_room(&room.namespace().unwrap_or_default(), &name);
     let cron_job = objects.cron_job.as_ref().filter(|_| has_backups).and_then(|cron_job| cron_job.uid());
     let is_scheduled =
         |job: &Job| job.owner_references().iter().any(|owner| Some(&owner.uid) == cron_job.as_ref());
     let mut relevant_jobs: Vec<_> = all
         .iter()
         .map(|job| job.unpack())
-        .filter(|job| is_scheduled(job) && is_relevant(job, room))
+        .filter(|job| is_scheduled(job) && affects_status(job, room))
         .collect();
     relevant_jobs.sort_by_key(ResourceExt::creation_timestamp);
     let mut runs = Vec::new();
@@ -106,7 +109,7 @@ pub(super) async fn observe(lookup: &mut Lookup<'_>, caches: &Caches) -> Result<
     let mut job_creation_error = None;
     if let Some((cron_job, since)) = awaited {
         let namespace = room.namespace().unwrap_or_default();
-        let event = refused_pods::last_failure(lookup.client, &namespace, cron_job).await?;
+        let event = creation_errors::last_failure_event(lookup.client, &namespace, cron_job).await?;
         let event = event.filter(|event| event.last_timestamp.as_ref().is_some_and(|at| at.0 >= since));
         job_creation_error = event.and_then(|event| event.message);
     }
@@ -125,7 +128,7 @@ fn due_run_time(cron_job: &CronJob) -> Option<Timestamp> {
 ///
 /// This is the case while the Job is running, or if it finished after the last recorded backup. The Job that
 /// took that backup is excluded.
-fn is_relevant(job: &Job, room: &ChatRoom) -> bool {
+fn affects_status(job: &Job, room: &ChatRoom) -> bool {
     let Some(last) = room.status.as_ref().and_then(|status| status.last_backup.as_ref()) else { return true };
     // Users may reuse the previous Job's name, so compare the creation time too.
     let is_last =
@@ -135,7 +138,7 @@ fn is_relevant(job: &Job, room: &ChatRoom) -> bool {
     jobs::ended_at(job).is_none_or(|ended| !is_last && is_later(ended))
 }
 
-async fn load_job_run(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Error> {
+async fn load_job_run(lookup: &ObjectLookup<'_>, job: Arc<Job>) -> Result<JobRun, Error> {
     let namespace = job.namespace().unwrap_or_default();
     let of_job =
         ListParams::default().labels(&format!("{}={}", jobs::UID_LABEL, job.uid().unwrap_or_default()));
@@ -143,7 +146,7 @@ async fn load_job_run(lookup: &Lookup<'_>, job: Arc<Job>) -> Result<JobRun, Erro
     let mut pods = listed.map_err(|source| Error::read("pods of Job", &job.name_any(), source))?.items;
     pods.sort_by_key(ResourceExt::creation_timestamp);
     let pod_creation_error = if pods.is_empty() && !jobs::is_complete(&job) {
-        refused_pods::last_failure_message(lookup.client, &namespace, job.as_ref()).await?
+        creation_errors::last_failure_message(lookup.client, &namespace, job.as_ref()).await?
     } else {
         None
     };

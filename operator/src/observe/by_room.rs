@@ -19,18 +19,18 @@ use kube::{
 use super::caches::{StoredRoom, room_of};
 
 /// A reflector cache with an index by room.
-pub struct ByRoom<K>
+pub struct RoomIndexedCache<K>
 where
     K: Resource<DynamicType = ()> + Clone + 'static,
 {
     pub(super) cache: Store<K>,
-    index: Arc<Index>,
+    index: Arc<RoomIndex>,
 }
 
 /// Maps each room to the names of its cached objects. The index may also contain names that are no longer in
 /// the cache.
 #[derive(Default)]
-pub(super) struct Index(Mutex<Names>);
+pub(super) struct RoomIndex(Mutex<Names>);
 
 #[derive(Default)]
 struct Names {
@@ -39,18 +39,18 @@ struct Names {
     relisted: HashMap<ObjectRef<StoredRoom>, BTreeSet<String>>,
 }
 
-impl<K> ByRoom<K>
+impl<K> RoomIndexedCache<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + 'static,
 {
     /// Creates an indexed cache. The caller must record every watch event in `index` before the event
     /// triggers a reconcile.
-    pub(super) fn new(cache: Store<K>, index: Arc<Index>) -> Self {
+    pub(super) fn new(cache: Store<K>, index: Arc<RoomIndex>) -> Self {
         Self { cache, index }
     }
 
     /// Returns the cached objects that belong to a room, sorted by name.
-    pub fn of_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
+    pub fn list_for_room(&self, namespace: &str, room: &str) -> Vec<Arc<K>> {
         let room = ObjectRef::new(room).within(namespace);
         let names = self.index.names().by_room.get(&room).cloned().unwrap_or_default();
         let objects = names.iter().filter_map(|name| self.cache.get(&ObjectRef::new(name).within(namespace)));
@@ -58,7 +58,7 @@ where
     }
 }
 
-impl Index {
+impl RoomIndex {
     fn names(&self) -> MutexGuard<'_, Names> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -108,14 +108,14 @@ mod tests {
     #[test]
     fn index_follows_every_kind_of_watch_event() {
         let (cache, mut writer) = reflector::store::<Pod>();
-        let index = Arc::<Index>::default();
-        let pods = ByRoom::new(cache, Arc::clone(&index));
+        let index = Arc::<RoomIndex>::default();
+        let pods = RoomIndexedCache::new(cache, Arc::clone(&index));
         let mut apply = |event| {
             writer.apply_watcher_event(&event);
             index.record(&event);
         };
         let pod_names = |namespace: &str, room: &str| -> Vec<String> {
-            pods.of_room(namespace, room).iter().map(|pod| pod.name_any()).collect()
+            pods.list_for_room(namespace, room).iter().map(|pod| pod.name_any()).collect()
         };
         apply(Event::Init);
         apply(Event::InitApply(pod("team", "lounge-1", "lounge")));

@@ -32,7 +32,7 @@ use kube::{
 use super::{
     MutatedObjects,
     autoscalers::Autoscaler,
-    by_room::{ByRoom, Index},
+    by_room::{RoomIndex, RoomIndexedCache},
     packed::Packed,
 };
 use crate::{api::ChatRoom, names, nodes::NodeMonitor, watch_scope::WatchScope};
@@ -41,7 +41,7 @@ use crate::{api::ChatRoom, names, nodes::NodeMonitor, watch_scope::WatchScope};
 ///
 /// Small pages limit memory use, because all caches are filled concurrently and the allocator retains freed
 /// memory.
-const PAGE_SIZE: u32 = 50;
+const LIST_PAGE_SIZE: u32 = 50;
 
 /// A ChatRoom, or the error from deserializing it. This keeps one malformed room from blocking all other
 /// rooms.
@@ -62,14 +62,14 @@ pub struct Caches {
     pub stateful_sets: Store<Packed<StatefulSet>>,
     pub deployments: Store<Packed<Deployment>>,
     pub disruption_budgets: Store<Packed<PodDisruptionBudget>>,
-    pub pods: ByRoom<Pod>,
-    pub claims: ByRoom<PersistentVolumeClaim>,
-    pub endpoints: ByRoom<EndpointSlice>,
+    pub pods: RoomIndexedCache<Pod>,
+    pub claims: RoomIndexedCache<PersistentVolumeClaim>,
+    pub endpoints: RoomIndexedCache<EndpointSlice>,
     /// HorizontalPodAutoscalers that target a room or its workload. This cache may be incomplete just after
     /// startup.
-    pub autoscalers: ByRoom<Autoscaler>,
+    pub autoscalers: RoomIndexedCache<Autoscaler>,
     pub cron_jobs: Store<Packed<CronJob>>,
-    pub jobs: ByRoom<Packed<Job>>,
+    pub jobs: RoomIndexedCache<Packed<Job>>,
     /// Leases of operators that manage a single namespace. Empty unless this operator watches all namespaces.
     pub namespace_leases: Store<Lease>,
     pub node_monitor: Arc<NodeMonitor>,
@@ -78,34 +78,34 @@ pub struct Caches {
 
 /// Stream of the rooms to reconcile because one of their objects changed. The stream must be polled for the
 /// caches to be updated.
-pub type Watches = BoxStream<'static, Result<ObjectRef<StoredRoom>, watcher::Error>>;
+pub type RoomChanges = BoxStream<'static, Result<ObjectRef<StoredRoom>, watcher::Error>>;
 
 impl Caches {
     /// Creates the caches for the ChatRooms in `scope` and for their objects. Also returns the stream that
     /// keeps the caches up to date.
-    pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, Watches) {
+    pub fn watch(client: &Client, scope: &WatchScope, node_monitor: Arc<NodeMonitor>) -> (Self, RoomChanges) {
         let scope = CacheBuilder { client, scope };
         let (rooms, room_changes) = {
-            let (reader, events) = scope.cached::<StoredRoom>(watcher::Config::default(), |_| ());
+            let (reader, events) = scope.build_cache::<StoredRoom>(watcher::Config::default(), |_| ());
             (reader, events.touched_objects().map_ok(|room| ObjectRef::from_obj(&room)).boxed())
         };
-        let (namespace_leases, lease_changes) = scope.namespace_leases(rooms.clone());
-        let (service_accounts, service_account_changes) = scope.labelled(|_| ());
-        let (config_maps, config_map_changes) = scope.labelled(|_| ());
-        let (services, service_changes) = scope.labelled(|_| ());
-        let (network_policies, network_policy_changes) = scope.labelled(|_| ());
-        let (stateful_sets, stateful_set_changes) = scope.labelled(|_| ());
-        let (deployments, deployment_changes) = scope.labelled(|_| ());
-        let (disruption_budgets, disruption_budget_changes) = scope.labelled(|_| ());
-        let (claims, claim_changes) = scope.indexed(|_| ());
-        let (endpoints, endpoint_changes) = scope.indexed(|_| ());
+        let (namespace_leases, lease_changes) = scope.build_lease_cache(rooms.clone());
+        let (service_accounts, service_account_changes) = scope.build_labelled_cache(|_| ());
+        let (config_maps, config_map_changes) = scope.build_labelled_cache(|_| ());
+        let (services, service_changes) = scope.build_labelled_cache(|_| ());
+        let (network_policies, network_policy_changes) = scope.build_labelled_cache(|_| ());
+        let (stateful_sets, stateful_set_changes) = scope.build_labelled_cache(|_| ());
+        let (deployments, deployment_changes) = scope.build_labelled_cache(|_| ());
+        let (disruption_budgets, disruption_budget_changes) = scope.build_labelled_cache(|_| ());
+        let (claims, claim_changes) = scope.build_indexed_cache(|_| ());
+        let (endpoints, endpoint_changes) = scope.build_indexed_cache(|_| ());
         let (pods, pod_changes) = {
             let node_monitor = Arc::clone(&node_monitor);
-            scope.indexed(move |event| node_monitor.handle_pod_event(event))
+            scope.build_indexed_cache(move |event| node_monitor.handle_pod_event(event))
         };
-        let (autoscalers, autoscaler_changes) = scope.autoscalers();
-        let (cron_jobs, cron_job_changes) = scope.labelled(|_| ());
-        let (jobs, job_changes) = scope.indexed(|_| ());
+        let (autoscalers, autoscaler_changes) = scope.build_autoscaler_cache();
+        let (cron_jobs, cron_job_changes) = scope.build_labelled_cache(|_| ());
+        let (jobs, job_changes) = scope.build_indexed_cache(|_| ());
         let changes = stream::select_all([
             room_changes,
             lease_changes,
@@ -125,21 +125,21 @@ impl Caches {
         ])
         .boxed();
         let ready = [
-            until_ready(&service_accounts),
-            until_ready(&config_maps),
-            until_ready(&services),
-            until_ready(&network_policies),
-            until_ready(&stateful_sets),
-            until_ready(&deployments),
-            until_ready(&disruption_budgets),
-            until_ready(&pods.cache),
-            until_ready(&claims.cache),
-            until_ready(&endpoints.cache),
-            until_ready(&namespace_leases),
+            wait_for_sync(&service_accounts),
+            wait_for_sync(&config_maps),
+            wait_for_sync(&services),
+            wait_for_sync(&network_policies),
+            wait_for_sync(&stateful_sets),
+            wait_for_sync(&deployments),
+            wait_for_sync(&disruption_budgets),
+            wait_for_sync(&pods.cache),
+            wait_for_sync(&claims.cache),
+            wait_for_sync(&endpoints.cache),
+            wait_for_sync(&namespace_leases),
         ];
         let caches = Self {
             ready: join_shared(ready),
-            jobs_ready: join_shared([until_ready(&jobs.cache)]),
+            jobs_ready: join_shared([wait_for_sync(&jobs.cache)]),
             rooms,
             service_accounts,
             config_maps,
@@ -190,7 +190,7 @@ fn join_shared(ready: impl IntoIterator<Item = BoxFuture<'static, ()>>) -> Share
 ///
 /// Call this only once per cache and share the future, because a `Store` wakes only its most recent waiter.
 /// Do not call it for the ChatRoom cache, which the controller waits for.
-fn until_ready<K>(cache: &Store<K>) -> BoxFuture<'static, ()>
+fn wait_for_sync<K>(cache: &Store<K>) -> BoxFuture<'static, ()>
 where
     K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
 {
@@ -206,7 +206,7 @@ struct CacheBuilder<'a> {
 impl CacheBuilder<'_> {
     /// Creates a cache of the objects that `config` selects. Returns the cache and its stream of watch
     /// events.
-    fn cached<K>(
+    fn build_cache<K>(
         &self,
         config: watcher::Config,
         prepare: fn(&mut K),
@@ -216,7 +216,7 @@ impl CacheBuilder<'_> {
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, writer) = reflector::store();
-        let config = config.page_size(PAGE_SIZE);
+        let config = config.page_size(LIST_PAGE_SIZE);
         let watch =
             watcher(self.scope.api::<K>(self.client), config).modify(strip_unused_fields).modify(prepare);
         (reader, reflector::reflector(writer, watch).default_backoff())
@@ -224,50 +224,60 @@ impl CacheBuilder<'_> {
 
     /// Creates a cache of the objects that have the room label. Also returns a stream of the rooms whose
     /// objects change.
-    fn labelled<K>(&self, on_event: impl Fn(&watcher::Event<K>) + Send + 'static) -> (Store<K>, Watches)
+    fn build_labelled_cache<K>(
+        &self,
+        on_event: impl Fn(&watcher::Event<K>) + Send + 'static,
+    ) -> (Store<K>, RoomChanges)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
     {
-        let (reader, events) = self.cached::<K>(watcher::Config::default().labels(names::ROOM_LABEL), |_| ());
+        let (reader, events) =
+            self.build_cache::<K>(watcher::Config::default().labels(names::ROOM_LABEL), |_| ());
         (reader, changed_rooms(events.inspect_ok(on_event)))
     }
 
     /// Creates the cache of HorizontalPodAutoscalers. Also returns a stream of the rooms whose autoscalers
     /// change.
-    fn autoscalers(&self) -> (ByRoom<Autoscaler>, Watches) {
-        let index = Arc::<Index>::default();
+    fn build_autoscaler_cache(&self) -> (RoomIndexedCache<Autoscaler>, RoomChanges) {
+        let index = Arc::<RoomIndex>::default();
         let recording = Arc::clone(&index);
-        let (reader, events) = self.cached::<Autoscaler>(watcher::Config::default(), |_| ());
-        (ByRoom::new(reader, index), changed_rooms(events.inspect_ok(move |event| recording.record(event))))
+        let (reader, events) = self.build_cache::<Autoscaler>(watcher::Config::default(), |_| ());
+        (
+            RoomIndexedCache::new(reader, index),
+            changed_rooms(events.inspect_ok(move |event| recording.record(event))),
+        )
     }
 
     /// Creates a cache of the objects that have the room label, indexed by room. Also returns a stream of the
     /// rooms whose objects change.
-    fn indexed<K>(&self, on_event: impl Fn(&watcher::Event<K>) + Send + 'static) -> (ByRoom<K>, Watches)
+    fn build_indexed_cache<K>(
+        &self,
+        on_event: impl Fn(&watcher::Event<K>) + Send + 'static,
+    ) -> (RoomIndexedCache<K>, RoomChanges)
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + Sync + 'static,
     {
-        let index = Arc::<Index>::default();
+        let index = Arc::<RoomIndex>::default();
         let recording = Arc::clone(&index);
-        let (reader, rooms) = self.labelled(move |event| {
+        let (reader, rooms) = self.build_labelled_cache(move |event| {
             recording.record(event);
             on_event(event);
         });
-        (ByRoom::new(reader, index), rooms)
+        (RoomIndexedCache::new(reader, index), rooms)
     }
 
     /// Creates the cache of the Leases that namespace-scoped operators hold.
     ///
     /// Also returns a stream of the rooms to reconcile when such a Lease is created or deleted. Both are
     /// empty unless this operator watches all namespaces.
-    fn namespace_leases(&self, rooms: Store<StoredRoom>) -> (Store<Lease>, Watches) {
+    fn build_lease_cache(&self, rooms: Store<StoredRoom>) -> (Store<Lease>, RoomChanges) {
         if *self.scope != WatchScope::AllNamespaces {
             return (reflector::store().0, stream::empty().boxed());
         }
         let config = watcher::Config::default().fields(&format!("metadata.name={}", names::NAMESPACE_LEASE));
-        let (reader, events) = self.cached::<Lease>(config, |lease| {
+        let (reader, events) = self.build_cache::<Lease>(config, |lease| {
             super::other_operator::clamp_renew_time(lease, jiff::Timestamp::now());
         });
         let mut leased_namespaces = BTreeSet::new();
@@ -287,7 +297,7 @@ impl CacheBuilder<'_> {
 /// Filters out the 403 errors of a watch's initial list request.
 ///
 /// This lets the operator run with outdated RBAC rules that do not cover the watched kind.
-fn ignore_forbidden(changes: Watches) -> Watches {
+fn ignore_forbidden(changes: RoomChanges) -> RoomChanges {
     let is_forbidden = |error: &watcher::Error| matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403);
     changes.filter(move |change| ready(!change.as_ref().is_err_and(is_forbidden))).boxed()
 }
@@ -295,7 +305,7 @@ fn ignore_forbidden(changes: Watches) -> Watches {
 /// Maps a stream of watch events to the rooms that the affected objects belong to.
 fn changed_rooms<K: Resource<DynamicType = ()> + Send + 'static>(
     events: impl Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
-) -> Watches {
+) -> RoomChanges {
     events.touched_objects().try_filter_map(|object| ready(Ok(room_of(&object)))).boxed()
 }
 
@@ -347,7 +357,7 @@ mod tests {
     #[tokio::test]
     async fn all_waiting_reconciles_wake_when_the_caches_are_ready() {
         let (cache, mut writer) = reflector::store::<Lease>();
-        let ready = join_shared([until_ready(&cache)]);
+        let ready = join_shared([wait_for_sync(&cache)]);
         let reconciles = [(); 3].map(|()| tokio::spawn(ready.clone()));
         yield_now().await;
         writer.apply_watcher_event(&watcher::Event::Init);

@@ -72,7 +72,7 @@ pub(super) async fn find_volume_hosts(
 ) -> Result<BTreeMap<String, VolumeHost>, Error> {
     let mut volume_hosts = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pods::unschedulable_since(pod).is_some()) {
-        let claim = names::claim(&pod.name_any());
+        let claim = names::pvc(&pod.name_any());
         let claim = claims.iter().find(|found| found.name_any() == claim);
         let Some(claim) = claim else { continue };
         let Some(volume) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else { continue };

@@ -9,18 +9,18 @@
 //!
 //! `caches.rs` has the watches. Other files find orphaned objects (`adoption.rs`), changes by admission
 //! policies (`mutations.rs`), external autoscalers (`autoscalers.rs`), namespaces with their own operator
-//! (`other_operator.rs`), and the reasons why pods cannot be created (`refused_pods.rs`).
+//! (`other_operator.rs`), and the reasons why pods cannot be created (`creation_errors.rs`).
 
 pub(crate) mod adoption;
 mod autoscalers;
 mod backup;
 mod by_room;
 mod caches;
+pub mod creation_errors;
 mod kubernetes_nodes;
 mod mutations;
 mod other_operator;
 mod packed;
-pub mod refused_pods;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,10 +47,10 @@ use crate::{
 };
 
 pub use backup::{JobRun, ObservedBackups};
-pub use caches::{Caches, StoredRoom, Watches, has_room, room_of};
+pub use caches::{Caches, RoomChanges, StoredRoom, has_room, room_of};
 pub use kubernetes_nodes::{KubernetesNodeState, VolumeHost};
 pub use mutations::{MutatedObjects, Mutations};
-pub use other_operator::{OtherOperator, managed_by_another};
+pub use other_operator::{OtherOperator, find_other_operator};
 use packed::Packed;
 
 /// The observed cluster state of a room: its Kubernetes objects and the status of its chat nodes.
@@ -102,7 +102,7 @@ impl Observed {
     }
 
     /// Returns whether `pod` is a ready endpoint of `service`.
-    pub fn routes_to(&self, service: &str, pod: &Pod) -> bool {
+    pub fn is_ready_endpoint(&self, service: &str, pod: &Pod) -> bool {
         let belongs_to_service = |slice: &&Arc<EndpointSlice>| {
             slice.labels().get(names::SERVICE_NAME_LABEL).map(String::as_str) == Some(service)
         };
@@ -120,7 +120,7 @@ impl Observed {
 pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Result<Observed, Error> {
     caches.wait_until_ready().await;
     let name = room.name_any();
-    let mut lookup = Lookup { client, room, foreign_objects: Vec::new(), terminating: Vec::new() };
+    let mut lookup = ObjectLookup { client, room, foreign_objects: Vec::new(), terminating: Vec::new() };
     let found = Objects {
         service_account: lookup.get_owned(&caches.service_accounts, &names::service_account(&name)).await?,
         config_map: lookup.get_owned(&caches.config_maps, &names::config_map(&name)).await?,
@@ -135,13 +135,14 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         Mode::Stateful(_) => Objects {
             stateful_set: lookup.get_owned(&caches.stateful_sets, &names::stateful_set(&name)).await?,
             peer_service: lookup.get_owned(&caches.services, &names::peer_service(&name)).await?,
-            deployment: lookup.expect_absent(&caches.deployments, &names::deployment(&name)),
+            deployment: lookup.record_conflict_if_orphaned(&caches.deployments, &names::deployment(&name)),
             ..found
         },
         Mode::Stateless(Stateless { store, .. }) => {
             let found = Objects {
                 deployment: lookup.get_owned(&caches.deployments, &names::deployment(&name)).await?,
-                stateful_set: lookup.expect_absent(&caches.stateful_sets, &names::stateful_set(&name)),
+                stateful_set: lookup
+                    .record_conflict_if_orphaned(&caches.stateful_sets, &names::stateful_set(&name)),
                 ..found
             };
             match store {
@@ -151,18 +152,18 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         }
     };
     let backups = backup::observe(&mut lookup, caches).await?;
-    let Lookup { foreign_objects, mut terminating, .. } = lookup;
+    let ObjectLookup { foreign_objects, mut terminating, .. } = lookup;
     let namespace = room.namespace().unwrap_or_default();
-    let mut claims = caches.claims.of_room(&namespace, &name);
-    let store_claim = adoption::store_claim(room, &objects, &claims, &mut terminating);
+    let mut claims = caches.claims.list_for_room(&namespace, &name);
+    let store_claim = adoption::find_store_claim(room, &objects, &claims, &mut terminating);
     // A PVC that an administrator created for the store may be missing the store's label.
     claims.retain(|claim| {
-        !names::belongs_to_store(claim.as_ref()) && claim.name_any() != names::store_claim(&name)
+        !names::belongs_to_store(claim.as_ref()) && claim.name_any() != names::store_pvc(&name)
     });
-    let identity = adoption::identity(room, &objects, store_claim.as_deref());
-    let pods = caches.pods.of_room(&namespace, &name).into_iter();
+    let identity = adoption::inherited_identity(room, &objects, store_claim.as_deref());
+    let pods = caches.pods.list_for_room(&namespace, &name).into_iter();
     let (pods, earlier) =
-        pods.partition::<Vec<_>, _>(|pod| !is_of_earlier_room(pod, room, identity.as_ref()));
+        pods.partition::<Vec<_>, _>(|pod| !belongs_to_earlier_room(pod, room, identity.as_ref()));
     if let Mode::Stateful(_) = &room.spec.mode {
         // These pods still hold the names and volumes that the new ones need.
         terminating.extend(
@@ -177,9 +178,9 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         pods.retain(|pod| !pods::has_ended(pod));
     }
     let volume_hosts = kubernetes_nodes::find_volume_hosts(client, &pods, &claims).await?;
-    let pod_creation_errors = refused_pods::stateful_set_errors(client, &namespace, &objects).await?;
-    let endpoints = caches.endpoints.of_room(&namespace, &name);
-    let autoscalers = caches.autoscalers.of_room(&namespace, &name);
+    let pod_creation_errors = creation_errors::stateful_set_errors(client, &namespace, &objects).await?;
+    let endpoints = caches.endpoints.list_for_room(&namespace, &name);
+    let autoscalers = caches.autoscalers.list_for_room(&namespace, &name);
     let autoscalers = autoscalers.iter().map(|found| (found.name_any(), found.target_kind.clone())).collect();
     let nodes = pods
         .iter()
@@ -209,20 +210,20 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
 }
 
 /// Returns whether a pod belongs to a deleted room that had the same name as `room`.
-fn is_of_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>) -> bool {
+fn belongs_to_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>) -> bool {
     let room_uid = pod.annotations().get(names::ROOM_UID_ANNOTATION);
     room_uid.is_some() && room_uid != identity.or(room.metadata.uid.as_ref())
 }
 
 /// Looks up a room's objects by name, and records name conflicts with other objects.
-struct Lookup<'a> {
+struct ObjectLookup<'a> {
     client: &'a Client,
     room: &'a ChatRoom,
     foreign_objects: Vec<String>,
     terminating: Vec<String>,
 }
 
-impl Lookup<'_> {
+impl ObjectLookup<'_> {
     /// Looks up the objects of the room's operator-managed database, and adds them to `found`.
     async fn add_store_objects(
         &mut self,
@@ -242,7 +243,11 @@ impl Lookup<'_> {
     ///
     /// Used for the workload kind that the room's mode does not need. The pods of such an orphan would
     /// receive the room's clients.
-    fn expect_absent<K>(&mut self, cache: &reflector::Store<Packed<K>>, name: &str) -> Option<Arc<K>>
+    fn record_conflict_if_orphaned<K>(
+        &mut self,
+        cache: &reflector::Store<Packed<K>>,
+        name: &str,
+    ) -> Option<Arc<K>>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + 'static,
         K: serde::de::DeserializeOwned,
@@ -341,13 +346,16 @@ mod tests {
         room.metadata.uid = Some("new".into());
         let mut pod = Pod::default();
         assert!(
-            !is_of_earlier_room(&pod, &room, None),
+            !belongs_to_earlier_room(&pod, &room, None),
             "pods of an earlier version do not name their room's uid"
         );
         pod.annotations_mut().insert(names::ROOM_UID_ANNOTATION.into(), "new".into());
-        assert!(!is_of_earlier_room(&pod, &room, None));
+        assert!(!belongs_to_earlier_room(&pod, &room, None));
         pod.annotations_mut().insert(names::ROOM_UID_ANNOTATION.into(), "old".into());
-        assert!(is_of_earlier_room(&pod, &room, None));
-        assert!(!is_of_earlier_room(&pod, &room, Some(&"old".into())), "the room continues the earlier one");
+        assert!(belongs_to_earlier_room(&pod, &room, None));
+        assert!(
+            !belongs_to_earlier_room(&pod, &room, Some(&"old".into())),
+            "the room continues the earlier one"
+        );
     }
 }

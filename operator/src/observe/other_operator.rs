@@ -14,7 +14,7 @@ use crate::names;
 
 /// Time without renewal after which a Lease counts as abandoned. Argo CD does not delete Leases, so a Lease
 /// can outlive its operator.
-const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
+const LEASE_ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
 /// Minimum time that this operator watches a Lease before it treats the Lease as abandoned. This is needed
 /// because every Lease looks stale after a cluster outage.
@@ -30,10 +30,10 @@ pub struct OtherOperator {
 }
 
 /// Returns the operator that manages `namespace` instead of this operator, if any.
-pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<OtherOperator> {
+pub async fn find_other_operator(caches: &Caches, namespace: &str) -> Option<OtherOperator> {
     caches.wait_until_ready().await;
     let lease = caches.namespace_leases.get(&ObjectRef::new(names::NAMESPACE_LEASE).within(namespace))?;
-    holder(&lease, Timestamp::now())
+    active_holder(&lease, Timestamp::now())
 }
 
 /// Raises the `renewTime` of a newly received Lease so that it is not considered abandoned for at least
@@ -43,19 +43,19 @@ pub async fn managed_by_another(caches: &Caches, namespace: &str) -> Option<Othe
 /// restarting.
 pub(super) fn clamp_renew_time(lease: &mut Lease, now: Timestamp) {
     let renewed = lease.spec.get_or_insert_default().renew_time.get_or_insert(MicroTime(now));
-    renewed.0 = renewed.0.max(now - ABANDONED_AFTER + MIN_OBSERVATION_TIME);
+    renewed.0 = renewed.0.max(now - LEASE_ABANDONED_AFTER + MIN_OBSERVATION_TIME);
 }
 
-fn holder(lease: &Lease, now: Timestamp) -> Option<OtherOperator> {
+fn active_holder(lease: &Lease, now: Timestamp) -> Option<OtherOperator> {
     let spec = lease.spec.as_ref()?;
-    let remaining = ABANDONED_AFTER - now.duration_since(spec.renew_time.as_ref()?.0);
+    let remaining = LEASE_ABANDONED_AFTER - now.duration_since(spec.renew_time.as_ref()?.0);
     let message = format!(
         "namespace {} has an operator of its own (Lease {}, holder: {}), so this operator does not manage its rooms. \
          This operator takes over when the Lease is deleted or has not been renewed for {} minutes",
         lease.namespace().unwrap_or_default(),
         names::NAMESPACE_LEASE,
         spec.holder_identity.as_deref().unwrap_or("currently none"),
-        ABANDONED_AFTER.as_mins(),
+        LEASE_ABANDONED_AFTER.as_mins(),
     );
     remaining.is_positive().then(|| OtherOperator { message, abandoned_in: remaining.unsigned_abs() })
 }
@@ -76,8 +76,12 @@ mod tests {
             let mut lease: Lease = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
             let after = |minutes| NOW + SignedDuration::from_mins(minutes);
             clamp_renew_time(&mut lease, after(seen_after));
-            assert_eq!(holder(&lease, after(9)).unwrap().abandoned_in, Duration::from_secs(60), "{spec}");
-            assert!(holder(&lease, after(10)).is_none(), "{spec}");
+            assert_eq!(
+                active_holder(&lease, after(9)).unwrap().abandoned_in,
+                Duration::from_secs(60),
+                "{spec}"
+            );
+            assert!(active_holder(&lease, after(10)).is_none(), "{spec}");
         }
     }
 }

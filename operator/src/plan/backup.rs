@@ -149,8 +149,8 @@ fn is_stuck_job(run: &JobRun, room: &Room, now: Timestamp) -> bool {
 fn replacement_job(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     let template = &cron_job.spec.job_template;
     let (old, new) = (&run.job.metadata, template.metadata.as_ref()?);
-    let may_finish =
-        run.pods.iter().any(pods::is_in_first_run) && jobs::destination(old) == jobs::destination(new);
+    let may_finish = run.pods.iter().any(pods::is_running_without_restarts)
+        && jobs::backup_destination(old) == jobs::backup_destination(new);
     let has_finished = jobs::has_ended(&run.job) || run.has_succeeded();
     if build::template_hash(old)? == build::template_hash(new)? || may_finish || has_finished {
         return None;

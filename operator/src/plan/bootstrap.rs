@@ -65,7 +65,7 @@ pub(super) fn plan_bootstrap(
         Bootstrap::VolumeFault(VolumeFault::VolumesMixed { ids, pods })
     };
     let all_empty = || all_volumes_are_empty(cluster_view, observed);
-    if let Some(id) = unsafe_recovery::recovered_cluster(stateful, nodes) {
+    if let Some(id) = unsafe_recovery::recovered_cluster_id(stateful, nodes) {
         return Bootstrap::Adopt { id };
     }
     match (&stateful.cluster_id, reported.len()) {
@@ -139,7 +139,7 @@ pub(super) fn may_have_cluster_data(cluster_view: &ClusterView<'_>, observed: &O
 ///
 /// A pending PVC also counts if it is being restored from a backup, since that can take a long time.
 pub(super) fn has_volume(pod: &str, observed: &Observed) -> bool {
-    let claim = names::claim(pod);
+    let claim = names::pvc(pod);
     observed.claims.iter().any(|found| {
         let phase = found.status.as_ref().and_then(|status| status.phase.as_deref());
         found.metadata.name.as_deref() == Some(claim.as_str())

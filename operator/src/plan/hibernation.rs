@@ -62,7 +62,7 @@ fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
         run.has_succeeded() || jobs::is_failing(&run.job) || run.job.metadata.deletion_timestamp.is_some();
     let pod = run.pods.last();
     let fails = run.pod_creation_error.is_some()
-        || pod.is_some_and(|pod| pods::last_exit(pod).is_some() || pods::problem(pod).is_some());
+        || pod.is_some_and(|pod| pods::last_exit(pod).is_some() || pods::find_problem(pod).is_some());
     let runs = pod.and_then(|pod| pod.status.as_ref()?.phase.as_deref()) == Some("Running");
     let is_new = run.job.creation_timestamp().is_some_and(|created| now < created.0 + JOB_START_TIMEOUT);
     !is_over && !fails && (runs || is_new)
@@ -88,7 +88,7 @@ fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
         observed.objects.stateful_set.as_deref().filter(|_| replicas_before_hibernation(observed).is_some());
     set.is_some_and(|set| {
         build::template_hash(&set.metadata) != Some(&build::node_template_hash(room))
-            || !rollout::is_observed(set)
+            || !rollout::is_generation_observed(set)
     })
 }
 
@@ -146,7 +146,7 @@ fn record_replicas(workload: &mut impl Resource, replicas: i32) {
 /// Otherwise, every existing PVC is assumed to belong to a member.
 fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i32 {
     let ordinals =
-        observed.claims.iter().filter_map(|claim| names::claim_ordinal(&room.name, &claim.name_any()));
+        observed.claims.iter().filter_map(|claim| names::pvc_ordinal(&room.name, &claim.name_any()));
     let with_claims = ordinals.max().map_or(1, |last| last + 1);
     match observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) {
         Some(present @ 1..) => planned.min(present.max(with_claims)),
@@ -157,7 +157,7 @@ fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i
 /// Returns a notification of the upcoming hibernation for each reachable chat node.
 ///
 /// The result is empty if the workload is already hibernated.
-pub(super) fn notices(observed: &Observed) -> Vec<HibernationNotice> {
+pub(super) fn hibernation_notices(observed: &Observed) -> Vec<HibernationNotice> {
     if replicas_before_hibernation(observed).is_some() {
         return Vec::new();
     }

@@ -62,14 +62,15 @@ pub(super) fn scale_plan(
     now: Timestamp,
 ) -> ScalePlan {
     let desired = desired_replicas(spec_replicas, stateful.voters(), observed);
-    let lost = lost_members(stateful, cluster_view, now);
+    let lost = members_due_for_replacement(stateful, cluster_view, now);
     let target = target_replicas(stateful, cluster_view, observed, &lost, desired, now);
     let planner = MembershipPlanner { stateful, observed, cluster_view, desired, target };
     let replicas = planner.required_replicas();
-    let insufficient_space = planner.insufficient_space();
-    let NextChange { step, blocked_by } = planner.step(&lost, replicas, insufficient_space.is_none());
+    let insufficient_space = planner.insufficient_space_message();
+    let NextChange { step, blocked_by } =
+        planner.next_membership_change(&lost, replicas, insufficient_space.is_none());
     let is_abandoned = |node: &&ClusterNode<'_>| {
-        pods::is_lost(node.pod, now) && was_replaced(node, stateful, cluster_view, observed, now)
+        pods::is_lost(node.pod, now) && is_unavailable_non_member(node, stateful, cluster_view, observed, now)
     };
     let abandoned_ordinals =
         cluster_view.nodes.iter().filter(is_abandoned).map(|node| node.ordinal).collect();
@@ -80,7 +81,11 @@ pub(super) fn scale_plan(
 ///
 /// A member is due once its pod has been terminating or unschedulable for `stateful.replace_after`, for
 /// example because its Kubernetes node is down.
-fn lost_members<'a>(stateful: &Stateful, cluster_view: &ClusterView<'a>, now: Timestamp) -> Vec<&'a Member> {
+fn members_due_for_replacement<'a>(
+    stateful: &Stateful,
+    cluster_view: &ClusterView<'a>,
+    now: Timestamp,
+) -> Vec<&'a Member> {
     let is_lost = |member: &&Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
         !cluster_view.is_alive(member) && node.is_some_and(|node| is_replacement_due(node, stateful, now))
@@ -110,11 +115,11 @@ fn target_replicas(
     let mut has_replacement = |ordinal: i32| {
         if lost.iter().any(|member| cluster_view.ordinal_of(member) == Some(ordinal)) {
             replaced += 1;
-            return replaced <= stateful.tolerate;
+            return replaced <= stateful.effective_tolerance;
         }
         cluster_view
             .node(ordinal)
-            .is_some_and(|node| was_replaced(node, stateful, cluster_view, observed, now))
+            .is_some_and(|node| is_unavailable_non_member(node, stateful, cluster_view, observed, now))
     };
     let mut ordinal = 0;
     while available < desired {
@@ -132,7 +137,7 @@ fn target_replicas(
 /// - due for replacement and terminating.
 ///
 /// Returns `false` while the Raft membership is unknown.
-fn was_replaced(
+fn is_unavailable_non_member(
     node: &ClusterNode<'_>,
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -141,7 +146,7 @@ fn was_replaced(
 ) -> bool {
     let is_member =
         || cluster_view.members().iter().any(|member| cluster_view.ordinal_of(member) == Some(node.ordinal));
-    let claim = names::claim(&node.pod.name_any());
+    let claim = names::pvc(&node.pod.name_any());
     let is_due = is_replacement_due(node, stateful, now);
     let is_unavailable = match observed.volume_hosts.get(&claim).map(|host| &host.state) {
         // No need to wait: a non-member's volume is left over, for example from when the room was larger.
@@ -210,7 +215,7 @@ impl MembershipPlanner<'_> {
             Some(present - 1)
         };
         let restored = if self.cluster_id().is_none() {
-            restored_volumes::ordinals(&self.cluster_view.room, self.observed)
+            restored_volumes::unused_restored_ordinals(&self.cluster_view.room, self.observed)
         } else {
             Vec::new()
         };
@@ -237,7 +242,7 @@ impl MembershipPlanner<'_> {
 
     /// Returns whether a pod or a PVC exists for the given StatefulSet ordinal.
     fn has_pod_or_claim(&self, ordinal: i32) -> bool {
-        let claim = names::claim(&names::pod(&self.cluster_view.room, ordinal));
+        let claim = names::pvc(&names::pod(&self.cluster_view.room, ordinal));
         self.cluster_view.node(ordinal).is_some()
             || self.observed.claims.iter().any(|found| found.name_any() == claim)
     }
@@ -245,7 +250,7 @@ impl MembershipPlanner<'_> {
     /// Returns the next Raft membership change.
     ///
     /// Dead members are removed first. Scaling down comes next, and cleanup last.
-    fn step(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
+    fn next_membership_change(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
         if self.cluster_view.directory_report.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
                 "the room's Raft membership is unknown, because the directory shard has no leader that is \
@@ -267,9 +272,10 @@ impl MembershipPlanner<'_> {
             );
             return NextChange::blocked(blocked_by);
         }
-        let NextChange { step, blocked_by } = self.scale_down(history_fits);
-        let step =
-            step.or_else(|| self.restart_removed(replicas)).or_else(|| self.delete_unused_claim(replicas));
+        let NextChange { step, blocked_by } = self.plan_scale_down(history_fits);
+        let step = step
+            .or_else(|| self.restart_removed_node(replicas))
+            .or_else(|| self.delete_unused_claim(replicas));
         match (step, self.stranded_node_step()) {
             (None, Some(Ok(step))) => NextChange { step: Some(step), blocked_by },
             (None, Some(Err(reason))) => NextChange::blocked(reason),
@@ -342,7 +348,7 @@ impl MembershipPlanner<'_> {
     /// scale-down.
     ///
     /// The final node count is checked before the first member is removed.
-    fn insufficient_space(&self) -> Option<String> {
+    fn insufficient_space_message(&self) -> Option<String> {
         let surplus = self.surplus_members();
         let next = *surplus.first()?;
         let without = |leaving: &[&Member]| self.cluster_view.space_shortage_without(leaving, self.stateful);
@@ -353,7 +359,7 @@ impl MembershipPlanner<'_> {
     /// Plans the next step of a scale-down, which removes the Raft member with the highest ordinal.
     ///
     /// The removal waits until every shard is fully replicated without that member.
-    fn scale_down(&self, history_fits: bool) -> NextChange {
+    fn plan_scale_down(&self, history_fits: bool) -> NextChange {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
             let progress = self
@@ -383,7 +389,7 @@ impl MembershipPlanner<'_> {
             let why = format!("only {remaining} of the {} desired members would remain", self.desired);
             return cannot_remove(why);
         }
-        match self.cluster_view.redundancy_gap(self.stateful, Some(&member.id)) {
+        match self.cluster_view.describe_under_replication(self.stateful, Some(&member.id)) {
             Some(why) => cannot_remove(why),
             None => {
                 let step = self.remove_member(member, "the room is scaling down");
@@ -419,7 +425,7 @@ impl MembershipPlanner<'_> {
     /// Returns a step that restarts a chat node that was removed from the Raft cluster but is needed again.
     ///
     /// The node restarts with an empty volume and joins as a new member.
-    fn restart_removed(&self, replicas: i32) -> Option<Step> {
+    fn restart_removed_node(&self, replicas: i32) -> Option<Step> {
         let node = self.cluster_view.nodes.iter().find(|node| {
             let is_unreferenced =
                 node.member_id().is_some_and(|id| !self.cluster_view.is_referenced(id, self.cluster_id()));
@@ -453,7 +459,7 @@ impl MembershipPlanner<'_> {
             if is_terminating || is_of_earlier_room {
                 return false;
             }
-            names::claim_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)
+            names::pvc_ordinal(&self.cluster_view.room, &claim.name_any()).is_some_and(is_unused)
         })?;
         let because = "no Raft member uses it any more".into();
         Some(Step::DeleteClaim { target: Target::from_object(claim.as_ref()), because })

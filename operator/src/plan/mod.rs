@@ -126,7 +126,7 @@ pub enum Step {
     /// other pods.
     MarkAdditional { target: Target },
     /// Annotate a PVC that was restored from a backup, to record that a Raft member is using it.
-    MarkRestored { target: Target },
+    MarkRestoredClaimUsed { target: Target },
     /// Delete an outdated pod that cannot become ready, so that it is recreated from the current template.
     DeleteStuckPod { target: Target, because: String },
     /// Delete a pod so that its chat node restarts with the current configuration.
@@ -209,7 +209,7 @@ const DEFAULT_STATELESS_REPLICAS: i32 = 1;
 /// Plans the changes that bring a room closer to its spec. `view` is `None` for a stateless room.
 pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, now: Timestamp) -> Plan {
     let set_claim_owners = storage::set_claim_owners(room, view, observed, now);
-    let claim_annotations = storage::unprotected_claims(room, observed, now);
+    let claim_annotations = storage::missing_claim_annotations(room, observed, now);
     let changed_record = room
         .data_record
         .clone()
@@ -226,7 +226,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     let WorkloadPlan { replicas, partition, step } = match view {
         Some(view) => plan_stateful_workload(room, view, observed),
         None => {
-            let scaling = scale::scaling(room, observed, now);
+            let scaling = scale::plan_scaling(room, observed, now);
             WorkloadPlan { replicas: scaling.replicas, partition: 0, step: scaling.step }
         }
     };
@@ -238,16 +238,16 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     } else {
         let mut backup_pods =
             observed.backups.runs.iter().chain(&observed.backups.restore).flat_map(|run| &run.pods);
-        (node_waits_for_volumes(observed) || backup_pods.any(pods::waits_for_volumes))
+        (node_waits_for_volumes(observed) || backup_pods.any(pods::is_waiting_for_volumes))
             .then_some(CertificateWrite::CreateMissing(secrets))
     };
     let build_inputs = BuildInputs {
         certificates_hash,
-        revision: settings::revision(room, observed.objects.config_map.as_deref(), now),
+        revision: settings::config_revision(room, observed.objects.config_map.as_deref(), now),
         claim_template_size: storage::template_size(room, observed),
         limits_store_cpu: needs_store_cpu_limit(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
-        awaits_history: view.is_some_and(|view| view.cluster.awaits_history(&view.stateful)),
+        awaits_history: view.is_some_and(|view| view.cluster.is_history_under_replicated(&view.stateful)),
         is_rollout_paused: observed.rollout_hold_reason.is_some(),
         traffic_policy: traffic_policy::traffic_policy(room, observed.objects.client_service.as_deref()),
         replicas,
@@ -304,7 +304,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         copy_data_record,
         config_refreshes: settings::due_refreshes(observed, now),
         relocations,
-        hibernation_notices: if stops_pods { hibernation::notices(observed) } else { Vec::new() },
+        hibernation_notices: if stops_pods { hibernation::hibernation_notices(observed) } else { Vec::new() },
     }
 }
 
@@ -327,10 +327,10 @@ fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Obser
         replicas: scale_plan.replicas,
         partition: rollout::next_partition(set, &template, scale_plan.replicas, rollout),
         step: bootstrap_step
-            .or_else(|| unsafe_recovery::step(stateful, cluster, observed))
-            .or_else(|| restored_volumes::step(stateful, cluster, observed))
+            .or_else(|| unsafe_recovery::recovery_step(stateful, cluster, observed))
+            .or_else(|| restored_volumes::mark_used_step(stateful, cluster, observed))
             .or_else(|| scale_plan.step.clone())
-            .or_else(|| rollout::restart_for_tolerance(view, observed)),
+            .or_else(|| rollout::restart_to_apply_node_failures(view, observed)),
     }
 }
 
@@ -349,7 +349,7 @@ fn needs_store_cpu_limit(room: &Room, observed: &Observed) -> bool {
 }
 
 fn node_waits_for_volumes(observed: &Observed) -> bool {
-    observed.pods.iter().any(|pod| pods::waits_for_volumes(pod))
+    observed.pods.iter().any(|pod| pods::is_waiting_for_volumes(pod))
 }
 
 /// Returns whether the Secret of the operator-managed Valkey store may be missing.
@@ -357,7 +357,8 @@ fn node_waits_for_volumes(observed: &Observed) -> bool {
 /// This is assumed if the store has not been created yet, or if a pod is waiting for its volumes.
 fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     let pod_waits = || {
-        node_waits_for_volumes(observed) || observed.store_pods.iter().any(|pod| pods::waits_for_volumes(pod))
+        node_waits_for_volumes(observed)
+            || observed.store_pods.iter().any(|pod| pods::is_waiting_for_volumes(pod))
     };
     room.managed_store().is_some() && (observed.objects.store_stateful_set.is_none() || pod_waits())
 }

@@ -72,7 +72,7 @@ pub(super) fn relocations(
             is_due,
             request: MoveClientsRequest {
                 keep,
-                per_second: autoscaler::move_rate(clients - keep, room.rebalance_rate),
+                per_second: autoscaler::shed_rate(clients - keep, room.rebalance_rate),
             },
         })
         .collect()
@@ -85,7 +85,9 @@ fn has_one_revision(pods: &[&Pod]) -> bool {
 
 /// Returns the status of a pod's chat node if the node is serving and the Service routes clients to it.
 fn serving_status<'a>(service: &str, pod: &Pod, observed: &'a Observed) -> Option<&'a NodeStatus> {
-    if !pods::is_ready(pod) || pod.metadata.deletion_timestamp.is_some() || !observed.routes_to(service, pod)
+    if !pods::is_ready(pod)
+        || pod.metadata.deletion_timestamp.is_some()
+        || !observed.is_ready_endpoint(service, pod)
     {
         return None;
     }
@@ -127,7 +129,7 @@ mod tests {
             let status = NodeStatus { movable: Some(*movable), ..serving_node() };
             observed.nodes.insert(n.to_string(), NodeView::Reported(status.into()));
             observed.pods.push(Arc::new(pod));
-            observed.endpoints.push(Arc::new(testing::endpoint(&n.to_string())));
+            observed.endpoints.push(Arc::new(testing::ready_endpoint_slice(&n.to_string())));
         }
         observed
     }

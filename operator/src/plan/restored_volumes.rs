@@ -24,17 +24,15 @@ fn unused_restored_claims(observed: &Observed) -> impl Iterator<Item = &Arc<Pers
     let is_used = |claim: &PersistentVolumeClaim| {
         claim
             .annotations()
-            .get(names::USED_CLAIM_ANNOTATION)
+            .get(names::PVC_IN_USE_ANNOTATION)
             .is_some_and(|uid| Some(uid) == claim.uid().as_ref())
     };
     observed.claims.iter().filter(move |claim| is_restored_claim(claim) && !is_used(claim))
 }
 
 /// Returns the StatefulSet ordinals of the restored PVCs that no Raft member has used yet.
-pub(super) fn ordinals(room: &str, observed: &Observed) -> Vec<i32> {
-    unused_restored_claims(observed)
-        .filter_map(|claim| names::claim_ordinal(room, &claim.name_any()))
-        .collect()
+pub(super) fn unused_restored_ordinals(room: &str, observed: &Observed) -> Vec<i32> {
+    unused_restored_claims(observed).filter_map(|claim| names::pvc_ordinal(room, &claim.name_any())).collect()
 }
 
 /// Returns the names of the PVCs that were restored from backups, if the room is about to start with more
@@ -51,16 +49,20 @@ pub(super) fn conflicting_claims(observed: &Observed) -> Option<Vec<String>> {
 /// Returns a step that marks a PVC restored from a backup as used, once its chat node is a Raft member.
 ///
 /// A marked PVC is treated like any other PVC, so it does not prevent the room from restarting later.
-pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
+pub(super) fn mark_used_step(
+    stateful: &Stateful,
+    cluster_view: &ClusterView<'_>,
+    observed: &Observed,
+) -> Option<Step> {
     if !cluster_view.all_shards_have_leader(stateful) {
         return None;
     }
     let is_of_member = |claim: &&Arc<PersistentVolumeClaim>| {
         cluster_view.nodes.iter().any(|node| {
-            names::claim(&node.pod.name_any()) == claim.name_any()
+            names::pvc(&node.pod.name_any()) == claim.name_any()
                 && node.member_id().is_some_and(|id| cluster_view.member(id).is_some())
         })
     };
     let claim = unused_restored_claims(observed).find(is_of_member)?;
-    Some(Step::MarkRestored { target: Target::from_object(claim.as_ref()) })
+    Some(Step::MarkRestoredClaimUsed { target: Target::from_object(claim.as_ref()) })
 }

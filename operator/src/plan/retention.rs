@@ -38,7 +38,7 @@ pub(super) fn effective_backup(desired: &Backup, found: Option<&CronJob>, now: T
     if now < deadline {
         backup.spec.keep = keep.max(desired.spec.keep);
         backup.keep_for = keep_for.max(desired.keep_for);
-        backup.lowered_retention = Some(format!("{deadline:.0} {since:.0} {lowered_to}"));
+        backup.pending_retention_reduction = Some(format!("{deadline:.0} {since:.0} {lowered_to}"));
     }
     backup
 }
@@ -53,7 +53,7 @@ pub struct PendingReduction<'a> {
 
 /// Parses the pending retention reduction from the CronJob's annotation, if there is one.
 pub fn pending_reduction(cron_job: &CronJob) -> Option<PendingReduction<'_>> {
-    let mut parts = cron_job.annotations().get(names::LOWERED_RETENTION_ANNOTATION)?.splitn(3, ' ');
+    let mut parts = cron_job.annotations().get(names::RETENTION_REDUCTION_ANNOTATION)?.splitn(3, ' ');
     Some(PendingReduction {
         deadline: parts.next()?.parse().ok()?,
         since: parts.next()?.parse().ok()?,

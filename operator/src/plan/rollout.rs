@@ -47,8 +47,10 @@ pub(super) fn unblock_step(
                 && is_revision_viable(cluster_view, expected)
         };
         delete_stuck_pod(set, &observed.pods, may_delete, now)
-            .or_else(|| drop_old_template(set, cluster_view, now).filter(|_| can_recreate(&observed.pods)))
-            .or_else(|| roll_past_lost_pod(set, view?))
+            .or_else(|| {
+                recreate_if_deadlocked(set, cluster_view, now).filter(|_| can_recreate(&observed.pods))
+            })
+            .or_else(|| continue_rollout_despite_lost_pod(set, view?))
     };
     let for_store = || delete_stuck_pod(objects.store_stateful_set.as_deref()?, store_pods, |_, _| true, now);
     for_chat_nodes().or_else(for_store)
@@ -63,7 +65,7 @@ fn delete_stuck_pod(
     may_delete: impl Fn(&Pod, &str) -> bool,
     now: Timestamp,
 ) -> Option<Step> {
-    if set.metadata.deletion_timestamp.is_some() || !is_observed(set) {
+    if set.metadata.deletion_timestamp.is_some() || !is_generation_observed(set) {
         return None;
     }
     let stuck = pods.iter().find(|pod| {
@@ -76,7 +78,7 @@ fn delete_stuck_pod(
         expected.is_some_and(|expected| is_outdated(pod, expected) && may_delete(pod, expected))
     })?;
     let because =
-        pods::problem(stuck).map_or_else(|| "it is not ready".into(), |problem| problem.detail.message);
+        pods::find_problem(stuck).map_or_else(|| "it is not ready".into(), |problem| problem.detail.message);
     Some(Step::DeleteStuckPod { target: Target::from_object(stuck.as_ref()), because })
 }
 
@@ -85,9 +87,9 @@ fn delete_stuck_pod(
 /// A deadlock occurs when a pod cannot become ready with the previous template. Pods with higher ordinals
 /// must be updated first, but they wait for that pod. Recreating the StatefulSet discards the previous
 /// template.
-fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
+fn recreate_if_deadlocked(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
     let update = set.status.as_ref()?.update_revision.as_deref()?;
-    if set.metadata.deletion_timestamp.is_some() || !is_observed(set) || is_rolled_out(set) {
+    if set.metadata.deletion_timestamp.is_some() || !is_generation_observed(set) || is_rolled_out(set) {
         return None;
     }
     let mut outdated =
@@ -102,11 +104,11 @@ fn drop_old_template(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Tim
 /// Returns a step that continues a rollout by deleting the next outdated pod.
 ///
 /// This is only needed while the StatefulSet controller is stuck waiting for a pod on a dead Kubernetes node.
-fn roll_past_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
+fn continue_rollout_despite_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
     let Rollout::Next { ordinal } = view.rollout else { return None };
     // The pod is recreated from the new template only if the partition includes it.
     let gets_new_template =
-        is_observed(set) && partition(set) <= ordinal && set.metadata.deletion_timestamp.is_none();
+        is_generation_observed(set) && partition(set) <= ordinal && set.metadata.deletion_timestamp.is_none();
     let has_abandoned_pod = !view.scale_plan.abandoned_ordinals.is_empty();
     if !gets_new_template || !has_abandoned_pod {
         return None;
@@ -126,7 +128,7 @@ pub(super) fn can_recreate(pods: &[Arc<Pod>]) -> bool {
 /// Returns whether the StatefulSet's rollout is complete, so that all pods are created from the same
 /// template.
 pub fn is_rolled_out(set: &StatefulSet) -> bool {
-    is_observed(set)
+    is_generation_observed(set)
         && set.status.as_ref().is_some_and(|status| status.current_revision == status.update_revision)
 }
 
@@ -138,7 +140,7 @@ pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>
         return false;
     };
     let (lost, others): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pods::is_lost(pod, now));
-    is_observed(set)
+    is_generation_observed(set)
         && !lost.is_empty()
         && i32::try_from(pods.len()).ok() == set.spec.replicas
         && others.iter().all(|pod| pods::is_ready(pod) && !is_outdated(pod, update))
@@ -176,7 +178,7 @@ fn expected_revision(set: &StatefulSet, ordinal: i32) -> Option<&str> {
 }
 
 /// Returns whether the StatefulSet controller has observed the latest generation of the spec.
-pub(super) fn is_observed(set: &StatefulSet) -> bool {
+pub(super) fn is_generation_observed(set: &StatefulSet) -> bool {
     set.status.as_ref().is_some_and(|status| status.observed_generation >= set.metadata.generation)
 }
 
@@ -246,7 +248,9 @@ pub(super) fn rollout_state(
     now: Timestamp,
 ) -> Rollout {
     let Some(set) = observed.objects.stateful_set.as_deref() else { return Rollout::Complete };
-    let Some(status) = set.status.as_ref().filter(|_| is_observed(set)) else { return Rollout::Unknown };
+    let Some(status) = set.status.as_ref().filter(|_| is_generation_observed(set)) else {
+        return Rollout::Unknown;
+    };
     let Some(update) = status.update_revision.as_deref() else { return Rollout::Unknown };
     // A pod below the partition that stops is recreated from the previous template, and is updated later.
     let is_next = |node: &&ClusterNode<'_>| {
@@ -279,7 +283,7 @@ pub(super) fn rollout_state(
         return Rollout::Blocked { ordinal, blocked_by };
     }
     if let Some(claim) =
-        super::storage::terminating_claim(node.pod, observed).filter(|_| stateful.tolerate == 0)
+        super::storage::terminating_claim(node.pod, observed).filter(|_| stateful.effective_tolerance == 0)
     {
         let blocked_by = format!(
             "PersistentVolumeClaim {} was deleted, and stopping the pod would destroy the only copy of its \
@@ -324,16 +328,16 @@ pub(super) fn rollout_state(
 /// This is only needed if the nodes cannot reload their configuration, and none has started since the change.
 /// That happens when the setting is changed and quickly reverted. The nodes that read the first change are
 /// gone, and the remaining pods already have the final template.
-pub(super) fn restart_for_tolerance(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
+pub(super) fn restart_to_apply_node_failures(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
     let StatefulView { stateful, cluster, .. } = view;
     let agreed = cluster.directory_report?.tolerate?;
     let reloads_config =
         |node: &NodeView| matches!(node, NodeView::Reported(status) if status.config_revision.is_some());
-    if agreed == stateful.tolerate || observed.nodes.values().any(reloads_config) {
+    if agreed == stateful.effective_tolerance || observed.nodes.values().any(reloads_config) {
         return None;
     }
     let config = build::read_config(observed.objects.config_map.as_deref()?)?;
-    if config.log.tolerate() != Some(stateful.tolerate) {
+    if config.log.tolerate() != Some(stateful.effective_tolerance) {
         return None;
     }
     let written = Timestamp::from_second(i64::try_from(config.revision?).ok()?).ok()?;
@@ -386,5 +390,5 @@ fn restart_blocker(
             None
         }
     });
-    not_ready.or_else(|| cluster_view.redundancy_gap(stateful, None))
+    not_ready.or_else(|| cluster_view.describe_under_replication(stateful, None))
 }

@@ -33,7 +33,7 @@ pub fn desired_replicas(spec_replicas: Option<i32>, observed: &Observed) -> i32 
     spec_replicas.or_else(|| current_replicas(observed)).unwrap_or(super::DEFAULT_STATELESS_REPLICAS)
 }
 
-pub(super) fn scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scaling {
+pub(super) fn plan_scaling(room: &Room, observed: &Observed, now: Timestamp) -> Scaling {
     let desired = desired_replicas(room.spec_replicas, observed);
     let as_desired = Scaling { replicas: desired, step: None };
     let RoomMode::Stateless(_) = room.mode else { return as_desired };

@@ -34,7 +34,7 @@ pub struct ConfigRefresh {
 /// Revisions are Unix timestamps in seconds. `metadata.generation` would not work, because it restarts at 1
 /// when a room is recreated on retained volumes. The chat nodes would then ignore the configuration as
 /// outdated.
-pub(super) fn revision(room: &Room, config_map: Option<&ConfigMap>, now: Timestamp) -> u64 {
+pub(super) fn config_revision(room: &Room, config_map: Option<&ConfigMap>, now: Timestamp) -> u64 {
     let stored = config_map.and_then(build::read_config);
     let now = u64::try_from(now.as_second()).unwrap_or_default();
     match stored.and_then(|config| Some((config.revision?, NodeConfig { revision: None, ..config }))) {

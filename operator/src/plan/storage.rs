@@ -45,7 +45,7 @@ pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     let is_smaller = |size: &Quantity| quantity::parse_milli(&size.0).is_some_and(|size| size < desired);
     let claims = observed.claims.iter().map(AsRef::as_ref);
     let mut claims = claims.filter(|claim: &&PersistentVolumeClaim| {
-        claim.metadata.deletion_timestamp.is_none() && is_used(claim, &room.name, observed)
+        claim.metadata.deletion_timestamp.is_none() && is_claim_in_use(claim, &room.name, observed)
     });
     if let Some(step) = claims.clone().find_map(|claim| withdraw_expansion(claim, &volume.size)) {
         return Some(step);
@@ -100,11 +100,15 @@ fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<
 /// The volume claim template cannot carry these annotations, because it must be identical across operator
 /// versions. The Valkey store's PVC is also annotated with the room's identity, so that a recreated room can
 /// find its data.
-pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestamp) -> Vec<ClaimAnnotations> {
+pub(super) fn missing_claim_annotations(
+    room: &Room,
+    observed: &Observed,
+    now: Timestamp,
+) -> Vec<ClaimAnnotations> {
     let unprotected = |claim: &Arc<PersistentVolumeClaim>| {
-        let is_of_store = claim.name_any() == names::store_claim(&room.name);
+        let is_of_store = claim.name_any() == names::store_pvc(&room.name);
         let identity = is_of_store.then_some((names::IDENTITY_ANNOTATION, &*room.identity));
-        let all = names::KEEP_CLAIM_ANNOTATIONS.into_iter().chain(identity);
+        let all = names::ARGO_CD_NO_PRUNE_ANNOTATIONS.into_iter().chain(identity);
         let missing = all.filter(|(key, _)| !claim.annotations().contains_key(*key));
         let missing: BTreeMap<_, _> =
             missing.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -117,7 +121,7 @@ pub(super) fn unprotected_claims(room: &Room, observed: &Observed, now: Timestam
 /// Returns the PVC of a running pod if that PVC is marked for deletion. Kubernetes keeps the volume until the
 /// pod stops.
 pub fn terminating_claim<'a>(pod: &Pod, observed: &'a Observed) -> Option<&'a PersistentVolumeClaim> {
-    let name = names::claim(&pod.name_any());
+    let name = names::pvc(&pod.name_any());
     let claim = observed.all_claims().find(|claim| claim.metadata.name.as_ref() == Some(&name))?;
     let is_running =
         pod.metadata.deletion_timestamp.is_none() && pod.status.as_ref()?.phase.as_deref() == Some("Running");
@@ -172,7 +176,7 @@ fn is_empty_or_own_volume(
     view.cluster
         .nodes
         .iter()
-        .filter(|node| claim.metadata.name == Some(names::claim(&node.pod.name_any())))
+        .filter(|node| claim.metadata.name == Some(names::pvc(&node.pod.name_any())))
         .any(|node| {
             let has_own_data = node.cluster().is_some_and(|reported| Some(reported.id.as_str()) == cluster);
             node.has_empty_volume() || has_own_data
@@ -199,12 +203,12 @@ fn existing_template_size(observed: &Observed) -> Option<&Quantity> {
 ///
 /// Only these PVCs are expanded. Expanding a volume that is not mounted, or is on a dead Kubernetes node,
 /// would never finish.
-pub fn is_used(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
-    let mounts_claim = |pod: &Arc<Pod>| claim.metadata.name == Some(names::claim(&pod.name_any()));
+pub fn is_claim_in_use(claim: &PersistentVolumeClaim, room: &str, observed: &Observed) -> bool {
+    let mounts_claim = |pod: &Arc<Pod>| claim.metadata.name == Some(names::pvc(&pod.name_any()));
     let is_active_node = |pod: &&Arc<Pod>| {
         names::ordinal(room, &pod.name_any()).is_some() && pod.metadata.deletion_timestamp.is_none()
     };
     let is_restore_target =
-        observed.backups.restore.is_some() && claim.name_any() == names::claim(&names::pod(room, 0));
+        observed.backups.restore.is_some() && claim.name_any() == names::pvc(&names::pod(room, 0));
     is_restore_target || observed.pods.iter().filter(is_active_node).any(mounts_claim)
 }

@@ -36,7 +36,7 @@ impl MembershipPlanner<'_> {
     /// Returns the PVC of a pod if the pod is unschedulable and the PVC is not being deleted.
     fn unschedulable_pod_claim(&self, pod: &Pod) -> Option<&PersistentVolumeClaim> {
         pods::unschedulable_since(pod)?;
-        let name = names::claim(&pod.name_any());
+        let name = names::pvc(&pod.name_any());
         let claim = self.observed.claims.iter().find(|claim| claim.name_any() == name)?;
         claim.metadata.deletion_timestamp.is_none().then_some(claim.as_ref())
     }
@@ -103,6 +103,6 @@ impl MembershipPlanner<'_> {
     fn unlabelled_replacement_pod(&self) -> Option<&Pod> {
         let nodes =
             self.cluster_view.nodes.iter().filter(|node| node.ordinal >= self.desired && node.is_active());
-        nodes.map(|node| node.pod).find(|pod| !pod.labels().contains_key(names::ADDITIONAL_LABEL))
+        nodes.map(|node| node.pod).find(|pod| !pod.labels().contains_key(names::REPLACEMENT_POD_LABEL))
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn recovery_candidate(
     let cluster = stateful.cluster_id.clone()?;
     let nodes = &cluster_view.nodes;
     let has_most_data = |node: &&ClusterNode<'_>| {
-        reported_quorum_loss(node, &cluster).is_some_and(|loss| loss.better.is_empty())
+        reported_quorum_loss(node, &cluster).is_some_and(|loss| loss.preferred_member.is_empty())
     };
     let node = nodes.iter().find(has_most_data)?;
     let reported = node.cluster()?;
@@ -76,7 +76,11 @@ pub(super) fn recovery_candidate(
 ///
 /// The request is never sent while all shards have a leader, because a node that is merely partitioned would
 /// abandon a working cluster.
-pub(super) fn step(stateful: &Stateful, cluster_view: &ClusterView<'_>, observed: &Observed) -> Option<Step> {
+pub(super) fn recovery_step(
+    stateful: &Stateful,
+    cluster_view: &ClusterView<'_>,
+    observed: &Observed,
+) -> Option<Step> {
     let request = stateful.unsafe_recovery.as_ref()?;
     let cluster = stateful.cluster_id.as_ref().filter(|cluster| **cluster == request.abandoned_cluster)?;
     if cluster_view.all_shards_have_leader(stateful) {
@@ -105,7 +109,7 @@ fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observ
             return id == member.id;
         }
         let is_starting = |node: &ClusterNode<'_>| {
-            node.is_active() && pods::is_starting(node.pod) && pods::problem(node.pod).is_none()
+            node.is_active() && pods::is_starting(node.pod) && pods::find_problem(node.pod).is_none()
         };
         has_volume(&member.name, observed) && node.is_none_or(is_starting)
     };
@@ -118,7 +122,7 @@ fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observ
 /// Returns the ID of the new Raft cluster once the unsafe recovery has completed.
 ///
 /// This works even if the room's status was lost.
-pub(super) fn recovered_cluster(stateful: &Stateful, nodes: &[ClusterNode<'_>]) -> Option<String> {
+pub(super) fn recovered_cluster_id(stateful: &Stateful, nodes: &[ClusterNode<'_>]) -> Option<String> {
     let request = stateful.unsafe_recovery.as_ref()?;
     let node = nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;
     let id = &node.cluster()?.id;
@@ -170,7 +174,7 @@ mod tests {
         let reported = status.cluster.as_mut().unwrap();
         reported.loss = Some(Box::default());
         reported.groups.iter_mut().for_each(|group| group.leader.clear());
-        let leads = |group: &mut contract::status::Group| {
+        let leads = |group: &mut contract::status::RaftGroup| {
             let next = group
                 .voters
                 .iter()
@@ -185,7 +189,11 @@ mod tests {
         }
         let step = |model: &Model| {
             let cluster = stateful.cluster_id.as_deref();
-            super::step(&stateful, &cluster_view("lounge", cluster, &model.observed), &model.observed)
+            super::recovery_step(
+                &stateful,
+                &cluster_view("lounge", cluster, &model.observed),
+                &model.observed,
+            )
         };
         assert_eq!(step(&model), None);
         for uid in others {

@@ -9,7 +9,7 @@ use crate::{build, names, observe::Observed, validate::Room};
 
 /// Progress of a pod template change that was caused by an operator upgrade.
 #[derive(Clone, Copy, PartialEq)]
-enum Upgrade {
+enum UpgradeState {
     /// The new pod template has not been written to the workload yet.
     Planned,
     /// The new pod template has been written to the workload. An annotation marks it as an upgrade until the
@@ -17,7 +17,7 @@ enum Upgrade {
     Written,
 }
 
-impl Upgrade {
+impl UpgradeState {
     fn detect(room: &Room, observed: &Observed) -> Option<Self> {
         let objects = &observed.objects;
         let set = objects.stateful_set.as_ref().map(|set| &set.metadata);
@@ -34,7 +34,7 @@ impl Upgrade {
 /// Returns whether the latest pod template change was caused by an operator upgrade rather than by the room's
 /// spec.
 pub(super) fn is_upgrade(room: &Room, observed: &Observed) -> bool {
-    Upgrade::detect(room, observed).is_some()
+    UpgradeState::detect(room, observed).is_some()
 }
 
 /// Returns whether the room has an unfinished rollout that was caused by an operator upgrade. A hibernating
@@ -50,10 +50,10 @@ pub fn is_pending(room: &Room, observed: &Observed, now: Timestamp) -> bool {
         });
         set.or_else(|| objects.deployment.as_ref().map(|deployment| is_deployment_rolled_out(deployment)))
     };
-    match Upgrade::detect(room, observed) {
+    match UpgradeState::detect(room, observed) {
         None => false,
-        Some(Upgrade::Planned) => true,
-        Some(Upgrade::Written) => is_rolled_out() != Some(true),
+        Some(UpgradeState::Planned) => true,
+        Some(UpgradeState::Written) => is_rolled_out() != Some(true),
     }
 }
 

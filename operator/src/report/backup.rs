@@ -33,7 +33,7 @@ const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
 const MAX_ERROR_BYTES: usize = 1_000;
 
 /// Returns the most recent successful backup, from either the previous status or the reports of backup Jobs.
-pub(super) fn last_successful(
+pub(super) fn last_successful_backup(
     chat_room: &ChatRoom,
     observed: &Observed,
     now: Timestamp,
@@ -44,7 +44,7 @@ pub(super) fn last_successful(
             taken_at: Time(taken_at.parse().ok()?),
             bytes,
             job: run.job.name_any(),
-            destination: jobs::destination(&run.job.metadata).cloned(),
+            destination: jobs::backup_destination(&run.job.metadata).cloned(),
             not_deleted,
             others: OtherBackup::from_report(others),
         }),
@@ -60,7 +60,7 @@ pub(super) fn last_successful(
         .cron_job
         .as_ref()
         .and_then(|cron_job| cron_job.spec.job_template.metadata.as_ref());
-    last.destination = last.destination.or_else(|| jobs::destination(template?).cloned());
+    last.destination = last.destination.or_else(|| jobs::backup_destination(template?).cloned());
     Some(last)
 }
 
@@ -70,11 +70,21 @@ pub(super) fn next_run_at(chat_room: &ChatRoom, observed: &Observed, now: Timest
 }
 
 /// Returns the time at which the next backup becomes overdue, or `None` if no backup is scheduled.
-pub(super) fn deadline(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<Time> {
+pub(super) fn next_backup_deadline(
+    chat_room: &ChatRoom,
+    observed: &Observed,
+    now: Timestamp,
+) -> Option<Time> {
     let spec = chat_room.spec.backup.as_ref()?;
     let cron = Cron::parse(&spec.schedule, &spec.time_zone).ok()?;
-    deadline::deadline(chat_room, &cron, last_successful(chat_room, observed, now).as_ref(), observed, now)
-        .map(Time)
+    deadline::overdue_at(
+        chat_room,
+        &cron,
+        last_successful_backup(chat_room, observed, now).as_ref(),
+        observed,
+        now,
+    )
+    .map(Time)
 }
 
 /// Returns the `BackedUp` condition, or `None` if `spec.backup` is not set.
@@ -85,7 +95,7 @@ pub(super) fn backed_up_condition(
     now: Timestamp,
 ) -> Option<RoomCondition> {
     let spec = chat_room.spec.backup.as_ref()?;
-    let last = last_successful(chat_room, observed, now);
+    let last = last_successful_backup(chat_room, observed, now);
     let cron = Cron::parse(&spec.schedule, &spec.time_zone);
     let failure = schedule_failure(chat_room, &cron, observed, outcome, now)
         .or_else(|| job_failure(chat_room, observed, now));
@@ -100,7 +110,7 @@ pub(super) fn backed_up_condition(
             detail,
         });
     }
-    let is_overdue = deadline(chat_room, observed, now).is_some_and(|at| at.0 <= now);
+    let is_overdue = next_backup_deadline(chat_room, observed, now).is_some_and(|at| at.0 <= now);
     let is_known = failure.is_some() || !observed.backups.is_incomplete;
     let failure = failure
         .or_else(|| is_overdue.then(|| deadline::overdue_reason(chat_room, last.as_ref(), observed, now)));
@@ -122,7 +132,7 @@ pub(super) fn backed_up_condition(
         &observed.namespace,
         &format!("create job {cron_job}-$(date +%s) --from cronjob/{cron_job}"),
     );
-    let predecessors = other_backups::predecessors_suffix(chat_room, last.as_ref());
+    let predecessors = other_backups::earlier_rooms_suffix(chat_room, last.as_ref());
     let (status, reason, message) = match (&failure, last.filter(|_| old_destination.is_none())) {
         (Some(ReasonAndMessage { reason, message }), _) => {
             let status = if is_known { ConditionStatus::False } else { ConditionStatus::Unknown };
@@ -171,7 +181,9 @@ fn schedule_failure(
         }
         Ok(_) => {}
     }
-    if let Some(message) = outcome.and_then(|outcome| obstacles::describe_backup_errors(&outcome.obstacles)) {
+    if let Some(message) =
+        outcome.and_then(|outcome| obstacles::describe_backup_errors(&outcome.failed_writes))
+    {
         return failed(message);
     }
     let cron_job = names::backup(&chat_room.name_any());
@@ -190,7 +202,7 @@ fn schedule_failure(
 fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Option<ReasonAndMessage> {
     let mut since_success = observed.backups.runs.iter().rev().take_while(|run| !run.has_succeeded());
     since_success.find_map(|run| {
-        let cause = cause_before_timeout(chat_room, run).or_else(|| job_problem(run, "spec.backup", now))?;
+        let cause = error_before_timeout(chat_room, run).or_else(|| job_problem(run, "spec.backup", now))?;
         let message = format!("Job {}: {cause}", run.job.name_any());
         Some(ReasonAndMessage::new(condition_types::BACKUP_FAILED, message))
     })
@@ -199,7 +211,7 @@ fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Opt
 /// Returns the last error that a backup Job reported before it timed out.
 ///
 /// Kubernetes deletes the pod on timeout, so the error is parsed from the previous `BackedUp` message.
-fn cause_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
+fn error_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
     let (cause, _last_backup) =
         old.message.strip_prefix(&format!("Job {}: ", run.job.name_any())).and_then(|rest| {
@@ -338,10 +350,10 @@ fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
     let is_late = pod.creation_timestamp().is_some_and(|created| created.0 + POD_START_TIMEOUT <= now);
     let describe = kubectl_command(&pod.namespace().unwrap_or_default(), &format!("describe pod {name}"));
     let waits = || {
-        (is_late && pods::waits_for_volumes(pod))
+        (is_late && pods::is_waiting_for_volumes(pod))
             .then(|| format!("pod {name} has not started: see {describe}"))
     };
-    pods::problem(pod).map(|problem| problem.detail.message).or_else(waits)
+    pods::find_problem(pod).map(|problem| problem.detail.message).or_else(waits)
 }
 
 /// Extracts the error from a container's termination message.

@@ -18,7 +18,7 @@ use crate::{
     build, names,
     observe::Observed,
     plan::{StatefulView, backup::restore_blocks_startup, membership, rollout, scale, settings},
-    pods::Problem,
+    pods::PodProblem,
     reason::{ReasonAndMessage, kubectl_command},
     validate::{Room, RoomMode, Store, UserError},
 };
@@ -82,9 +82,10 @@ pub(super) fn readiness(
     let quorum_lost = |view| {
         // A lost quorum is not reported while the operator is already repairing the room.
         let is_handled = outcome.step_taken.is_some() || outcome.rejected_request.is_some();
-        stateful::majority_lost(view, &room.namespace).filter(|_| !is_handled)
+        stateful::majority_lost_reason(view, &room.namespace).filter(|_| !is_handled)
     };
-    let volume_fault = |view| stateful::volume_fault(view, &room.namespace).or_else(|| quorum_lost(view));
+    let volume_fault =
+        |view| stateful::volume_fault_reason(view, &room.namespace).or_else(|| quorum_lost(view));
     if let Some(detail) = view.and_then(volume_fault) {
         return Readiness::stalled(detail);
     }
@@ -96,7 +97,7 @@ pub(super) fn readiness(
             condition_types::SERVING,
             [
                 client_addresses(room),
-                tolerance_caveat(room, desired),
+                fault_tolerance_caveat(room, desired),
                 store_caveats(room, observed),
                 image_caveat(room),
                 lost_pod_caveat(room, nodes),
@@ -111,17 +112,16 @@ pub(super) fn readiness(
         .map(|problem| problem.detail.clone())
         .or_else(|| volumes::expansion_rejected(room, outcome))
         .or_else(|| split_history::stalled_reason(room, view?))
-        .or_else(|| stuck_deployment(nodes, observed));
+        .or_else(|| deployment_deadline_exceeded_reason(nodes, observed));
     let reconciling = if room.paused || stalled.is_some() {
         None
     } else {
         let history = || split_history::reconciling_reason(room, view?, observed, now);
         match (reconciling_reason(room, observed, view, outcome).or_else(history), problem) {
-            (Some(detail), Some(problem)) => Some(with_problem(detail, problem)),
+            (Some(detail), Some(problem)) => Some(append_node_problem(detail, problem)),
             (Some(detail), None) => Some(detail),
-            (None, problem) => {
-                problem.and_then(|problem| problem_as_reconciling(problem, observed, view, desired, ready))
-            }
+            (None, problem) => problem
+                .and_then(|problem| reconciling_reason_for_problem(problem, observed, view, desired, ready)),
         }
     };
     let is_unknown = !ready && desired > 0 && nodes.serving + nodes.unknown >= desired;
@@ -155,7 +155,7 @@ fn not_ready_reason(room: &Room, nodes: &NodeOverview, desired: i32) -> ReasonAn
     let serving = format!("{} of {desired} nodes are {known}serving", nodes.serving);
     match &nodes.problem {
         Some(problem) if desired == 1 => problem.detail.clone(),
-        Some(Problem { detail, .. }) => {
+        Some(PodProblem { detail, .. }) => {
             ReasonAndMessage::new(&detail.reason, format!("{serving}: {}", detail.message))
         }
         None => ReasonAndMessage::new(
@@ -176,7 +176,7 @@ fn describe_workload(room: &Room) -> String {
 ///
 /// This explains a blocked change in a room that keeps serving, for example while its newest node cannot
 /// start.
-fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage {
+fn append_node_problem(detail: ReasonAndMessage, problem: &PodProblem) -> ReasonAndMessage {
     let ReasonAndMessage { reason, message } = &problem.detail;
     if TRANSIENT_REASONS.contains(&reason.as_str()) || detail.message.contains(message) {
         return detail;
@@ -187,8 +187,8 @@ fn with_problem(detail: ReasonAndMessage, problem: &Problem) -> ReasonAndMessage
 /// Converts a chat node's problem to the reason and message of the `Reconciling` condition.
 ///
 /// Returns `None` if the room does not need that node, for example because it was replaced.
-fn problem_as_reconciling(
-    problem: &Problem,
+fn reconciling_reason_for_problem(
+    problem: &PodProblem,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
     desired: i32,
@@ -222,9 +222,9 @@ fn lost_pod_caveat(room: &Room, nodes: &NodeOverview) -> String {
 /// failure.
 ///
 /// The warning is a suffix for the `Ready` message, and is empty if it does not apply.
-fn tolerance_caveat(room: &Room, nodes: i32) -> String {
+fn fault_tolerance_caveat(room: &Room, nodes: i32) -> String {
     match room.stateful() {
-        Some(stateful) if stateful.tolerate == 0 && nodes > 1 => format!(
+        Some(stateful) if stateful.effective_tolerance == 0 && nodes > 1 => format!(
             "; each message is stored on only one node's volume, although {nodes} nodes are running: to \
              survive a node failure, set spec.mode.stateful.tolerate.nodeFailures to 1"
         ),
@@ -256,7 +256,10 @@ fn store_caveats(room: &Room, observed: &Observed) -> String {
 }
 
 /// Returns a `ProgressDeadlineExceeded` reason if the room's Deployment has exceeded its progress deadline.
-fn stuck_deployment(nodes: &NodeOverview, observed: &Observed) -> Option<ReasonAndMessage> {
+fn deployment_deadline_exceeded_reason(
+    nodes: &NodeOverview,
+    observed: &Observed,
+) -> Option<ReasonAndMessage> {
     let deployment = observed.objects.deployment.as_deref()?;
     let status = deployment.status.as_ref()?;
     let not_progressing = nodes::deployment_condition(deployment, "Progressing", "False")?;
@@ -328,19 +331,19 @@ fn reconciling_reason(
             return Some(ReasonAndMessage::new(condition_types::ROLLING, message));
         }
         return deployment_progress(deployment, desired_nodes(room, observed))
-            .or_else(|| store_progress(observed, outcome))
-            .or_else(|| settings_pending(observed));
+            .or_else(|| store_rollout_progress(observed, outcome))
+            .or_else(|| pending_settings_reason(observed));
     }
     let set = observed.objects.stateful_set.as_deref()?;
     stateful_set_progress(set)
         .or_else(|| stateful::reconciling_reason(view?))
-        .or_else(|| settings_pending(observed))
+        .or_else(|| pending_settings_reason(observed))
         .or_else(|| volumes::expansion_progress(room, observed))
 }
 
 /// Returns a `Rolling` reason while the pod of the operator-managed database is being updated to the current
 /// spec.
-fn store_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMessage> {
+fn store_rollout_progress(observed: &Observed, outcome: &Outcome) -> Option<ReasonAndMessage> {
     let set = observed.objects.store_stateful_set.as_deref()?;
     let message = format!("the pod of StatefulSet {} is being updated to the new spec", set.name_any());
     (outcome.store_written || !rollout::is_rolled_out(set))
@@ -395,7 +398,7 @@ fn stateful_set_progress(set: &StatefulSet) -> Option<ReasonAndMessage> {
 
 /// Returns a reason for the `Reconciling` condition while any chat node runs with outdated configuration or
 /// chat settings.
-fn settings_pending(observed: &Observed) -> Option<ReasonAndMessage> {
+fn pending_settings_reason(observed: &Observed) -> Option<ReasonAndMessage> {
     if let Some((pod, _)) = settings::pods_with_stale_config(observed).next() {
         let name = pod.name_any();
         let logs = kubectl_command(&observed.namespace, &format!("logs {name}"));

@@ -78,7 +78,7 @@ pub(super) fn update_record(
         // The backup that the room was restored from is irrelevant once an earlier loss has been accepted.
         let restored_from = restored_from.filter(|_| data.replaced_at.is_none());
         let may_contain_lost_data =
-            |name: &String| data_id(name).is_none() || view.is_some() || is_backup_of(name, &data);
+            |name: &String| parse_data_id(name).is_none() || view.is_some() || is_backup_of(name, &data);
         let last_backup = last_taken.into_iter().chain(restored_from).find(may_contain_lost_data);
         loss = Some(DataLoss { noticed_at: Time(now), data, last_backup });
     }
@@ -178,16 +178,16 @@ fn update_from_node(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
 
 /// Parses the data ID from a backup's file name, if the name contains one. The ID identifies the room data
 /// that was backed up.
-pub(super) fn data_id(backup: &str) -> Option<&str> {
+pub(super) fn parse_data_id(backup: &str) -> Option<&str> {
     backup.rsplit_once(DATA_ID_PREFIX)?.1.split('.').next()
 }
 
 fn is_backup_of(backup: &str, data: &RoomData) -> bool {
-    data.id.is_some() && data_id(backup) == data.id.as_deref()
+    data.id.is_some() && parse_data_id(backup) == data.id.as_deref()
 }
 
 /// Builds the `DataLost` condition, whose message explains how to restore the data or accept the loss.
-pub(super) fn condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition {
+pub(super) fn data_lost_condition(chat_room: &ChatRoom, loss: &DataLoss) -> RoomCondition {
     let (name, namespace) = (chat_room.name_any(), chat_room.namespace().unwrap_or_default());
     let at = format!("{:.0}", loss.noticed_at.0);
     let (reason, cause, recovery_advice) = match &chat_room.spec.mode {

@@ -21,7 +21,10 @@ use crate::{
 ///
 /// While no chat node reports its status, the previous values are kept, because the deadlines are stored in
 /// the log and still apply.
-pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDeletion>, Option<RoomCondition>) {
+pub(super) fn pending_deletions_status(
+    room: &ChatRoom,
+    observed: &Observed,
+) -> (Vec<PendingDeletion>, Option<RoomCondition>) {
     let condition = |message: String| RoomCondition {
         type_: condition_types::DELETION_PENDING,
         status: ConditionStatus::True,
@@ -39,7 +42,7 @@ pub(super) fn pending(room: &ChatRoom, observed: &Observed) -> (Vec<PendingDelet
         delete_at: Time(timestamp_from_millis(next.due_ms)),
         id: next.id.to_string(),
     });
-    (listed.collect(), Some(condition(message(room, pending))))
+    (listed.collect(), Some(condition(pending_deletions_message(room, pending))))
 }
 
 /// Converts Unix milliseconds to a timestamp, rounding up because Kubernetes stores whole seconds.
@@ -47,7 +50,7 @@ fn timestamp_from_millis(ms: u64) -> Timestamp {
     Timestamp::from_second(ms.div_ceil(1000).cast_signed()).unwrap_or(Timestamp::MAX)
 }
 
-fn message(room: &ChatRoom, pending: &PendingDeletions) -> String {
+fn pending_deletions_message(room: &ChatRoom, pending: &PendingDeletions) -> String {
     let first = timestamp_from_millis(pending.next.first().map_or(0, |next| next.due_ms));
     let annotation = names::DELETE_NOW_ANNOTATION;
     let confirm = kubectl_command(

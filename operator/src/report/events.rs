@@ -68,14 +68,14 @@ pub fn for_status_change(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> 
         .map(failover_event)
         .into_iter()
         .chain(condition_events(old, new))
-        .chain(backup_protection_event(old, new))
+        .chain(backup_or_encryption_disabled_event(old, new))
         .collect()
 }
 
 /// Returns a warning event if backups or backup encryption were disabled.
 ///
 /// An event is needed because no condition reports on a section that was removed from the spec.
-fn backup_protection_event(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
+fn backup_or_encryption_disabled_event(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Option<Event> {
     let has_backups =
         |status: &ChatRoomStatus| find(&status.conditions, condition_types::BACKED_UP).is_some();
     let is_encrypted =

@@ -13,7 +13,7 @@ use crate::{
 const FAILOVER_WINDOW_MS: u64 = 5_000;
 
 /// Returns the most recent leader failover, from either the chat nodes' reports or the previous status.
-pub(super) fn latest(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
+pub(super) fn latest_failover(nodes: &[ClusterNode<'_>], old: Option<&ChatRoomStatus>) -> Option<Failover> {
     let before = old.and_then(|status| status.last_failover.clone());
     let reported: Vec<_> = nodes.iter().filter_map(ClusterNode::cluster).collect();
     let all = || reported.iter().flat_map(|reported| &reported.groups);

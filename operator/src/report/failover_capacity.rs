@@ -18,7 +18,7 @@ const HYSTERESIS_DIVISOR: u64 = 20;
 /// node fails.
 ///
 /// Single-node rooms are exempt, because their clients can only reconnect when the node is back.
-pub(super) fn failover_limited(
+pub(super) fn failover_limited_condition(
     room: &Room,
     is_autoscaled: bool,
     desired: i32,

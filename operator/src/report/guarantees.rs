@@ -22,7 +22,7 @@ pub(super) fn guarantees(
     let before = old.and_then(|status| status.guarantees.as_ref());
     let (tolerates, durability) = if let Some(StatefulView { stateful, cluster, .. }) = view {
         let now = cluster.tolerated_failures(stateful).filter(|_| nodes.serving > 0);
-        let declared = i32::from(stateful.declared_tolerance);
+        let declared = i32::from(stateful.requested_tolerance);
         (ToleratedFailures { declared, now }, Some(reported.unwrap_or(Durability::QuorumFsync)))
     } else {
         let declared = (scale::desired_replicas(chat_room.spec.replicas, observed) - 1).max(0);

@@ -112,7 +112,7 @@ impl<'a> Hibernation<'a> {
                 condition_types::READY => condition.detail.reason != condition_types::HIBERNATED,
                 _ => true,
             });
-            conditions.extend(self.missing_claims_condition());
+            conditions.extend(self.missing_pvcs_condition());
         }
         conditions.push(RoomCondition {
             type_: condition_types::HIBERNATED,
@@ -185,11 +185,11 @@ impl<'a> Hibernation<'a> {
 
     /// Returns a `VolumeDeleted` condition if any of the nodes' PVCs are missing. During hibernation, no pod
     /// protects the PVCs from deletion.
-    fn missing_claims_condition(&self) -> Option<RoomCondition> {
+    fn missing_pvcs_condition(&self) -> Option<RoomCondition> {
         self.cluster_id()?;
         let room = self.chat_room.name_any();
         let missing: Vec<_> = (0..hibernation::replicas_before_hibernation(self.observed)?)
-            .map(|ordinal| names::claim(&names::pod(&room, ordinal)))
+            .map(|ordinal| names::pvc(&names::pod(&room, ordinal)))
             .filter(|name| !self.live_claim_names().any(|kept| kept == *name))
             .collect();
         let message = format!(

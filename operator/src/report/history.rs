@@ -24,7 +24,7 @@ const SPACE_AMPLIFICATION: u64 = 2;
 /// Returns `status.history`, and the `HistoryLimited` condition if it applies.
 ///
 /// `room` is the validated spec, or `None` if the spec is invalid.
-pub(super) fn report(
+pub(super) fn history_status(
     chat_room: &ChatRoom,
     room: Option<&Room>,
     view: Option<&StatefulView<'_>>,
@@ -42,8 +42,8 @@ pub(super) fn report(
         Some(node) => {
             let size = node.history.map(history_size::HistorySize::rounded);
             let history = size.map(|size| History {
-                size: history_size::text(size.bytes),
-                max_size: history_size::text(size.max_bytes),
+                size: history_size::format_quantity(size.bytes),
+                max_size: history_size::format_quantity(size.max_bytes),
                 nodes: view.map(split_history::node_rows).unwrap_or_default(),
             });
             (history, size.filter(|size| size.full_shards > 0).map(|size| limit_reached(size.max_bytes)))
@@ -64,7 +64,7 @@ fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
         "a shard has used its share of the {} history size limit, so its largest conversations lose messages \
          that maxAge and maxMessages would keep. Increase spec.chat.history.maxBytes, or lower maxAge or \
          maxMessages",
-        history_size::text(max_bytes)
+        history_size::format_quantity(max_bytes)
     );
     ReasonAndMessage::new(condition_types::SIZE_LIMIT_REACHED, message)
 }
@@ -113,8 +113,10 @@ fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
     }
     let problems = capacities.into_iter().filter_map(|StorageCapacity { bytes, description, remedy }| {
         let available = bytes.filter(|available| *available < limit * SPACE_AMPLIFICATION)?;
-        let (needed, available) =
-            (history_size::text(limit * SPACE_AMPLIFICATION), history_size::text(available));
+        let (needed, available) = (
+            history_size::format_quantity(limit * SPACE_AMPLIFICATION),
+            history_size::format_quantity(available),
+        );
         Some(format!("{needed} of {description}, which has {available} ({remedy})"))
     });
     let problems: Vec<String> = problems.collect();

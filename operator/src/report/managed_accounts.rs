@@ -13,7 +13,8 @@ use crate::{api::Accounts, observe::Observed, reason::ReasonAndMessage};
 const MAX_LISTED_ENTRIES: usize = 5;
 
 /// Explanation of the accounts Secret's format, appended to messages.
-const FORM: &str = "Each key must be an account name, such as ann, and its value the account's password";
+const SECRET_FORMAT_HINT: &str =
+    "Each key must be an account name, such as ann, and its value the account's password";
 
 pub(super) struct AccountProblems<'a> {
     spec: &'a Accounts,
@@ -35,7 +36,7 @@ impl<'a> AccountProblems<'a> {
 
     /// Returns a `NobodyCanConnect` reason if sign-in is required, but there is neither a usable account nor
     /// an OIDC provider.
-    pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
+    pub(super) fn lockout_reason(&self) -> Option<ReasonAndMessage> {
         (self.spec.required && self.spec.oidc.is_none() && self.found.is_locked_out).then(|| {
             let message =
                 format!("nobody can connect: spec.chat.accounts.required is true, but {}", self.message());
@@ -65,8 +66,8 @@ impl<'a> AccountProblems<'a> {
         }
         let keys = keys.join("; ");
         match found.usable {
-            0 if keys.is_empty() => format!("Secret {secret} has no keys. {FORM}"),
-            0 => format!("Secret {secret} has no usable account ({keys}). {FORM}"),
+            0 if keys.is_empty() => format!("Secret {secret} has no keys. {SECRET_FORMAT_HINT}"),
+            0 => format!("Secret {secret} has no usable account ({keys}). {SECRET_FORMAT_HINT}"),
             _ => format!("Secret {secret} has invalid entries: {keys}"),
         }
     }

@@ -18,7 +18,7 @@ use crate::{
     build, names,
     nodes::NodeView,
     observe::Observed,
-    pods::{self, Problem},
+    pods::{self, PodProblem},
     reason::{ReasonAndMessage, kubectl_command},
 };
 
@@ -36,7 +36,7 @@ pub struct NodeOverview {
     /// The most important reason why a chat node is not serving, if any.
     ///
     /// A problem with the database pod has the highest priority, and a terminating node has the lowest.
-    pub problem: Option<Problem>,
+    pub problem: Option<PodProblem>,
 }
 
 pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -> NodeOverview {
@@ -73,7 +73,7 @@ pub fn summarize(room: &str, mode: &Mode, observed: &Observed, now: Timestamp) -
 }
 
 /// Returns the reason why Kubernetes cannot create the nodes' pods, such as a quota or an admission policy.
-fn pod_creation_problem(room: &str, observed: &Observed) -> Option<Problem> {
+fn pod_creation_problem(room: &str, observed: &Observed) -> Option<PodProblem> {
     let Some(deployment) = observed.objects.deployment.as_deref() else {
         return stateful_set_pod_creation_problem(&names::stateful_set(room), observed);
     };
@@ -85,7 +85,7 @@ fn pod_creation_problem(room: &str, observed: &Observed) -> Option<Problem> {
     )
 }
 
-fn stateful_set_pod_creation_problem(set: &str, observed: &Observed) -> Option<Problem> {
+fn stateful_set_pod_creation_problem(set: &str, observed: &Observed) -> Option<PodProblem> {
     let why = observed.pod_creation_errors.get(set)?;
     temporary_problem(
         condition_types::PODS_REFUSED,
@@ -104,7 +104,7 @@ pub(super) fn deployment_condition<'a>(
     })
 }
 
-fn node_row(pod: &Pod, view: Option<&NodeView>, problem: Option<&Problem>) -> NodeSummary {
+fn node_row(pod: &Pod, view: Option<&NodeView>, problem: Option<&PodProblem>) -> NodeSummary {
     let reported_status = reported_status(view);
     let stopping = pod.metadata.deletion_timestamp.is_some();
     NodeSummary {
@@ -162,7 +162,7 @@ fn not_serving_problem(
     pod: &Pod,
     view: Option<&NodeView>,
     now: Timestamp,
-) -> Option<Problem> {
+) -> Option<PodProblem> {
     let name = pod.name_any();
     if pod.metadata.deletion_timestamp.is_some() {
         return terminating_problem(pod, pods::is_lost(pod, now));
@@ -171,9 +171,9 @@ fn not_serving_problem(
         && let Some(message) = store::configuration_error(observed, pod)
     {
         let detail = ReasonAndMessage::new(condition_types::STORE_REFUSED, message);
-        return Some(Problem { detail, is_permanent: true });
+        return Some(PodProblem { detail, is_permanent: true });
     }
-    if let Some(problem) = pods::problem(pod) {
+    if let Some(problem) = pods::find_problem(pod) {
         return Some(problem);
     }
     if pod.status.as_ref().and_then(|status| status.phase.as_deref()) != Some("Running") {
@@ -251,7 +251,7 @@ fn not_serving_problem(
         );
     }
     let service = names::client_service(room);
-    if !observed.routes_to(&service, pod) {
+    if !observed.is_ready_endpoint(&service, pod) {
         return temporary_problem(
             condition_types::NO_ENDPOINT,
             format!("Service {service} does not route to pod {name} yet"),
@@ -262,7 +262,7 @@ fn not_serving_problem(
 
 /// Returns the reason why a chat node is not a full member of the room's Raft cluster. Returns `None` for a
 /// full member or a stateless node.
-fn membership_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
+fn membership_problem(name: &str, status: &NodeStatus) -> Option<PodProblem> {
     let (reason, activity) = match status.cluster.as_ref()?.membership {
         Membership::Member => return None,
         Membership::Waiting => {
@@ -279,7 +279,7 @@ fn membership_problem(name: &str, status: &NodeStatus) -> Option<Problem> {
 
 /// Describes a terminating pod. `is_lost` means that the pod is stuck because its Kubernetes node is
 /// unresponsive.
-pub(super) fn terminating_problem(pod: &Pod, is_lost: bool) -> Option<Problem> {
+pub(super) fn terminating_problem(pod: &Pod, is_lost: bool) -> Option<PodProblem> {
     let (name, host) = (pod.name_any(), kubernetes_node_name(pod));
     if is_lost {
         return temporary_problem(
@@ -304,8 +304,9 @@ pub(super) fn kubernetes_node_name(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or("(none)")
 }
 
-fn not_running_problem(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Problem> {
-    let needs = if pods::waits_for_volumes(pod) { needed_secrets(mode, pod) } else { Vec::new() };
+fn not_running_problem(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<PodProblem> {
+    let needs =
+        if pods::is_waiting_for_volumes(pod) { describe_required_secrets(mode, pod) } else { Vec::new() };
     let pod = pod.name_any();
     if !needs.is_empty() {
         return temporary_problem(
@@ -317,7 +318,7 @@ fn not_running_problem(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Pr
             ),
         );
     }
-    let claim = names::claim(&pod);
+    let claim = names::pvc(&pod);
     let pending = observed.claims.iter().find(|found| {
         found.name_any() == claim
             && found.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending")
@@ -330,7 +331,7 @@ fn not_running_problem(mode: &Mode, observed: &Observed, pod: &Pod) -> Option<Pr
 }
 
 /// Describes each user-provided Secret that the pod mounts. Secrets created by the operator are omitted.
-fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
+fn describe_required_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     let managed_store = matches!(mode, Mode::Stateless(Stateless { store: Store::Managed(_), .. }));
     let is_user_provided = |volume: &&Volume| {
         (!managed_store && volume.name == build::STORE_URL_VOLUME)
@@ -351,7 +352,7 @@ fn needed_secrets(mode: &Mode, pod: &Pod) -> Vec<String> {
     volumes.filter(is_user_provided).filter_map(text).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-fn no_pod_problem(room: &str, mode: &Mode, observed: &Observed) -> Problem {
+fn no_pod_problem(room: &str, mode: &Mode, observed: &Observed) -> PodProblem {
     let (kind, name, exists) = match mode {
         Mode::Stateful(_) => {
             ("StatefulSet", names::stateful_set(room), observed.objects.stateful_set.is_some())
@@ -365,14 +366,14 @@ fn no_pod_problem(room: &str, mode: &Mode, observed: &Observed) -> Problem {
     } else {
         format!("{kind} {name} is being created")
     };
-    Problem::temporary(condition_types::CREATING, message)
+    PodProblem::temporary(condition_types::CREATING, message)
 }
 
-fn node_problem(reason: &str, name: &str, activity: &str, status: &NodeStatus) -> Option<Problem> {
+fn node_problem(reason: &str, name: &str, activity: &str, status: &NodeStatus) -> Option<PodProblem> {
     let why = if status.reason.is_empty() { String::new() } else { format!(": {}", status.reason) };
     temporary_problem(reason, format!("node {name} {activity}{why}"))
 }
 
-fn temporary_problem(reason: &str, message: String) -> Option<Problem> {
-    Some(Problem::temporary(reason, message))
+fn temporary_problem(reason: &str, message: String) -> Option<PodProblem> {
+    Some(PodProblem::temporary(reason, message))
 }

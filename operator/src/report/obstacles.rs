@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::{condition_types, conditions::Readiness};
 use crate::{
-    apply::{Cause, Obstacle, Purpose},
+    apply::{FailedWrite, FailureCause, ObjectPurpose},
     reason::ReasonAndMessage,
 };
 
@@ -13,7 +13,7 @@ use crate::{
 /// The room stays ready unless an object that clients depend on has a permanent error.
 pub(super) fn add_to_readiness(
     mut readiness: Readiness,
-    obstacles: &[Obstacle],
+    obstacles: &[FailedWrite],
     old: &[Condition],
 ) -> Readiness {
     let permanent: Vec<_> = permanent_errors(obstacles).collect();
@@ -21,10 +21,13 @@ pub(super) fn add_to_readiness(
         readiness.reconciling = transient_error_reason(obstacles, old).or(readiness.reconciling);
         return readiness;
     };
-    let reason =
-        if first.cause == Cause::NameTaken { condition_types::NAME_TAKEN } else { condition_types::REFUSED };
+    let reason = if first.cause == FailureCause::NameTaken {
+        condition_types::NAME_TAKEN
+    } else {
+        condition_types::REFUSED
+    };
     let detail = ReasonAndMessage::new(reason, join_messages(permanent.iter().copied()));
-    if permanent.iter().any(|obstacle| obstacle.part == Purpose::Chat) {
+    if permanent.iter().any(|obstacle| obstacle.purpose == ObjectPurpose::Chat) {
         return Readiness::stalled(detail);
     }
     let stalled = match readiness.stalled {
@@ -36,23 +39,27 @@ pub(super) fn add_to_readiness(
 
 /// Describes the permanent errors from writing the Kubernetes objects that backups need, or returns `None` if
 /// there are none.
-pub(super) fn describe_backup_errors(obstacles: &[Obstacle]) -> Option<String> {
-    Some(join_messages(permanent_errors(obstacles).filter(|obstacle| obstacle.part == Purpose::Backup)))
-        .filter(|text| !text.is_empty())
+pub(super) fn describe_backup_errors(obstacles: &[FailedWrite]) -> Option<String> {
+    Some(join_messages(
+        permanent_errors(obstacles).filter(|obstacle| obstacle.purpose == ObjectPurpose::Backup),
+    ))
+    .filter(|text| !text.is_empty())
 }
 
-fn permanent_errors(obstacles: &[Obstacle]) -> impl Iterator<Item = &Obstacle> {
+fn permanent_errors(obstacles: &[FailedWrite]) -> impl Iterator<Item = &FailedWrite> {
     let failed_transiently = |object: &String| {
-        obstacles.iter().any(|other| other.object == *object && matches!(other.cause, Cause::Failed(_)))
+        obstacles
+            .iter()
+            .any(|other| other.object == *object && matches!(other.cause, FailureCause::Failed(_)))
     };
     obstacles.iter().filter(move |obstacle| match &obstacle.cause {
-        Cause::NameTaken | Cause::Rejected(_) => true,
-        Cause::Failed(_) => false,
-        Cause::BlockedBy(other) => !failed_transiently(other),
+        FailureCause::NameTaken | FailureCause::Rejected(_) => true,
+        FailureCause::Failed(_) => false,
+        FailureCause::BlockedBy(other) => !failed_transiently(other),
     })
 }
 
-fn transient_error_reason(obstacles: &[Obstacle], old: &[Condition]) -> Option<ReasonAndMessage> {
+fn transient_error_reason(obstacles: &[FailedWrite], old: &[Condition]) -> Option<ReasonAndMessage> {
     let first = obstacles.first()?;
     // Keep the previous message: the error text may differ on each attempt, and every status change triggers
     // another reconcile.
@@ -62,7 +69,7 @@ fn transient_error_reason(obstacles: &[Obstacle], old: &[Condition]) -> Option<R
     Some(ReasonAndMessage::new(condition_types::WRITE_FAILED, message))
 }
 
-fn join_messages<'a>(obstacles: impl Iterator<Item = &'a Obstacle>) -> String {
+fn join_messages<'a>(obstacles: impl Iterator<Item = &'a FailedWrite>) -> String {
     obstacles.map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
@@ -77,18 +84,28 @@ mod tests {
     };
 
     #[test]
-    fn room_stays_ready_unless_its_clients_lack_something() {
+    fn room_stays_ready_unless_an_object_for_clients_is_rejected() {
         let mut model = Model::new(stateless_room(1, &serde_json::json!({"managed": {}})));
         model.settle();
         let room = validate(&model.room, &model.observed, &model.defaults).unwrap();
         for (part, cause, ready, rolled_out) in [
-            (Purpose::Maintenance, Cause::NameTaken, "True", "False NameTaken"),
-            (Purpose::Backup, Cause::Rejected("quota".into()), "True", "False RefusedByApiServer"),
-            (Purpose::Chat, Cause::Failed("timeout".into()), "True", "False WriteFailed"),
-            (Purpose::Chat, Cause::Rejected("quota".into()), "False", "False RefusedByApiServer"),
+            (ObjectPurpose::Maintenance, FailureCause::NameTaken, "True", "False NameTaken"),
+            (
+                ObjectPurpose::Backup,
+                FailureCause::Rejected("quota".into()),
+                "True",
+                "False RefusedByApiServer",
+            ),
+            (ObjectPurpose::Chat, FailureCause::Failed("timeout".into()), "True", "False WriteFailed"),
+            (
+                ObjectPurpose::Chat,
+                FailureCause::Rejected("quota".into()),
+                "False",
+                "False RefusedByApiServer",
+            ),
         ] {
-            let obstacles = vec![Obstacle { object: "Service x".into(), part, cause }];
-            let outcome = Outcome { obstacles, ..Outcome::default() };
+            let obstacles = vec![FailedWrite { object: "Service x".into(), purpose, cause }];
+            let outcome = Outcome { failed_writes: obstacles, ..Outcome::default() };
             let status = status(
                 &model.room,
                 &model.observed,

@@ -1,9 +1,9 @@
 //! Reports backups of other rooms or other data IDs that a backup or restore Job found in the same location.
 //! Performs no I/O.
 
-use contract::backup::size_text;
+use contract::backup::format_size;
 
-use super::data_loss::data_id;
+use super::data_loss::parse_data_id;
 use crate::{
     api::{ChatRoom, LastBackup, OtherBackup},
     names,
@@ -22,13 +22,13 @@ pub(super) fn alternatives_suffix(others: &[OtherBackup]) -> String {
 /// Returns a message suffix that lists the backups of earlier rooms with the same name.
 ///
 /// The suffix is empty if there are no such backups, or if this room was restored from a backup.
-pub(super) fn predecessors_suffix(chat_room: &ChatRoom, last: Option<&LastBackup>) -> String {
+pub(super) fn earlier_rooms_suffix(chat_room: &ChatRoom, last: Option<&LastBackup>) -> String {
     let restore = chat_room.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_restored = restore.is_some_and(|result| result.restored);
     let own = format!("-{}", names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default()));
     // A room that was recreated on retained volumes has the same data under a different UID.
-    let data = last.and_then(|last| data_id(&last.name));
-    let is_own = |name: &str| name.contains(&own) || (data.is_some() && data_id(name) == data);
+    let data = last.and_then(|last| parse_data_id(&last.name));
+    let is_own = |name: &str| name.contains(&own) || (data.is_some() && parse_data_id(name) == data);
     let others =
         last.iter().flat_map(|last| &last.others).filter(|other| !is_restored && !is_own(&other.name));
     format_suffix(
@@ -39,7 +39,7 @@ pub(super) fn predecessors_suffix(chat_room: &ChatRoom, last: Option<&LastBackup
 
 fn format_suffix<'a>(introduction: &str, others: impl Iterator<Item = &'a OtherBackup>) -> String {
     let described =
-        |other: &OtherBackup| format!("{} ({}, {})", other.name, other.taken_at.0, size_text(other.bytes));
+        |other: &OtherBackup| format!("{} ({}, {})", other.name, other.taken_at.0, format_size(other.bytes));
     let newest: Vec<_> = others.map(described).collect();
     if newest.is_empty() {
         return String::new();

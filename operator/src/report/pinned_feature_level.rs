@@ -44,14 +44,14 @@ impl PinnedFeatureLevel {
 
     /// Returns a `NobodyCanConnect` reason if sign-in is required, but the pinned feature level does not
     /// support accounts.
-    pub(super) fn lockout(&self) -> Option<ReasonAndMessage> {
+    pub(super) fn lockout_reason(&self) -> Option<ReasonAndMessage> {
         let Self { level, accounts_required, .. } = self;
         accounts_required.then(|| {
             let message = format!(
                 "nobody can connect: spec.chat.accounts.required is true, but the room is pinned to feature \
                  level {level}, and accounts require level {ACCOUNTS}. {}, or set \
                  spec.chat.accounts.required to false",
-                remedy(ACCOUNTS)
+                raise_level_advice(ACCOUNTS)
             );
             ReasonAndMessage::new(condition_types::NOBODY_CAN_CONNECT, message)
         })
@@ -63,7 +63,7 @@ impl PinnedFeatureLevel {
             "the room is pinned to feature level {level}, at which these settings have no effect: {}. They \
              require level {required_level}. {}",
             ignored_fields.join(", "),
-            remedy(*required_level)
+            raise_level_advice(*required_level)
         );
         RoomCondition {
             type_: condition_types::SETTINGS_IGNORED,
@@ -76,7 +76,7 @@ impl PinnedFeatureLevel {
 /// Returns the part of a status message that explains how to raise the feature level to `level`.
 ///
 /// The advice also works for rooms pinned by the operator's `--feature-level` flag.
-fn remedy(level: u16) -> String {
+fn raise_level_advice(level: u16) -> String {
     format!("Set spec.node.featureLevel to {level} (the nodes cannot be downgraded afterwards)")
 }
 

@@ -10,12 +10,12 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-pub(super) fn deadline(observed: &Observed) -> Option<Timestamp> {
+pub(super) fn reduction_deadline(observed: &Observed) -> Option<Timestamp> {
     Some(retention::pending_reduction(observed.backups.objects.cron_job.as_deref()?)?.deadline)
 }
 
 /// Returns the `RetentionHeld` condition while a lowered backup retention has not taken effect yet.
-pub(super) fn held_condition(observed: &Observed) -> Option<RoomCondition> {
+pub(super) fn retention_held_condition(observed: &Observed) -> Option<RoomCondition> {
     let cron_job = observed.backups.objects.cron_job.as_deref()?;
     let PendingReduction { deadline, description, .. } = retention::pending_reduction(cron_job)?;
     let message = format!(

@@ -3,14 +3,14 @@
 use contract::{
     config::{IdentityProvider, NodeConfig},
     feature_level::SIGN_IN_RULES,
-    sign_in_rules::may_be_address,
+    sign_in_rules::may_contain_email,
 };
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition},
     status::ReconcileResult,
 };
-use crate::{apply::Obstacle, build, observe::Observed, reason::ReasonAndMessage};
+use crate::{apply::FailedWrite, build, observe::Observed, reason::ReasonAndMessage};
 
 /// Returns the `SignInUnrestricted` condition if OIDC sign-in may be open to more users than intended.
 ///
@@ -24,10 +24,10 @@ pub(super) fn unrestricted_condition(
     observed: &Observed,
     level: Option<u16>,
 ) -> Option<RoomCondition> {
-    let is_config_map = |obstacle: &Obstacle| obstacle.object.starts_with("ConfigMap ");
+    let is_config_map = |obstacle: &FailedWrite| obstacle.object.starts_with("ConfigMap ");
     let config = match result {
         ReconcileResult::Applied(room, outcome)
-            if !room.paused && !outcome.obstacles.iter().any(is_config_map) =>
+            if !room.paused && !outcome.failed_writes.iter().any(is_config_map) =>
         {
             &room.config
         }
@@ -66,7 +66,7 @@ fn level_too_low(
 
 fn names_from_addresses(provider: &IdentityProvider) -> Option<ReasonAndMessage> {
     let IdentityProvider { issuer, username_claim, .. } = provider;
-    (!provider.excludes_strangers() && may_be_address(username_claim)).then(|| {
+    (!provider.restricts_sign_in() && may_contain_email(username_claim)).then(|| {
         let message = format!(
             "every user of {issuer} can sign in, and account names come from the claim {username_claim}, \
              which may be an email address: ann@other.example becomes ann. A new account gets no operator \
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn names_from_addresses_get_a_warning_until_a_rule_excludes_strangers() {
+    fn email_based_names_warn_until_a_rule_restricts_sign_in() {
         for (provider, is_warned) in [
             (json!({}), true),
             (json!({"usernameClaim": "email"}), true),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_rule_is_named_and_the_warning_stays() {
+    fn invalid_rule_is_reported_and_the_warning_stays() {
         let mut model = room_with(&json!({}));
         set_provider(&mut model, &json!({"allow": [{"domains": ["ann@example.org"]}]}));
         let stalled = condition(&model, condition_types::STALLED);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn new_rules_restart_no_node() {
+    fn changing_rules_does_not_restart_nodes() {
         let mut model = room_with(&json!({}));
         model.config_revisions = Some(Default::default());
         model.settle();
@@ -166,6 +166,6 @@ mod tests {
         set_provider(&mut model, &rules);
         assert_eq!(template(&model), before);
         let config = build::read_config(model.observed.objects.config_map.as_deref().unwrap()).unwrap();
-        assert!(config.accounts.oidc.unwrap().excludes_strangers());
+        assert!(config.accounts.oidc.unwrap().restricts_sign_in());
     }
 }

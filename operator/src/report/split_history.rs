@@ -3,7 +3,7 @@
 
 use contract::{
     history_size,
-    split_history::{HistoryExtent, name_shards},
+    split_history::{HistoryExtent, format_shards},
 };
 use jiff::Timestamp;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub(super) fn node_rows(StatefulView { cluster, .. }: &StatefulView<'_>) -> Vec<NodeHistory> {
-    let text = |bytes| history_size::text(history_size::round_up(bytes));
+    let text = |bytes| history_size::format_quantity(history_size::round_up(bytes));
     let rows = cluster.history_reports().map(|(member, stored)| {
         let copying = stored.shards_with(HistoryExtent::Copying);
         NodeHistory {
@@ -56,7 +56,7 @@ pub(super) fn stalled_reason(
             "no node has the older history of {}, so requests for that history and all backups fail. Start \
              the nodes whose volumes may contain it, or restore a backup into a new room. To continue \
              without that history, set spec.mode.stateful.abandonHistoryOf to \"{}\"",
-            name_shards(&missing),
+            format_shards(&missing),
             stateful.cluster_id.as_ref()?
         );
         return Some(ReasonAndMessage::new(condition_types::HISTORY_MISSING, message));

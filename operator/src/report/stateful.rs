@@ -19,7 +19,7 @@ use crate::{
 
 /// Returns the reason and message of the `Stalled` condition if the room's volumes are lost or contain
 /// conflicting data.
-pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
+pub(super) fn volume_fault_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let Bootstrap::VolumeFault(volume_fault) = &view.bootstrap else { return None };
     Some(match volume_fault {
         VolumeFault::VolumesLost { id } => ReasonAndMessage::new(
@@ -65,7 +65,7 @@ pub(super) fn volume_fault(view: &StatefulView<'_>, namespace: &str) -> Option<R
                 Some(id) => (format!("; this room is cluster {id}"), ""),
                 None => (String::new(), " that do not belong to this room"),
             };
-            let claims: Vec<_> = pods.iter().map(|pod| names::claim(pod)).collect();
+            let claims: Vec<_> = pods.iter().map(|pod| names::pvc(pod)).collect();
             ReasonAndMessage::new(
                 condition_types::VOLUMES_MIXED,
                 format!(
@@ -93,7 +93,7 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
 /// Returns a `MajorityLost` reason if a majority of a shard's voters have lost their disks.
 ///
 /// The room then accepts no messages until an administrator decides how to recover it.
-pub(super) fn majority_lost(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
+pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
     let RecoveryCandidate { gone, unreachable, pod, member, cluster, loss } = view.recovery.as_ref()?;
     let first = match &unreachable[..] {
         [] => String::new(),
@@ -161,13 +161,15 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
             condition_types::ROLLING,
             "the last pod with the new spec is not ready yet",
         )),
-        Rollout::Complete | Rollout::CompleteExceptLostPods => tolerance_pending(&view.stateful, cluster),
+        Rollout::Complete | Rollout::CompleteExceptLostPods => {
+            pending_tolerance_reason(&view.stateful, cluster)
+        }
     }
 }
 
 /// Returns the reason why the fault tolerance requested in the spec is not in effect yet, or `None` if it is.
-fn tolerance_pending(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<ReasonAndMessage> {
-    let Stateful { tolerate, declared_tolerance, .. } = *stateful;
+fn pending_tolerance_reason(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<ReasonAndMessage> {
+    let Stateful { effective_tolerance: tolerate, requested_tolerance: declared_tolerance, .. } = *stateful;
     if tolerate != declared_tolerance {
         let message = format!(
             "spec.mode.stateful.tolerate.nodeFailures stays {tolerate} until the room reaches feature level \

@@ -75,7 +75,7 @@ pub fn status(
         Some(hibernation) => (None, hibernation.adjust_readiness(readiness)),
         None => (deadline_exceeded_reason(&readiness, old_conditions, now), readiness),
     };
-    let last_backup = backup::last_successful(chat_room, observed, now);
+    let last_backup = backup::last_successful_backup(chat_room, observed, now);
     let volumes_missing = hibernation.as_ref().is_some_and(Hibernation::has_lost_all_volumes);
     let (DataRecord { data, loss }, is_loss_accepted) =
         data_loss::update_record(chat_room, observed, view, last_backup.as_ref(), volumes_missing, now);
@@ -89,29 +89,34 @@ pub fn status(
     let rolled_out = rolled_out_condition(&readiness, stalled.as_ref(), chat_room.spec.paused);
     let mut room_conditions = room_conditions(&readiness, stalled, chat_room.spec.replicas, view);
     room_conditions.push(rolled_out);
-    room_conditions.extend(volumes::deleted_condition(observed));
+    room_conditions.extend(volumes::volume_deleted_condition(observed));
     let (bootstrap, cluster) =
         if is_loss_accepted { (None, None) } else { bootstrap_status(result, observed, view, old) };
-    room_conditions.extend(loss.as_ref().map(|loss| data_loss::condition(chat_room, loss)));
-    room_conditions.extend(retention::held_condition(observed));
+    room_conditions.extend(loss.as_ref().map(|loss| data_loss::data_lost_condition(chat_room, loss)));
+    room_conditions.extend(retention::retention_held_condition(observed));
     room_conditions.extend(store::reachable_condition(mode, observed, now));
     let is_autoscaled = chat_room.spec.autoscaling.is_some();
-    room_conditions.extend(autoscaler_conflict(&name, is_autoscaled, &observed.autoscalers));
+    room_conditions.extend(autoscaler_conflict_condition(&name, is_autoscaled, &observed.autoscalers));
     room_conditions.extend(pinned_level.map(|pinned| pinned.condition()));
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
     room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
-    let (pending_deletions, deletion_pending) = deletions::pending(chat_room, observed);
+    let (pending_deletions, deletion_pending) = deletions::pending_deletions_status(chat_room, observed);
     room_conditions.extend(deletion_pending);
-    let (history, history_limited) = super::history::report(chat_room, valid, view, observed);
+    let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
-    let restore = restore::result(chat_room, observed);
+    let restore = restore::restore_result(chat_room, observed);
     room_conditions.extend(backup::backed_up_condition(chat_room, observed, outcome, now));
     room_conditions.extend(backup::restored_condition(chat_room, observed, restore.as_ref(), now));
     if let Some(room) = valid {
         let desired = desired_nodes(room, observed);
-        let limited =
-            failover_capacity::failover_limited(room, is_autoscaled, desired, &nodes, old_conditions);
+        let limited = failover_capacity::failover_limited_condition(
+            room,
+            is_autoscaled,
+            desired,
+            &nodes,
+            old_conditions,
+        );
         room_conditions.extend(limited);
     } else {
         room_conditions.extend(carry_over_spec_warnings(old_conditions));
@@ -140,12 +145,12 @@ pub fn status(
         guarantees: Some(guarantees(chat_room, view, &nodes, observed, old, now)),
         bootstrap,
         cluster,
-        last_failover: failover::latest(view.map_or(&[], |view| &view.cluster.nodes), old),
+        last_failover: failover::latest_failover(view.map_or(&[], |view| &view.cluster.nodes), old),
         last_backup,
         data,
         data_loss: loss,
         next_backup_at: backup::next_run_at(chat_room, observed, now),
-        backup_deadline: backup::deadline(chat_room, observed, now),
+        backup_deadline: backup::next_backup_deadline(chat_room, observed, now),
         restore,
         history,
         pending_deletions,
@@ -184,7 +189,7 @@ fn with_lockout_and_write_errors(
         _ => readiness,
     };
     match result.applied() {
-        Some((_, outcome)) => obstacles::add_to_readiness(readiness, &outcome.obstacles, old_conditions),
+        Some((_, outcome)) => obstacles::add_to_readiness(readiness, &outcome.failed_writes, old_conditions),
         None => readiness,
     }
 }
@@ -205,7 +210,7 @@ fn lockout_reason(
     pinned_level: Option<&PinnedFeatureLevel>,
     account_problems: Option<&AccountProblems<'_>>,
 ) -> Option<ReasonAndMessage> {
-    pinned_level.and_then(PinnedFeatureLevel::lockout).or_else(|| account_problems?.lockout())
+    pinned_level.and_then(PinnedFeatureLevel::lockout_reason).or_else(|| account_problems?.lockout_reason())
 }
 
 /// Returns the `AccountsInvalid` condition if the accounts Secret has problems.
@@ -271,7 +276,7 @@ fn progress_deadline(conditions: &[Condition]) -> Option<Timestamp> {
 
 /// Returns the next time at which the status must be recomputed because a deadline expires or a backup is
 /// due.
-pub fn next_status_change(
+pub fn next_status_change_at(
     status: &ChatRoomStatus,
     observed: &Observed,
     view: Option<&StatefulView<'_>>,
@@ -289,7 +294,7 @@ pub fn next_status_change(
         .chain(pods)
         .chain(store)
         .chain(backups)
-        .chain(retention::deadline(observed))
+        .chain(retention::reduction_deadline(observed))
         .filter(|&at| at > now)
         .min()
 }
@@ -344,7 +349,7 @@ fn room_conditions(
         }
         (None, None) => {}
     }
-    room_conditions.extend(view.and_then(|view| scaling_limited(spec_replicas, &view.stateful)));
+    room_conditions.extend(view.and_then(|view| scaling_limited_condition(spec_replicas, &view.stateful)));
     room_conditions
 }
 
@@ -399,7 +404,7 @@ fn bootstrap_status(
     }
 }
 
-fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<RoomCondition> {
+fn scaling_limited_condition(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<RoomCondition> {
     let voters = i32::from(stateful.voters());
     let spec_replicas = spec_replicas.filter(|&spec_replicas| spec_replicas < voters)?;
     let why = if voters == 1 {
@@ -407,7 +412,7 @@ fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<Ro
     } else {
         format!(
             "spec.mode.stateful.tolerate.nodeFailures is {}, which requires {voters} nodes to keep a quorum",
-            stateful.tolerate
+            stateful.effective_tolerance
         )
     };
     let running =
@@ -426,7 +431,7 @@ fn scaling_limited(spec_replicas: Option<i32>, stateful: &Stateful) -> Option<Ro
 ///
 /// An HPA conflicts if it targets the room's workload directly, or if it targets the ChatRoom while
 /// `spec.autoscaling` is set. `autoscalers` contains the name and target kind of each HPA.
-fn autoscaler_conflict(
+fn autoscaler_conflict_condition(
     room: &str,
     has_builtin_autoscaler: bool,
     autoscalers: &[(String, String)],

@@ -78,7 +78,7 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
                 target.name
             ),
         },
-        Step::MarkRestored { target } => StepDescription {
+        Step::MarkRestoredClaimUsed { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("PersistentVolumeClaim {} is being marked as used by the room", target.name),
             event_reason: "RestoredVolume",

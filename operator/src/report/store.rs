@@ -78,7 +78,8 @@ pub(super) fn has_opened_log(status: &NodeStatus) -> bool {
 /// Returns the reason that a chat node reports for being unable to reach its store, if any.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     let waits = !has_opened_log(status) && !has_no_reason(status);
-    let is_refused = status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY;
+    let is_refused =
+        status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY_REASON;
     (waits || is_refused).then(|| status.reason.clone())
 }
 
@@ -94,7 +95,7 @@ fn has_no_reason(status: &NodeStatus) -> bool {
 ///
 /// Returns `None` for listener errors, and once the restarted node reports a more recent result.
 pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<String> {
-    if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::BAD_CONFIGURATION.into()) {
+    if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::EXIT_BAD_CONFIGURATION.into()) {
         return None;
     }
     if node_status(observed, pod).is_some_and(|status| has_opened_log(status) || !has_no_reason(status)) {
@@ -114,7 +115,7 @@ fn managed_store_problem(managed: bool, observed: &Observed, now: Timestamp) -> 
     let problem = observed.store_pods.iter().find_map(|pod| {
         let (name, host) = (pod.name_any(), nodes::kubernetes_node_name(pod));
         let lost = nodes::terminating_problem(pod, true).filter(|_| pods::is_lost(pod, now));
-        lost.or_else(|| pods::problem(pod)).map(|problem| problem.detail.message).or_else(|| {
+        lost.or_else(|| pods::find_problem(pod)).map(|problem| problem.detail.message).or_else(|| {
             (!pods::is_ready(pod)).then(|| match pods::is_starting(pod) {
                 true => format!("pod {name} of the store is not ready yet"),
                 false => {

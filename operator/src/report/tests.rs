@@ -17,7 +17,7 @@ use crate::{
     testing::{Model, NOW, pod, small_room, stateful_room},
 };
 
-fn started() -> Model {
+fn started_room() -> Model {
     let mut model = Model::new(small_room());
     model.settle();
     model
@@ -36,7 +36,7 @@ fn ready(model: &Model) -> (&str, &str, &str) {
 
 #[test]
 fn serving_room_reports_addresses_and_guarantees() {
-    let model = started();
+    let model = started_room();
     let status = model.status();
     assert_eq!(ready(&model).0, "True");
     assert_eq!(
@@ -55,7 +55,7 @@ fn serving_room_reports_addresses_and_guarantees() {
 
 #[test]
 fn ready_requires_node_probe_and_endpoint() {
-    let mut model = started();
+    let mut model = started_room();
     let view = model.observed.nodes.values().next().unwrap().clone();
     set_views(
         &mut model,
@@ -86,7 +86,7 @@ fn ready_requires_node_probe_and_endpoint() {
 
 #[test]
 fn paused_room_is_still_watched() {
-    let mut model = started();
+    let mut model = started_room();
     model.edit(|spec| spec.paused = true);
     model.settle();
     assert_eq!(ready(&model).0, "True");
@@ -97,7 +97,7 @@ fn paused_room_is_still_watched() {
 }
 
 #[test]
-fn invalid_spec_does_not_end_a_warning() {
+fn invalid_spec_keeps_existing_warnings() {
     let mut model = Model::new(crate::testing::room(json!({
         "replicas": 2,
         "mode": {"stateless": {"store": {"managed": {}}}},
@@ -120,7 +120,7 @@ fn invalid_spec_does_not_end_a_warning() {
 
 #[test]
 fn read_only_node_is_reported_with_its_reason() {
-    let mut model = started();
+    let mut model = started_room();
     let NodeView::Reported(mut status) = model.observed.nodes.values().next().unwrap().clone() else {
         panic!()
     };
@@ -137,7 +137,7 @@ fn read_only_node_is_reported_with_its_reason() {
 
 #[test]
 fn transition_time_changes_only_with_the_condition_status() {
-    let mut model = started();
+    let mut model = started_room();
     let transition_time = |model: &Model| {
         find(&model.status().conditions, condition_types::READY).unwrap().last_transition_time.clone()
     };
@@ -159,7 +159,7 @@ fn transition_time_changes_only_with_the_condition_status() {
 
 #[test]
 fn a_room_that_is_not_ready_for_ten_minutes_is_stalled() {
-    let mut model = started();
+    let mut model = started_room();
     set_views(&mut model, &NodeView::Unreachable("gone".into()));
     model.reconcile();
     assert!(find(&model.status().conditions, condition_types::RECONCILING).is_some());
@@ -172,8 +172,8 @@ fn a_room_that_is_not_ready_for_ten_minutes_is_stalled() {
 }
 
 #[test]
-fn counters_are_updated_by_tenths_and_at_most_every_half_minute() {
-    let model = started();
+fn counter_updates_need_a_ten_percent_change_and_are_rate_limited() {
+    let model = started_room();
     let old = model.status();
     let now = old.counters_at.as_ref().unwrap().0;
     let with = |connections| {
@@ -251,7 +251,7 @@ fn pod_problems_are_reported_with_a_remedy() {
 }
 
 #[test]
-fn refused_pods_are_reported_with_the_reason() {
+fn rejected_pods_are_reported_with_the_reason() {
     let mut model = Model::new(small_room());
     model.reconcile();
     let why = "pods \"lounge-0\" is forbidden: exceeded quota: small";
@@ -322,7 +322,7 @@ fn lost_pod_differs_from_terminating_pod() {
     let observed = crate::observe::Observed { pods: vec![gone.into()], ..Default::default() };
     let reported = |now| nodes::summarize("a", &small_room().spec.mode, &observed, now).problem.unwrap();
     assert_eq!(reported(NOW).detail.message, "pod a-0 is being stopped");
-    let lost_at = status::next_status_change(&Default::default(), &observed, None, NOW).unwrap();
+    let lost_at = status::next_status_change_at(&Default::default(), &observed, None, NOW).unwrap();
     let lost = reported(lost_at);
     assert_eq!(lost.detail.reason, condition_types::NODE_LOST);
     assert!(lost.detail.message.contains("kubectl taint node node7"), "{}", lost.detail.message);
@@ -334,7 +334,7 @@ fn reasons(reported: &[Event]) -> Vec<&str> {
 
 #[test]
 fn condition_changes_publish_one_event() {
-    let mut model = started();
+    let mut model = started_room();
     let before = model.status().clone();
     let reported = events::for_status_change(None, &before);
     assert_eq!(reasons(&reported), ["Serving"]);
@@ -346,7 +346,7 @@ fn condition_changes_publish_one_event() {
 }
 
 #[test]
-fn long_event_in_any_language_fits_into_what_the_api_server_accepts() {
+fn long_event_notes_are_truncated_at_a_character_boundary() {
     for text in ["a", "тема", "话题"] {
         let long = text.repeat(2_000);
         let note = events::event(EventType::Normal, "Reason", "Act", &long).note.unwrap();
@@ -369,7 +369,7 @@ fn failover_publishes_one_event() {
     let mut model = Model::new(stateful_room(3, 1));
     model.settle();
     let before = model.status().clone();
-    let uids: Vec<_> = model.live().map(|pod| pod.uid().unwrap()).collect();
+    let uids: Vec<_> = model.live_pods().map(|pod| pod.uid().unwrap()).collect();
     let Some(NodeView::Reported(reported_status)) = model.observed.nodes.get(&uids[0]) else {
         panic!("no status")
     };

@@ -22,12 +22,12 @@ const HEALTH_CONDITION_TYPES: [&str; 5] = [
     condition_types::HIBERNATED,
 ];
 
-pub fn unreadable(room: &ChatRoom, error: &Error, now: Timestamp) -> ChatRoomStatus {
+pub fn unreadable_room_status(room: &ChatRoom, error: &Error, now: Timestamp) -> ChatRoomStatus {
     let message = format!("the operator cannot read the state of the room, and will retry: {error}");
     unknown_status(room, &ReasonAndMessage::new(condition_types::RECONCILE_FAILED, message), now)
 }
 
-pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
+pub fn deleting_room_status(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
         "the ChatRoom is being deleted, and is waiting for its finalizers: {}",
         room.finalizers().join(", ")
@@ -39,7 +39,7 @@ pub fn deleting(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
 ///
 /// Unrelated fields of `old` are preserved, because they are the only record of the room's cluster ID,
 /// restore result and data loss.
-pub fn malformed(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -> ChatRoomStatus {
+pub fn malformed_room_status(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
         "this operator cannot read the ChatRoom: {}; upgrade the operator or correct the field",
         invalid.error

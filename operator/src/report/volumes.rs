@@ -31,7 +31,7 @@ pub(super) fn min_allowed_size(observed: &Observed) -> Option<String> {
 }
 
 pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<ReasonAndMessage> {
-    let rejection = outcome.volume_expansion_rejected.as_ref()?;
+    let rejection = outcome.rejected_expansion.as_ref()?;
     Some(ReasonAndMessage::new(
         condition_types::GROWTH_REFUSED,
         format!(
@@ -47,10 +47,11 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
 /// Returns a reason for the `Reconciling` condition while a volume is being expanded to the size in the spec.
 pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
     let size = &room.volume()?.size;
-    let mut used = observed.claims.iter().filter(|claim| storage::is_used(claim, &room.name, observed));
+    let mut used =
+        observed.claims.iter().filter(|claim| storage::is_claim_in_use(claim, &room.name, observed));
     let claim = used.find(|claim| storage::is_expanding(claim, size))?;
     let name = claim.name_any();
-    let pod = name.trim_start_matches(&names::claim(""));
+    let pod = name.trim_start_matches(&names::pvc(""));
     let message = format!(
         "PersistentVolumeClaim {name} is being expanded from {} to {}. If this takes long, see {} for the \
          reason. Some storage drivers require a pod restart ({}). If the size is too large, it can be set \
@@ -82,7 +83,7 @@ pub(super) fn pending_claim_message(claim: &PersistentVolumeClaim, size: &str, n
 
 /// Returns the `VolumeDeleted` condition if a pod uses a PVC that is being deleted. The PVC's data will be
 /// lost when the pod stops.
-pub(super) fn deleted_condition(observed: &Observed) -> Option<RoomCondition> {
+pub(super) fn volume_deleted_condition(observed: &Observed) -> Option<RoomCondition> {
     let claims: Vec<_> = observed
         .pods
         .iter()

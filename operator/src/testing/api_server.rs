@@ -58,7 +58,7 @@ pub(crate) struct Operator {
 }
 
 impl ApiServer {
-    pub(crate) fn with(room: &ChatRoom) -> Self {
+    pub(crate) fn with_room(room: &ChatRoom) -> Self {
         let server = Self::default();
         let mut room = json!(room);
         room["status"] = ChatRoom::status_with_revision(&room["status"]);
@@ -113,7 +113,7 @@ impl ApiServer {
         Operator { context: Arc::new(context), _leadership: leadership }
     }
 
-    pub(crate) async fn reconcile_by(&self, operator: &Operator) -> Result<(), Error> {
+    pub(crate) async fn reconcile_with(&self, operator: &Operator) -> Result<(), Error> {
         let room = Arc::new(serde_json::from_value(self.room()).expect("an object"));
         let result = reconcile(Arc::clone(&room), Arc::clone(&operator.context)).await;
         if let Err(error) = &result {
@@ -124,7 +124,7 @@ impl ApiServer {
 
     /// Starts a new operator and runs one reconcile.
     pub(crate) async fn reconcile(&self) -> Result<(), Error> {
-        self.reconcile_by(&self.start_operator().await).await
+        self.reconcile_with(&self.start_operator().await).await
     }
 }
 

@@ -9,7 +9,7 @@ use k8s_openapi::{
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::{Model, model::store, stateful::claim_of};
+use super::{Model, model::apply_object, stateful::bound_claim};
 use crate::{apply::Outcome, build::backup::BackupObjects, observe::JobRun, plan::backup::BackupPlan};
 
 impl Model {
@@ -40,14 +40,14 @@ impl Model {
             self.observed.backups.restore = None;
         }
         let created = found.cron_job.as_ref().and_then(|cron_job| cron_job.creation_timestamp());
-        store(cron_job, &mut found.cron_job, versions, outcome);
+        apply_object(cron_job, &mut found.cron_job, versions, outcome);
         if let Some(cron_job) = &mut found.cron_job {
             Arc::make_mut(cron_job).metadata.creation_timestamp = created.or(Some(Time(self.now)));
         }
-        store(service, &mut found.service, versions, outcome);
-        store(network_policy, &mut found.network_policy, versions, outcome);
+        apply_object(service, &mut found.service, versions, outcome);
+        apply_object(network_policy, &mut found.network_policy, versions, outcome);
         if restore_job.is_some() {
-            store(restore_job, &mut found.restore_job, versions, outcome);
+            apply_object(restore_job, &mut found.restore_job, versions, outcome);
             self.observed.backups.restore =
                 found.restore_job.clone().map(|job| JobRun { job, ..JobRun::default() });
         }
@@ -57,7 +57,7 @@ impl Model {
     }
 
     pub(crate) fn add_claim(&mut self, name: &str) {
-        self.observed.claims.push(Arc::new(claim_of(name, &format!("{name}-uid"), "1Gi", "host-0")));
+        self.observed.claims.push(Arc::new(bound_claim(name, &format!("{name}-uid"), "1Gi", "host-0")));
     }
 
     /// Simulates the restore pod exiting with the given exit code and termination message.
@@ -65,7 +65,7 @@ impl Model {
         let run = self.observed.backups.restore.as_mut().expect("a restore runs");
         run.pods = vec![exited_pod(code, message)];
         if code == 0 {
-            end(Arc::make_mut(&mut run.job), "Complete", "CompletionsReached");
+            set_job_condition(Arc::make_mut(&mut run.job), "Complete", "CompletionsReached");
             self.observed.backups.objects.restore_job = Some(Arc::clone(&run.job));
         }
     }
@@ -79,7 +79,7 @@ impl Model {
         }
         job.metadata.name = Some(name.into());
         if let Some((type_, reason)) = final_condition {
-            end(&mut job, type_, reason);
+            set_job_condition(&mut job, type_, reason);
         }
         self.observed.backups.runs.push(JobRun {
             job: job.into(),
@@ -89,17 +89,17 @@ impl Model {
     }
 }
 
-fn end(job: &mut Job, type_: &str, reason: &str) {
+fn set_job_condition(job: &mut Job, type_: &str, reason: &str) {
     let status = json!({"conditions": [{"type": type_, "status": "True", "reason": reason}]});
     job.status = Some(serde_json::from_value(status).expect("a status"));
 }
 
 /// Returns a Job pod whose container has exited with the given code and termination message.
 pub(crate) fn exited_pod(code: i32, message: &str) -> Pod {
-    with_state(&json!({"terminated": {"exitCode": code, "message": message}}))
+    pod_with_container_state(&json!({"terminated": {"exitCode": code, "message": message}}))
 }
 
-pub(crate) fn with_state(state: &Value) -> Pod {
+pub(crate) fn pod_with_container_state(state: &Value) -> Pod {
     let container = json!({"name": "chat-node", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
     super::pod("job-pod", &json!({"containerStatuses": [container]}))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use contract::{
     split_history::StoredHistory,
-    status::{Cluster, Group, Member, Membership, QuorumLoss, ShardLoss, UnsafeRecoveryRequest},
+    status::{Cluster, Member, Membership, QuorumLoss, RaftGroup, ShardLoss, UnsafeRecoveryRequest},
 };
 
 /// The simulated contents of a chat node's volume.
@@ -28,7 +28,7 @@ pub(crate) struct RunningNode {
 }
 
 /// The running chat nodes, keyed by pod name.
-pub(crate) type Running = BTreeMap<String, RunningNode>;
+pub(crate) type RunningNodes = BTreeMap<String, RunningNode>;
 
 /// The number of node failures to tolerate, as of a configuration revision. Ordered by revision first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,12 +39,12 @@ struct Tolerance {
 
 /// A simulated Raft cluster of chat nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Nodes {
+pub(crate) struct RaftCluster {
     /// The nodes' disks, keyed by PVC name.
     pub disks: BTreeMap<String, Disk>,
     /// The committed membership.
     pub members: Vec<Member>,
-    pub groups: Vec<Group>,
+    pub groups: Vec<RaftGroup>,
     /// PVC names of the nodes that have caught up with the log.
     caught_up: BTreeSet<String>,
     /// The failure tolerance from the latest configuration revision.
@@ -53,13 +53,13 @@ pub(crate) struct Nodes {
     last_id: u32,
 }
 
-impl Nodes {
+impl RaftCluster {
     pub(crate) fn new(shards: u16) -> Self {
         Self { shards, ..Self::default() }
     }
 
     /// Returns the desired number of voters per shard.
-    fn voters(&self) -> usize {
+    fn desired_voter_count(&self) -> usize {
         2 * usize::from(self.tolerance.node_failures) + 1
     }
 
@@ -112,21 +112,21 @@ impl Nodes {
         self.last_id += 1;
         let id = format!("room-{}", self.last_id);
         self.disks.get_mut(claim).expect("it was just read").cluster = id;
-        self.start_alone(claim, name, host);
+        self.reset_to_single_member(claim, name, host);
         Ok(())
     }
 
     /// Resets the cluster so that the node on the PVC `claim` is its only member and voter.
-    fn start_alone(&mut self, claim: &str, name: &str, host: &str) {
+    fn reset_to_single_member(&mut self, claim: &str, name: &str, host: &str) {
         let member = &self.disks[claim].member;
         self.members = vec![new_member(member, name, host)];
-        let group = |shard| Group {
+        let group = |shard| RaftGroup {
             shard,
             leader: member.clone(),
             term: 1,
             voters: vec![member.clone()],
             learners: Vec::new(),
-            current: Vec::new(),
+            caught_up: Vec::new(),
             failover: None,
         };
         self.groups = (0..=self.shards).map(group).collect();
@@ -151,16 +151,16 @@ impl Nodes {
         }
         self.last_id += 1;
         self.disks.get_mut(claim).expect("it was just read").cluster = format!("room-{}", self.last_id);
-        self.start_alone(claim, name, host);
+        self.reset_to_single_member(claim, name, host);
         Ok(())
     }
 
     /// Marks the member `id` as leaving. Panics if a shard would lose its quorum without the member.
-    pub(crate) fn remove(&mut self, id: &str, running: &Running) {
+    pub(crate) fn remove_member(&mut self, id: &str, running: &RunningNodes) {
         // A shard's only voter can leave if another member is caught up and can replace it.
         let has_successor = || {
             let mut others = self.members.iter().filter(|member| member.id != id && !member.leaving);
-            others.any(|member| self.is_current(&member.id, running))
+            others.any(|member| self.is_caught_up(&member.id, running))
         };
         for group in self.groups.iter().filter(|group| group.voters.iter().any(|voter| voter == id)) {
             let rest: Vec<_> = group.voters.iter().filter(|voter| *voter != id).collect();
@@ -178,31 +178,31 @@ impl Nodes {
     }
 
     /// Returns whether the process of the member `id` is running.
-    pub(crate) fn is_alive(&self, id: &str, running: &Running) -> bool {
+    pub(crate) fn is_alive(&self, id: &str, running: &RunningNodes) -> bool {
         let claim = self.claim_of(id);
         claim.is_some_and(|claim| running.values().any(|node| node.claim == claim))
     }
 
-    fn is_current(&self, id: &str, running: &Running) -> bool {
+    fn is_caught_up(&self, id: &str, running: &RunningNodes) -> bool {
         self.is_alive(id, running) && self.claim_of(id).is_some_and(|claim| self.caught_up.contains(claim))
     }
 
     /// Advances the simulation by one step: elects leaders, catches up followers, and applies membership
     /// changes.
-    pub(crate) fn step(&mut self, running: &Running) {
+    pub(crate) fn step(&mut self, running: &RunningNodes) {
         self.elect(running);
-        let led = |group: &Group| !group.leader.is_empty();
+        let led = |group: &RaftGroup| !group.leader.is_empty();
         if self.groups.first().is_some_and(led) {
             self.catch_up(running);
-            self.replace_voters(running);
+            self.adjust_voters(running);
             self.drop_removed_members();
             self.admit_nodes(running);
             self.refresh_views(running);
         }
-        self.remember(running);
+        self.save_last_known_views(running);
     }
 
-    fn elect(&mut self, running: &Running) {
+    fn elect(&mut self, running: &RunningNodes) {
         let mut groups = std::mem::take(&mut self.groups);
         for group in &mut groups {
             let live_voters: Vec<_> = group.voters.iter().filter(|id| self.is_alive(id, running)).collect();
@@ -218,7 +218,7 @@ impl Nodes {
         self.groups = groups;
     }
 
-    fn catch_up(&mut self, running: &Running) {
+    fn catch_up(&mut self, running: &RunningNodes) {
         let of_members = self.members.iter().filter_map(|member| self.claim_of(&member.id));
         let alive = of_members.filter(|claim| running.values().any(|node| node.claim == *claim));
         let claims: Vec<_> = alive.map(str::to_owned).collect();
@@ -228,7 +228,7 @@ impl Nodes {
     /// Moves each shard that has a leader one step towards its desired set of voters.
     ///
     /// A step adds, replaces or removes one voter, or removes all surplus voters.
-    fn replace_voters(&mut self, running: &Running) {
+    fn adjust_voters(&mut self, running: &RunningNodes) {
         let mut groups = std::mem::take(&mut self.groups);
         let stays = |id: &String| self.members.iter().any(|member| member.id == *id && !member.leaving);
         for group in groups.iter_mut().filter(|group| !group.leader.is_empty()) {
@@ -236,7 +236,7 @@ impl Nodes {
                 .members
                 .iter()
                 .map(|member| &member.id)
-                .find(|id| stays(id) && !group.voters.contains(id) && self.is_current(id, running));
+                .find(|id| stays(id) && !group.voters.contains(id) && self.is_caught_up(id, running));
             let leaving = group.voters.iter().position(|id| !stays(id));
             match (leaving, candidate) {
                 (Some(at), Some(candidate)) => group.voters[at].clone_from(candidate),
@@ -246,14 +246,14 @@ impl Nodes {
                         group.voters.remove(at);
                     }
                 }
-                (None, Some(candidate)) if group.voters.len() < self.voters() => {
+                (None, Some(candidate)) if group.voters.len() < self.desired_voter_count() => {
                     group.voters.push(candidate.clone());
                 }
                 // Remove unavailable voters first, and the leader last.
                 (None, _) => {
-                    let rank = |id: &String| (!self.is_current(id, running), *id != group.leader);
+                    let rank = |id: &String| (!self.is_caught_up(id, running), *id != group.leader);
                     group.voters.sort_by_key(rank);
-                    group.voters.truncate(self.voters());
+                    group.voters.truncate(self.desired_voter_count());
                 }
             }
             if !group.voters.contains(&group.leader) {
@@ -272,7 +272,7 @@ impl Nodes {
         self.members.retain(|_| stays.next().unwrap_or(true));
     }
 
-    fn admit_nodes(&mut self, running: &Running) {
+    fn admit_nodes(&mut self, running: &RunningNodes) {
         let id = self.cluster_id();
         for (name, RunningNode { claim, host }) in running {
             let disk = &self.disks[claim];
@@ -293,7 +293,7 @@ impl Nodes {
             .unwrap_or_default()
     }
 
-    fn refresh_views(&mut self, running: &Running) {
+    fn refresh_views(&mut self, running: &RunningNodes) {
         let alive: Vec<_> = self.members.iter().map(|member| self.is_alive(&member.id, running)).collect();
         for (member, alive) in self.members.iter_mut().zip(alive) {
             member.alive = alive;
@@ -303,12 +303,13 @@ impl Nodes {
             let others = self.members.iter().map(|member| member.id.clone());
             group.learners = others.filter(|id| !group.voters.contains(id)).collect();
             let voters_and_learners = group.voters.iter().chain(&group.learners);
-            group.current = voters_and_learners.filter(|id| self.is_current(id, running)).cloned().collect();
+            group.caught_up =
+                voters_and_learners.filter(|id| self.is_caught_up(id, running)).cloned().collect();
         }
         self.groups = groups;
     }
 
-    fn remember(&mut self, running: &Running) {
+    fn save_last_known_views(&mut self, running: &RunningNodes) {
         for RunningNode { claim, .. } in running.values() {
             if self.is_from_other_cluster(&self.disks[claim]) {
                 continue;
@@ -335,7 +336,7 @@ impl Nodes {
         reported.membership = Membership::Joining;
         for group in &mut reported.groups {
             group.leader.clear();
-            group.current.clear();
+            group.caught_up.clear();
         }
         reported
     }
@@ -350,7 +351,7 @@ impl Nodes {
         };
         let mut groups = self.groups.clone();
         for group in groups.iter_mut().filter(|group| group.leader != disk.member) {
-            group.current.clear();
+            group.caught_up.clear();
         }
         let lost = groups.iter().filter(|group| group.leader.is_empty());
         let shards: Vec<_> =
@@ -369,14 +370,15 @@ impl Nodes {
     }
 
     /// Returns whether every shard has a leader and the desired number of voters, all of which are caught up.
-    pub(crate) fn is_fully_replicated(&self, running: &Running) -> bool {
-        self.groups.iter().all(|group| group.voters.len() == self.voters()) && self.is_up_to_date(running)
+    pub(crate) fn is_fully_replicated(&self, running: &RunningNodes) -> bool {
+        self.groups.iter().all(|group| group.voters.len() == self.desired_voter_count())
+            && self.is_up_to_date(running)
     }
 
     /// Returns whether every shard has a leader and all of its current voters are caught up.
-    pub(crate) fn is_up_to_date(&self, running: &Running) -> bool {
+    pub(crate) fn is_up_to_date(&self, running: &RunningNodes) -> bool {
         self.groups.iter().all(|group| {
-            !group.leader.is_empty() && group.voters.iter().all(|id| self.is_current(id, running))
+            !group.leader.is_empty() && group.voters.iter().all(|id| self.is_caught_up(id, running))
         })
     }
 
@@ -386,10 +388,10 @@ impl Nodes {
     }
 
     /// Returns whether every shard would keep a quorum of caught-up voters after losing the given PVCs.
-    pub(crate) fn can_lose(&self, claims: &[&str], running: &Running) -> bool {
+    pub(crate) fn keeps_quorum_without(&self, claims: &[&str], running: &RunningNodes) -> bool {
         self.groups.iter().all(|group| {
             let left = group.voters.iter().filter(|id| {
-                self.is_current(id, running)
+                self.is_caught_up(id, running)
                     && self.claim_of(id).is_some_and(|claim| !claims.contains(&claim))
             });
             2 * left.count() > group.voters.len()

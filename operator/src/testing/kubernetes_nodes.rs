@@ -26,10 +26,10 @@ impl Model {
     pub(super) fn choose_host(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
         let host = |number: i32| format!("host-{}", number % HOST_COUNT);
-        let candidates = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_gone(host));
+        let candidates = (ordinal..ordinal + HOST_COUNT).map(host).filter(|host| !self.is_host_deleted(host));
         let permanent =
-            self.observed.pods.iter().filter(|pod| !pod.labels().contains_key(names::ADDITIONAL_LABEL));
-        let permanent: BTreeSet<_> = permanent.map(|pod| names::claim(&pod.name_any())).collect();
+            self.observed.pods.iter().filter(|pod| !pod.labels().contains_key(names::REPLACEMENT_POD_LABEL));
+        let permanent: BTreeSet<_> = permanent.map(|pod| names::pvc(&pod.name_any())).collect();
         let pods = |host: &String| {
             let claims =
                 self.observed.claims.iter().filter(|claim| kubernetes_node_of(claim) == Some(host.as_str()));
@@ -39,19 +39,19 @@ impl Model {
     }
 
     /// Returns the name of the Kubernetes node that a pod runs on, which is the node that holds its volume.
-    pub(super) fn host(&self, pod: &str) -> String {
-        let claim = names::claim(pod);
+    pub(super) fn host_of_pod(&self, pod: &str) -> String {
+        let claim = names::pvc(pod);
         let claim = self.observed.claims.iter().find(|found| found.name_any() == claim);
         claim.and_then(|claim| kubernetes_node_of(claim)).map_or_else(|| self.choose_host(pod), str::to_owned)
     }
 
-    pub(super) fn is_down(&self, pod: &Pod) -> bool {
-        self.hosts_down.contains(&self.host(&pod.name_any()))
+    pub(super) fn is_host_down(&self, pod: &Pod) -> bool {
+        self.hosts_down.contains(&self.host_of_pod(&pod.name_any()))
     }
 
     /// Returns whether the Node object of `host` has been deleted. The object is recreated when the host
     /// comes back up.
-    pub(super) fn is_gone(&self, host: &str) -> bool {
+    pub(super) fn is_host_deleted(&self, host: &str) -> bool {
         self.hosts_down.contains(host) && self.hosts_deleted.contains(host)
     }
 
@@ -63,19 +63,19 @@ impl Model {
         }
         self.hosts_deleted.insert(host.into());
         for pod in self.observed.pods.clone() {
-            if self.host(&pod.name_any()) == host {
+            if self.host_of_pod(&pod.name_any()) == host {
                 self.remove_pod(&pod);
             }
         }
     }
 
     /// Returns whether every shard would keep its quorum if the Kubernetes node `host` failed.
-    pub(crate) fn can_spare_host(&self, host: &str) -> bool {
+    pub(crate) fn keeps_quorum_without_host(&self, host: &str) -> bool {
         let pods_on_host =
-            self.observed.pods.iter().map(|pod| pod.name_any()).filter(|pod| self.host(pod) == host);
-        let claims: Vec<_> = pods_on_host.map(|pod| names::claim(&pod)).collect();
+            self.observed.pods.iter().map(|pod| pod.name_any()).filter(|pod| self.host_of_pod(pod) == host);
+        let claims: Vec<_> = pods_on_host.map(|pod| names::pvc(&pod)).collect();
         let claims: Vec<_> = claims.iter().map(String::as_str).collect();
-        self.cluster.can_lose(&claims, &self.running())
+        self.cluster.keeps_quorum_without(&claims, &self.running_nodes())
     }
 
     /// Brings all Kubernetes nodes up again.
@@ -90,15 +90,15 @@ impl Model {
         let unschedulable = self.observed.pods.iter().filter(|pod| pods::unschedulable_since(pod).is_some());
         let state = |host: &String| match () {
             () if !self.can_read_nodes => KubernetesNodeState::Forbidden,
-            () if self.is_gone(host) => KubernetesNodeState::Gone,
+            () if self.is_host_deleted(host) => KubernetesNodeState::Gone,
             () if self.hosts_down.contains(host) => {
                 KubernetesNodeState::Tainted { taint: "node.kubernetes.io/unreachable".into() }
             }
             () => KubernetesNodeState::Schedulable,
         };
         let host_of = |pod: &std::sync::Arc<Pod>| {
-            let name = self.host(&pod.name_any());
-            (names::claim(&pod.name_any()), VolumeHost { state: state(&name), name })
+            let name = self.host_of_pod(&pod.name_any());
+            (names::pvc(&pod.name_any()), VolumeHost { state: state(&name), name })
         };
         unschedulable.map(host_of).collect()
     }

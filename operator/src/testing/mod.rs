@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(crate) use api_server::ApiServer;
-pub(crate) use model::{Model, endpoint};
+pub(crate) use model::{Model, ready_endpoint_slice};
 pub(crate) use stateless::connections_descending;
 
 pub(crate) const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);

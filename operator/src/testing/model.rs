@@ -20,9 +20,9 @@ use serde_json::json;
 
 use super::{
     NOW,
-    cluster::Nodes,
+    cluster::RaftCluster,
     defaults,
-    stateful::{Revisions, resize},
+    stateful::{Revisions, resize_claim},
 };
 use crate::{
     api::{ChatRoom, ChatRoomStatus, Mode},
@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// Marker in an image name that makes the simulated image pull fail.
-pub(crate) const BAD_IMAGE: &str = "bad";
+pub(crate) const BAD_IMAGE_MARKER: &str = "bad";
 
 /// A simulated Kubernetes cluster that contains one ChatRoom.
 pub(crate) struct Model {
@@ -71,7 +71,7 @@ pub(crate) struct Model {
     /// The feature level (log format version) that the chat nodes report.
     pub feature_level: u16,
     /// The simulated Raft cluster of a stateful room.
-    pub cluster: Nodes,
+    pub cluster: RaftCluster,
     /// Kubernetes nodes that are down.
     pub hosts_down: BTreeSet<String>,
     /// Kubernetes nodes that are down and were deleted from the cluster.
@@ -103,7 +103,7 @@ impl Writes {
 impl Model {
     pub(crate) fn new(room: ChatRoom) -> Self {
         let cluster = Stateful::from_chat_room(&room, &Observed::default())
-            .map_or_else(Nodes::default, |stateful| Nodes::new(stateful.shards));
+            .map_or_else(RaftCluster::default, |stateful| RaftCluster::new(stateful.shards));
         Self {
             room,
             observed: Observed { namespace: "default".into(), ..Observed::default() },
@@ -118,7 +118,7 @@ impl Model {
             certificates: None,
             store_error: None,
             store_data: (Some("0000000a"), 100),
-            feature_level: feature_level::SUPPORTED,
+            feature_level: feature_level::MAX_SUPPORTED,
             cluster,
             hosts_down: BTreeSet::new(),
             hosts_deleted: BTreeSet::new(),
@@ -160,28 +160,31 @@ impl Model {
             store_network_policy,
             store_stateful_set,
         } = &mut self.observed.objects;
-        disown(service_account);
-        disown(config_map);
-        disown(client_service);
-        disown(network_policy);
-        disown(stateful_set);
-        disown(peer_service);
-        disown(deployment);
-        disown(disruption_budget);
-        disown(store_service);
-        disown(store_network_policy);
-        disown(store_stateful_set);
+        remove_owner_references(service_account);
+        remove_owner_references(config_map);
+        remove_owner_references(client_service);
+        remove_owner_references(network_policy);
+        remove_owner_references(stateful_set);
+        remove_owner_references(peer_service);
+        remove_owner_references(deployment);
+        remove_owner_references(disruption_budget);
+        remove_owner_references(store_service);
+        remove_owner_references(store_network_policy);
+        remove_owner_references(store_stateful_set);
     }
 
     /// Runs one reconcile of the operator.
     pub(crate) fn reconcile(&mut self) -> Writes {
         self.now += SignedDuration::from_secs(1);
         self.observed.volume_hosts = self.volume_hosts();
-        self.observed.identity =
-            adoption::identity(&self.room, &self.observed.objects, self.observed.store_claim.as_deref());
+        self.observed.identity = adoption::inherited_identity(
+            &self.room,
+            &self.observed.objects,
+            self.observed.store_claim.as_deref(),
+        );
         let mut writes = Writes::default();
         // As in the controller, the status describes what was observed before the plan was applied.
-        let (chat_room, observed, now) = (self.room.clone(), self.with_config_revisions(), self.now);
+        let (chat_room, observed, now) = (self.room.clone(), self.observe_with_config_revisions(), self.now);
         let view = StatefulView::from_room(&chat_room, &observed, now);
         let status_after = |result| status(&chat_room, &observed, view.as_ref(), result, now);
         let fresh = match validate(&chat_room, &observed, &self.defaults) {
@@ -202,7 +205,7 @@ impl Model {
 
     /// Returns the observed state with each chat node's configuration revision filled in. Nodes without a
     /// recorded revision load the current one.
-    fn with_config_revisions(&mut self) -> Observed {
+    fn observe_with_config_revisions(&mut self) -> Observed {
         let mut observed = self.observed.clone();
         let Some(loaded) = &mut self.config_revisions else { return observed };
         let config = self.observed.objects.config_map.as_deref().and_then(crate::build::read_config);
@@ -327,20 +330,20 @@ impl Model {
         }
         let found = &mut self.observed.objects;
         let versions = &mut self.versions;
-        store(service_account, &mut found.service_account, versions, outcome);
+        apply_object(service_account, &mut found.service_account, versions, outcome);
         let record = new_record.or_else(|| data_record::current_annotation(found).cloned());
-        store(config_map, &mut found.config_map, versions, outcome);
+        apply_object(config_map, &mut found.config_map, versions, outcome);
         if let Some((config_map, record)) = found.config_map.as_mut().zip(record) {
             Arc::make_mut(config_map).annotations_mut().insert(names::DATA_RECORD_ANNOTATION.into(), record);
         }
-        store(client_service, &mut found.client_service, versions, outcome);
-        store(network_policy, &mut found.network_policy, versions, outcome);
-        store(peer_service, &mut found.peer_service, versions, outcome);
-        store(disruption_budget, &mut found.disruption_budget, versions, outcome);
-        store(store_service, &mut found.store_service, versions, outcome);
-        store(store_network_policy, &mut found.store_network_policy, versions, outcome);
-        store(store_stateful_set, &mut found.store_stateful_set, versions, outcome);
-        store(deployment, &mut found.deployment, versions, outcome);
+        apply_object(client_service, &mut found.client_service, versions, outcome);
+        apply_object(network_policy, &mut found.network_policy, versions, outcome);
+        apply_object(peer_service, &mut found.peer_service, versions, outcome);
+        apply_object(disruption_budget, &mut found.disruption_budget, versions, outcome);
+        apply_object(store_service, &mut found.store_service, versions, outcome);
+        apply_object(store_network_policy, &mut found.store_network_policy, versions, outcome);
+        apply_object(store_stateful_set, &mut found.store_stateful_set, versions, outcome);
+        apply_object(deployment, &mut found.deployment, versions, outcome);
         self.apply_stateful_set(stateful_set, outcome);
     }
 
@@ -367,7 +370,7 @@ impl Model {
         // new one.
         let old_status = found.stateful_set.as_ref().and_then(|set| set.status.clone());
         let applied = stateful_set.clone();
-        store(stateful_set, &mut found.stateful_set, &mut self.versions, outcome);
+        apply_object(stateful_set, &mut found.stateful_set, &mut self.versions, outcome);
         if let (Some(policy), Some(applied), Some(set)) = (self.policy, applied, &mut found.stateful_set) {
             policy(Arc::make_mut(set));
             let mutation =
@@ -390,19 +393,19 @@ impl Model {
             }
             Step::RemoveMember { member, .. } => {
                 // The operator cannot know of a Kubernetes node that failed a moment ago.
-                let believed = self.believed_running();
-                self.cluster.remove(member, &believed);
+                let believed = self.nodes_believed_running();
+                self.cluster.remove_member(member, &believed);
             }
             Step::UnsafeRecovery { pod, request, .. } => {
-                let running = self.running();
+                let running = self.running_nodes();
                 let host = &running[pod].host;
-                if let Err(why) = self.cluster.unsafe_recovery(&names::claim(pod), pod, host, request) {
+                if let Err(why) = self.cluster.unsafe_recovery(&names::pvc(pod), pod, host, request) {
                     outcome.rejected_request = Some(Rejection { object: pod.clone(), message: why });
                     return;
                 }
             }
             Step::RestartNode { target } => {
-                let running = self.running();
+                let running = self.running_nodes();
                 assert!(
                     self.observed.pods.len() == 1 || self.cluster.is_up_to_date(&running),
                     "a node is restarted while another one is behind"
@@ -413,7 +416,7 @@ impl Model {
             Step::DeleteClaim { target, .. } => self.delete_released_claim(target),
             Step::ReplaceStatefulSet { target, .. } => {
                 assert_eq!(
-                    self.live().count(),
+                    self.live_pods().count(),
                     self.observed.pods.len(),
                     "a pod that is being stopped is not adopted"
                 );
@@ -423,26 +426,25 @@ impl Model {
             Step::ExpandVolume { target, size } | Step::WithdrawExpansion { target, size } => {
                 if !self.allows_volume_expansion {
                     let message = "the class does not allow it".into();
-                    outcome.volume_expansion_rejected =
-                        Some(Rejection { object: target.name.clone(), message });
+                    outcome.rejected_expansion = Some(Rejection { object: target.name.clone(), message });
                     return;
                 }
                 for claim in &mut self.observed.claims {
                     if claim.uid().as_ref() == Some(&target.uid) {
-                        resize(Arc::make_mut(claim), size, self.max_volume_size);
+                        resize_claim(Arc::make_mut(claim), size, self.max_volume_size);
                     }
                 }
             }
             Step::MarkAdditional { target } => {
                 let mut pods = self.observed.pods.iter_mut();
                 let pod = pods.find(|pod| pod.uid().as_ref() == Some(&target.uid)).expect("the pod was seen");
-                Arc::make_mut(pod).labels_mut().insert(names::ADDITIONAL_LABEL.into(), "true".into());
+                Arc::make_mut(pod).labels_mut().insert(names::REPLACEMENT_POD_LABEL.into(), "true".into());
             }
-            Step::MarkRestored { target } => {
+            Step::MarkRestoredClaimUsed { target } => {
                 let mut claims = self.observed.claims.iter_mut();
                 let claim = claims.find(|claim| claim.uid().as_ref() == Some(&target.uid));
                 let claim = Arc::make_mut(claim.expect("the claim was seen"));
-                claim.annotations_mut().insert(names::USED_CLAIM_ANNOTATION.into(), target.uid.clone());
+                claim.annotations_mut().insert(names::PVC_IN_USE_ANNOTATION.into(), target.uid.clone());
             }
             Step::SetClaimOwners { claims, .. } => {
                 for owned in claims {
@@ -471,14 +473,14 @@ impl Model {
             Some(member),
             "the member is recorded first"
         );
-        self.cluster.bootstrap(&names::claim(pod), pod, "host-0", member)
+        self.cluster.bootstrap(&names::pvc(pod), pod, "host-0", member)
     }
 
     /// Deletes the pod of a former Raft member. Panics if the pod's chat node is still a member.
     fn restart_removed_member(&mut self, target: &Target) {
         let pod = self.observed.pods.iter().find(|pod| pod.uid().as_ref() == Some(&target.uid)).cloned();
         let pod = pod.expect("the pod was seen");
-        let member = &self.cluster.disks[&names::claim(&pod.name_any())].member;
+        let member = &self.cluster.disks[&names::pvc(&pod.name_any())].member;
         assert!(
             !self.cluster.members.iter().any(|found| found.id == *member),
             "a member is restarted as if it was removed"
@@ -488,7 +490,7 @@ impl Model {
 
     /// Deletes a PVC and its data. Panics if the PVC is still in use or belongs to a Raft member.
     fn delete_released_claim(&mut self, target: &Target) {
-        self.assert_released(&target.name);
+        self.assert_safe_to_delete(&target.name);
         let disk = self.cluster.disks.remove(&target.name);
         let member = disk.map(|disk| disk.member);
         assert!(
@@ -507,7 +509,7 @@ impl Model {
     }
 }
 
-fn disown<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
+fn remove_owner_references<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
     if let Some(object) = object {
         Arc::make_mut(object).meta_mut().owner_references = None;
     }
@@ -515,7 +517,7 @@ fn disown<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
 
 /// Simulates a server-side apply. If `change` is `Some`, stores it in `found` and records the write in
 /// `outcome`.
-pub(super) fn store<K>(
+pub(super) fn apply_object<K>(
     change: Option<Arc<K>>,
     found: &mut Option<Arc<K>>,
     versions: &mut u64,
@@ -534,7 +536,7 @@ pub(super) fn store<K>(
     *found = Some(change);
 }
 
-pub(crate) fn endpoint(uid: &str) -> EndpointSlice {
+pub(crate) fn ready_endpoint_slice(uid: &str) -> EndpointSlice {
     serde_json::from_value(json!({
         "metadata": {"labels": {names::SERVICE_NAME_LABEL: "lounge"}},
         "addressType": "IPv4",

@@ -21,8 +21,8 @@ use serde_json::json;
 
 use super::{
     Model,
-    cluster::{Running, RunningNode},
-    model::{BAD_IMAGE, endpoint},
+    cluster::{RunningNode, RunningNodes},
+    model::{BAD_IMAGE_MARKER, ready_endpoint_slice},
     serving_node,
 };
 use crate::{
@@ -41,16 +41,16 @@ impl Model {
     /// changed.
     pub(super) fn step_stateful(&mut self) -> bool {
         let before = self.stateful_fingerprint();
-        self.finish_stopping();
+        self.remove_terminating_pods();
         if let Some(set) = self.observed.objects.stateful_set.clone() {
             let revision = build::hash(&set.spec.template);
             self.revisions.insert(revision.clone(), set.spec.template.clone());
             let current = self.update_stateful_set_status(&set, &revision);
-            self.start_missing(&set, &current, &revision);
-            self.stop_surplus(&set);
-            self.replace_outdated(&set, &revision);
+            self.create_missing_pods(&set, &current, &revision);
+            self.terminate_surplus_pods(&set);
+            self.replace_outdated_pod(&set, &revision);
         }
-        self.stateful_kubelets();
+        self.step_stateful_kubelets();
         before != self.stateful_fingerprint()
     }
 
@@ -61,9 +61,9 @@ impl Model {
     }
 
     /// Removes terminating pods, except those whose Kubernetes node is down.
-    fn finish_stopping(&mut self) {
+    fn remove_terminating_pods(&mut self) {
         for pod in self.observed.pods.clone() {
-            if pod.metadata.deletion_timestamp.is_some() && !self.is_down(&pod) {
+            if pod.metadata.deletion_timestamp.is_some() && !self.is_host_down(&pod) {
                 self.remove_pod(&pod);
             }
         }
@@ -72,7 +72,7 @@ impl Model {
     /// Removes a pod and stops its chat node immediately.
     pub(crate) fn remove_pod(&mut self, pod: &Pod) {
         self.observed.pods.retain(|found| found.uid() != pod.uid());
-        self.forget(pod);
+        self.remove_status_and_endpoint(pod);
     }
 
     pub(crate) fn terminate_pod(&mut self, name: &str) {
@@ -112,7 +112,7 @@ impl Model {
         current
     }
 
-    fn start_missing(&mut self, set: &StatefulSet, current: &str, update: &str) {
+    fn create_missing_pods(&mut self, set: &StatefulSet, current: &str, update: &str) {
         for ordinal in 0..set.spec.replicas.unwrap_or_default() {
             let name = names::pod("lounge", ordinal);
             // Like the real controller, also create a missing PVC for a pod that already exists.
@@ -140,19 +140,19 @@ impl Model {
     }
 
     fn ensure_claim(&mut self, set: &StatefulSet, pod: &str) {
-        let name = names::claim(pod);
+        let name = names::pvc(pod);
         if self.observed.claims.iter().any(|claim| claim.name_any() == name) {
             return;
         }
         let template = set.spec.volume_claim_templates.as_ref().expect("a node has a volume");
         let size = crate::plan::storage::requested_size(&template[0]).expect("the volume has a size");
         self.versions += 1;
-        let claim = claim_of(&name, &self.versions.to_string(), &size.0, &self.choose_host(pod));
+        let claim = bound_claim(&name, &self.versions.to_string(), &size.0, &self.choose_host(pod));
         self.observed.claims.push(Arc::new(claim));
         self.observed.claims.sort_by_key(|claim| claim.name_any());
     }
 
-    fn stop_surplus(&mut self, set: &StatefulSet) {
+    fn terminate_surplus_pods(&mut self, set: &StatefulSet) {
         let replicas = set.spec.replicas;
         let names: Vec<_> = self.observed.pods.iter().map(|pod| pod.name_any()).collect();
         for name in names.iter().filter(|name| names::ordinal("lounge", name) >= replicas) {
@@ -162,7 +162,7 @@ impl Model {
 
     /// Performs one step of a rolling update, from the highest ordinal down to the partition. A pod that is
     /// not ready blocks the update.
-    fn replace_outdated(&mut self, set: &StatefulSet, revision: &str) {
+    fn replace_outdated_pod(&mut self, set: &StatefulSet, revision: &str) {
         for ordinal in (rollout::partition(set)..set.spec.replicas.unwrap_or_default()).rev() {
             let name = names::pod("lounge", ordinal);
             let Some(pod) = self.observed.pods.iter().find(|pod| pod.name_any() == name).cloned() else {
@@ -171,7 +171,7 @@ impl Model {
             let outdated = rollout::is_outdated(&pod, revision);
             if outdated && pod.metadata.deletion_timestamp.is_none() {
                 if pods::is_ready(&pod) {
-                    let running = self.running();
+                    let running = self.running_nodes();
                     // A manual edit of the template during a rollout reaches as many pods as the partition
                     // allows, until the operator reverts it.
                     let is_manual_edit = build::template_hash(&set.metadata) != Some(revision);
@@ -185,7 +185,7 @@ impl Model {
                             || set.spec.replicas == Some(1)
                             || may_pause
                             || self.cluster.is_fully_replicated(&running)
-                            || self.cluster.can_lose(&[&names::claim(&name)], &running),
+                            || self.cluster.keeps_quorum_without(&[&names::pvc(&name)], &running),
                         "{name} is replaced although a shard needs it: {:#?}",
                         self.cluster.groups
                     );
@@ -209,31 +209,31 @@ impl Model {
     }
 
     /// Returns the chat nodes whose processes are running.
-    pub(super) fn running(&self) -> Running {
+    pub(super) fn running_nodes(&self) -> RunningNodes {
         let runs = |pod: &&Arc<Pod>| {
-            !has_bad_image(pod) && !self.is_down(pod) && pod.metadata.deletion_timestamp.is_none()
+            !has_bad_image(pod) && !self.is_host_down(pod) && pod.metadata.deletion_timestamp.is_none()
         };
         self.observed.pods.iter().filter(runs).map(|pod| self.running_entry(pod)).collect()
     }
 
     /// Returns the chat nodes that are running, plus those that the operator still believes to be running.
-    pub(super) fn believed_running(&self) -> Running {
+    pub(super) fn nodes_believed_running(&self) -> RunningNodes {
         let reported = |pod: &&Arc<Pod>| {
             let view = pod.uid().and_then(|uid| self.observed.nodes.get(&uid));
             matches!(view, Some(NodeView::Reported(_)))
         };
-        let mut believed = self.running();
+        let mut believed = self.running_nodes();
         believed.extend(self.observed.pods.iter().filter(reported).map(|pod| self.running_entry(pod)));
         believed
     }
 
     fn running_entry(&self, pod: &Pod) -> (String, RunningNode) {
         let name = pod.name_any();
-        (name.clone(), RunningNode { claim: names::claim(&name), host: self.host(&name) })
+        (name.clone(), RunningNode { claim: names::pvc(&name), host: self.host_of_pod(&name) })
     }
 
-    fn stateful_kubelets(&mut self) {
-        let running = self.running();
+    fn step_stateful_kubelets(&mut self) {
+        let running = self.running_nodes();
         for (name, RunningNode { claim, .. }) in &running {
             let pod = self.observed.pods.iter().find(|pod| pod.name_any() == *name).and_then(|pod| pod.uid());
             let uid = pod.expect("a stored pod has a uid");
@@ -249,14 +249,14 @@ impl Model {
         self.processes.retain(|claim, _| running.values().any(|node| node.claim == *claim));
         self.cluster.step(&running);
         for pod in self.observed.pods.clone() {
-            self.kubelet(&pod, &running);
+            self.step_kubelet(&pod, &running);
         }
     }
 
-    fn kubelet(&mut self, pod: &Pod, running: &Running) {
+    fn step_kubelet(&mut self, pod: &Pod, running: &RunningNodes) {
         let uid = pod.uid().expect("a stored pod has a uid");
-        self.forget(pod);
-        if self.is_down(pod) {
+        self.remove_status_and_endpoint(pod);
+        if self.is_host_down(pod) {
             let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
             if phase != Some("Running") {
                 self.observed.nodes.insert(uid, NodeView::Unreachable("its pod is not running".into()));
@@ -266,7 +266,7 @@ impl Model {
                 self.terminate_pod(&pod.name_any());
             }
             self.observed.nodes.insert(uid, NodeView::Unreachable("no response within 3 s".into()));
-            return self.set_status(
+            return self.set_pod_status(
                 pod,
                 &json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
                     self.ready_condition(pod, false), {"type": "ContainersReady", "status": "True"},
@@ -281,7 +281,7 @@ impl Model {
             }]});
             self.observed.nodes.insert(uid, NodeView::Unreachable("its pod is not running".into()));
             if has_bad_image(pod) {
-                self.set_status(pod, &waiting);
+                self.set_pod_status(pod, &waiting);
             }
             return;
         };
@@ -290,16 +290,16 @@ impl Model {
         let member = self.cluster.disks[claim].member.clone();
         let takes_part = matches!(reported.membership, Membership::Member | Membership::Leaving);
         let ready = takes_part && self.cluster.all_shards_have_leaders();
-        self.set_status(
+        self.set_pod_status(
             pod,
             &json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
                 {"type": "PodScheduled", "status": "True"}, self.ready_condition(pod, ready),
             ]}),
         );
-        let status = NodeStatus { feature_level: self.feature_level, ..node(member, reported, ready) };
+        let status = NodeStatus { feature_level: self.feature_level, ..node_status(member, reported, ready) };
         self.observed.nodes.insert(uid.clone(), NodeView::Reported(status.into()));
         if ready {
-            self.observed.endpoints.push(Arc::new(endpoint(&uid)));
+            self.observed.endpoints.push(Arc::new(ready_endpoint_slice(&uid)));
         }
     }
 
@@ -320,7 +320,7 @@ impl Model {
         let unschedulable = before.filter(|condition| condition.status == "False");
         let since = unschedulable.and_then(|condition| condition.last_transition_time);
         let since = since.unwrap_or(Time(self.now));
-        self.set_status(
+        self.set_pod_status(
             pod,
             &json!({"phase": "Pending", "conditions": [{
                 "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
@@ -331,19 +331,22 @@ impl Model {
 
     /// Asserts that a PVC is safe to delete: the room does not retain volumes, and no pod can still use the
     /// PVC.
-    pub(super) fn assert_released(&self, claim: &str) {
+    pub(super) fn assert_safe_to_delete(&self, claim: &str) {
         let Mode::Stateful(Stateful { storage, .. }) = &self.room.spec.mode else {
             panic!("no node has a volume")
         };
         assert_eq!(storage.retain, Retain::Delete, "{claim} is to be kept");
-        let pod = self.observed.pods.iter().map(|pod| pod.name_any()).find(|pod| names::claim(pod) == claim);
-        assert!(pod.is_none_or(|pod| self.is_gone(&self.host(&pod))), "{claim} may be used again");
+        let pod = self.observed.pods.iter().map(|pod| pod.name_any()).find(|pod| names::pvc(pod) == claim);
+        assert!(
+            pod.is_none_or(|pod| self.is_host_deleted(&self.host_of_pod(&pod))),
+            "{claim} may be used again"
+        );
     }
 
     /// Simulates the loss of a disk by removing the PVC and the pod with the given ordinal.
     pub(crate) fn lose_disk(&mut self, ordinal: i32) {
         let name = names::pod("lounge", ordinal);
-        let claim = names::claim(&name);
+        let claim = names::pvc(&name);
         self.observed.claims.retain(|found| found.name_any() != claim);
         self.cluster.disks.remove(&claim);
         self.processes.remove(&claim);
@@ -354,8 +357,8 @@ impl Model {
 
     /// Returns whether a hibernating room could lose the volume of pod `ordinal`. Every shard must keep the
     /// volumes of a majority of its voters.
-    pub(crate) fn can_lose_while_hibernating(&self, ordinal: i32) -> bool {
-        let lost = names::claim(&names::pod("lounge", ordinal));
+    pub(crate) fn can_lose_volume_while_hibernating(&self, ordinal: i32) -> bool {
+        let lost = names::pvc(&names::pod("lounge", ordinal));
         let others = || self.cluster.disks.iter().filter(|(claim, _)| **claim != lost);
         !self.cluster.groups.is_empty()
             && self.cluster.groups.iter().all(|group| {
@@ -365,8 +368,9 @@ impl Model {
     }
 
     /// Returns whether every shard would keep its quorum if the volume of pod `ordinal` were lost.
-    pub(crate) fn can_lose(&self, ordinal: i32) -> bool {
-        self.cluster.can_lose(&[&names::claim(&names::pod("lounge", ordinal))], &self.running())
+    pub(crate) fn can_lose_volume(&self, ordinal: i32) -> bool {
+        self.cluster
+            .keeps_quorum_without(&[&names::pvc(&names::pod("lounge", ordinal))], &self.running_nodes())
     }
 }
 
@@ -374,10 +378,10 @@ fn has_bad_image(pod: &Pod) -> bool {
     pod.spec
         .as_ref()
         .and_then(|spec| spec.containers[0].image.as_ref())
-        .is_some_and(|it| it.contains(BAD_IMAGE))
+        .is_some_and(|it| it.contains(BAD_IMAGE_MARKER))
 }
 
-fn node(member: String, reported: Cluster, ready: bool) -> NodeStatus {
+fn node_status(member: String, reported: Cluster, ready: bool) -> NodeStatus {
     NodeStatus {
         member,
         state: if ready { NodeState::Serving } else { NodeState::Recovering },
@@ -388,7 +392,7 @@ fn node(member: String, reported: Cluster, ready: bool) -> NodeStatus {
     }
 }
 
-pub(super) fn claim_of(name: &str, uid: &str, size: &str, host: &str) -> PersistentVolumeClaim {
+pub(super) fn bound_claim(name: &str, uid: &str, size: &str, host: &str) -> PersistentVolumeClaim {
     serde_json::from_value(json!({
         "metadata": {
             "name": name, "namespace": "default", "uid": uid, "resourceVersion": size,
@@ -401,7 +405,7 @@ pub(super) fn claim_of(name: &str, uid: &str, size: &str, host: &str) -> Persist
 }
 
 /// Sets the storage request of a PVC to `size`. Also updates the capacity, unless `size` exceeds `max_size`.
-pub(super) fn resize(claim: &mut PersistentVolumeClaim, size: &str, max_size: &str) {
+pub(super) fn resize_claim(claim: &mut PersistentVolumeClaim, size: &str, max_size: &str) {
     let mut changed = json!(claim);
     changed["metadata"]["resourceVersion"] = size.into();
     changed["metadata"]["annotations"][names::REQUESTED_SIZE_ANNOTATION] = size.into();

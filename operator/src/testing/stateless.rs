@@ -16,9 +16,9 @@ use serde_json::json;
 
 use super::{
     Model,
-    model::{BAD_IMAGE, endpoint},
+    model::{BAD_IMAGE_MARKER, ready_endpoint_slice},
     serving_node,
-    stateful::claim_of,
+    stateful::bound_claim,
 };
 use crate::{build, names, nodes::NodeView, plan::DeletionCost, pods};
 
@@ -32,17 +32,17 @@ impl Model {
             self.step_deployment(&deployment);
             self.update_deployment_status(&deployment);
         }
-        self.kubelets();
+        self.step_stateless_kubelets();
         before != self.stateless_fingerprint()
     }
 
     /// Panics if a Deployment is scaled down before its pods have deletion costs.
     pub(super) fn assert_deletion_costs(&self, new: &Deployment, old: &Deployment) {
         let (new, old) = (new.spec.replicas.unwrap(), old.spec.replicas.unwrap());
-        let pods: Vec<_> = self.live().collect();
+        let pods: Vec<_> = self.live_pods().collect();
         if new < old && new > 0 && pods.len() > 1 {
             for pod in pods {
-                assert!(cost(pod).is_some(), "{} has no deletion cost", pod.name_any());
+                assert!(deletion_cost(pod).is_some(), "{} has no deletion cost", pod.name_any());
             }
         }
     }
@@ -58,7 +58,7 @@ impl Model {
 
     /// Sets the connection count of each chat node, in pod order.
     pub(crate) fn set_connections(&mut self, connections: &[u32]) {
-        let uids: Vec<_> = self.live().filter_map(ResourceExt::uid).collect();
+        let uids: Vec<_> = self.live_pods().filter_map(ResourceExt::uid).collect();
         for (uid, &connections) in uids.iter().zip(connections) {
             if let Some(NodeView::Reported(status)) = self.observed.nodes.get_mut(uid) {
                 status.connections = connections;
@@ -70,11 +70,11 @@ impl Model {
     pub(crate) fn lose_pod(&mut self, index: usize) {
         if !self.observed.pods.is_empty() {
             let pod = self.observed.pods.remove(index % self.observed.pods.len());
-            self.forget(&pod);
+            self.remove_status_and_endpoint(&pod);
         }
     }
 
-    pub(crate) fn live(&self) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn live_pods(&self) -> impl Iterator<Item = &Pod> {
         self.observed.pods.iter().map(AsRef::as_ref).filter(|pod| pod.metadata.deletion_timestamp.is_none())
     }
 
@@ -97,11 +97,11 @@ impl Model {
         }
         if self.observed.store_pods.is_empty() {
             self.observed.store_claim.get_or_insert_with(|| {
-                let mut claim = claim_of(&names::store_claim("lounge"), "store-claim-uid", "1Gi", "host-0");
+                let mut claim = bound_claim(&names::store_pvc("lounge"), "store-claim-uid", "1Gi", "host-0");
                 claim.metadata.labels = Some(names::store_labels("lounge"));
                 Arc::new(claim)
             });
-            let pod = self.pod_of(
+            let pod = self.new_pod(
                 set.spec.template.metadata.clone(),
                 set.spec.template.spec.clone(),
                 "lounge-store-0",
@@ -109,7 +109,7 @@ impl Model {
             self.observed.store_pods.push(Arc::new(pod));
             return;
         }
-        let status = if self.has_store_secret { running(true) } else { pending_status() };
+        let status = if self.has_store_secret { running_status(true) } else { pending_status() };
         for pod in &mut self.observed.store_pods {
             Arc::make_mut(pod).status = Some(serde_json::from_value(status.clone()).expect("a pod's status"));
         }
@@ -120,8 +120,8 @@ impl Model {
         let revision = build::hash(&deployment.spec.template);
         let replicas = usize::try_from(deployment.spec.replicas.unwrap()).unwrap();
         let of_revision = |pod: &Pod| pod.labels().get(names::TEMPLATE_HASH_LABEL) == Some(&revision);
-        let ready = self.live().filter(|pod| pods::is_ready(pod)).count();
-        let (new, old) = self.live().partition::<Vec<_>, _>(|pod| of_revision(pod));
+        let ready = self.live_pods().filter(|pod| pods::is_ready(pod)).count();
+        let (new, old) = self.live_pods().partition::<Vec<_>, _>(|pod| of_revision(pod));
         let (new_count, live) = (new.len(), new.len() + old.len());
         if deployment.spec.paused == Some(true) && live == replicas {
             return;
@@ -129,7 +129,7 @@ impl Model {
         let unready_old = old.iter().find(|pod| !pods::is_ready(pod)).and_then(|pod| pod.uid());
         let first_to_delete = |pods: Vec<&Pod>| {
             pods.into_iter()
-                .min_by_key(|pod| (pods::is_ready(pod), cost(pod).unwrap_or(0)))
+                .min_by_key(|pod| (pods::is_ready(pod), deletion_cost(pod).unwrap_or(0)))
                 .and_then(ResourceExt::uid)
         };
         let pod_to_delete = if new_count > replicas {
@@ -142,26 +142,28 @@ impl Model {
             None
         };
         match pod_to_delete {
-            Some(uid) => self.stop(&uid),
+            Some(uid) => self.terminate_deployment_pod(&uid),
             None if old_is_gone(live, new_count) => {
                 for _ in new_count..replicas {
-                    self.start(deployment, &revision);
+                    self.create_deployment_pod(deployment, &revision);
                 }
             }
-            None if new_count < replicas && live <= replicas => self.start(deployment, &revision),
+            None if new_count < replicas && live <= replicas => {
+                self.create_deployment_pod(deployment, &revision)
+            }
             None => {}
         }
     }
 
-    fn start(&mut self, deployment: &Deployment, revision: &str) {
+    fn create_deployment_pod(&mut self, deployment: &Deployment, revision: &str) {
         let name = format!("lounge-{}-{}", &revision[..5], self.versions);
         let template = &deployment.spec.template;
-        let mut pod = self.pod_of(template.metadata.clone(), template.spec.clone(), &name);
+        let mut pod = self.new_pod(template.metadata.clone(), template.spec.clone(), &name);
         pod.labels_mut().insert(names::TEMPLATE_HASH_LABEL.into(), revision.into());
         self.observed.pods.push(Arc::new(pod));
     }
 
-    fn pod_of(
+    fn new_pod(
         &mut self,
         metadata: Option<k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta>,
         spec: Option<k8s_openapi::api::core::v1::PodSpec>,
@@ -176,7 +178,7 @@ impl Model {
         pod
     }
 
-    fn stop(&mut self, uid: &str) {
+    fn terminate_deployment_pod(&mut self, uid: &str) {
         let end = Time(self.now);
         for pod in &mut self.observed.pods {
             if pod.uid().as_deref() == Some(uid) {
@@ -184,10 +186,10 @@ impl Model {
             }
         }
         let pod = self.observed.pods.iter().find(|pod| pod.uid().as_deref() == Some(uid)).cloned();
-        self.forget(&pod.expect("the pod is there"));
+        self.remove_status_and_endpoint(&pod.expect("the pod is there"));
     }
 
-    pub(super) fn forget(&mut self, pod: &Pod) {
+    pub(super) fn remove_status_and_endpoint(&mut self, pod: &Pod) {
         let uid = pod.uid().expect("a stored pod has a uid");
         self.observed.nodes.remove(&uid);
         self.observed.endpoints.retain(|slice| {
@@ -200,13 +202,15 @@ impl Model {
     fn update_deployment_status(&mut self, deployment: &Deployment) {
         let revision = build::hash(&deployment.spec.template);
         let count = |number: usize| i32::try_from(number).ok();
-        let updated =
-            self.live().filter(|pod| pod.labels().get(names::TEMPLATE_HASH_LABEL) == Some(&revision)).count();
+        let updated = self
+            .live_pods()
+            .filter(|pod| pod.labels().get(names::TEMPLATE_HASH_LABEL) == Some(&revision))
+            .count();
         let status = DeploymentStatus {
             observed_generation: deployment.metadata.generation,
-            replicas: count(self.live().count()),
+            replicas: count(self.live_pods().count()),
             updated_replicas: count(updated),
-            available_replicas: count(self.live().filter(|pod| pods::is_ready(pod)).count()),
+            available_replicas: count(self.live_pods().filter(|pod| pods::is_ready(pod)).count()),
             ..DeploymentStatus::default()
         };
         let mut deployment = deployment.clone();
@@ -214,17 +218,17 @@ impl Model {
         self.observed.objects.deployment = Some(Arc::new(deployment));
     }
 
-    fn kubelets(&mut self) {
+    fn step_stateless_kubelets(&mut self) {
         let managed = self.observed.objects.store_stateful_set.is_some();
         let store_runs = !managed || self.observed.store_pods.iter().any(|pod| pods::is_ready(pod));
         let store_error =
             (!store_runs).then(|| "connection refused".to_owned()).or_else(|| self.store_error.clone());
-        let pods: Vec<_> = self.live().cloned().collect();
+        let pods: Vec<_> = self.live_pods().cloned().collect();
         for pod in pods {
             let image =
                 pod.spec.as_ref().and_then(|spec| spec.containers[0].image.clone()).unwrap_or_default();
-            if image.contains(BAD_IMAGE) {
-                self.set_status(
+            if image.contains(BAD_IMAGE_MARKER) {
+                self.set_pod_status(
                     &pod,
                     &json!({"phase": "Pending", "containerStatuses": [{
                         "name": "chat-node", "ready": false, "restartCount": 0, "image": image, "imageID": "",
@@ -235,14 +239,14 @@ impl Model {
                 && !self.has_store_secret
                 && pod.status.as_ref().is_none_or(|status| status.phase.as_deref() != Some("Running"))
             {
-                self.set_status(&pod, &pending_status());
+                self.set_pod_status(&pod, &pending_status());
             } else {
-                self.run(&pod, store_error.as_deref());
+                self.run_chat_node(&pod, store_error.as_deref());
             }
         }
     }
 
-    fn run(&mut self, pod: &Pod, store_error: Option<&str>) {
+    fn run_chat_node(&mut self, pod: &Pod, store_error: Option<&str>) {
         let uid = pod.uid().expect("a stored pod has a uid");
         let before = match self.observed.nodes.get(&uid) {
             Some(NodeView::Reported(status)) => Some(NodeStatus::clone(status)),
@@ -272,18 +276,18 @@ impl Model {
                 ..serving_node()
             },
         };
-        self.forget(pod);
+        self.remove_status_and_endpoint(pod);
         let (data_id, position) = (self.store_data.0.map(str::to_owned), self.store_data.1);
         let shards = vec![ShardStatus { shard: 0, index: position, position, snapshot_index: 0 }];
         let status = NodeStatus { feature_level: self.feature_level, data_id, shards, ..status };
         self.observed.nodes.insert(uid.clone(), NodeView::Reported(status.into()));
         if store_error.is_none() {
-            self.observed.endpoints.push(Arc::new(endpoint(&uid)));
+            self.observed.endpoints.push(Arc::new(ready_endpoint_slice(&uid)));
         }
-        self.set_status(pod, &running(store_error.is_none()));
+        self.set_pod_status(pod, &running_status(store_error.is_none()));
     }
 
-    pub(super) fn set_status(&mut self, pod: &Pod, status: &serde_json::Value) {
+    pub(super) fn set_pod_status(&mut self, pod: &Pod, status: &serde_json::Value) {
         for found in &mut self.observed.pods {
             if found.uid() == pod.uid() {
                 Arc::make_mut(found).status =
@@ -297,11 +301,11 @@ fn old_is_gone(live: usize, new: usize) -> bool {
     live == new
 }
 
-fn cost(pod: &Pod) -> Option<i32> {
+fn deletion_cost(pod: &Pod) -> Option<i32> {
     pod.annotations().get(names::DELETION_COST_ANNOTATION)?.parse().ok()
 }
 
-fn running(ready: bool) -> serde_json::Value {
+fn running_status(ready: bool) -> serde_json::Value {
     json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [
         {"type": "PodScheduled", "status": "True"},
         {"type": "Ready", "status": if ready { "True" } else { "False" }},
@@ -316,7 +320,7 @@ fn pending_status() -> serde_json::Value {
 /// Returns the number of connections of each pod, highest first.
 pub(crate) fn connections_descending(model: &Model) -> Vec<u32> {
     let mut connections: Vec<_> = model
-        .live()
+        .live_pods()
         .filter_map(|pod| match model.observed.nodes.get(&pod.uid()?) {
             Some(NodeView::Reported(status)) => Some(status.connections),
             _ => None,

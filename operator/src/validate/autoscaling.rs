@@ -1,13 +1,13 @@
 //! Validates `spec.autoscaling`.
 
-use super::Errors;
+use super::ValidationErrors;
 use crate::{
     api::{self, DurationText},
     quantity,
     schedule::Schedule,
 };
 
-pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut Errors) {
+pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut ValidationErrors) {
     check_delay("spec.autoscaling.scaleUpAfter", &autoscaling.scale_up_after, errors);
     check_delay("spec.autoscaling.scaleDownAfter", &autoscaling.scale_down_after, errors);
     if let Some(look_ahead) = &autoscaling.look_ahead {
@@ -27,7 +27,7 @@ pub(super) fn check(autoscaling: &api::Autoscaling, errors: &mut Errors) {
     }
 }
 
-fn check_delay(field: &'static str, text: &DurationText, errors: &mut Errors) {
+fn check_delay(field: &'static str, text: &DurationText, errors: &mut ValidationErrors) {
     let span = errors.parse_duration(field, text);
     if span > api::MAX_SCALING_DELAY {
         errors.add(field, format!("{span} is too long: the maximum is {}", api::MAX_SCALING_DELAY));

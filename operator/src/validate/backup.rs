@@ -2,7 +2,7 @@
 
 use contract::{age_keys, duration::Span};
 
-use super::{Defaults, Errors};
+use super::{Defaults, ValidationErrors};
 use crate::{
     api::{self, BackupLocation, ChatRoom, RoomData},
     data_record::DataRecord,
@@ -32,7 +32,7 @@ pub struct Backup {
     pub grace_period: Span,
     /// Description and deadline of a pending reduction of `keep` or `keepFor`, or `None` if there is none.
     /// The planning stage sets it, and it is stored in [`names::RETENTION_REDUCTION_ANNOTATION`].
-    pub lowered_retention: Option<String>,
+    pub pending_retention_reduction: Option<String>,
 }
 
 pub(super) fn validate_backup(
@@ -40,7 +40,7 @@ pub(super) fn validate_backup(
     observed: &Observed,
     grace_period: Span,
     defaults: &Defaults,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) -> Option<Backup> {
     let spec = chat_room.spec.backup.as_ref()?;
     let data = DataRecord::from_room(chat_room, &observed.objects).data;
@@ -59,18 +59,18 @@ pub(super) fn validate_backup(
         may_have_stale_label: !has_ready_nodes
             && data.is_some_and(|data| data.id.is_none() && data.events.is_some()),
         grace_period,
-        lowered_retention: None,
+        pending_retention_reduction: None,
     })
 }
 
 #[allow(deprecated, reason = "`age-keygen` generates X25519 keys by default")]
-fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut Errors) -> Vec<String> {
+fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut ValidationErrors) -> Vec<String> {
     let named = |(index, text): (usize, &String)| (format!("recipients[{index}]"), text.clone());
     let inputs: Vec<_> = encryption.recipients.iter().enumerate().map(named).collect();
     let is_valid = |key: &str| {
         key.parse::<age::x25519::Recipient>().is_ok() || key.parse::<age::pq::Recipient>().is_ok()
     };
-    let problem = match age_keys::recipients(&inputs, |key| is_valid(key).then(|| key.to_owned())) {
+    let problem = match age_keys::parse_recipients(&inputs, |key| is_valid(key).then(|| key.to_owned())) {
         Ok(keys) if keys.is_empty() => "recipients must contain at least one public key (age1…)".to_owned(),
         Ok(keys) => return keys,
         Err(problem) => problem,
@@ -91,11 +91,11 @@ fn backup_label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
     }
 }
 
-pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
+pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &mut ValidationErrors) {
     if let Some(restore) = &chat_room.spec.restore {
         check_location("spec.restore.from", &restore.from, chat_room, defaults, errors);
         if let Some(source) = &restore.private_key_from {
-            check_key_secret(&source.secret_key_ref.name, chat_room, defaults, errors);
+            check_private_key_secret(&source.secret_key_ref.name, chat_room, defaults, errors);
         }
     }
 }
@@ -104,7 +104,12 @@ pub(super) fn check_restore(chat_room: &ChatRoom, defaults: &Defaults, errors: &
 ///
 /// Only the restore pod may receive the decryption key, and that pod must not receive the operator's master
 /// key.
-fn check_key_secret(secret: &String, chat_room: &ChatRoom, defaults: &Defaults, errors: &mut Errors) {
+fn check_private_key_secret(
+    secret: &String,
+    chat_room: &ChatRoom,
+    defaults: &Defaults,
+    errors: &mut ValidationErrors,
+) {
     let s3_secret = chat_room.spec.backup.as_ref().and_then(|backup| match &backup.to {
         BackupLocation::S3(s3) => s3.secret_name.as_ref(),
         BackupLocation::Volume(_) => None,
@@ -130,12 +135,12 @@ fn check_location(
     location: &BackupLocation,
     chat_room: &ChatRoom,
     defaults: &Defaults,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) {
     match location {
         BackupLocation::Volume(volume) => {
             let room = chat_room.metadata.name.as_deref().unwrap_or_default();
-            let pod = volume.claim_name.strip_prefix(&names::claim(""));
+            let pod = volume.claim_name.strip_prefix(&names::pvc(""));
             if pod.and_then(|pod| names::ordinal(room, pod)).is_some() {
                 let problem =
                     "is the data volume of a chat node: create a separate PersistentVolumeClaim for backups";

@@ -7,14 +7,14 @@ use contract::{
 };
 use kube::ResourceExt;
 
-use super::{Errors, UserError};
+use super::{UserError, ValidationErrors};
 use crate::{
     api,
     build::{ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE},
     names,
 };
 
-pub(super) fn settings(chat: &api::Chat, errors: &mut Errors) -> ChatSettings {
+pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> ChatSettings {
     let api::Chat {
         motd,
         contact: _,
@@ -91,7 +91,7 @@ pub(super) fn deletions_for_config(room: &api::ChatRoom) -> Vec<DeletionId> {
 }
 
 /// Validates `spec.chat.accounts` and converts it into the nodes' account configuration.
-pub(super) fn accounts_config(chat: &api::Chat, errors: &mut Errors) -> config::Accounts {
+pub(super) fn accounts_config(chat: &api::Chat, errors: &mut ValidationErrors) -> config::Accounts {
     let api::Accounts {
         registration,
         required,
@@ -148,7 +148,10 @@ pub(super) fn accounts_config(chat: &api::Chat, errors: &mut Errors) -> config::
     }
 }
 
-fn identity_provider(oidc: &api::IdentityProvider, errors: &mut Errors) -> config::IdentityProvider {
+fn identity_provider(
+    oidc: &api::IdentityProvider,
+    errors: &mut ValidationErrors,
+) -> config::IdentityProvider {
     let api::IdentityProvider {
         issuer,
         client_id,
@@ -183,8 +186,8 @@ fn identity_provider(oidc: &api::IdentityProvider, errors: &mut Errors) -> confi
 }
 
 /// Validates the sign-in rules for identity provider users, with the same checks that the nodes apply.
-pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut Errors) {
-    errors.0.extend(config.sign_in_problems().into_iter().map(|(key, problem)| UserError::SpecEntry {
+pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut ValidationErrors) {
+    errors.0.extend(config.sign_in_errors().into_iter().map(|(key, problem)| UserError::SpecEntry {
         path: format!("spec.chat.{}", key.trim_start_matches("chat.")),
         problem,
     }));
@@ -198,7 +201,7 @@ fn is_valid_nick(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || special(byte))
 }
 
-fn check_motd(motd: &str, errors: &mut Errors) {
+fn check_motd(motd: &str, errors: &mut ValidationErrors) {
     let field = "spec.chat.motd";
     let (lines, longest_line) = (motd.lines().count(), motd.lines().map(str::len).max().unwrap_or_default());
     if lines > config::MAX_MOTD_LINES {
@@ -222,7 +225,7 @@ fn check_channels(
     channels: &[config::DeclaredChannel],
     max_name_bytes: u16,
     max_topic_bytes: u16,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) {
     let field = "spec.chat.channels";
     let mut seen = std::collections::BTreeMap::new();

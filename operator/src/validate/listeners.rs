@@ -5,7 +5,7 @@ use contract::{
     ports,
 };
 
-use super::Errors;
+use super::ValidationErrors;
 use crate::{
     api,
     build::{CONTROL_DIRECTORY, IRCS_DIRECTORY, PEER_DIRECTORY, WEBS_DIRECTORY},
@@ -15,7 +15,7 @@ use crate::{
 pub(super) fn node_listeners(
     listeners: &api::Listeners,
     mode: &api::Mode,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) -> config::Listeners {
     let any = |port| std::net::SocketAddr::from(([0, 0, 0, 0], port));
     let file = |directory: &str, name: &str| std::path::Path::new(directory).join(name);
@@ -83,7 +83,11 @@ fn lowercase_origins(origins: &[String]) -> Vec<String> {
 
 /// Returns `spec.node.stopDelay` in seconds. Defaults to the time that a typical load balancer for the
 /// Service's type needs to deregister a deleted pod.
-pub(super) fn stop_delay_seconds(node: &api::Node, service: &api::Service, errors: &mut Errors) -> i64 {
+pub(super) fn stop_delay_seconds(
+    node: &api::Node,
+    service: &api::Service,
+    errors: &mut ValidationErrors,
+) -> i64 {
     const FIELD: &str = "spec.node.stopDelay";
     let Some(text) = &node.stop_delay else {
         return match (service.type_, service.external_traffic_policy) {

@@ -6,8 +6,8 @@ use contract::{
 };
 
 use super::{
-    Defaults, Errors, MAX_DRAIN_DURATION, Stateful,
-    chat::{accounts_config, check_sign_in_rules, settings},
+    Defaults, MAX_DRAIN_DURATION, Stateful, ValidationErrors,
+    chat::{accounts_config, chat_settings, check_sign_in_rules},
     listeners::node_listeners,
 };
 use crate::{
@@ -22,7 +22,7 @@ pub(super) fn node_config(
     namespace: &str,
     log: LogConfig,
     defaults: &Defaults,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) -> NodeConfig {
     let api::ChatRoomSpec { mode, node, chat, listeners, .. } = spec;
     let config = NodeConfig {
@@ -43,7 +43,7 @@ pub(super) fn node_config(
         accounts: accounts_config(chat, errors),
         contact: chat.contact.clone(),
         hide_addresses: chat.hide_addresses,
-        chat: settings(chat, errors),
+        chat: chat_settings(chat, errors),
         feature_level: node.feature_level.or(defaults.feature_level),
         resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",
@@ -77,7 +77,7 @@ pub(super) fn log_config(
             shards, tolerate, split_history, abandon_history_of, ..
         }) => LogConfig::Raft(RaftLog {
             shards: *shards,
-            tolerate: stateful.map_or(tolerate.node_failures, |stateful| stateful.tolerate),
+            tolerate: stateful.map_or(tolerate.node_failures, |stateful| stateful.effective_tolerance),
             split_history: *split_history,
             abandon_history_of: abandon_history_of.clone(),
             peers: vec![format!("{}.{namespace}.svc:{}", names::peer_service(room), ports::PEER)],

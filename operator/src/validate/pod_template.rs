@@ -8,7 +8,7 @@ use k8s_openapi::{
 };
 use serde_json::{Map, Value};
 
-use super::Errors;
+use super::ValidationErrors;
 use crate::{api, build, names};
 
 const FIELD: &str = "spec.podTemplate";
@@ -34,7 +34,7 @@ const ALLOWED_CONTAINER_FIELDS: [&str; 7] =
 pub(super) fn parse_pod_template(
     template: Option<&api::PodTemplate>,
     pull_secrets: &[String],
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) -> PodTemplateSpec {
     let api::PodTemplate { metadata, spec } = template.cloned().unwrap_or_default();
     for (kind, map) in [("labels", &metadata.labels), ("annotations", &metadata.annotations)] {
@@ -69,7 +69,7 @@ pub(super) fn parse_pod_template(
 pub(super) fn reject_operator_credentials(
     template: &api::PodTemplate,
     installation: &str,
-    errors: &mut Errors,
+    errors: &mut ValidationErrors,
 ) {
     let remedy = "remove it, or create the room outside the operator's namespace";
     for field in ["serviceAccountName", "serviceAccount"] {

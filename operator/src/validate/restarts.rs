@@ -13,7 +13,7 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
         |view: &NodeView| matches!(view, NodeView::Reported(status) if status.config_revision.is_none());
     match deployed_hashes(observed) {
         Some(ConfigHashes { template, non_reloadable })
-            if non_reloadable == build::hash(&config.fixed_part())
+            if non_reloadable == build::hash(&config.without_reloadable_keys())
                 && !observed.nodes.values().any(cannot_reload) =>
         {
             template
@@ -24,9 +24,9 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
 
 /// Returns the value of the ChatRoom's restart annotation if it requests a new restart. Returns `None` if the
 /// annotation is unset, empty or already in the pod template.
-pub(super) fn pending_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
+pub(super) fn pending_restart_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     let request = annotation(&chat_room.metadata, names::RESTART_ANNOTATION)?;
-    (!request.is_empty() && applied_request(observed).as_ref() != Some(&request)).then_some(request)
+    (!request.is_empty() && applied_restart_request(observed).as_ref() != Some(&request)).then_some(request)
 }
 
 /// Returns the restart annotation from the pod template, or from the newest pod if the workload does not
@@ -34,7 +34,7 @@ pub(super) fn pending_request(chat_room: &ChatRoom, observed: &Observed) -> Opti
 ///
 /// The annotation is kept there even if a tool replaces the ChatRoom without it, because removing it would
 /// restart the nodes again.
-pub(super) fn applied_request(observed: &Observed) -> Option<String> {
+pub(super) fn applied_restart_request(observed: &Observed) -> Option<String> {
     let request = |metadata: &ObjectMeta| annotation(metadata, names::RESTART_ANNOTATION);
     match workload(observed) {
         Some((_, template)) => request(template.metadata.as_ref()?),
@@ -54,15 +54,15 @@ struct ConfigHashes {
 fn deployed_hashes(observed: &Observed) -> Option<ConfigHashes> {
     if let Some((workload, template)) = workload(observed) {
         return Some(ConfigHashes {
-            template: annotation(template.metadata.as_ref()?, names::CONFIG_ANNOTATION)?,
-            non_reloadable: annotation(workload, names::FIXED_CONFIG_ANNOTATION)?,
+            template: annotation(template.metadata.as_ref()?, names::CONFIG_HASH_ANNOTATION)?,
+            non_reloadable: annotation(workload, names::STARTUP_CONFIG_HASH_ANNOTATION)?,
         });
     }
     // The StatefulSet is being recreated while its pods keep running, possibly in the middle of a rollout.
-    let mut hashes = observed.pods.iter().map(|pod| annotation(&pod.metadata, names::CONFIG_ANNOTATION));
+    let mut hashes = observed.pods.iter().map(|pod| annotation(&pod.metadata, names::CONFIG_HASH_ANNOTATION));
     let hash = hashes.next()?.filter(|first| hashes.all(|other| other.as_ref() == Some(first)))?;
     let config = build::read_config(observed.objects.config_map.as_deref()?)?;
-    Some(ConfigHashes { template: hash, non_reloadable: build::hash(&config.fixed_part()) })
+    Some(ConfigHashes { template: hash, non_reloadable: build::hash(&config.without_reloadable_keys()) })
 }
 
 fn workload(observed: &Observed) -> Option<(&ObjectMeta, &PodTemplateSpec)> {

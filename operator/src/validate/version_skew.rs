@@ -20,8 +20,8 @@ pub(super) fn configured_tolerance(chat_room: &ChatRoom, declared: u16, observed
 ///
 /// This is the case after an operator downgrade, if this operator's default image is too old to read the
 /// room's log.
-pub(super) fn newer_image(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
-    chat_room.status.as_ref()?.feature_level.filter(|&level| level > feature_level::SUPPORTED)?;
+pub(super) fn required_newer_image(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
+    chat_room.status.as_ref()?.feature_level.filter(|&level| level > feature_level::MAX_SUPPORTED)?;
     let objects = &observed.objects;
     let template = match (&objects.stateful_set, &objects.deployment) {
         (Some(set), _) => &set.spec.template,

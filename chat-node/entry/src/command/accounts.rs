@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::MemberPrefix,
+    command::MemberRank,
     ids::{AccountNumber, UserId},
 };
 
@@ -18,14 +18,14 @@ pub struct NamedAccount {
 
 /// The account of a user who is joining a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entrant {
+pub struct JoiningAccount {
     pub account: AccountNumber,
     /// The rank that the channel's registration or the configuration grants to the account, if any.
-    pub rank: Option<MemberPrefix>,
+    pub rank: Option<MemberRank>,
     /// The period in which the account's name belonged to a different account, if any.
     ///
     /// Channel exceptions that were set for the name during this period do not apply to this account.
-    pub inherited: Option<Period>,
+    pub previous_owner_period: Option<Period>,
 }
 
 /// A user who is being invited to a channel.
@@ -38,18 +38,18 @@ pub struct Invitee {
 
 /// A deleted account whose deletion the channel shards have not processed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EndedAccount {
+pub struct DeletedAccount {
     /// The account's case-folded name.
     pub name: String,
     /// The period in which the account owned its name. Channel exceptions that were set for the name during
     /// this period belong to this account.
-    pub had_name: Period,
+    pub name_period: Period,
     /// The nicks that the account's users had when it was deleted.
     pub nicks: Vec<String>,
     /// The account's users if its messages must be erased, or `None` if the messages are kept.
     ///
     /// The user IDs are needed because some messages do not record their author's account.
-    pub erased: Option<BTreeSet<UserId>>,
+    pub users_to_erase: Option<BTreeSet<UserId>>,
 }
 
 /// A time range in Unix milliseconds, inclusive at both ends.
@@ -67,7 +67,7 @@ impl Period {
     }
 
     /// Returns the shortest period that contains both `self` and `other`.
-    pub fn with(self, other: Self) -> Self {
+    pub fn union(self, other: Self) -> Self {
         Self { from_ms: self.from_ms.min(other.from_ms), until_ms: self.until_ms.max(other.until_ms) }
     }
 }

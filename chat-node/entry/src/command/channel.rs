@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ChannelFlag, EndedAccount, Entrant, FloodLimit, Identity, Invitee, MemberPrefix, Message, ModeChange,
-    nested,
+    ChannelFlag, DeletedAccount, FloodLimit, Identity, Invitee, JoiningAccount, MemberRank, Message,
+    ModeChange, nested,
 };
 use crate::{
-    conversation::{ConversationKey, Stamp},
+    conversation::{ConversationKey, MessageStamp},
     ids::{AccountNumber, ChannelId, Lineage, Position, ShardId, UserId},
 };
 
@@ -57,7 +57,7 @@ pub enum ChannelCommand {
     /// Removes a closing user from the shard, which then rejects all further proposals from that user.
     ///
     /// `closing` is the position at which the directory shard marked the user as closing.
-    Forget {
+    ForgetUser {
         user: UserId,
         closing: Position,
         prefix: Arc<str>,
@@ -67,7 +67,7 @@ pub enum ChannelCommand {
     /// `Attribution`.
     ///
     /// `source`, `lineage` and `position` form the msgid of the original message.
-    Copy {
+    CopyDirectMessage {
         source: ShardId,
         lineage: Lineage,
         position: Position,
@@ -82,11 +82,11 @@ pub enum ChannelCommand {
     ///
     /// The proposing chat node has checked that the member is entitled to the rank. Either the settings list
     /// the member's account, or the member had the rank before losing its connection.
-    Grant {
+    GrantRank {
         channel: ChannelId,
         user: UserId,
         nick: String,
-        rank: MemberPrefix,
+        rank: MemberRank,
         /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
@@ -112,7 +112,7 @@ pub enum ChannelCommand {
         channel: ChannelId,
         by: AccountId,
         account: AccountId,
-        rank: Option<MemberPrefix>,
+        rank: Option<MemberRank>,
     },
     /// Removes a channel's registration. Only the founder may do this.
     Unregister {
@@ -120,12 +120,12 @@ pub enum ChannelCommand {
         by: AccountId,
     },
     /// Removes the registration of a channel whose founder's account has been deleted.
-    Abandon {
+    UnregisterOrphaned {
         channel: ChannelId,
     },
     /// Removes a closing, signed-in user from the shard. Unlike `ForgetUser`, this retains the user's direct
     /// conversations for the account's next user.
-    ForgetSignedIn {
+    ForgetSignedInUser {
         user: UserId,
         closing: Position,
         prefix: Arc<str>,
@@ -136,7 +136,7 @@ pub enum ChannelCommand {
         users: BTreeSet<UserId>,
     },
     /// Wraps a `Join` with the user's real address and account name, so that bans on those apply too.
-    JoinAs {
+    JoinWithIdentity {
         identity: Identity,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
@@ -144,7 +144,7 @@ pub enum ChannelCommand {
     /// Grants or revokes channel operator status that is based on the identity provider's claims.
     ///
     /// The member keeps the status only while its account is entitled to it.
-    LendRank {
+    SetProviderRank {
         channel: ChannelId,
         user: UserId,
         nick: String,
@@ -162,31 +162,31 @@ pub enum ChannelCommand {
     },
     /// Wraps a `JoinWithIdentity` with the account of the joining user.
     JoinAsAccount {
-        entrant: Entrant,
+        entrant: JoiningAccount,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
     /// Wraps an `Invite` with the invited user's `nick!user@host` and account.
-    InviteAs {
+    InviteWithIdentity {
         invitee: Invitee,
         #[serde(deserialize_with = "nested::deserialize")]
         invite: Box<ChannelCommand>,
     },
     /// Tells the shard the account of a user who signed in after joining a channel. It is proposed before any
     /// command that depends on the account.
-    Introduce {
+    LinkAccount {
         user: UserId,
         account: AccountNumber,
     },
     /// Kicks an account that is not currently in the channel. This revokes its invitation and its right to
     /// rejoin despite `+i` or `+k`.
-    Dismiss {
+    KickAccount {
         channel: ChannelId,
         account: AccountNumber,
     },
     /// Removes a closing user from the shard, like `ForgetSignedInUser`. The account keeps the user's
     /// channels, and the messages that the user sent before signing in.
-    ForgetAs {
+    ForgetUserOfAccount {
         account: AccountNumber,
         user: UserId,
         closing: Position,
@@ -194,13 +194,13 @@ pub enum ChannelCommand {
         reason: String,
     },
     /// Revokes the permissions of a deleted account, and erases its messages if its owner requested that.
-    EndAccount {
+    RemoveAccount {
         account: AccountNumber,
-        ended: EndedAccount,
+        ended: DeletedAccount,
     },
     /// Removes a channel from an account's channel list. This is the equivalent of `Part` for an account that
     /// is not currently in the channel.
-    Unlist {
+    PartAccount {
         account: AccountNumber,
         name: String,
     },
@@ -209,7 +209,7 @@ pub enum ChannelCommand {
     /// The state machine cannot read messages. The proposing chat node therefore looks up the original, and
     /// sets `is_own` if the requester wrote it.
     Redact {
-        original: Box<(ConversationKey, Stamp)>,
+        original: Box<(ConversationKey, MessageStamp)>,
         is_own: bool,
         target: Target,
         message: Arc<Message>,
@@ -219,18 +219,18 @@ pub enum ChannelCommand {
 impl ChannelCommand {
     /// Returns whether the command refers to account numbers, and therefore requires feature level
     /// [`AccountNumber::SINCE`].
-    pub(super) fn names_accounts(&self) -> bool {
+    pub(super) fn uses_account_numbers(&self) -> bool {
         match self {
             Self::Message { message, .. } => message.attribution.is_some(),
-            Self::AsServerOperator(command) => command.names_accounts(),
+            Self::AsServerOperator(command) => command.uses_account_numbers(),
             Self::JoinAsAccount { .. }
-            | Self::InviteAs { .. }
-            | Self::Introduce { .. }
-            | Self::Dismiss { .. }
-            | Self::ForgetAs { .. }
-            | Self::Unlist { .. }
+            | Self::InviteWithIdentity { .. }
+            | Self::LinkAccount { .. }
+            | Self::KickAccount { .. }
+            | Self::ForgetUserOfAccount { .. }
+            | Self::PartAccount { .. }
             | Self::Redact { .. }
-            | Self::EndAccount { .. } => true,
+            | Self::RemoveAccount { .. } => true,
             _ => false,
         }
     }
@@ -251,7 +251,7 @@ pub enum Target {
         channel: ChannelId,
         /// Minimum rank that a member needs to receive the message (STATUSMSG). `None` sends it to all
         /// members.
-        at_least: Option<MemberPrefix>,
+        min_rank: Option<MemberRank>,
     },
     User {
         user: UserId,

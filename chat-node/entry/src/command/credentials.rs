@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{AttestedPerson, TokenHash},
+    command::{AttestedUser, TokenHash},
     ids::Position,
 };
 
@@ -36,12 +36,12 @@ pub struct Credentials {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SignedIn {
     pub account: String,
-    pub proof: Proof,
+    pub proof: SignInProof,
 }
 
 /// The method by which a chat node authenticated a client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Proof {
+pub enum SignInProof {
     /// Authenticated with the account's password or one of its certificates. Contains the directory shard
     /// position at which the password was set.
     PasswordSetAt(Position),
@@ -52,7 +52,7 @@ pub enum Proof {
     Device(TokenHash),
     /// Authenticated by the identity provider. Unlike `Identity`, this includes the provider's claims about
     /// the user.
-    Attested(Box<AttestedPerson>),
+    Attested(Box<AttestedUser>),
 }
 
 /// SHA-256 hash of an OpenID Connect issuer and subject, which together identify a user.

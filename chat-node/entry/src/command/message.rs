@@ -45,13 +45,13 @@ pub struct Attribution {
     pub recipient: Option<AccountNumber>,
     /// Timestamp of a recent message of the same conversation in another shard, or 0 if there is none. This
     /// message gets a later timestamp, which keeps the conversation in order.
-    pub follows_ms: u64,
+    pub previous_message_ms: u64,
 }
 
 impl Message {
     /// Lowest feature level that supports multiline messages, stored reactions and redactions. These messages
     /// always have an [`Attribution`].
-    pub const RICH_SINCE: FeatureLevel = FeatureLevel(5);
+    pub const RICH_MESSAGES_SINCE: FeatureLevel = FeatureLevel(5);
 
     /// Returns whether this is a CTCP request or reply. `ACTION` (`/me`) does not count, although it has the
     /// same syntax.
@@ -72,7 +72,7 @@ impl Message {
 
     /// Returns whether the message is worth storing after delivery. A TAGMSG qualifies only if it is a
     /// reaction.
-    pub fn is_lasting(&self) -> bool {
+    pub fn is_persistent(&self) -> bool {
         self.kind != MessageKind::Tagmsg
             || (self.attribution.is_some()
                 && reaction_bytes(&self.tags).is_some_and(|bytes| bytes <= MAX_REACTION_BYTES))

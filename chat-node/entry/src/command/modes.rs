@@ -8,7 +8,7 @@ use crate::ids::{FeatureLevel, UserId};
 
 /// The rank of a channel member. Ranks compare by privilege, not by the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum MemberPrefix {
+pub enum MemberRank {
     /// Voiced member: mode `v`, prefix `+`.
     Voice,
     /// Channel operator: mode `o`, prefix `@`.
@@ -21,12 +21,12 @@ pub enum MemberPrefix {
     Founder,
 }
 
-impl MemberPrefix {
+impl MemberRank {
     /// All ranks, from highest to lowest.
     pub const ALL: [Self; 5] = [Self::Founder, Self::Admin, Self::Operator, Self::HalfOperator, Self::Voice];
 
     /// Returns the lowest feature level that supports this rank.
-    pub fn since(self) -> FeatureLevel {
+    pub fn min_feature_level(self) -> FeatureLevel {
         match self {
             Self::Voice | Self::Operator => FeatureLevel::FIRST,
             Self::HalfOperator | Self::Admin | Self::Founder => FeatureLevel(3),
@@ -34,7 +34,7 @@ impl MemberPrefix {
     }
 
     /// Returns the lowest rank that may grant or revoke this rank.
-    pub fn given_by(self) -> Self {
+    pub fn min_rank_to_grant(self) -> Self {
         match self {
             Self::Voice => Self::HalfOperator,
             Self::HalfOperator | Self::Operator => Self::Operator,
@@ -49,14 +49,14 @@ impl MemberPrefix {
     }
 }
 
-impl Ord for MemberPrefix {
+impl Ord for MemberRank {
     fn cmp(&self, other: &Self) -> Ordering {
         let index_of = |rank| Self::ALL.iter().position(|each| *each == rank);
         index_of(*other).cmp(&index_of(*self))
     }
 }
 
-impl PartialOrd for MemberPrefix {
+impl PartialOrd for MemberRank {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -83,7 +83,7 @@ pub enum ModeChange {
         set: bool,
     },
     Member {
-        prefix: MemberPrefix,
+        prefix: MemberRank,
         user: UserId,
         nick: String,
         set: bool,
@@ -134,7 +134,7 @@ pub enum ChannelFlag {
 
 impl ChannelFlag {
     /// Returns the lowest feature level that supports this flag.
-    pub const fn since(self) -> FeatureLevel {
+    pub const fn min_feature_level(self) -> FeatureLevel {
         match self {
             Self::InviteOnly | Self::Moderated | Self::NoExternal | Self::Secret | Self::OpTopic => {
                 FeatureLevel::FIRST

@@ -25,7 +25,7 @@ impl Preference {
     pub const MAX_MUTED: usize = 200;
 
     /// Returns the maximum number of preferences of this kind per account or guest.
-    pub fn most(&self) -> usize {
+    pub fn max_count(&self) -> usize {
         match self {
             Self::AccountsOnly => 1,
             Self::Accept(_) => Self::MAX_ACCEPTED,

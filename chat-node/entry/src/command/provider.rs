@@ -30,7 +30,7 @@ impl Attestation {
 
 /// A user who has presented a valid token from the identity provider.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct AttestedPerson {
+pub struct AttestedUser {
     /// The identity by which the account is looked up, as in
     /// [`SignInProof::Identity`](super::SignInProof::Identity).
     pub identity: IdentityHash,
@@ -46,7 +46,7 @@ pub enum NameSource {
     Username,
     /// The local part of an email address. It is not unique, because anyone can get the same local part in
     /// another domain.
-    Address,
+    EmailAddress,
     /// A link configured by an administrator. It assigns the account to the user even if the account belongs
     /// to another identity.
     Link,
@@ -58,7 +58,7 @@ pub enum ProviderCommand {
     /// earlier tokens.
     Attest { identity: IdentityHash, attestation: Attestation },
     /// Makes the requesting user a server operator, based on the identity provider's claims for `account`.
-    ServerOperator { account: String },
+    GrantServerOperator { account: String },
     /// Revokes a user's server operator status, because the identity provider's claims no longer grant it.
-    EndServerOperator { user: UserId },
+    RevokeServerOperator { user: UserId },
 }

@@ -20,28 +20,28 @@ use tantivy_sstable::{
     value::{ValueReader, ValueWriter},
 };
 
-use super::words::{fold, sender_term, senders, terms};
+use super::words::{for_each_term, normalize, sender_names, sender_term};
 use crate::{block::Row, reader::ChunkReader};
 
 /// Number of consecutive messages that are indexed together as one group.
 ///
 /// Indexing single messages would take more space. Indexing whole blocks would give too many false positives.
-const GROUP_ROWS: usize = 8;
+const MESSAGES_PER_GROUP: usize = 8;
 /// Maximum length of an indexed term. Longer terms are truncated.
-const TERM_BYTES: usize = size_of::<u128>();
+const MAX_TERM_BYTES: usize = size_of::<u128>();
 /// Number of distinct terms at which a chunk's index is full. Keeps the builder's hash table at 6 MiB, even
 /// after one more block is added.
 const MAX_TERMS: usize = 90_000;
 /// Target size of an SSTable block, which is the unit of reading.
-const PAGE_BYTES: usize = 8 << 10;
+const SSTABLE_BLOCK_BYTES: usize = 8 << 10;
 /// Number of SSTable bytes that each checksum covers.
-const CHECKED_BYTES: usize = 4 << 10;
+const BYTES_PER_CHECKSUM: usize = 4 << 10;
 
 /// The header of a word index. It is read before any lookup, and cached.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct IndexHeader {
     /// The number of message groups in each block of the chunk.
-    groups: Vec<u16>,
+    groups_per_block: Vec<u16>,
     /// The byte offset of the SSTable's data blocks in the chunk.
     offset: u64,
     /// The total size of the SSTable's data blocks, in bytes.
@@ -51,9 +51,9 @@ pub(crate) struct Head {
     footer: Vec<u8>,
 }
 
-impl Head {
-    pub(super) fn bytes(&self) -> usize {
-        size_of::<Self>() + 2 * self.groups.len() + 4 * self.checksums.len() + self.footer.len()
+impl IndexHeader {
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + 2 * self.groups_per_block.len() + 4 * self.checksums.len() + self.footer.len()
     }
 }
 
@@ -61,7 +61,7 @@ impl Head {
 #[derive(Default)]
 struct Postings {
     /// The number of the last group in the list, plus one.
-    next: u32,
+    next_group: u32,
     /// The group numbers, delta-encoded. Each varint is the number of groups skipped since the previous
     /// entry.
     gaps: SmallVec<[u8; 16]>,
@@ -71,16 +71,16 @@ struct Postings {
 pub(crate) struct IndexBuilder {
     /// The posting list of each term. The key is the term's bytes, padded with zeros.
     terms: HashMap<u128, Postings, foldhash::fast::RandomState>,
-    groups: Vec<u16>,
-    group: u32,
+    groups_per_block: Vec<u16>,
+    current_group: u32,
     bytes: usize,
     /// The total size of the indexed messages, as counted against the history size limit.
-    counted_bytes: u64,
+    message_bytes: u64,
 }
 
 impl IndexBuilder {
     /// Returns a conservative estimate of the encoded index size, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn estimated_bytes(&self) -> usize {
         self.bytes
     }
 
@@ -89,35 +89,35 @@ impl IndexBuilder {
     }
 
     pub(crate) fn add_block(&mut self, rows: &[Row]) {
-        let (mut folded, groups) = (String::new(), rows.chunks(GROUP_ROWS));
-        self.groups.push(u16::try_from(groups.len()).expect("a block is small"));
-        self.counted_bytes += rows.iter().map(|(_, record)| record.bytes()).sum::<u64>();
+        let (mut folded, groups) = (String::new(), rows.chunks(MESSAGES_PER_GROUP));
+        self.groups_per_block.push(u16::try_from(groups.len()).expect("a block is small"));
+        self.message_bytes += rows.iter().map(|(_, record)| record.bytes()).sum::<u64>();
         for group in groups {
             let messages = group.iter().filter_map(|(_, record)| Some(record.message()?.1));
             let mut last_sender = "";
             for message in messages.filter(|message| message.kind.is_text()) {
-                fold(&message.text, &mut folded);
-                terms(&folded, |term| self.add(term));
-                for sender in senders(message) {
+                normalize(&message.text, &mut folded);
+                for_each_term(&folded, |term| self.add_term(term));
+                for sender in sender_names(message) {
                     if std::mem::replace(&mut last_sender, sender) != sender {
-                        self.add(&sender_term(sender));
+                        self.add_term(&sender_term(sender));
                     }
                 }
             }
-            self.group += 1;
+            self.current_group += 1;
         }
     }
 
-    fn add(&mut self, term: &str) {
-        let (term, mut padded) = (cut(term), [0; TERM_BYTES]);
+    fn add_term(&mut self, term: &str) {
+        let (term, mut padded) = (truncate_term(term), [0; MAX_TERM_BYTES]);
         padded[..term.len()].copy_from_slice(term);
         let postings = self.terms.entry(u128::from_be_bytes(padded)).or_insert_with(|| {
             self.bytes += term.len() + 4;
             Postings::default()
         });
-        if let Some(gap) = self.group.checked_sub(postings.next) {
+        if let Some(gap) = self.current_group.checked_sub(postings.next_group) {
             self.bytes += write_varint(gap, |byte| postings.gaps.push(byte));
-            postings.next = self.group + 1;
+            postings.next_group = self.current_group + 1;
         }
     }
 
@@ -128,22 +128,22 @@ impl IndexBuilder {
     /// - The chunk has only one block, so scanning it is as fast as a lookup.
     /// - The chunk with its index would be larger than its messages count against the history size limit.
     pub(crate) fn append_to(self, chunk: &mut Vec<u8>) -> Option<Slice> {
-        let has_multiple_blocks = self.groups.len() >= 2;
-        let exceeds_message_size = (chunk.len() + self.bytes) as u64 > self.counted_bytes;
+        let has_multiple_blocks = self.groups_per_block.len() >= 2;
+        let exceeds_message_size = (chunk.len() + self.bytes) as u64 > self.message_bytes;
         if !has_multiple_blocks || exceeds_message_size {
             return None;
         }
         let mut terms: Vec<_> = self.terms.iter().collect();
         terms.sort_unstable_by_key(|(term, _)| **term);
         let table = write_table(&terms).expect("writing to memory does not fail");
-        let length = Dictionary::<Table>::from_bytes(OwnedBytes::new(table.clone()))
+        let length = Dictionary::<PostingsTable>::from_bytes(OwnedBytes::new(table.clone()))
             .expect("the table was just written")
             .sstable_slice
             .len();
         let (blocks, footer) = table.split_at(length);
-        let checksums = blocks.chunks(CHECKED_BYTES).map(crc32c::crc32c).collect();
-        let head = Head {
-            groups: self.groups,
+        let checksums = blocks.chunks(BYTES_PER_CHECKSUM).map(crc32c::crc32c).collect();
+        let head = IndexHeader {
+            groups_per_block: self.groups_per_block,
             offset: chunk.len() as u64,
             length,
             checksums,
@@ -154,17 +154,17 @@ impl IndexBuilder {
     }
 }
 
-fn cut(term: &str) -> &[u8] {
-    &term.as_bytes()[..term.len().min(TERM_BYTES)]
+fn truncate_term(term: &str) -> &[u8] {
+    &term.as_bytes()[..term.len().min(MAX_TERM_BYTES)]
 }
 
 fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
-    let (mut writer, mut page_bytes) = (Dictionary::<Table>::builder(Vec::new())?, 0);
+    let (mut writer, mut page_bytes) = (Dictionary::<PostingsTable>::builder(Vec::new())?, 0);
     for (term, Postings { gaps, .. }) in terms {
-        let (padded, length) = (term.to_be_bytes(), TERM_BYTES - term.trailing_zeros() as usize / 8);
+        let (padded, length) = (term.to_be_bytes(), MAX_TERM_BYTES - term.trailing_zeros() as usize / 8);
         // The SSTable writer counts only keys towards the block size, so blocks are split here instead.
         page_bytes += length + gaps.len();
-        page_bytes = if page_bytes < PAGE_BYTES { page_bytes } else { 0 };
+        page_bytes = if page_bytes < SSTABLE_BLOCK_BYTES { page_bytes } else { 0 };
         writer.set_block_len(if page_bytes == 0 { 0 } else { usize::MAX });
         writer.insert(&padded[..length], gaps)?;
     }
@@ -172,9 +172,9 @@ fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
 }
 
 /// Returns, for each block of the chunk, whether the block may contain a message that matches all `prefixes`.
-pub(super) fn find(
+pub(super) fn find_candidate_blocks(
     reader: &ChunkReader,
-    head: &Arc<Head>,
+    head: &Arc<IndexHeader>,
     prefixes: &[String],
 ) -> Result<Vec<bool>, ChunkError> {
     let groups = find_groups(reader, head, prefixes).map_err(|error| {
@@ -184,14 +184,14 @@ pub(super) fn find(
     })?;
     let mut groups = groups.into_iter();
     let has_any = |count: &u16| groups.by_ref().take(usize::from(*count)).fold(false, |any, has| any | has);
-    Ok(head.groups.iter().map(has_any).collect())
+    Ok(head.groups_per_block.iter().map(has_any).collect())
 }
 
-fn find_groups(reader: &ChunkReader, head: &Arc<Head>, prefixes: &[String]) -> io::Result<Vec<bool>> {
+fn find_groups(reader: &ChunkReader, head: &Arc<IndexHeader>, prefixes: &[String]) -> io::Result<Vec<bool>> {
     let file = TableFile { reader: reader.clone(), head: Arc::clone(head) };
-    let table = Dictionary::<Table>::open(FileSlice::new(Arc::new(file)))?;
-    let mut groups = vec![true; head.groups.iter().copied().map(usize::from).sum()];
-    for prefix in prefixes.iter().map(|prefix| cut(prefix)) {
+    let table = Dictionary::<PostingsTable>::open(FileSlice::new(Arc::new(file)))?;
+    let mut groups = vec![true; head.groups_per_block.iter().copied().map(usize::from).sum()];
+    for prefix in prefixes.iter().map(|prefix| truncate_term(prefix)) {
         let mut remaining = vec![false; groups.len()];
         // The byte 0xFF never occurs in UTF-8, so this range covers all terms with the prefix.
         let mut terms = table.range().ge(prefix).lt([prefix, &[0xFF]].concat()).into_stream()?;
@@ -215,12 +215,12 @@ fn find_groups(reader: &ChunkReader, head: &Arc<Head>, prefixes: &[String]) -> i
 /// Exposes the SSTable inside a chunk to tantivy as a file. Verifies the checksums of all data that it reads.
 struct TableFile {
     reader: ChunkReader,
-    head: Arc<Head>,
+    head: Arc<IndexHeader>,
 }
 
 impl FileHandle for TableFile {
     fn read_bytes(&self, range: Range<usize>) -> io::Result<OwnedBytes> {
-        let Head { offset, length, checksums, footer, .. } = &*self.head;
+        let IndexHeader { offset, length, checksums, footer, .. } = &*self.head;
         if range.is_empty() {
             return Ok(OwnedBytes::empty());
         }
@@ -228,10 +228,10 @@ impl FileHandle for TableFile {
             return Ok(OwnedBytes::new(footer[range.start - length..range.end - length].to_vec()));
         }
         let (first, end) =
-            (range.start / CHECKED_BYTES, range.end.next_multiple_of(CHECKED_BYTES).min(*length));
-        let start = first * CHECKED_BYTES;
+            (range.start / BYTES_PER_CHECKSUM, range.end.next_multiple_of(BYTES_PER_CHECKSUM).min(*length));
+        let start = first * BYTES_PER_CHECKSUM;
         let bytes = self.reader.read(offset + start as u64..offset + end as u64).map_err(io::Error::other)?;
-        let mut parts = bytes.chunks(CHECKED_BYTES).zip(&checksums[first..]);
+        let mut parts = bytes.chunks(BYTES_PER_CHECKSUM).zip(&checksums[first..]);
         if bytes.len() != end - start || parts.any(|(part, checksum)| crc32c::crc32c(part) != *checksum) {
             return Err(io::Error::other("a checksum does not match"));
         }
@@ -252,20 +252,20 @@ impl fmt::Debug for TableFile {
 }
 
 /// The SSTable type of the word index, which maps each term to its encoded [`Postings`].
-struct Table;
+struct PostingsTable;
 
-impl SSTable for Table {
+impl SSTable for PostingsTable {
     type Value = SmallVec<[u8; 16]>;
-    type ValueReader = Values;
-    type ValueWriter = Values;
+    type ValueReader = PostingsBlock;
+    type ValueWriter = PostingsBlock;
 }
 
 /// The posting lists of one SSTable block. They are encoded as a count, followed by each list with a length
 /// prefix.
 #[derive(Default)]
-struct Values(Vec<SmallVec<[u8; 16]>>);
+struct PostingsBlock(Vec<SmallVec<[u8; 16]>>);
 
-impl ValueWriter for Values {
+impl ValueWriter for PostingsBlock {
     type Value = SmallVec<[u8; 16]>;
 
     fn write(&mut self, value: &Self::Value) {
@@ -286,7 +286,7 @@ impl ValueWriter for Values {
     }
 }
 
-impl ValueReader for Values {
+impl ValueReader for PostingsBlock {
     type Value = SmallVec<[u8; 16]>;
 
     fn value(&self, nth: usize) -> &Self::Value {

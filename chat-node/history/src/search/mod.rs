@@ -15,7 +15,7 @@ use std::{
 use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::chunks::ChunkError;
 use chat_state::{
-    channels::history::{ConversationKey, Direction, Matches, Record, Scan, Scope, Search},
+    channels::history::{ConversationKey, Direction, Matches, Record, Scan, Search, SearchScope},
     ids::{Position, ShardId},
 };
 
@@ -23,29 +23,29 @@ use self::words::Pattern;
 use crate::{
     block::Row,
     reader::ChunkReader,
-    remote::Source,
+    remote::SegmentSource,
     segment::{check_catalog_reaches, may_match},
     store::{HistoryError, SegmentStore},
 };
 
 /// Maximum number of search terms that are looked up in a word index. Each lookup costs one read per chunk,
 /// and further terms rule out few blocks.
-const MAX_PREFIXES: usize = 8;
+const MAX_INDEX_LOOKUPS: usize = 8;
 
 /// Maximum number of reads that a search runs concurrently. A read spends most of its time waiting for the
 /// store or another node.
-const STEPS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_READS: usize = 8;
 
 /// A function that runs the given closures, possibly concurrently, and returns when all have finished. It
 /// must call each closure exactly once.
-pub type SideBySide = fn(&[&(dyn Fn() + Sync)]);
+pub type ConcurrentRunner = fn(&[&(dyn Fn() + Sync)]);
 
 /// Identifies the part of a conversation that one shard stores.
 type PartId = (ShardId, ConversationKey);
 
 /// A timestamp as a sort key that increases in the search direction. For a backward search, the bits of the
 /// timestamp are inverted.
-type Rank = u64;
+type TimeRank = u64;
 
 impl SegmentStore {
     /// Searches the history for matching messages.
@@ -56,18 +56,18 @@ impl SegmentStore {
         &self,
         search: &Search,
         should_stop: impl Fn(bool) -> bool,
-        run_concurrently: SideBySide,
+        run_concurrently: ConcurrentRunner,
     ) -> Result<Matches, HistoryError> {
-        self.retrying(|| {
+        self.with_retries(|| {
             let scopes = search.scopes(self)?;
-            let mut run = Run::new(self, search, &scopes);
+            let mut run = SearchRun::new(self, search, &scopes);
             scopes.iter().for_each(|scope| run.search_tail(scope, || should_stop(false)));
-            self.shards().try_for_each(|shard| run.add_chunks(shard))?;
-            while run.certain().count() < search.request.limit
-                && !should_stop(run.certain().next().is_some())
+            self.shards().try_for_each(|shard| run.queue_chunks(shard))?;
+            while run.confirmed_matches().count() < search.request.limit
+                && !should_stop(run.confirmed_matches().next().is_some())
                 && !run.steps.is_empty()
             {
-                run.take_steps(run_concurrently)?;
+                run.run_next_steps(run_concurrently)?;
             }
             Ok(run.matches())
         })
@@ -75,90 +75,93 @@ impl SegmentStore {
 }
 
 /// A chunk that may contain messages that match the search.
-struct Candidate {
+struct CandidateChunk {
     reader: ChunkReader,
     segment: Arc<Segment>,
     /// The index of the chunk in `segment`.
-    nth: usize,
+    chunk_index: usize,
     /// The other node that stores the chunk, and the last position to search there. `None` for a local chunk.
-    remote: Option<(Source, Position)>,
+    remote: Option<(SegmentSource, Position)>,
 }
 
-impl Candidate {
+impl CandidateChunk {
     fn chunk(&self) -> &Chunk {
-        &self.segment.chunks[self.nth]
+        &self.segment.chunks[self.chunk_index]
     }
 
-    fn has(&self, at: Position) -> bool {
-        self.segment.has(at) && self.remote.as_ref().is_none_or(|(_, last)| at <= *last)
+    fn contains_position(&self, at: Position) -> bool {
+        self.segment.covers(at) && self.remote.as_ref().is_none_or(|(_, last)| at <= *last)
     }
 
-    fn failed(&self, store: &SegmentStore, error: ChunkError) -> HistoryError {
+    fn handle_read_failure(&self, store: &SegmentStore, error: ChunkError) -> HistoryError {
         let ChunkReader { shard, file, .. } = self.reader;
         match &self.remote {
-            Some((source, _)) => store.remotes[&shard].failed(source, shard, &error),
-            None => HistoryError::of(shard, file)(error),
+            Some((source, _)) => store.remotes[&shard].handle_read_failure(source, shard, &error),
+            None => HistoryError::for_chunk(shard, file)(error),
         }
     }
 }
 
 /// A pending read of a search. Reads `block`, or looks up the chunk's candidate blocks if `block` is `None`.
-struct Step {
-    chunk: Arc<Candidate>,
+struct SearchStep {
+    chunk: Arc<CandidateChunk>,
     block: Option<Slice>,
 }
 
 /// The result of a [`SearchStep`]: the messages of a block, or the candidate blocks of a chunk.
-enum Read {
+enum StepOutput {
     Rows(Vec<Row>),
     Blocks(Vec<Block>),
 }
 
-impl Step {
-    fn read(&self, store: &SegmentStore, prefixes: &[String]) -> Result<Read, ChunkError> {
+impl SearchStep {
+    fn read(&self, store: &SegmentStore, prefixes: &[String]) -> Result<StepOutput, ChunkError> {
         let (reader, chunk) = (&self.chunk.reader, self.chunk.chunk());
         if let Some(block) = self.block {
             // Bypass the block cache, so that a search does not evict the history that users are reading.
-            return reader.block(block).map(Read::Rows);
+            return reader.read_block(block).map(StepOutput::Rows);
         }
-        let Some(words) = chunk.words.filter(|_| !prefixes.is_empty()) else {
-            return Ok(Read::Blocks(store.index(reader, chunk.index)?.to_vec()));
+        let Some(words) = chunk.word_index.filter(|_| !prefixes.is_empty()) else {
+            return Ok(StepOutput::Blocks(store.load_block_index(reader, chunk.index)?.to_vec()));
         };
-        let head = store.word_indexes.get((reader.shard, reader.file), || {
-            let head: index::Head = words.decode_index(&reader.read(words.range())?)?;
-            let bytes = head.bytes();
+        let head = store.word_indexes.get_or_load((reader.shard, reader.file), || {
+            let head: index::IndexHeader = words.decode_index(&reader.read(words.range())?)?;
+            let bytes = head.memory_bytes();
             Ok::<_, ChunkError>((head, bytes))
         })?;
-        let may_match = index::find(reader, &head, prefixes)?;
-        let blocks =
-            if may_match.contains(&true) { store.index(reader, chunk.index)? } else { Arc::default() };
-        Ok(Read::Blocks(
+        let may_match = index::find_candidate_blocks(reader, &head, prefixes)?;
+        let blocks = if may_match.contains(&true) {
+            store.load_block_index(reader, chunk.index)?
+        } else {
+            Arc::default()
+        };
+        Ok(StepOutput::Blocks(
             blocks.iter().zip(may_match).filter(|(_, may)| *may).map(|(block, _)| block.clone()).collect(),
         ))
     }
 }
 
 /// The state of a search in progress.
-struct Run<'a> {
+struct SearchRun<'a> {
     store: &'a SegmentStore,
     search: &'a Search,
-    scopes: BTreeMap<PartId, &'a Scope<'a>>,
+    scopes: BTreeMap<PartId, &'a SearchScope<'a>>,
     pattern: Pattern<'a>,
     prefixes: Vec<String>,
     /// The pending reads, ordered by the first timestamp that each may match and then by insertion order.
-    steps: BTreeMap<(Rank, usize), Step>,
-    added: usize,
+    steps: BTreeMap<(TimeRank, usize), SearchStep>,
+    added_step_count: usize,
     /// The first in-memory message, in search order, that was skipped because the search ran out of time.
     /// `None` if none was skipped.
-    unseen_in_tails: Option<Rank>,
+    first_skipped_in_memory: Option<TimeRank>,
     /// The matches found so far, in search order. Holds at most one match more than the request's limit.
-    found: BTreeMap<(Rank, ShardId, u64), (PartId, Record)>,
+    found: BTreeMap<(TimeRank, ShardId, u64), (PartId, Record)>,
 }
 
-impl<'a> Run<'a> {
-    fn new(store: &'a SegmentStore, search: &'a Search, scopes: &'a [Scope<'a>]) -> Self {
+impl<'a> SearchRun<'a> {
+    fn new(store: &'a SegmentStore, search: &'a Search, scopes: &'a [SearchScope<'a>]) -> Self {
         let pattern = Pattern::new(&search.request);
-        let prefixes = pattern.prefixes().into_iter().take(MAX_PREFIXES).collect();
+        let prefixes = pattern.prefixes().into_iter().take(MAX_INDEX_LOOKUPS).collect();
         let scopes = scopes.iter().map(|scope| (scope.id(), scope)).collect();
         Self {
             store,
@@ -167,23 +170,23 @@ impl<'a> Run<'a> {
             pattern,
             prefixes,
             steps: BTreeMap::new(),
-            added: 0,
-            unseen_in_tails: None,
+            added_step_count: 0,
+            first_skipped_in_memory: None,
             found: BTreeMap::new(),
         }
     }
 
     /// Converts a timestamp or position to a sort key that increases in the search direction. The conversion
     /// is its own inverse.
-    fn rank(&self, value: u64) -> Rank {
+    fn to_rank(&self, value: u64) -> TimeRank {
         if self.search.direction() == Direction::Forward { value } else { !value }
     }
 
     /// Adds `record` to the results if it matches the search, and returns whether it matches.
-    fn compare(&mut self, part: PartId, record: &Record) -> bool {
+    fn collect_if_match(&mut self, part: PartId, record: &Record) -> bool {
         let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
         if is_match {
-            let sort_key = (self.rank(record.event.time_ms), part.0, self.rank(record.at.0));
+            let sort_key = (self.to_rank(record.event.time_ms), part.0, self.to_rank(record.at.0));
             self.found.insert(sort_key, (part, record.clone()));
             if self.found.len() > self.search.request.limit + 1 {
                 self.found.pop_last();
@@ -192,32 +195,35 @@ impl<'a> Run<'a> {
         is_match
     }
 
-    fn search_tail(&mut self, scope: &Scope<'_>, should_stop: impl Fn() -> bool) {
+    fn search_tail(&mut self, scope: &SearchScope<'_>, should_stop: impl Fn() -> bool) {
         let (mut tail, mut wanted) = (scope.tail(), self.search.request.limit + 1);
         let is_forward = self.search.direction() == Direction::Forward;
         while wanted > 0
             && let Some(record) = if is_forward { tail.next() } else { tail.next_back() }
         {
             if should_stop() {
-                let rank = self.rank(record.event.time_ms);
-                self.unseen_in_tails = Some(self.unseen_in_tails.map_or(rank, |other| other.min(rank)));
+                let rank = self.to_rank(record.event.time_ms);
+                self.first_skipped_in_memory =
+                    Some(self.first_skipped_in_memory.map_or(rank, |other| other.min(rank)));
                 return;
             }
-            wanted -= usize::from(self.compare(scope.id(), record));
+            wanted -= usize::from(self.collect_if_match(scope.id(), record));
         }
     }
 
     /// Queues a read for each local or remote chunk of `shard` that may contain a match.
-    fn add_chunks(&mut self, shard: ShardId) -> Result<(), HistoryError> {
+    fn queue_chunks(&mut self, shard: ShardId) -> Result<(), HistoryError> {
         let scans =
             self.scopes.values().filter_map(|scope| scope.scan.as_ref()).filter(|scan| scan.shard == shard);
         let first = scans.clone().filter_map(Scan::first_position).min();
         let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
         let Some((first, last)) = first.zip(last) else { return Ok(()) };
-        let local = Source { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
+        let local =
+            SegmentSource { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
         check_catalog_reaches(&local.catalog, shard, last)?;
         let cutoff = local.catalog.cutoff.position;
-        let remote = (first <= cutoff).then(|| self.store.source(shard, (first, cutoff))).transpose()?;
+        let remote =
+            (first <= cutoff).then(|| self.store.remote_source(shard, (first, cutoff))).transpose()?;
         for (source, last) in [(local, None)].into_iter().chain(remote.map(|source| (source, Some(cutoff)))) {
             for segment in
                 source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
@@ -225,42 +231,51 @@ impl<'a> Run<'a> {
                 for (nth, Chunk { file, extent, .. }) in segment.chunks.iter().enumerate() {
                     let (reader, segment) =
                         (self.store.reader(&source.chunks, shard, *file), Arc::clone(segment));
-                    let chunk =
-                        Candidate { reader, segment, nth, remote: last.map(|last| (source.clone(), last)) };
-                    self.add(Step { chunk: chunk.into(), block: None }, extent);
+                    let chunk = CandidateChunk {
+                        reader,
+                        segment,
+                        chunk_index: nth,
+                        remote: last.map(|last| (source.clone(), last)),
+                    };
+                    self.queue_step(SearchStep { chunk: chunk.into(), block: None }, extent);
                 }
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, step: Step, extent: &Extent) {
+    fn queue_step(&mut self, step: SearchStep, extent: &Extent) {
         let (shard, (first, last)) = (step.chunk.reader.shard, extent.keys().into_inner());
         let scopes = self.scopes.range((shard, first)..).take_while(|(part, _)| **part <= (shard, last));
         if scopes.filter_map(|(_, scope)| scope.scan.as_ref()).any(|scan| may_match(extent, scan)) {
-            self.added += 1;
-            self.steps
-                .insert((self.rank(extent.oldest_ms).min(self.rank(extent.newest_ms)), self.added), step);
+            self.added_step_count += 1;
+            self.steps.insert(
+                (self.to_rank(extent.oldest_ms).min(self.to_rank(extent.newest_ms)), self.added_step_count),
+                step,
+            );
         }
     }
 
-    fn take_steps(&mut self, run_concurrently: SideBySide) -> Result<(), HistoryError> {
-        let steps = std::iter::from_fn(|| self.steps.pop_first()).take(STEPS_AT_ONCE);
+    fn run_next_steps(&mut self, run_concurrently: ConcurrentRunner) -> Result<(), HistoryError> {
+        let steps = std::iter::from_fn(|| self.steps.pop_first()).take(MAX_CONCURRENT_READS);
         let steps: Vec<_> = steps.map(|(_, step)| (step, OnceLock::new())).collect();
         let (store, prefixes) = (self.store, &self.prefixes);
         let reads: Vec<_> =
             steps.iter().map(|(step, read)| move || _ = read.set(step.read(store, prefixes))).collect();
         run_concurrently(&reads.iter().map(|read| read as _).collect::<Vec<_>>());
-        for (Step { chunk, .. }, read) in steps {
+        for (SearchStep { chunk, .. }, read) in steps {
             match read
                 .into_inner()
                 .expect("each function was called")
-                .map_err(|error| chunk.failed(store, error))?
+                .map_err(|error| chunk.handle_read_failure(store, error))?
             {
-                Read::Rows(rows) => self.search_rows(&chunk, rows),
-                Read::Blocks(blocks) => {
+                StepOutput::Rows(rows) => self.search_rows(&chunk, rows),
+                StepOutput::Blocks(blocks) => {
                     for Block { slice, extent } in blocks {
-                        self.add(Step { chunk: Arc::clone(&chunk), block: Some(slice) }, &extent);
+                        self.queue_step(
+                            SearchStep { chunk: Arc::clone(&chunk), block: Some(slice) },
+                            &extent,
+                        );
                     }
                 }
             }
@@ -268,40 +283,47 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn search_rows(&mut self, chunk: &Candidate, rows: Vec<Row>) {
+    fn search_rows(&mut self, chunk: &CandidateChunk, rows: Vec<Row>) {
         for (key, record) in rows {
             let part = (chunk.reader.shard, key);
-            if chunk.has(record.at) && self.scopes.get(&part).is_some_and(|scope| scope.has_stored(&record)) {
-                self.compare(part, &record);
+            if chunk.contains_position(record.at)
+                && self.scopes.get(&part).is_some_and(|scope| scope.contains_stored_record(&record))
+            {
+                self.collect_if_match(part, &record);
             }
         }
     }
 
     /// Returns the rank of the first timestamp that has not been searched yet, or `None` if the search is
     /// complete.
-    fn unseen(&self) -> Option<Rank> {
-        self.steps.first_key_value().map(|((rank, _), _)| *rank).into_iter().chain(self.unseen_in_tails).min()
+    fn first_unsearched_rank(&self) -> Option<TimeRank> {
+        self.steps
+            .first_key_value()
+            .map(|((rank, _), _)| *rank)
+            .into_iter()
+            .chain(self.first_skipped_in_memory)
+            .min()
     }
 
     /// Returns the matches whose place in the results is final, because everything before them has been
     /// searched.
-    fn certain(&self) -> impl Iterator<Item = &(PartId, Record)> {
-        let unseen = self.unseen();
+    fn confirmed_matches(&self) -> impl Iterator<Item = &(PartId, Record)> {
+        let unseen = self.first_unsearched_rank();
         let certain =
             self.found.iter().take_while(move |((rank, ..), _)| unseen.is_none_or(|unseen| *rank < unseen));
         certain.map(|(_, found)| found)
     }
 
     fn matches(&self) -> Matches {
-        let mut records: Vec<_> = self.certain().take(self.search.request.limit).cloned().collect();
+        let mut records: Vec<_> = self.confirmed_matches().take(self.search.request.limit).cloned().collect();
         let first_omitted = self.found.keys().nth(records.len()).map(|(rank, ..)| *rank);
-        let next = first_omitted.into_iter().chain(self.unseen()).min();
+        let next = first_omitted.into_iter().chain(self.first_unsearched_rank()).min();
         let times_ms = self.search.times_ms();
-        let first = self.rank(times_ms.start).min(self.rank(times_ms.end.saturating_sub(1)));
+        let first = self.to_rank(times_ms.start).min(self.to_rank(times_ms.end.saturating_sub(1)));
         // After a page with results, advance by at least 1 ms. Otherwise a client would get the same page
         // forever if one millisecond has more matches than the limit.
         let min_next = first.saturating_add(u64::from(!records.is_empty()));
-        let next_ms = next.map(|next| self.rank(next.max(min_next)));
+        let next_ms = next.map(|next| self.to_rank(next.max(min_next)));
         if self.search.direction() == Direction::Backward {
             records.reverse();
         }

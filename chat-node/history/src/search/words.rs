@@ -9,22 +9,22 @@ use unicode_normalization::{UnicodeNormalization, char::is_combining_mark};
 
 /// The prefix that distinguishes a sender's name from a word in the index. It never occurs in normalized
 /// text.
-const SENDER: char = '\x01';
+const SENDER_PREFIX: char = '\x01';
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum CharClass {
     /// A letter, digit or combining mark that forms part of a word.
     Letter,
     /// A symbol, or a character of a script that is written without spaces, such as Chinese. A word may start
     /// at any such character.
-    Dense,
+    Unspaced,
     Separator,
 }
 
-fn class(char: char) -> Class {
+fn classify_char(char: char) -> CharClass {
     match char {
-        'a'..='z' | '0'..='9' => Class::Letter,
-        '\0'..='\x7f' => Class::Separator,
+        'a'..='z' | '0'..='9' => CharClass::Letter,
+        '\0'..='\x7f' => CharClass::Separator,
         // Thai, Lao, Tibetan, Myanmar; Khmer; symbols; Chinese and Japanese; Korean; emoji; rare ideographs.
         '\u{e00}'..='\u{109f}'
         | '\u{1780}'..='\u{17ff}'
@@ -33,14 +33,14 @@ fn class(char: char) -> Class {
         | '\u{3040}'..='\u{9fff}'
         | '\u{ac00}'..='\u{d7a3}'
         | '\u{1f000}'..='\u{1faff}'
-        | '\u{20000}'..='\u{3ffff}' => Class::Dense,
-        _ if char.is_alphanumeric() || is_combining_mark(char) => Class::Letter,
-        _ => Class::Separator,
+        | '\u{20000}'..='\u{3ffff}' => CharClass::Unspaced,
+        _ if char.is_alphanumeric() || is_combining_mark(char) => CharClass::Letter,
+        _ => CharClass::Separator,
     }
 }
 
 /// Returns whether search ignores `char`. This applies to optional diacritics and to invisible characters.
-fn is_optional(char: char) -> bool {
+fn is_ignored(char: char) -> bool {
     matches!(
         char,
         // Accents; Hebrew vowel points; Arabic vowel marks and tatweel; soft hyphen, joiners and directional
@@ -55,14 +55,15 @@ fn is_optional(char: char) -> bool {
 
 /// Normalizes `text` for comparison by folding case and removing accents and IRC formatting. Overwrites `out`
 /// with the result.
-pub(super) fn fold(text: &str, out: &mut String) {
+pub(super) fn normalize(text: &str, out: &mut String) {
     out.clear();
     // Fast path for printable ASCII. Unlike `all`, `fold` has no early exit, so the compiler vectorizes it.
     if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
         out.push_str(text);
         return out.make_ascii_lowercase();
     }
-    let letters = visible(text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_optional(*char));
+    let letters =
+        strip_formatting(text).nfkd().flat_map(char::to_lowercase).filter(|char| !is_ignored(*char));
     for char in letters.nfc() {
         match char {
             'ß' => out.push_str("ss"),
@@ -75,14 +76,14 @@ pub(super) fn fold(text: &str, out: &mut String) {
 }
 
 /// Returns the characters of `text` without IRC formatting codes. Line breaks and tabs become spaces.
-fn visible(text: &str) -> impl Iterator<Item = char> {
+fn strip_formatting(text: &str) -> impl Iterator<Item = char> {
     let mut rest = text.strip_prefix("\x01ACTION ").unwrap_or(text).chars();
     std::iter::from_fn(move || {
         loop {
             match rest.next()? {
                 '\n' | '\t' => return Some(' '),
-                '\x03' => rest = after_colours(rest.as_str(), 2, u8::is_ascii_digit).chars(),
-                '\x04' => rest = after_colours(rest.as_str(), 6, u8::is_ascii_hexdigit).chars(),
+                '\x03' => rest = skip_colour_arguments(rest.as_str(), 2, u8::is_ascii_digit).chars(),
+                '\x04' => rest = skip_colour_arguments(rest.as_str(), 6, u8::is_ascii_hexdigit).chars(),
                 char if char.is_control() => {}
                 char => return Some(char),
             }
@@ -91,7 +92,7 @@ fn visible(text: &str) -> impl Iterator<Item = char> {
 }
 
 /// Skips the `FOREGROUND[,BACKGROUND]` arguments of an IRC colour code, and returns the remaining text.
-fn after_colours(text: &str, max_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
+fn skip_colour_arguments(text: &str, max_digits: usize, is_digit: fn(&u8) -> bool) -> &str {
     let digits = |text: &str| text.bytes().take(max_digits).take_while(is_digit).count();
     let rest = &text[digits(text)..];
     match rest.strip_prefix(',') {
@@ -103,31 +104,31 @@ fn after_colours(text: &str, max_digits: usize, is_digit: fn(&u8) -> bool) -> &s
 /// Splits normalized text into index terms, and calls `emit` for each term.
 ///
 /// A term is usually a word. Scripts without spaces are split into overlapping pairs of characters (bigrams).
-pub(super) fn terms(normalized: &str, mut emit: impl FnMut(&str)) {
-    let (mut start, mut previous) = (0, Class::Separator);
+pub(super) fn for_each_term(normalized: &str, mut emit: impl FnMut(&str)) {
+    let (mut start, mut previous) = (0, CharClass::Separator);
     for (at, char) in normalized.char_indices() {
-        let class = class(char);
+        let class = classify_char(char);
         match (previous, class) {
-            (Class::Letter, Class::Letter) => continue,
-            (Class::Dense, Class::Dense) => emit(&normalized[start..at + char.len_utf8()]),
-            (Class::Separator, _) => {}
+            (CharClass::Letter, CharClass::Letter) => continue,
+            (CharClass::Unspaced, CharClass::Unspaced) => emit(&normalized[start..at + char.len_utf8()]),
+            (CharClass::Separator, _) => {}
             _ => emit(&normalized[start..at]),
         }
         start = at;
         previous = class;
     }
-    if previous != Class::Separator {
+    if previous != CharClass::Separator {
         emit(&normalized[start..]);
     }
 }
 
 /// Returns the sender names under which a message is indexed: the nick, and the account name if there is one.
-pub(super) fn senders(message: &Message) -> impl Iterator<Item = &str> {
+pub(super) fn sender_names(message: &Message) -> impl Iterator<Item = &str> {
     [nick_of(&message.prefix)].into_iter().chain(message.author().map(|author| &*author.name))
 }
 
 pub(super) fn sender_term(name: &str) -> String {
-    format!("{SENDER}{}", casemap::fold(name))
+    format!("{SENDER_PREFIX}{}", casemap::fold(name))
 }
 
 /// The phrases and the optional sender that a message must match.
@@ -135,18 +136,18 @@ pub(super) struct Pattern<'a> {
     phrases: Vec<String>,
     from: Option<&'a str>,
     /// A reusable buffer for the normalized text of the message being matched.
-    folded: String,
+    text_buffer: String,
 }
 
 impl<'a> Pattern<'a> {
     pub(super) fn new(request: &'a SearchRequest) -> Self {
         let folded = |phrase: &String| {
             let mut folded = String::new();
-            fold(phrase, &mut folded);
+            normalize(phrase, &mut folded);
             folded
         };
         let phrases = request.phrases.iter().map(folded).collect();
-        Self { phrases, from: request.from.as_deref(), folded: String::new() }
+        Self { phrases, from: request.from.as_deref(), text_buffer: String::new() }
     }
 
     /// Returns the term prefixes to look up in the word index. Every matching message has a term for each
@@ -155,25 +156,28 @@ impl<'a> Pattern<'a> {
     /// The longest prefixes come first, because they are likely to be the most selective.
     pub(super) fn prefixes(&self) -> Vec<String> {
         let mut prefixes: Vec<String> = self.from.map(sender_term).into_iter().collect();
-        self.phrases.iter().for_each(|phrase| terms(phrase, |term| prefixes.push(term.to_owned())));
+        self.phrases.iter().for_each(|phrase| for_each_term(phrase, |term| prefixes.push(term.to_owned())));
         prefixes.sort_by(|one, other| other.len().cmp(&one.len()).then(one.cmp(other)));
         prefixes.dedup();
         prefixes
     }
 
     pub(super) fn matches(&mut self, message: &Message) -> bool {
-        if self.from.is_some_and(|from| !senders(message).any(|sender| casemap::same(sender, from))) {
+        if self
+            .from
+            .is_some_and(|from| !sender_names(message).any(|sender| casemap::eq_ignore_case(sender, from)))
+        {
             return false;
         }
-        fold(&message.text, &mut self.folded);
-        self.phrases.iter().all(|phrase| has_phrase(&self.folded, phrase))
+        normalize(&message.text, &mut self.text_buffer);
+        self.phrases.iter().all(|phrase| contains_phrase(&self.text_buffer, phrase))
     }
 }
 
 /// Returns whether `text` contains `phrase`, ignoring occurrences that start in the middle of a word.
-fn has_phrase(text: &str, phrase: &str) -> bool {
+fn contains_phrase(text: &str, phrase: &str) -> bool {
     let Some(first) = phrase.chars().next() else { return false };
-    let is_letter = |char| class(char) == Class::Letter;
+    let is_letter = |char| classify_char(char) == CharClass::Letter;
     let mut from = 0;
     while let Some(at) = text[from..].find(phrase).map(|at| from + at) {
         if !is_letter(first) || !text[..at].chars().next_back().is_some_and(is_letter) {
@@ -193,11 +197,11 @@ mod tests {
     /// text.
     fn is_found(text: &str, phrase: &str) -> bool {
         let (mut folded, mut wanted) = (String::new(), String::new());
-        fold(text, &mut folded);
-        fold(phrase, &mut wanted);
-        let (is_found, mut indexed) = (has_phrase(&folded, &wanted), Vec::new());
-        terms(&folded, |term| indexed.push(term.to_owned()));
-        terms(&wanted, |prefix| {
+        normalize(text, &mut folded);
+        normalize(phrase, &mut wanted);
+        let (is_found, mut indexed) = (contains_phrase(&folded, &wanted), Vec::new());
+        for_each_term(&folded, |term| indexed.push(term.to_owned()));
+        for_each_term(&wanted, |prefix| {
             assert!(
                 !is_found || indexed.iter().any(|term| term.starts_with(prefix)),
                 "{prefix} in {indexed:?}"

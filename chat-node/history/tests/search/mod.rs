@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use chat_history::{HistoryError, MemoryLimits, Options, SegmentStore, SnapshotWriter};
+use chat_history::{HistoryError, MemoryLimits, SegmentOptions, SegmentStore, SnapshotWriter};
 use chat_log::disk::Disk;
 use chat_protocol::{UnixMillis, search};
 use chat_state::{
@@ -14,18 +14,19 @@ use chat_state::{
     settings::Settings,
 };
 
-use super::{Flaky, HOUR_MS, Node, OPTIONS, SHARD, Team, expect_event, text_of};
+use super::{FlakyStore, HOUR_MS, Node, OPTIONS, SHARD, TestRoom, expect_event, text_of};
 
 /// Options that give chunks many blocks, as in production, so that the chunks get a word index.
-const INDEXED: Options = Options { block_bytes: 1_500, chunk_bytes: 20_000, quick_bytes: 60_000, ..OPTIONS };
+const INDEXED_OPTIONS: SegmentOptions =
+    SegmentOptions { block_bytes: 1_500, chunk_bytes: 20_000, inline_compaction_bytes: 60_000, ..OPTIONS };
 
 fn indexing_node() -> Node {
     let mut node = Node::new();
-    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), INDEXED);
+    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), INDEXED_OPTIONS);
     node
 }
 
-impl Team {
+impl TestRoom {
     fn query(&self, attributes: &str) -> Search {
         let channels = self.channels.map(|channel| vec![self.room.one().history(channel)]);
         Search::new(search::parse(attributes).expect("valid"), channels, u32::MAX)
@@ -51,51 +52,51 @@ impl Team {
         }
     }
 
-    pub(super) fn said_with(&self, words: &[&str]) -> Vec<String> {
+    pub(super) fn sent_with_words(&self, words: &[&str]) -> Vec<String> {
         let has_all =
             |text: &&String| words.iter().all(|word| text.split(' ').any(|found| found.starts_with(word)));
-        self.said.iter().map(|said| &said.3).filter(has_all).cloned().collect()
+        self.sent.iter().map(|said| &said.3).filter(has_all).cloned().collect()
     }
 
     /// Redacts the `nth` message as the first user, who is a moderator. Returns the message's text.
     fn redact(&mut self, node: &Node, nth: usize) -> String {
-        let (channel, position, _, text) = self.said.remove(nth);
+        let (channel, position, _, text) = self.sent.remove(nth);
         let query = Query::new([self.room.one().history(channel)], Page::Only(position), 1, u32::MAX);
-        let stamp = node.store.answer(&query).expect("read")[0].stamp();
+        let stamp = node.store.execute_query(&query).expect("read")[0].stamp();
         let command = ChannelCommand::Redact {
             original: Box::new((ConversationKey::Channel(channel), stamp)),
             is_own: false,
-            target: Target::Channel { channel, at_least: None },
-            message: self.room.message(self.people[0], MessageKind::Redact, "", None),
+            target: Target::Channel { channel, min_rank: None },
+            message: self.room.message(self.users[0], MessageKind::Redact, "", None),
         };
-        expect_event(self.room.request(self.people[0], SHARD, command));
+        expect_event(self.room.request(self.users[0], SHARD, command));
         text
     }
 
     fn pass_a_day(&mut self, node: &mut Node) {
         for _ in 0..23 {
             self.room.now_ms += HOUR_MS;
-            self.sweep(node, 1_000);
-            while !node.writer.waiting_shards().is_empty() {
-                self.sweep(node, 1_000);
+            self.snapshot_and_compact(node, 1_000);
+            while !node.writer.shards_needing_snapshot().is_empty() {
+                self.snapshot_and_compact(node, 1_000);
             }
         }
     }
 
     fn texts(&self, node: &Node) -> Vec<String> {
-        self.all(node).expect("read").into_iter().filter(|text| !text.is_empty()).collect()
+        self.read_all(node).expect("read").into_iter().filter(|text| !text.is_empty()).collect()
     }
 }
 
 #[test]
 fn every_search_matches_the_list_of_sent_messages() {
-    let (mut team, mut node) = (Team::new(), indexing_node());
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
     team.fill(&mut node, 80);
-    team.talk(20);
+    team.send_messages(20);
     for words in
         [&["says"][..], &["001"], &["ann", "002"], &["00777"], &["bob", "00778"], &["f"], &["nowhere"]]
     {
-        let (text, expected) = (format!("text={}", words.join(" ")), team.said_with(words));
+        let (text, expected) = (format!("text={}", words.join(" ")), team.sent_with_words(words));
         assert_eq!(team.search(&node, &text), Ok(expected.clone()), "{words:?}");
         assert_eq!(
             team.search(&node, &format!("{text};after=1970-01-01T00:00:00.000Z")),
@@ -103,27 +104,27 @@ fn every_search_matches_the_list_of_sent_messages() {
             "{words:?}"
         );
     }
-    assert_eq!(team.search(&node, "from=BOB;text=003"), Ok(team.said_with(&["bob", "003"])));
-    let (first, last) = (UnixMillis(team.said[500].2), UnixMillis(team.said[540].2));
-    let between = team.said[500..=540].iter().map(|said| said.3.clone()).collect();
+    assert_eq!(team.search(&node, "from=BOB;text=003"), Ok(team.sent_with_words(&["bob", "003"])));
+    let (first, last) = (UnixMillis(team.sent[500].2), UnixMillis(team.sent[540].2));
+    let between = team.sent[500..=540].iter().map(|said| said.3.clone()).collect();
     assert_eq!(team.search(&node, &format!("after={first};before={last}")), Ok(between));
 }
 
 #[test]
 fn a_search_that_times_out_in_memory_reports_where_to_continue() {
-    let (mut team, node) = (Team::new(), Node::new());
-    team.talk(50);
+    let (mut team, node) = (TestRoom::new(), Node::new());
+    team.send_messages(50);
     let found = node.store.search(&team.query("text=says"), |_| true, |_| {}).expect("nothing is read");
-    assert_eq!((found.records.len(), found.next_ms), (0, Some(team.said[49].2)));
+    assert_eq!((found.records.len(), found.next_ms), (0, Some(team.sent[49].2)));
 }
 
 #[test]
 fn a_rare_word_costs_reads_for_each_chunk_and_not_for_each_block() {
-    let (mut team, mut node, reads) = (Team::new(), indexing_node(), Arc::new(AtomicUsize::new(0)));
-    team.talk(3_000);
-    assert!(team.sweep(&mut node, 0));
+    let (mut team, mut node, reads) = (TestRoom::new(), indexing_node(), Arc::new(AtomicUsize::new(0)));
+    team.send_messages(3_000);
+    assert!(team.snapshot_and_compact(&mut node, 0));
     let counted = Arc::clone(&reads);
-    let counting = Flaky(
+    let counting = FlakyStore(
         node.snapshots.clone(),
         Box::new(move |_| counted.fetch_add(1, Ordering::Relaxed) == usize::MAX),
     );
@@ -137,37 +138,37 @@ fn a_rare_word_costs_reads_for_each_chunk_and_not_for_each_block() {
 
 #[test]
 fn a_damaged_index_is_an_error_and_never_a_missing_result() {
-    let (mut team, mut node) = (Team::new(), indexing_node());
-    team.talk(150);
-    assert!(team.sweep(&mut node, 0));
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
+    team.send_messages(150);
+    assert!(team.snapshot_and_compact(&mut node, 0));
     let [file] = &node.chunk_files()[..] else { panic!("one chunk") };
     let (bytes, mut errors) = (node.disk.read(file).expect("read").len(), 0);
     for at in (bytes / 2..bytes).step_by(37) {
         node.disk.flip_bit(file, 8 * at as u64);
         match team.search(&node, "text=00042") {
-            Ok(found) => assert_eq!(found, team.said_with(&["00042"]), "with damage at {at}"),
+            Ok(found) => assert_eq!(found, team.sent_with_words(&["00042"]), "with damage at {at}"),
             Err(_) => errors += 1,
         }
         node.disk.flip_bit(file, 8 * at as u64);
     }
-    assert!(errors > 0 && !node.store.damaged(SHARD).is_empty());
+    assert!(errors > 0 && !node.store.damaged_chunks(SHARD).is_empty());
 }
 
 #[test]
 fn redacted_text_is_hidden_at_once_and_leaves_blocks_and_indexes_within_a_day() {
-    let (mut team, mut node) = (Team::new(), indexing_node());
-    let secret = expect_event(team.room.send_to_channel(team.people[1], team.channels[0], "zzHUNTER", None));
-    team.said.push((team.channels[0], secret.position, secret.time_ms, "zzHUNTER".to_owned()));
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
+    let secret = expect_event(team.room.send_to_channel(team.users[1], team.channels[0], "zzHUNTER", None));
+    team.sent.push((team.channels[0], secret.position, secret.time_ms, "zzHUNTER".to_owned()));
     team.fill(&mut node, 30);
     // The lowercase form occurs only in the word index.
     assert!(node.has_text("zzHUNTER") && node.has_text("zzhunter"));
     // Redacting every third message also hits the last message of blocks whose other messages remain.
     let deleted: Vec<String> =
-        (0..team.said.len()).step_by(3).rev().map(|nth| team.redact(&node, nth)).collect();
+        (0..team.sent.len()).step_by(3).rev().map(|nth| team.redact(&node, nth)).collect();
     for _ in 0..2 {
         assert_eq!(team.texts(&node), team.expected());
         assert_eq!(team.search(&node, "text=zzhunter"), Ok(Vec::new()));
-        assert_eq!(team.search(&node, "text=says"), Ok(team.said_with(&["says"])));
+        assert_eq!(team.search(&node, "text=says"), Ok(team.sent_with_words(&["says"])));
         team.pass_a_day(&mut node);
     }
     assert!(!node.has_text("zzhunter") && deleted.iter().all(|text| !node.has_text(text)));
@@ -175,13 +176,13 @@ fn redacted_text_is_hidden_at_once_and_leaves_blocks_and_indexes_within_a_day() 
 
 #[test]
 fn redacted_text_leaves_the_disk_although_its_channel_has_lost_it_since() {
-    let (mut team, mut node) = (Team::new(), indexing_node());
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
     team.room
         .settings(team.node, &Settings { revision: 1, history_max_messages: 200, ..Settings::default() });
-    team.talk(250);
-    assert!(team.sweep(&mut node, 0));
+    team.send_messages(250);
+    assert!(team.snapshot_and_compact(&mut node, 0));
     let text = team.redact(&node, 1);
-    team.talk(150);
+    team.send_messages(150);
     assert!(node.has_text(&text));
     team.pass_a_day(&mut node);
     assert!(!node.has_text(&text));
@@ -189,21 +190,21 @@ fn redacted_text_leaves_the_disk_although_its_channel_has_lost_it_since() {
 
 #[test]
 fn a_redaction_rewrites_no_distant_segment() {
-    let (mut team, mut node) = (Team::new(), indexing_node());
+    let (mut team, mut node) = (TestRoom::new(), indexing_node());
     team.room
         .settings(team.node, &Settings { revision: 1, history_max_messages: 50_000, ..Settings::default() });
     // Redactions are tracked per range of positions. The last message is more than one range after the first
     // segment, which is too large to be merged.
     for count in [16_000, 2_000] {
-        team.talk(count);
-        assert!(team.sweep(&mut node, 0));
+        team.send_messages(count);
+        assert!(team.snapshot_and_compact(&mut node, 0));
     }
     team.pass_a_day(&mut node);
     let oldest = |node: &Node| node.chunk_files().into_iter().min();
     let (before, rewrites) = (oldest(&node), Arc::new(AtomicUsize::new(0)));
     let (first, counted) = (node.store.catalog(SHARD).files()[0], Arc::clone(&rewrites));
-    let text = team.redact(&node, team.said.len() - 1);
-    let counting = Flaky(
+    let text = team.redact(&node, team.sent.len() - 1);
+    let counting = FlakyStore(
         node.snapshots.clone(),
         Box::new(move |chunk| {
             counted.fetch_add(usize::from(*chunk == first), Ordering::Relaxed) == usize::MAX
@@ -211,7 +212,7 @@ fn a_redaction_rewrites_no_distant_segment() {
     );
     node.store =
         Arc::new(SegmentStore::new(Arc::new(counting), 1, MemoryLimits { cache_bytes: 0, recent_bytes: 0 }));
-    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), INDEXED);
+    node.writer = SnapshotWriter::new(Arc::clone(&node.store), [].into_iter(), INDEXED_OPTIONS);
     team.pass_a_day(&mut node);
     assert!(!node.has_text(&text));
     assert_eq!((oldest(&node), rewrites.load(Ordering::Relaxed)), (before, 0));

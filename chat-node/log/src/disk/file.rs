@@ -14,7 +14,7 @@ use rustix::{
 
 use super::{DirectoryLock, Disk, DiskFile, FileInfo};
 
-const LOCK: &str = "lock";
+const LOCK_FILE: &str = "lock";
 
 #[derive(Clone, Debug)]
 pub struct FileDisk {
@@ -46,7 +46,7 @@ impl Disk for FileDisk {
     }
 
     fn lock(&self) -> io::Result<Box<dyn DirectoryLock>> {
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.path(LOCK))?;
+        let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.path(LOCK_FILE))?;
         match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Box::new(FileLock { _file: file })),
             Err(Errno::WOULDBLOCK) => Err(io::ErrorKind::WouldBlock.into()),

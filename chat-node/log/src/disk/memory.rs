@@ -30,13 +30,13 @@ struct State {
     capacity: Option<u64>,
     locked: bool,
     /// Number of modifications and syncs so far. Used to schedule a power failure.
-    operations: u64,
+    operation_count: u64,
     cut_after: Option<u64>,
     fail_sync: bool,
     fail_writes_full: bool,
     /// Number of simulated power failures and process kills so far. Each one invalidates all open file
     /// handles.
-    power_cycle: u64,
+    crash_count: u64,
     syncs: u64,
 }
 
@@ -49,7 +49,7 @@ struct Content {
     /// Writes since the last sync, in order.
     writes: Vec<Write>,
     /// Number of bytes that occupy disk space. The rest of the file is a sparse hole.
-    allocated: u64,
+    allocated_bytes: u64,
 }
 
 #[derive(Clone)]
@@ -61,7 +61,7 @@ enum Write {
 
 /// How a simulated power failure affects unsynced writes.
 #[derive(Clone, Copy, Debug)]
-pub enum Loss {
+pub enum WriteLoss {
     /// All unsynced writes are lost.
     All,
     /// No unsynced writes are lost.
@@ -87,16 +87,16 @@ impl MemoryDisk {
     /// syncs fail.
     pub fn cut_power_after(&self, operations: u64) {
         let mut state = self.state();
-        state.cut_after = Some(state.operations + operations);
+        state.cut_after = Some(state.operation_count + operations);
     }
 
     /// Returns the number of modifications and syncs so far.
-    pub fn operations(&self) -> u64 {
-        self.state().operations
+    pub fn operation_count(&self) -> u64 {
+        self.state().operation_count
     }
 
     /// Returns the number of file syncs so far, not counting directory syncs.
-    pub fn syncs(&self) -> u64 {
+    pub fn sync_count(&self) -> u64 {
         self.state().syncs
     }
 
@@ -109,13 +109,13 @@ impl MemoryDisk {
     /// Sets whether every write fails with `StorageFull` after half of its bytes.
     ///
     /// Writes to preallocated space also fail, as on file systems that cannot reserve space.
-    pub fn fail_writes_full(&self, fail: bool) {
+    pub fn fail_writes_with_disk_full(&self, fail: bool) {
         self.state().fail_writes_full = fail;
     }
 
     /// Simulates a power failure and reboot. All open handles and locks become invalid, and `loss` determines
     /// which unsynced writes survive.
-    pub fn crash(&self, loss: Loss) {
+    pub fn crash(&self, loss: WriteLoss) {
         let mut state = self.state();
         state.crash(loss);
     }
@@ -129,7 +129,7 @@ impl MemoryDisk {
         state.fail_sync = false;
         state.locked = false;
         state.cut_after = None;
-        state.power_cycle += 1;
+        state.crash_count += 1;
     }
 
     /// Flips one bit in the durable contents of a file, to simulate corruption.
@@ -147,7 +147,7 @@ impl MemoryDisk {
         let mut state = self.state();
         let content = state.content_mut(name).expect("the file to damage is there");
         *content =
-            Content { allocated: bytes.len() as u64, synced: bytes.clone(), bytes, writes: Vec::new() };
+            Content { allocated_bytes: bytes.len() as u64, synced: bytes.clone(), bytes, writes: Vec::new() };
     }
 
     /// Returns an independent copy of the disk, including its unsynced data.
@@ -171,11 +171,11 @@ impl MemoryDisk {
 
 impl State {
     /// Counts one operation, or returns an error if the simulated power has failed.
-    fn operate(&mut self) -> io::Result<()> {
-        if self.cut_after.is_some_and(|last| self.operations >= last) {
+    fn count_operation(&mut self) -> io::Result<()> {
+        if self.cut_after.is_some_and(|last| self.operation_count >= last) {
             return Err(io::Error::other("the simulated power is off"));
         }
-        self.operations += 1;
+        self.operation_count += 1;
         Ok(())
     }
 
@@ -193,25 +193,25 @@ impl State {
     }
 
     fn free(&self) -> u64 {
-        let used: u64 = self.files.values().map(|id| self.contents[id].allocated).sum();
+        let used: u64 = self.files.values().map(|id| self.contents[id].allocated_bytes).sum();
         self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(used))
     }
 
-    fn crash(&mut self, loss: Loss) {
+    fn crash(&mut self, loss: WriteLoss) {
         let mut rng = match loss {
-            Loss::Random(seed) => Rng(seed),
+            WriteLoss::Random(seed) => Rng(seed),
             _ => Rng(0),
         };
         self.files = match loss {
-            Loss::Nothing | Loss::TornAt(_) => std::mem::take(&mut self.files),
-            Loss::All => self.synced_files.clone(),
+            WriteLoss::Nothing | WriteLoss::TornAt(_) => std::mem::take(&mut self.files),
+            WriteLoss::All => self.synced_files.clone(),
             // Each directory entry independently keeps its old or its new value.
-            Loss::Random(_) => {
+            WriteLoss::Random(_) => {
                 let names: std::collections::BTreeSet<_> =
                     self.files.keys().chain(self.synced_files.keys()).cloned().collect();
                 let mut kept = BTreeMap::new();
                 for name in names {
-                    let from = if rng.coin() { &self.files } else { &self.synced_files };
+                    let from = if rng.next_bool() { &self.files } else { &self.synced_files };
                     if let Some(id) = from.get(&name) {
                         kept.insert(name, *id);
                     }
@@ -228,7 +228,7 @@ impl State {
         self.locked = false;
         self.cut_after = None;
         self.fail_sync = false;
-        self.power_cycle += 1;
+        self.crash_count += 1;
     }
 }
 
@@ -255,42 +255,42 @@ impl Content {
         self.writes.push(write);
     }
 
-    fn crash(&mut self, loss: Loss, rng: &mut Rng) {
+    fn crash(&mut self, loss: WriteLoss, rng: &mut Rng) {
         let writes = std::mem::take(&mut self.writes);
         let last = writes.len().saturating_sub(1);
         for (n, write) in writes.iter().enumerate() {
             match (loss, write) {
-                (Loss::All, _) => {}
-                (Loss::Nothing, _) => Self::apply(&mut self.synced, write),
-                (Loss::TornAt(keep), Write::Bytes { offset, bytes }) if n == last => {
+                (WriteLoss::All, _) => {}
+                (WriteLoss::Nothing, _) => Self::apply(&mut self.synced, write),
+                (WriteLoss::TornAt(keep), Write::Bytes { offset, bytes }) if n == last => {
                     let torn =
                         Write::Bytes { offset: *offset, bytes: bytes[..keep.min(bytes.len())].to_vec() };
                     Self::apply(&mut self.synced, &torn);
                 }
-                (Loss::TornAt(_), _) => Self::apply(&mut self.synced, write),
-                (Loss::Random(_), Write::Bytes { offset, bytes }) => {
-                    for (start, end) in sectors(*offset, bytes.len()) {
-                        if rng.coin() {
+                (WriteLoss::TornAt(_), _) => Self::apply(&mut self.synced, write),
+                (WriteLoss::Random(_), Write::Bytes { offset, bytes }) => {
+                    for (start, end) in split_into_sectors(*offset, bytes.len()) {
+                        if rng.next_bool() {
                             let sector = bytes[start - offset..end - offset].to_vec();
                             Self::apply(&mut self.synced, &Write::Bytes { offset: start, bytes: sector });
                         }
                     }
                 }
-                (Loss::Random(_), _) => {
-                    if rng.coin() {
+                (WriteLoss::Random(_), _) => {
+                    if rng.next_bool() {
                         Self::apply(&mut self.synced, write);
                     }
                 }
             }
         }
         self.bytes.clone_from(&self.synced);
-        self.allocated = self.bytes.len() as u64;
+        self.allocated_bytes = self.bytes.len() as u64;
     }
 }
 
 /// Splits a write into its 512-byte sectors, which are written atomically. Returns the start and end offset
 /// of each part.
-fn sectors(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize)> {
+fn split_into_sectors(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize)> {
     let end = offset + length;
     (offset / 512..end.div_ceil(512))
         .map(move |sector| ((sector * 512).max(offset), (sector * 512 + 512).min(end)))
@@ -300,7 +300,7 @@ fn sectors(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize)>
 struct Rng(u64);
 
 impl Rng {
-    fn coin(&mut self) -> bool {
+    fn next_bool(&mut self) -> bool {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -320,12 +320,12 @@ impl Disk for MemoryDisk {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         state.locked = true;
-        Ok(Box::new(MemoryLock { disk: self.clone(), power_cycle: state.power_cycle }))
+        Ok(Box::new(MemoryLock { disk: self.clone(), crash_count: state.crash_count }))
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut state = self.state();
-        state.operate()?;
+        state.count_operation()?;
         if state.files.contains_key(name) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -333,12 +333,12 @@ impl Disk for MemoryDisk {
         state.next_file += 1;
         state.contents.insert(id, Content::default());
         state.files.insert(name.to_owned(), id);
-        Ok(Box::new(MemoryFile { disk: self.clone(), id, power_cycle: state.power_cycle }))
+        Ok(Box::new(MemoryFile { disk: self.clone(), id, crash_count: state.crash_count }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let state = self.state();
-        Ok(Box::new(MemoryFile { disk: self.clone(), id: state.id(name)?, power_cycle: state.power_cycle }))
+        Ok(Box::new(MemoryFile { disk: self.clone(), id: state.id(name)?, crash_count: state.crash_count }))
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -364,7 +364,7 @@ impl Disk for MemoryDisk {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.state();
-        state.operate()?;
+        state.count_operation()?;
         let id = state.id(from)?;
         state.files.remove(from);
         state.files.insert(to.to_owned(), id);
@@ -373,7 +373,7 @@ impl Disk for MemoryDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.state();
-        state.operate()?;
+        state.count_operation()?;
         state.id(name)?;
         state.files.remove(name);
         Ok(())
@@ -381,7 +381,7 @@ impl Disk for MemoryDisk {
 
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state();
-        state.operate()?;
+        state.count_operation()?;
         if state.fail_sync {
             return Err(io::Error::from_raw_os_error(5));
         }
@@ -396,7 +396,7 @@ impl Disk for MemoryDisk {
 
 struct MemoryLock {
     disk: MemoryDisk,
-    power_cycle: u64,
+    crash_count: u64,
 }
 
 impl DirectoryLock for MemoryLock {}
@@ -404,7 +404,7 @@ impl DirectoryLock for MemoryLock {}
 impl Drop for MemoryLock {
     fn drop(&mut self) {
         let mut state = self.disk.state();
-        if state.power_cycle == self.power_cycle {
+        if state.crash_count == self.crash_count {
             state.locked = false;
         }
     }
@@ -413,16 +413,16 @@ impl Drop for MemoryLock {
 struct MemoryFile {
     disk: MemoryDisk,
     id: FileId,
-    power_cycle: u64,
+    crash_count: u64,
 }
 
 impl MemoryFile {
     fn change<T>(&self, change: impl FnOnce(&mut State, FileId) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state();
-        if state.power_cycle != self.power_cycle {
+        if state.crash_count != self.crash_count {
             return Err(io::Error::other("the simulated power was cut while this file was open"));
         }
-        state.operate()?;
+        state.count_operation()?;
         change(&mut state, self.id)
     }
 }
@@ -433,12 +433,12 @@ impl DiskFile for MemoryFile {
             let free = state.free();
             let full = state.fail_writes_full;
             let content = state.contents.get_mut(&id).expect("an open file has contents");
-            let fits = content.allocated.saturating_add(free).saturating_sub(offset);
+            let fits = content.allocated_bytes.saturating_add(free).saturating_sub(offset);
             let fits = usize::try_from(fits).unwrap_or(usize::MAX);
             let accepted = if full { fits.min(bytes.len() / 2) } else { fits };
             let written = &bytes[..bytes.len().min(accepted)];
             let offset = usize::try_from(offset).expect("simulated files fit into memory");
-            content.allocated = content.allocated.max((offset + written.len()) as u64);
+            content.allocated_bytes = content.allocated_bytes.max((offset + written.len()) as u64);
             content.write(Write::Bytes { offset, bytes: written.to_vec() });
             if written.len() < bytes.len() {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -467,10 +467,10 @@ impl DiskFile for MemoryFile {
         self.change(|state, id| {
             let free = state.free();
             let content = state.contents.get_mut(&id).expect("an open file has contents");
-            if length.saturating_sub(content.allocated) > free {
+            if length.saturating_sub(content.allocated_bytes) > free {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            content.allocated = content.allocated.max(length);
+            content.allocated_bytes = content.allocated_bytes.max(length);
             content.write(Write::Length(usize::try_from(length).expect("simulated files fit into memory")));
             Ok(())
         })
@@ -481,7 +481,7 @@ impl DiskFile for MemoryFile {
             let content = state.contents.get_mut(&id).expect("an open file has contents");
             let from =
                 usize::try_from(offset).expect("simulated files fit into memory").min(content.bytes.len());
-            content.allocated = content.allocated.min(from as u64);
+            content.allocated_bytes = content.allocated_bytes.min(from as u64);
             content.write(Write::Zero { from });
             Ok(())
         })

@@ -48,7 +48,7 @@ pub trait Disk: Send + Sync {
     /// `false` if it does not.
     ///
     /// Call this while waiting for a lock, because blocking would stall all cooperatively scheduled threads.
-    fn yield_turn(&self) -> bool {
+    fn yield_now(&self) -> bool {
         false
     }
 }
@@ -84,6 +84,6 @@ pub struct FileInfo {
 }
 
 /// Returns whether the error means that the disk is full or a quota is exceeded.
-pub fn is_full(error: &io::Error) -> bool {
+pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

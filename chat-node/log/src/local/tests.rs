@@ -2,13 +2,13 @@
 
 use chat_entry::{
     command::{ChannelCommand, Command, Message, MessageKind, Target},
-    entry::Stamp,
+    entry::ProducerStamp,
     ids::{Incarnation, Lineage, MemberId, Position, UserId},
 };
 
 use super::*;
 use crate::{
-    disk::memory::{Loss, MemoryDisk},
+    disk::memory::{MemoryDisk, WriteLoss},
     snapshot::{NewChunk, SnapshotMeta},
 };
 
@@ -48,7 +48,7 @@ fn proposal(n: u64) -> Proposal {
     };
     let target = Target::User { user: UserId(n) };
     Proposal {
-        producer: Stamp { incarnation: Incarnation(1), sequence: n },
+        producer: ProducerStamp { incarnation: Incarnation(1), sequence: n },
         origin: None,
         directory_position: Position(n),
         command: Command::Channel(ChannelCommand::Message { target, message: message.into() }),
@@ -57,7 +57,7 @@ fn proposal(n: u64) -> Proposal {
 
 fn commit(log: &mut LocalLog, n: u64) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
     let batches = (0..=2).map(|shard| (ShardId(shard), vec![proposal(n), proposal(n + 1)])).collect();
-    log.commit(batches, Space::Ordinary, 1000 + n)
+    log.commit(batches, SpacePolicy::Ordinary, 1000 + n)
 }
 
 fn snapshot(shard: u16, index: u64) -> NewSnapshot {
@@ -73,13 +73,13 @@ fn snapshot(shard: u16, index: u64) -> NewSnapshot {
         state: vec![index as u8; 900],
         kept_chunks: Vec::new(),
         new_chunks: vec![chunk],
-        place: Vec::new(),
+        log_metadata: Vec::new(),
     }
 }
 
 /// Asserts that every shard has an intact snapshot and all later entries, at least up to index
 /// `acknowledged`.
-fn check_whole(recovered: Recovered, acknowledged: u64, store: &SnapshotStore, context: &str) {
+fn assert_complete(recovered: Recovered, acknowledged: u64, store: &SnapshotStore, context: &str) {
     let mut last = BTreeMap::new();
     for (shard, snapshot) in &recovered.snapshots {
         let index = snapshot.as_ref().map_or(0, |snapshot| {
@@ -112,7 +112,7 @@ fn check_whole(recovered: Recovered, acknowledged: u64, store: &SnapshotStore, c
 }
 
 /// Alternates commits and snapshots until the simulated power fails. Returns the last acknowledged index.
-fn run(log: &mut LocalLog, from: u64, to: u64) -> u64 {
+fn commit_and_snapshot(log: &mut LocalLog, from: u64, to: u64) -> u64 {
     for n in from..=to {
         if commit(log, n).is_err() {
             return n - 1;
@@ -137,26 +137,26 @@ fn committed_entries_survive_a_restart() {
         assert!(entries.iter().all(|(_, entry)| entry.index == Index(n)));
     }
     assert_eq!(log.compaction_blocked_by(), Some(ShardId(0)));
-    disk.crash(Loss::All);
+    disk.crash(WriteLoss::All);
     let (log, recovered) = open(&disk).expect("whole");
-    check_whole(recovered, 20, log.snapshots(), "reopened");
+    assert_complete(recovered, 20, log.snapshots(), "reopened");
 }
 
 #[test]
 fn one_sync_for_all_shards() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
-    let before = disk.syncs();
+    let before = disk.sync_count();
     commit(&mut log, 1).expect("space");
-    assert_eq!(disk.syncs() - before, 1);
+    assert_eq!(disk.sync_count() - before, 1);
 }
 
 #[test]
-fn a_shard_named_twice_gets_two_entries() {
+fn two_batches_for_one_shard_become_two_entries() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
     let batches = vec![(ShardId(1), vec![proposal(1)]), (ShardId(1), vec![proposal(2)])];
-    let entries = log.commit(batches, Space::Ordinary, 5).expect("space");
+    let entries = log.commit(batches, SpacePolicy::Ordinary, 5).expect("space");
     assert_eq!(entries.iter().map(|(_, entry)| entry.index.0).collect::<Vec<_>>(), [1, 2]);
 }
 
@@ -164,27 +164,32 @@ fn a_shard_named_twice_gets_two_entries() {
 fn snapshots_and_entries_have_no_gap_after_a_power_cut() {
     let clean = MemoryDisk::new();
     let (mut log, _) = open(&clean).expect("a new log");
-    let before = clean.operations();
-    assert_eq!(run(&mut log, 1, 16), 16);
-    let operations = clean.operations() - before;
+    let before = clean.operation_count();
+    assert_eq!(commit_and_snapshot(&mut log, 1, 16), 16);
+    let operations = clean.operation_count() - before;
     assert!(operations > 150, "{operations}");
     for cut in 0..operations {
-        for loss in [Loss::All, Loss::Nothing, Loss::TornAt(30), Loss::Random(cut), Loss::Random(cut + 7777)]
-        {
+        for loss in [
+            WriteLoss::All,
+            WriteLoss::Nothing,
+            WriteLoss::TornAt(30),
+            WriteLoss::Random(cut),
+            WriteLoss::Random(cut + 7777),
+        ] {
             let disk = MemoryDisk::new();
             let (mut log, _) = open(&disk).expect("a new log");
             disk.cut_power_after(cut);
-            let acknowledged = run(&mut log, 1, 16);
+            let acknowledged = commit_and_snapshot(&mut log, 1, 16);
             disk.crash(loss);
             let context = format!("cut {cut}, {loss:?}");
             let (mut log, recovered) = open(&disk).unwrap_or_else(|error| panic!("{context}: {error}"));
-            check_whole(recovered, acknowledged, log.snapshots(), &context);
+            assert_complete(recovered, acknowledged, log.snapshots(), &context);
             // The shards may have recovered up to different entries; each continues from its own.
             let next = (0..=2).map(|shard| {
-                let n = log.last(ShardId(shard)).0 + 1;
+                let n = log.last_index(ShardId(shard)).0 + 1;
                 (ShardId(shard), vec![proposal(n), proposal(n + 1)])
             });
-            log.commit(next.collect(), Space::Ordinary, 1).expect("the log continues");
+            log.commit(next.collect(), SpacePolicy::Ordinary, 1).expect("the log continues");
         }
     }
 }
@@ -193,17 +198,17 @@ fn snapshots_and_entries_have_no_gap_after_a_power_cut() {
 fn a_power_cut_during_recovery_is_survived() {
     let first = MemoryDisk::new();
     let (mut log, _) = open(&first).expect("a new log");
-    run(&mut log, 1, 9);
+    commit_and_snapshot(&mut log, 1, 9);
     first.cut_power_after(1);
     commit(&mut log, 10).expect_err("the power was cut");
-    first.crash(Loss::TornAt(500));
+    first.crash(WriteLoss::TornAt(500));
     for cut in 0..40 {
         let disk = first.copy();
         disk.cut_power_after(cut);
         let opened = open(&disk).is_ok();
-        disk.crash(Loss::Random(cut));
+        disk.crash(WriteLoss::Random(cut));
         let (log, recovered) = open(&disk).unwrap_or_else(|error| panic!("cut {cut}: {error}"));
-        check_whole(recovered, 9, log.snapshots(), &format!("cut {cut} while opening"));
+        assert_complete(recovered, 9, log.snapshots(), &format!("cut {cut} while opening"));
         if opened {
             assert!(cut > 0);
             return;
@@ -216,8 +221,9 @@ fn a_power_cut_during_recovery_is_survived() {
 fn a_power_cut_during_creation_is_survived() {
     let clean = MemoryDisk::new();
     drop(open(&clean).expect("a new log"));
-    for cut in 0..clean.operations() {
-        for loss in [Loss::All, Loss::Nothing, Loss::Random(cut), Loss::Random(cut + 55)] {
+    for cut in 0..clean.operation_count() {
+        for loss in [WriteLoss::All, WriteLoss::Nothing, WriteLoss::Random(cut), WriteLoss::Random(cut + 55)]
+        {
             let disk = MemoryDisk::new();
             disk.cut_power_after(cut);
             let _ = open(&disk);
@@ -243,7 +249,7 @@ fn a_damaged_snapshot_falls_back_to_the_previous_one() {
     let (mut log, recovered) = open(&disk).expect("the older snapshot and the log cover everything");
     assert_eq!(recovered.skipped_snapshots.len(), 1);
     assert_eq!(recovered.snapshots[&ShardId(1)].as_ref().map(|snapshot| snapshot.meta.index), Some(Index(2)));
-    check_whole(recovered, 4, log.snapshots(), "older snapshot");
+    assert_complete(recovered, 4, log.snapshots(), "older snapshot");
     log.install_snapshot(&snapshot(1, 4)).expect("stored again");
 
     both.flip_bit("snapshot-00001-00000000000000000004", 4000);
@@ -252,7 +258,7 @@ fn a_damaged_snapshot_falls_back_to_the_previous_one() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_after_compaction() {
+fn a_damaged_snapshot_is_rejected_after_compaction() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
     for n in 1..=30 {
@@ -301,7 +307,7 @@ fn old_snapshots_and_chunks_are_removed_kept_chunks_stay() {
 }
 
 #[test]
-fn a_snapshot_without_space_leaves_the_previous_one_and_no_litter() {
+fn a_snapshot_on_a_full_disk_keeps_the_previous_one_and_leaves_no_temporary_file() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
     commit(&mut log, 1).expect("space");
@@ -320,7 +326,7 @@ fn a_snapshot_without_space_leaves_the_previous_one_and_no_litter() {
 }
 
 #[test]
-fn a_log_that_ends_before_its_snapshot_is_refused() {
+fn a_log_that_ends_before_its_snapshot_is_rejected() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
     commit(&mut log, 1).expect("space");
@@ -329,7 +335,7 @@ fn a_log_that_ends_before_its_snapshot_is_refused() {
     log.install_snapshot(&snapshot(1, 2)).expect("stored");
     drop(log);
     disk.replace("wal-0000000000000001", old);
-    assert!(matches!(open(&disk), Err(OpenError::LostEnd { shard: ShardId(1), .. })));
+    assert!(matches!(open(&disk), Err(OpenError::LogEndsBeforeSnapshot { shard: ShardId(1), .. })));
 }
 
 #[test]
@@ -353,7 +359,7 @@ fn a_directory_is_for_one_process_one_room_and_one_number_of_shards() {
 }
 
 #[test]
-fn a_lost_or_damaged_identity_is_refused() {
+fn a_lost_or_damaged_identity_is_rejected() {
     let disk = MemoryDisk::new();
     let (mut log, _) = open(&disk).expect("a new log");
     commit(&mut log, 1).expect("space");
@@ -385,13 +391,13 @@ fn every_bit_flip_in_a_snapshot_is_noticed() {
 }
 
 #[test]
-fn each_start_begins_a_lineage_of_its_own_whatever_the_clock_says() {
+fn each_start_creates_a_higher_lineage_even_if_the_clock_goes_back() {
     let disk = MemoryDisk::new();
     let start = |now_ms| {
         let (mut log, _) = open(&disk).unwrap();
         commit(&mut log, 1).unwrap();
-        let begun = log.begin_lineages(now_ms).unwrap();
-        begun.iter().map(|(_, entry)| lineage_begun(&entry.proposals).unwrap()).max()
+        let begun = log.start_new_lineages(now_ms).unwrap();
+        begun.iter().map(|(_, entry)| find_new_lineage(&entry.proposals).unwrap()).max()
     };
     assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
     assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
@@ -399,7 +405,7 @@ fn each_start_begins_a_lineage_of_its_own_whatever_the_clock_says() {
     // The lineage also increases if only a snapshot records the previous lineage.
     let (mut log, _) = open(&disk).unwrap();
     for shard in 0..=2 {
-        let newest = log.last(ShardId(shard)).0;
+        let newest = log.last_index(ShardId(shard)).0;
         let mut snapshot = snapshot(shard, newest);
         snapshot.meta.lineage = Lineage(1_900_000_000);
         log.install_snapshot(&snapshot).unwrap();

@@ -15,7 +15,7 @@ use crate::{
     subscriber::{Subscriber, SubscriberId},
 };
 
-pub(super) enum Item {
+pub(super) enum QueueItem {
     Append {
         from: SubscriberId,
         shard: ShardId,
@@ -25,12 +25,12 @@ pub(super) enum Item {
     SetIncarnation(Incarnation),
     Subscribe {
         from: BTreeMap<ShardId, Index>,
-        answer: SyncSender<Result<Subscriber, SubscribeError>>,
+        reply: SyncSender<Result<Subscriber, SubscribeError>>,
     },
     /// Compacts the entries covered by the durable snapshot `saved`, then sends the snapshot to `reply`.
     Compact {
         saved: Snapshot,
-        answer: oneshot::Sender<Result<Snapshot, SnapshotError>>,
+        reply: oneshot::Sender<Result<Snapshot, SnapshotError>>,
     },
 }
 
@@ -46,19 +46,19 @@ pub(super) struct Queue {
 
 #[derive(Default)]
 struct State {
-    items: VecDeque<Item>,
+    items: VecDeque<QueueItem>,
     requests: usize,
     bytes: usize,
     /// Whether a lagging subscriber has emptied its buffer since the last dequeue.
-    drained: bool,
+    subscriber_drained: bool,
     /// Whether the storage thread is waiting on the condition variable.
-    asleep: bool,
+    is_consumer_waiting: bool,
     closed: bool,
 }
 
 /// The items that the storage thread took from the queue.
 pub(super) struct Dequeued {
-    pub items: Vec<Item>,
+    pub items: Vec<QueueItem>,
     /// Whether the queue is closed and no items remain in it.
     pub closed: bool,
 }
@@ -91,13 +91,13 @@ impl Queue {
         }
         state.requests += requests.len();
         state.bytes += bytes;
-        state.items.push_back(Item::Append { from, shard, requests, bytes });
+        state.items.push_back(QueueItem::Append { from, shard, requests, bytes });
         self.wake(state);
         Ok(())
     }
 
     /// Adds an item to the queue. Returns `false` if the queue is closed.
-    pub(super) fn push(&self, item: Item) -> bool {
+    pub(super) fn push(&self, item: QueueItem) -> bool {
         let mut state = self.lock();
         if state.closed {
             return false;
@@ -107,9 +107,9 @@ impl Queue {
         true
     }
 
-    pub(super) fn drained(&self) {
+    pub(super) fn notify_subscriber_drained(&self) {
         let mut state = self.lock();
-        state.drained = true;
+        state.subscriber_drained = true;
         self.wake(state);
     }
 
@@ -120,38 +120,38 @@ impl Queue {
     }
 
     /// Closes the queue and drops all queued items. Called after the log has failed.
-    pub(super) fn abandon(&self) {
+    pub(super) fn close_and_clear(&self) {
         let mut state = self.lock();
         *state = State { closed: true, ..State::default() };
     }
 
-    pub(super) fn waiting(&self) -> usize {
+    pub(super) fn request_count(&self) -> usize {
         self.lock().requests
     }
 
     /// Removes and returns the queued items, up to `max_bytes` of requests. If the queue is empty, waits for
     /// at most `timeout`.
-    pub(super) fn take(&self, max_bytes: usize, timeout: Option<Duration>) -> Dequeued {
+    pub(super) fn dequeue(&self, max_bytes: usize, timeout: Option<Duration>) -> Dequeued {
         let mut state = self.lock();
-        if state.items.is_empty() && !state.closed && !state.drained {
-            state.asleep = true;
+        if state.items.is_empty() && !state.closed && !state.subscriber_drained {
+            state.is_consumer_waiting = true;
             state = match timeout {
                 Some(timeout) => {
-                    let waited = self.changed.wait_timeout_while(state, timeout, |state| state.idle());
+                    let waited = self.changed.wait_timeout_while(state, timeout, |state| state.is_idle());
                     waited.expect("no thread panics while it holds the queue").0
                 }
                 None => {
-                    let waited = self.changed.wait_while(state, |state| state.idle());
+                    let waited = self.changed.wait_while(state, |state| state.is_idle());
                     waited.expect("no thread panics while it holds the queue")
                 }
             };
-            state.asleep = false;
+            state.is_consumer_waiting = false;
         }
-        state.drained = false;
+        state.subscriber_drained = false;
         let mut items = Vec::new();
         let mut dequeued_bytes = 0;
         while let Some(item) = state.items.pop_front() {
-            if let Item::Append { requests, bytes, .. } = &item {
+            if let QueueItem::Append { requests, bytes, .. } = &item {
                 if dequeued_bytes > 0 && dequeued_bytes + bytes > max_bytes {
                     state.items.push_front(item);
                     break;
@@ -166,7 +166,7 @@ impl Queue {
     }
 
     fn wake(&self, state: MutexGuard<'_, State>) {
-        let asleep = state.asleep;
+        let asleep = state.is_consumer_waiting;
         drop(state);
         // Waking a thread is a system call, so skip it unless the thread is waiting.
         if asleep {
@@ -180,7 +180,7 @@ impl Queue {
 }
 
 impl State {
-    fn idle(&self) -> bool {
-        self.items.is_empty() && !self.closed && !self.drained
+    fn is_idle(&self) -> bool {
+        self.items.is_empty() && !self.closed && !self.subscriber_drained
     }
 }

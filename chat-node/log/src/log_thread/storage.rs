@@ -6,12 +6,12 @@ use chat_entry::ids::{Index, ShardId};
 
 use super::{
     HandleOptions, OnFatal, Shared,
-    queue::{Dequeued, Item},
+    queue::{Dequeued, QueueItem},
 };
 use crate::{
     clock::Clock,
     committer::{CommitResult, Committer, PendingRequest},
-    log::{CommittedBatch, Delivery, Reason, SubscribeError},
+    log::{CommittedBatch, Delivery, RejectReason, SubscribeError},
     subscriber::{self, CATCH_UP_BYTES, Sender, Subscriber, SubscriberId},
     wal::Cursor,
 };
@@ -26,7 +26,7 @@ pub(super) struct Storage {
     next_subscriber: u64,
     /// Whether entries were committed since the last mark record, which proves to recovery that earlier
     /// records were fsynced.
-    unmarked: bool,
+    needs_mark: bool,
     next_probe: Duration,
     /// The state of the log at the last snapshot request. The request is repeated only after that state changes.
     requested_snapshot: Option<SnapshotRequest>,
@@ -81,7 +81,7 @@ impl Storage {
             on_fatal,
             subscribers: BTreeMap::new(),
             next_subscriber: 1,
-            unmarked: false,
+            needs_mark: false,
             next_probe: Duration::ZERO,
             requested_snapshot: None,
         }
@@ -89,7 +89,7 @@ impl Storage {
 
     pub(super) fn run(mut self) {
         if let Err(Fatal(reason)) = self.event_loop() {
-            self.shared.queue.abandon();
+            self.shared.queue.close_and_clear();
             let reason_text: Arc<str> = reason.as_str().into();
             self.shared.status().fatal = Some(Arc::clone(&reason_text));
             for subscription in self.subscribers.values() {
@@ -101,18 +101,18 @@ impl Storage {
     }
 
     fn event_loop(&mut self) -> Result<(), Fatal> {
-        self.want_snapshot();
+        self.request_snapshot_for_compaction();
         let mut busy = false;
         loop {
-            let timeout = if busy { Some(Duration::ZERO) } else { self.timeout() };
-            let Dequeued { items, closed } = self.shared.queue.take(self.options.batch_bytes, timeout);
+            let timeout = if busy { Some(Duration::ZERO) } else { self.idle_timeout() };
+            let Dequeued { items, closed } = self.shared.queue.dequeue(self.options.max_batch_bytes, timeout);
             let quiet = items.is_empty();
-            self.work(items)?;
-            self.probe()?;
+            self.process_items(items)?;
+            self.probe_space()?;
             busy = self.catch_up()?;
-            if closed || (quiet && !busy && self.unmarked) {
-                self.on_disk(|committer| committer.log_mut().mark())?;
-                self.unmarked = false;
+            if closed || (quiet && !busy && self.needs_mark) {
+                self.run_disk_operation(|committer| committer.log_mut().write_mark())?;
+                self.needs_mark = false;
             }
             if closed {
                 return Ok(());
@@ -122,41 +122,41 @@ impl Storage {
 
     /// Returns how long to wait on an empty queue before the next timer is due, or `None` if no timer is
     /// pending.
-    fn timeout(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         let probe =
-            self.committer.read_only().then(|| self.next_probe.saturating_sub(self.clock.monotonic()));
-        let mark = self.unmarked.then_some(self.options.mark_after);
+            self.committer.is_read_only().then(|| self.next_probe.saturating_sub(self.clock.monotonic()));
+        let mark = self.needs_mark.then_some(self.options.idle_mark_delay);
         [probe, mark].into_iter().flatten().min()
     }
 
-    fn work(&mut self, items: Vec<Item>) -> Result<(), Fatal> {
+    fn process_items(&mut self, items: Vec<QueueItem>) -> Result<(), Fatal> {
         let mut pending = Vec::new();
         for item in items {
             match item {
-                Item::Append { from, shard, requests, .. } => {
+                QueueItem::Append { from, shard, requests, .. } => {
                     pending.extend(requests.into_iter().map(|request| PendingRequest {
                         from,
                         shard,
                         request,
                     }));
                 }
-                Item::SetIncarnation(incarnation) => {
+                QueueItem::SetIncarnation(incarnation) => {
                     self.commit(std::mem::take(&mut pending))?;
                     self.committer.set_incarnation(incarnation);
                 }
-                Item::Subscribe { from, answer } => {
+                QueueItem::Subscribe { from, reply: answer } => {
                     self.commit(std::mem::take(&mut pending))?;
                     // If the caller has gone, the subscriber is dropped with the reply.
                     let _ = answer.send(self.subscribe(&from));
-                    self.retain_from()?;
+                    self.retain_unread_segments()?;
                 }
-                Item::Compact { saved, answer } => {
+                QueueItem::Compact { saved, reply: answer } => {
                     self.commit(std::mem::take(&mut pending))?;
                     let (shard, index) = (saved.meta.shard, saved.meta.index);
-                    self.on_disk(|committer| committer.log_mut().compact(shard, index))?;
+                    self.run_disk_operation(|committer| committer.log_mut().compact(shard, index))?;
                     self.refresh_status();
                     let _ = answer.send(Ok(saved));
-                    self.want_snapshot();
+                    self.request_snapshot_for_compaction();
                 }
             }
         }
@@ -168,24 +168,24 @@ impl Storage {
             return Ok(());
         }
         let cursor = self.committer.log().end();
-        let segments = self.committer.log().segments();
+        let segments = self.committer.log().segment_count();
         let now_ms = self.clock.now_ms();
-        let result = self.on_disk(|committer| committer.commit(pending, now_ms))?;
-        let CommitResult { committed, refused, read_only } = result;
+        let result = self.run_disk_operation(|committer| committer.commit(pending, now_ms))?;
+        let CommitResult { committed, rejected: refused, new_read_only: read_only } = result;
         if let Some(read_only) = read_only {
-            self.announce(read_only);
+            self.announce_read_only(read_only);
         }
         for (pending, reason) in refused {
-            self.refuse(pending, reason);
+            self.reject(pending, reason);
         }
         if let Some(batch) = committed {
-            self.unmarked = true;
+            self.needs_mark = true;
             self.record_commit(&batch);
             self.deliver(&batch, cursor);
-            self.want_smaller_snapshots(&batch);
-            if self.committer.log().segments() != segments {
+            self.request_snapshots_after_deletion(&batch);
+            if self.committer.log().segment_count() != segments {
                 self.refresh_status();
-                self.want_snapshot();
+                self.request_snapshot_for_compaction();
             }
         }
         Ok(())
@@ -193,7 +193,7 @@ impl Storage {
 
     /// Runs a disk operation, and publishes its start time in the log status so that the watchdog can detect
     /// a stall.
-    fn on_disk<T, E: Into<Fatal>>(
+    fn run_disk_operation<T, E: Into<Fatal>>(
         &mut self,
         run: impl FnOnce(&mut Committer) -> Result<T, E>,
     ) -> Result<T, Fatal> {
@@ -212,7 +212,7 @@ impl Storage {
         for subscription in self.subscribers.values_mut() {
             let Progress::Behind { cursor, after } = &mut subscription.progress else { continue };
             any_behind = true;
-            if subscription.sender.backlog() > self.options.subscriber_buffer_bytes
+            if subscription.sender.backlog_bytes() > self.options.subscriber_buffer_bytes
                 && subscription.sender.notify_when_drained()
             {
                 continue;
@@ -246,19 +246,19 @@ impl Storage {
         }
         if any_behind {
             self.subscribers.retain(|_, subscription| !subscription.sender.is_closed());
-            self.retain_from()?;
+            self.retain_unread_segments()?;
         }
         Ok(more)
     }
 
     /// Protects the WAL segments that lagging subscribers have yet to read from removal.
-    fn retain_from(&mut self) -> Result<(), Fatal> {
+    fn retain_unread_segments(&mut self) -> Result<(), Fatal> {
         let cursors = self.subscribers.values().filter_map(|subscription| match &subscription.progress {
             Progress::Behind { cursor, .. } => Some(*cursor),
             Progress::Live => None,
         });
         let oldest = cursors.min();
-        self.on_disk(|committer| committer.log_mut().retain_from(oldest))
+        self.run_disk_operation(|committer| committer.log_mut().retain_from(oldest))
     }
 
     fn subscribe(&mut self, from: &BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError> {
@@ -266,23 +266,23 @@ impl Storage {
         let id = SubscriberId(self.next_subscriber);
         self.next_subscriber += 1;
         let shared = Arc::clone(&self.shared);
-        let (sender, subscriber) = subscriber::channel(id, move || shared.queue.drained());
-        if self.committer.read_only() {
-            let _ = sender.send(Delivery::ReadOnly(Some(Reason::DiskFull)), 0);
+        let (sender, subscriber) = subscriber::channel(id, move || shared.queue.notify_subscriber_drained());
+        if self.committer.is_read_only() {
+            let _ = sender.send(Delivery::ReadOnly(Some(RejectReason::DiskFull)), 0);
         }
         self.subscribers.insert(id, Subscription { sender, progress: Progress::Behind { cursor, after } });
         Ok(subscriber)
     }
 
     fn deliver(&mut self, batch: &CommittedBatch, cursor: Cursor) {
-        let bytes = self.committer.log().batch_bytes();
+        let bytes = self.committer.log().last_batch_bytes();
         let mut gone = Vec::new();
         for (id, subscription) in &mut self.subscribers {
             if matches!(subscription.progress, Progress::Behind { .. }) {
                 continue;
             }
-            if subscription.sender.backlog() > self.options.subscriber_buffer_bytes {
-                let after = after_before(batch, &self.committer);
+            if subscription.sender.backlog_bytes() > self.options.subscriber_buffer_bytes {
+                let after = last_indexes_before(batch, &self.committer);
                 subscription.progress = Progress::Behind { cursor, after };
             } else if subscription.sender.send(Delivery::Committed(Arc::clone(batch)), bytes).is_err() {
                 gone.push(*id);
@@ -293,29 +293,29 @@ impl Storage {
         }
     }
 
-    fn refuse(&self, pending: PendingRequest, reason: Reason) {
+    fn reject(&self, pending: PendingRequest, reason: RejectReason) {
         let PendingRequest { from, shard, request } = pending;
         if let Some(subscription) = self.subscribers.get(&from) {
-            let weight = request.weight();
+            let weight = request.estimated_bytes();
             // If the subscriber was dropped, its sessions ended with it.
-            let _ = subscription.sender.send(Delivery::Refused { shard, request, reason }, weight);
+            let _ = subscription.sender.send(Delivery::Rejected { shard, request, reason }, weight);
         }
     }
 
-    fn announce(&mut self, read_only: bool) {
-        self.next_probe = self.clock.monotonic() + self.options.probe_every;
-        let reason = read_only.then_some(Reason::DiskFull);
+    fn announce_read_only(&mut self, read_only: bool) {
+        self.next_probe = self.clock.monotonic() + self.options.space_probe_interval;
+        let reason = read_only.then_some(RejectReason::DiskFull);
         self.shared.status().read_only = reason;
         self.broadcast(&Delivery::ReadOnly(reason));
     }
 
-    fn probe(&mut self) -> Result<(), Fatal> {
-        if !self.committer.read_only() || self.clock.monotonic() < self.next_probe {
+    fn probe_space(&mut self) -> Result<(), Fatal> {
+        if !self.committer.is_read_only() || self.clock.monotonic() < self.next_probe {
             return Ok(());
         }
-        self.next_probe = self.clock.monotonic() + self.options.probe_every;
-        if let Some(read_only) = self.on_disk(Committer::probe)? {
-            self.announce(read_only);
+        self.next_probe = self.clock.monotonic() + self.options.space_probe_interval;
+        if let Some(read_only) = self.run_disk_operation(Committer::probe_space)? {
+            self.announce_read_only(read_only);
             self.refresh_status();
         }
         Ok(())
@@ -323,7 +323,7 @@ impl Storage {
 
     /// Asks the subscribers for the snapshot that would allow removing the oldest WAL segment. The request is
     /// not repeated until the log's segments or that shard's snapshot change.
-    fn want_snapshot(&mut self) {
+    fn request_snapshot_for_compaction(&mut self) {
         let log = self.committer.log();
         let Some(shard) = log.compaction_blocked_by() else { return };
         let covered = self.shared.status().shards.get(&shard).map_or(Index(0), |status| status.snapshot);
@@ -331,7 +331,7 @@ impl Storage {
             shard,
             snapshot_index: covered,
             oldest_segment: log.oldest_segment(),
-            segment_count: log.segments(),
+            segment_count: log.segment_count(),
         });
         if self.requested_snapshot != requested_snapshot {
             self.requested_snapshot = requested_snapshot;
@@ -341,10 +341,10 @@ impl Storage {
 
     /// Requests a snapshot of each shard in which `batch` may have deleted message history. The disk space is
     /// freed only by the next snapshot.
-    fn want_smaller_snapshots(&self, batch: &CommittedBatch) {
+    fn request_snapshots_after_deletion(&self, batch: &CommittedBatch) {
         for (shard, entry) in batch.iter() {
-            let makes_space = || entry.proposals.iter().any(|proposal| proposal.command.makes_space());
-            if entry.has_sweep() || (self.committer.read_only() && makes_space()) {
+            let makes_space = || entry.proposals.iter().any(|proposal| proposal.command.may_free_space());
+            if entry.forces_snapshot() || (self.committer.is_read_only() && makes_space()) {
                 self.broadcast(&Delivery::SnapshotWanted { shard: *shard });
             }
         }
@@ -376,7 +376,7 @@ impl Storage {
 }
 
 /// Returns the index that each shard's last entry had before `batch` was committed.
-fn after_before(batch: &CommittedBatch, committer: &Committer) -> BTreeMap<ShardId, Index> {
+fn last_indexes_before(batch: &CommittedBatch, committer: &Committer) -> BTreeMap<ShardId, Index> {
     let mut after: BTreeMap<_, _> =
         committer.log().status().into_iter().map(|(shard, status)| (shard, status.last)).collect();
     for (shard, entry) in batch.iter().rev() {

@@ -10,11 +10,11 @@ use chat_entry::{
 use super::*;
 use crate::{
     clock::SystemClock,
-    conformance_tests::{self, Factory, Opened, SHARDS, in_time, read_until, save},
+    conformance_tests::{self, Factory, Opened, SHARDS, block_on_with_timeout, read_until, save},
     disk::{Disk, FileDisk, memory::MemoryDisk},
     identity::Identity,
     local::{LocalLog, LocalOptions},
-    log::{Delivery, Reason},
+    log::{Delivery, RejectReason},
 };
 
 fn options(segment_bytes: u64) -> LocalOptions {
@@ -37,8 +37,8 @@ fn options(segment_bytes: u64) -> LocalOptions {
 fn handle_options() -> HandleOptions {
     HandleOptions {
         subscriber_buffer_bytes: 256 << 10,
-        mark_after: Duration::from_millis(5),
-        probe_every: Duration::from_millis(5),
+        idle_mark_delay: Duration::from_millis(5),
+        space_probe_interval: Duration::from_millis(5),
         ..HandleOptions::default()
     }
 }
@@ -51,66 +51,66 @@ fn start(disk: Arc<dyn Disk>, on_fatal: OnFatal) -> Opened<LocalLogHandle> {
     Opened { log: log.expect("threads"), snapshots }
 }
 
-fn not_fatal() -> OnFatal {
+fn panic_on_fatal() -> OnFatal {
     Box::new(|reason| panic!("{reason}"))
 }
 
-struct OnFiles {
+struct FileDiskFactory {
     directory: tempfile::TempDir,
 }
 
-impl Factory for OnFiles {
+impl Factory for FileDiskFactory {
     type Log = LocalLogHandle;
 
     fn open(&mut self) -> Opened<LocalLogHandle> {
         let disk = FileDisk::open(self.directory.path().join("data")).expect("a directory");
-        start(Arc::new(disk), not_fatal())
+        start(Arc::new(disk), panic_on_fatal())
     }
 
     fn close(&mut self, log: LocalLogHandle) {
         drop(log);
     }
 
-    fn fill(&mut self) -> bool {
+    fn fill_storage(&mut self) -> bool {
         false
     }
 
-    fn drain(&mut self) {}
+    fn free_storage(&mut self) {}
 }
 
-struct Simulated {
+struct MemoryDiskFactory {
     disk: MemoryDisk,
 }
 
-impl Factory for Simulated {
+impl Factory for MemoryDiskFactory {
     type Log = LocalLogHandle;
 
     fn open(&mut self) -> Opened<LocalLogHandle> {
-        start(Arc::new(self.disk.clone()), not_fatal())
+        start(Arc::new(self.disk.clone()), panic_on_fatal())
     }
 
     fn close(&mut self, log: LocalLogHandle) {
         drop(log);
     }
 
-    fn fill(&mut self) -> bool {
+    fn fill_storage(&mut self) -> bool {
         self.disk.set_capacity(Some((1 << 20) + 5000));
         true
     }
 
-    fn drain(&mut self) {
+    fn free_storage(&mut self) {
         self.disk.set_capacity(None);
     }
 }
 
 #[test]
 fn conforms_on_files() {
-    conformance_tests::run_all(|| OnFiles { directory: tempfile::tempdir().expect("a directory") });
+    conformance_tests::run_all(|| FileDiskFactory { directory: tempfile::tempdir().expect("a directory") });
 }
 
 #[test]
 fn conforms_on_the_simulated_disk() {
-    conformance_tests::run_all(|| Simulated { disk: MemoryDisk::new() });
+    conformance_tests::run_all(|| MemoryDiskFactory { disk: MemoryDisk::new() });
 }
 
 #[test]
@@ -154,7 +154,10 @@ fn a_failed_sync_acknowledges_nothing_and_is_reported() {
         Delivery::Fatal(reason) => assert!(reason.contains("cannot sync wal-0000000000000001"), "{reason}"),
         other => panic!("{other:?}"),
     }
-    assert!(in_time("the subscription ends", subscriber.next()).is_none(), "nothing comes after it");
+    assert!(
+        block_on_with_timeout("the subscription ends", subscriber.next()).is_none(),
+        "nothing comes after it"
+    );
     log.stop();
     assert_eq!(fatal_reason.lock().expect("a test").as_deref(), log.status().fatal.as_deref());
     let refused = log.append(subscriber.id(), ShardId::DIRECTORY, vec![detach(2)]);
@@ -163,9 +166,9 @@ fn a_failed_sync_acknowledges_nothing_and_is_reported() {
 }
 
 #[test]
-fn detaching_goes_on_when_the_disk_is_full() {
+fn detach_is_committed_when_the_disk_is_full() {
     let disk = MemoryDisk::new();
-    let Opened { log, .. } = start(Arc::new(disk.clone()), not_fatal());
+    let Opened { log, .. } = start(Arc::new(disk.clone()), panic_on_fatal());
     disk.set_capacity(Some((1 << 20) + 5000));
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
@@ -179,8 +182,8 @@ fn detaching_goes_on_when_the_disk_is_full() {
     while log.status().read_only.is_none() {
         log.append(subscriber.id(), ShardId::DIRECTORY, vec![away(n)]).expect("space in the queue");
         n += 1;
-        in_time("the queue is empty", async {
-            while log.status().waiting > 0 {
+        block_on_with_timeout("the queue is empty", async {
+            while log.status().queued_requests > 0 {
                 tokio::task::yield_now().await;
             }
         });
@@ -194,8 +197,8 @@ fn detaching_goes_on_when_the_disk_is_full() {
                 let mut proposals = batch.iter().flat_map(|(_, entry)| &entry.proposals);
                 detached |= proposals.any(|proposal| proposal.command == detach(7).command);
             }
-            Delivery::Refused { request, reason, .. } => {
-                assert_eq!(*reason, Reason::DiskFull);
+            Delivery::Rejected { request, reason, .. } => {
+                assert_eq!(*reason, RejectReason::DiskFull);
                 refused |= *request == away(8);
             }
             _ => {}
@@ -207,7 +210,7 @@ fn detaching_goes_on_when_the_disk_is_full() {
 #[test]
 fn requests_that_arrive_during_a_sync_share_the_next_one() {
     let disk = MemoryDisk::new();
-    let Opened { log, .. } = start(Arc::new(disk.clone()), not_fatal());
+    let Opened { log, .. } = start(Arc::new(disk.clone()), panic_on_fatal());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
     // While the status is locked, the storage thread cannot start a disk operation.
@@ -227,12 +230,12 @@ fn requests_that_arrive_during_a_sync_share_the_next_one() {
 }
 
 #[test]
-fn a_queue_that_is_full_gives_the_requests_back() {
+fn a_full_queue_returns_the_requests() {
     let disk = MemoryDisk::new();
     let (log, _) = LocalLog::open(Arc::new(disk), &options(1 << 20)).expect("opens");
-    let options = HandleOptions { queue_requests: 10, ..handle_options() };
-    let log =
-        LocalLogHandle::start(log, Arc::new(SystemClock::new()), &options, not_fatal()).expect("threads");
+    let options = HandleOptions { max_queued_requests: 10, ..handle_options() };
+    let log = LocalLogHandle::start(log, Arc::new(SystemClock::new()), &options, panic_on_fatal())
+        .expect("threads");
     let held = log.shared.status();
     let mut overloaded = None;
     for n in 0..100 {
@@ -249,7 +252,7 @@ fn a_queue_that_is_full_gives_the_requests_back() {
 #[test]
 fn a_requested_snapshot_compacts_the_log() {
     let disk = MemoryDisk::new();
-    let Opened { log, .. } = start(Arc::new(disk.clone()), not_fatal());
+    let Opened { log, .. } = start(Arc::new(disk.clone()), panic_on_fatal());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
     let away = |n: u64| Request {
@@ -285,11 +288,11 @@ fn a_requested_snapshot_compacts_the_log() {
 #[test]
 fn a_delivery_wakes_an_async_subscriber() {
     let disk = MemoryDisk::new();
-    let Opened { log, .. } = start(Arc::new(disk), not_fatal());
+    let Opened { log, .. } = start(Arc::new(disk), panic_on_fatal());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
     let from = subscriber.id();
-    in_time("the subscriber wakes up", async {
+    block_on_with_timeout("the subscriber wakes up", async {
         let append = async {
             tokio::task::yield_now().await;
             log.append(from, ShardId(0), vec![detach(1)]).expect("space in the queue");
@@ -314,11 +317,11 @@ impl Clock for FixedClock {
 }
 
 #[test]
-fn entries_bear_the_time_of_their_commit() {
+fn entries_record_their_commit_time() {
     let (log, _) = LocalLog::open(Arc::new(MemoryDisk::new()), &options(1 << 20)).expect("opens");
     let clock = Arc::new(FixedClock(AtomicU64::new(1234), AtomicBool::new(false)));
     let shared_clock: Arc<dyn Clock> = Arc::clone(&clock) as _;
-    let log = LocalLogHandle::start(log, shared_clock, &handle_options(), not_fatal()).expect("threads");
+    let log = LocalLogHandle::start(log, shared_clock, &handle_options(), panic_on_fatal()).expect("threads");
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(BTreeMap::new()).expect("subscribed");
     log.append(subscriber.id(), ShardId(0), vec![detach(1)]).expect("space in the queue");

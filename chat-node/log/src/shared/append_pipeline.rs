@@ -12,14 +12,14 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use chat_entry::{
     command::Command,
-    entry::{DecodeError, Entry, Proposal, Stamp},
+    entry::{DecodeError, Entry, ProducerStamp, Proposal},
     hint::Hint,
     ids::{Incarnation, Index, ShardId},
 };
 
 use crate::{
-    committer::{MAX_REQUEST_BYTES, PendingRequest, request_of},
-    log::Reason,
+    committer::{MAX_REQUEST_BYTES, PendingRequest, into_request},
+    log::RejectReason,
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
 };
 
@@ -35,11 +35,11 @@ pub struct AppendPipeline {
     producer: Producer,
     /// The state of each shard, indexed by shard ID.
     pipelines: Vec<ShardPipeline>,
-    append_bytes: usize,
-    next_number: u64,
+    max_append_bytes: usize,
+    next_append_number: u64,
     /// The reason why the whole log is read-only, or `None` if it is writable. A read-only log still accepts
     /// essential requests, such as those that free space.
-    read_only_reason: Option<Reason>,
+    read_only_reason: Option<RejectReason>,
 }
 
 #[derive(Debug, Default)]
@@ -52,9 +52,9 @@ struct ShardPipeline {
     in_flight: Option<InFlightAppend>,
     /// The reason why this shard is read-only, or `None` if it is writable. Cleared when the in-flight append
     /// is committed.
-    read_only_reason: Option<Reason>,
+    read_only_reason: Option<RejectReason>,
     /// Index of the last entry read from the store.
-    read: Index,
+    last_read: Index,
     /// Appends that the store has confirmed but this node has not read back yet, oldest first.
     committed: VecDeque<CommittedAppend>,
     #[cfg(feature = "mutations")]
@@ -67,7 +67,7 @@ struct ShardPipeline {
 struct CommittedAppend {
     index: Index,
     /// The producer stamp (incarnation and sequence number) of the append's last stamped proposal.
-    last_stamp: Stamp,
+    last_stamp: ProducerStamp,
 }
 
 /// An append that was sent to the store and is not yet known to be committed or rejected.
@@ -77,10 +77,10 @@ struct InFlightAppend {
     payload: Arc<[u8]>,
     /// The first sequence number and the last producer stamp among the append's proposals. `None` if the
     /// append contains only node registrations, which are not stamped.
-    stamps: Option<(u64, Stamp)>,
+    stamp_range: Option<(u64, ProducerStamp)>,
     registrations: Vec<PendingRequest>,
     /// Whether the append is awaiting a response. If `false`, the append must be resent.
-    sent: bool,
+    is_awaiting_response: bool,
     /// When an attempt first ended with an unknown outcome, or `None` if that has not happened.
     ///
     /// Once this is set, a rejected retry is not final, because the earlier attempt may have been committed.
@@ -105,7 +105,7 @@ pub enum AppendOutcome {
     /// The append was committed as the entry with this index.
     Committed(Index),
     /// The store rejected the attempt and wrote nothing.
-    Refused(Reason),
+    Refused(RejectReason),
     /// The attempt failed at time `at`, and may or may not have been committed.
     Unknown { at: Duration },
 }
@@ -128,13 +128,15 @@ impl AppendPipeline {
     /// Creates an empty pipeline. `last_read` yields the index of the last entry already read from each
     /// shard, in shard order.
     pub fn new(last_read: impl IntoIterator<Item = Index>, max_append_bytes: usize) -> Self {
-        let pipelines =
-            last_read.into_iter().map(|read| ShardPipeline { read, ..ShardPipeline::default() }).collect();
+        let pipelines = last_read
+            .into_iter()
+            .map(|read| ShardPipeline { last_read: read, ..ShardPipeline::default() })
+            .collect();
         Self {
             producer: Producer::new(),
             pipelines,
-            append_bytes: max_append_bytes,
-            next_number: 1,
+            max_append_bytes,
+            next_append_number: 1,
             read_only_reason: None,
         }
     }
@@ -153,27 +155,31 @@ impl AppendPipeline {
     ///
     /// A read-only log accepts only essential requests, such as those that free space. All other queued
     /// requests are removed and returned.
-    pub fn set_read_only(&mut self, reason: Option<Reason>) -> Vec<(PendingRequest, Reason)> {
+    pub fn set_read_only(&mut self, reason: Option<RejectReason>) -> Vec<(PendingRequest, RejectReason)> {
         self.read_only_reason = reason;
         let Some(reason) = reason else { return Vec::new() };
-        self.pipelines.iter_mut().flat_map(|pipeline| pipeline.refuse_waiting(reason)).collect()
+        self.pipelines.iter_mut().flat_map(|pipeline| pipeline.reject_queued(reason)).collect()
     }
 
-    pub fn read_only_reason(&self) -> Option<Reason> {
+    pub fn read_only_reason(&self) -> Option<RejectReason> {
         self.read_only_reason
     }
 
     /// Makes `shard` read-only until its in-flight append is committed. Removes and returns the shard's
     /// queued requests, except for essential requests.
-    pub fn set_shard_read_only(&mut self, shard: ShardId, reason: Reason) -> Vec<(PendingRequest, Reason)> {
+    pub fn set_shard_read_only(
+        &mut self,
+        shard: ShardId,
+        reason: RejectReason,
+    ) -> Vec<(PendingRequest, RejectReason)> {
         let pipeline = &mut self.pipelines[usize::from(shard.0)];
         pipeline.read_only_reason = Some(reason);
-        pipeline.refuse_waiting(reason)
+        pipeline.reject_queued(reason)
     }
 
     /// Returns the reason why the first read-only shard is read-only, or `None` if no individual shard is.
     /// Other shards may still accept requests.
-    pub fn shard_read_only_reason(&self) -> Option<Reason> {
+    pub fn shard_read_only_reason(&self) -> Option<RejectReason> {
         self.pipelines.iter().find_map(|pipeline| pipeline.read_only_reason)
     }
 
@@ -194,9 +200,13 @@ impl AppendPipeline {
             return Vec::new();
         };
         in_flight.reported_in_doubt = true;
-        let open = self.producer.resend(shard);
-        open.map(|open| PendingRequest { from: open.from, shard, request: request_of(open.proposal.clone()) })
-            .collect()
+        let open = self.producer.proposals_to_resend(shard);
+        open.map(|open| PendingRequest {
+            from: open.from,
+            shard,
+            request: into_request(open.proposal.clone()),
+        })
+        .collect()
     }
 
     /// Adds the nodes in `hint` to the set of nodes that the shard's next append will wake. Call this before
@@ -211,15 +221,15 @@ impl AppendPipeline {
 
     /// Queues a request for the next append to its shard. If the request is rejected, returns it together
     /// with the reason.
-    pub fn enqueue(&mut self, pending: PendingRequest) -> Option<(PendingRequest, Reason)> {
+    pub fn enqueue(&mut self, pending: PendingRequest) -> Option<(PendingRequest, RejectReason)> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(pending.shard.0)) else {
-            return Some((pending, Reason::NoSuchShard));
+            return Some((pending, RejectReason::NoSuchShard));
         };
-        if pending.request.weight() > MAX_REQUEST_BYTES {
-            return Some((pending, Reason::TooLarge));
+        if pending.request.estimated_bytes() > MAX_REQUEST_BYTES {
+            return Some((pending, RejectReason::TooLarge));
         }
         if let Some(reason) = self.read_only_reason.or(pipeline.read_only_reason)
-            && !pipeline.takes_while_read_only(&pending.request.command, reason)
+            && !pipeline.accepts_while_read_only(&pending.request.command, reason)
         {
             return Some((pending, reason));
         }
@@ -235,7 +245,7 @@ impl AppendPipeline {
     pub fn next_append(
         &mut self,
         shard: ShardId,
-        rejected: &mut Vec<(PendingRequest, Reason)>,
+        rejected: &mut Vec<(PendingRequest, RejectReason)>,
     ) -> Option<Append> {
         let pipeline = self.pipelines.get_mut(usize::from(shard.0))?;
         #[cfg(feature = "mutations")]
@@ -243,9 +253,9 @@ impl AppendPipeline {
             pipeline.in_flight = pipeline.overtaken.take();
         }
         match &mut pipeline.in_flight {
-            Some(in_flight) if in_flight.sent => return None,
+            Some(in_flight) if in_flight.is_awaiting_response => return None,
             Some(in_flight) => {
-                in_flight.sent = true;
+                in_flight.is_awaiting_response = true;
                 return Some(Append {
                     shard,
                     number: in_flight.number,
@@ -260,8 +270,8 @@ impl AppendPipeline {
         let mut registrations = Vec::new();
         let mut bytes = 0;
         while let Some(pending) = pipeline.waiting.front() {
-            let weight = pending.request.weight();
-            if bytes > 0 && bytes + weight > self.append_bytes {
+            let weight = pending.request.estimated_bytes();
+            if bytes > 0 && bytes + weight > self.max_append_bytes {
                 break;
             }
             let Some(PendingRequest { from, shard, request }) = pipeline.waiting.pop_front() else { break };
@@ -272,29 +282,32 @@ impl AppendPipeline {
                         registrations.push(PendingRequest {
                             from,
                             shard,
-                            request: request_of(proposal.clone()),
+                            request: into_request(proposal.clone()),
                         });
                     }
                     proposals.push(proposal);
                 }
                 Err(NotRegistered(request)) => {
-                    rejected.push((PendingRequest { from, shard, request: *request }, Reason::NotRegistered));
+                    rejected.push((
+                        PendingRequest { from, shard, request: *request },
+                        RejectReason::NotRegistered,
+                    ));
                 }
             }
         }
         if proposals.is_empty() {
             return None;
         }
-        let number = self.next_number;
-        self.next_number += 1;
+        let number = self.next_append_number;
+        self.next_append_number += 1;
         let payload: Arc<[u8]> = Entry::encode_proposals(&proposals).into();
-        let stamps = stamps(&proposals);
+        let stamps = stamp_range(&proposals);
         pipeline.in_flight = Some(InFlightAppend {
             number,
             payload: Arc::clone(&payload),
-            stamps,
+            stamp_range: stamps,
             registrations,
-            sent: true,
+            is_awaiting_response: true,
             in_doubt_since: None,
             reported_in_doubt: false,
         });
@@ -307,7 +320,7 @@ impl AppendPipeline {
         shard: ShardId,
         number: u64,
         outcome: AppendOutcome,
-    ) -> Vec<(PendingRequest, Reason)> {
+    ) -> Vec<(PendingRequest, RejectReason)> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(shard.0)) else { return Vec::new() };
         let Some(in_flight) = pipeline.in_flight.as_mut().filter(|in_flight| in_flight.number == number)
         else {
@@ -316,9 +329,9 @@ impl AppendPipeline {
         };
         match outcome {
             AppendOutcome::Committed(index) => {
-                if let Some((_, last)) = in_flight.stamps {
+                if let Some((_, last)) = in_flight.stamp_range {
                     self.producer.mark_committed(shard, last);
-                    if index > pipeline.read {
+                    if index > pipeline.last_read {
                         pipeline.committed.push_back(CommittedAppend { index, last_stamp: last });
                     }
                 }
@@ -328,9 +341,9 @@ impl AppendPipeline {
             AppendOutcome::Refused(reason) if in_flight.in_doubt_since.is_none() => {
                 let Some(in_flight) = pipeline.in_flight.take() else { return Vec::new() };
                 let mut returned = in_flight.registrations;
-                if let Some((first, _)) = in_flight.stamps {
+                if let Some((first, _)) = in_flight.stamp_range {
                     returned.extend(self.producer.roll_back(shard, first).into_iter().map(|open| {
-                        PendingRequest { from: open.from, shard, request: request_of(open.proposal) }
+                        PendingRequest { from: open.from, shard, request: into_request(open.proposal) }
                     }));
                 }
                 let (essential, others): (Vec<_>, Vec<_>) =
@@ -342,11 +355,11 @@ impl AppendPipeline {
                 others.into_iter().map(|pending| (pending, reason)).collect()
             }
             AppendOutcome::Refused(_) => {
-                in_flight.sent = false;
+                in_flight.is_awaiting_response = false;
                 Vec::new()
             }
             AppendOutcome::Unknown { at } => {
-                in_flight.sent = false;
+                in_flight.is_awaiting_response = false;
                 in_flight.in_doubt_since.get_or_insert(at);
                 #[cfg(feature = "mutations")]
                 if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::RetryOvertakes)
@@ -364,7 +377,7 @@ impl AppendPipeline {
     ///
     /// Returns `None` if the entry was already read. Fails if the entry is out of sequence, cannot be
     /// decoded, or shows that the store lost an acknowledged write.
-    pub fn read(
+    pub fn on_entry_read(
         &mut self,
         shard: ShardId,
         index: Index,
@@ -372,16 +385,16 @@ impl AppendPipeline {
         payload: &[u8],
     ) -> Result<Option<Arc<Entry>>, ReadError> {
         let Some(pipeline) = self.pipelines.get_mut(usize::from(shard.0)) else { return Ok(None) };
-        if index <= pipeline.read {
+        if index <= pipeline.last_read {
             return Ok(None);
         }
-        let expected = Index(pipeline.read.0 + 1);
+        let expected = Index(pipeline.last_read.0 + 1);
         if index != expected {
             return Err(ReadError::Gap { shard, expected, found: index });
         }
         let entry = Entry::decode_proposals(index, time_ms, payload)
             .map_err(|source| ReadError::Unreadable { shard, index, source })?;
-        pipeline.read = index;
+        pipeline.last_read = index;
         while let Some(CommittedAppend { index: committed, last_stamp: stamp }) =
             pipeline.committed.front().copied().filter(|append| append.index <= index)
         {
@@ -396,14 +409,14 @@ impl AppendPipeline {
                 return Err(ReadError::Lost { shard, index });
             }
         }
-        let is_ours = |stamp: &Stamp| Some(stamp.incarnation) == self.producer.incarnation();
+        let is_ours = |stamp: &ProducerStamp| Some(stamp.incarnation) == self.producer.incarnation();
         if let Some(last) =
             entry.proposals.iter().rev().map(|proposal| proposal.producer).find(|stamp| is_ours(stamp))
         {
             self.producer.mark_committed(shard, last);
             // Requests that follow a registration in the same append were committed with it.
             let contains_in_flight = pipeline.in_flight.as_ref().is_some_and(|in_flight| {
-                in_flight.stamps.is_some_and(|(_, last_in_flight)| {
+                in_flight.stamp_range.is_some_and(|(_, last_in_flight)| {
                     last_in_flight.incarnation == last.incarnation && last_in_flight.sequence <= last.sequence
                 })
             });
@@ -416,7 +429,7 @@ impl AppendPipeline {
 
     /// Returns the index of the last entry read from `shard`.
     pub fn last_read(&self, shard: ShardId) -> Index {
-        self.pipelines.get(usize::from(shard.0)).map_or(Index(0), |pipeline| pipeline.read)
+        self.pipelines.get(usize::from(shard.0)).map_or(Index(0), |pipeline| pipeline.last_read)
     }
 
     pub fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
@@ -429,7 +442,7 @@ impl AppendPipeline {
         self.pipelines.iter().all(|pipeline| pipeline.in_flight.is_none() && pipeline.waiting.is_empty())
     }
 
-    pub fn waiting(&self) -> usize {
+    pub fn queued_request_count(&self) -> usize {
         self.pipelines.iter().map(|pipeline| pipeline.waiting.len()).sum()
     }
 }
@@ -447,13 +460,14 @@ impl ShardPipeline {
         hint
     }
 
-    fn takes_while_read_only(&self, command: &Command, reason: Reason) -> bool {
-        if !command.makes_space() {
+    fn accepts_while_read_only(&self, command: &Command, reason: RejectReason) -> bool {
+        if !command.may_free_space() {
             return command.is_essential();
         }
         // Background jobs resubmit a command that frees space until it is committed, which may take days.
         // Queue at most one such command.
-        reason.is_lack_of_space() && !self.waiting.iter().any(|waiting| waiting.request.command.makes_space())
+        reason.is_out_of_space()
+            && !self.waiting.iter().any(|waiting| waiting.request.command.may_free_space())
     }
 
     /// Clears the in-flight append after it was committed, and makes the shard writable again.
@@ -463,7 +477,7 @@ impl ShardPipeline {
     }
 
     /// Removes and returns all queued requests, except for essential requests such as those that free space.
-    fn refuse_waiting(&mut self, reason: Reason) -> Vec<(PendingRequest, Reason)> {
+    fn reject_queued(&mut self, reason: RejectReason) -> Vec<(PendingRequest, RejectReason)> {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         let (essential, others): (VecDeque<_>, VecDeque<_>) =
             waiting.partition(|pending| pending.request.command.is_essential());
@@ -472,7 +486,7 @@ impl ShardPipeline {
     }
 }
 
-fn stamps(proposals: &[Proposal]) -> Option<(u64, Stamp)> {
+fn stamp_range(proposals: &[Proposal]) -> Option<(u64, ProducerStamp)> {
     let mut stamped = proposals.iter().map(|proposal| proposal.producer).filter(|stamp| *stamp != NO_STAMP);
     let first = stamped.next()?;
     Some((first.sequence, stamped.next_back().unwrap_or(first)))

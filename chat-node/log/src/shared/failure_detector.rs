@@ -19,7 +19,7 @@ pub const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_OBSERVATIONS: u32 = 4;
 
 /// How long after its last change a dead node's heartbeat counter is removed from the store.
-const REMOVE_AFTER: Duration = Duration::from_secs(60);
+const DEAD_PEER_RETENTION: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct FailureDetector {
@@ -30,13 +30,13 @@ pub struct FailureDetector {
 struct PeerHeartbeat {
     count: u64,
     /// When the heartbeat counter was last seen to change.
-    changed: Duration,
+    changed_at: Duration,
     observations: u32,
 }
 
 impl PeerHeartbeat {
     fn is_alive(&self, now: Duration) -> bool {
-        now.saturating_sub(self.changed) < FAILURE_TIMEOUT || self.observations < MIN_OBSERVATIONS
+        now.saturating_sub(self.changed_at) < FAILURE_TIMEOUT || self.observations < MIN_OBSERVATIONS
     }
 }
 
@@ -47,13 +47,13 @@ impl FailureDetector {
         for (incarnation, count) in counts {
             let peer = self.peers.entry(*incarnation).or_insert(PeerHeartbeat {
                 count: *count,
-                changed: now,
+                changed_at: now,
                 observations: 0,
             });
             if peer.count == *count {
                 peer.observations = peer.observations.saturating_add(1);
             } else {
-                *peer = PeerHeartbeat { count: *count, changed: now, observations: 0 };
+                *peer = PeerHeartbeat { count: *count, changed_at: now, observations: 0 };
             }
         }
         self.peers
@@ -69,9 +69,10 @@ impl FailureDetector {
     }
 
     /// Returns the nodes that have been dead long enough for their heartbeat counters to be removed.
-    pub fn expired(&self, now: Duration) -> Vec<Incarnation> {
-        let is_expired =
-            |peer: &PeerHeartbeat| !peer.is_alive(now) && now.saturating_sub(peer.changed) > REMOVE_AFTER;
+    pub fn expired_peers(&self, now: Duration) -> Vec<Incarnation> {
+        let is_expired = |peer: &PeerHeartbeat| {
+            !peer.is_alive(now) && now.saturating_sub(peer.changed_at) > DEAD_PEER_RETENTION
+        };
         self.peers.iter().filter(|(_, peer)| is_expired(peer)).map(|(incarnation, _)| *incarnation).collect()
     }
 }
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_node_declares_nobody_dead() {
+    fn a_paused_node_declares_no_peer_dead() {
         let mut failure_detector = FailureDetector::default();
         failure_detector.observe(&counts(&[(1, 1), (2, 7)]), secs(0));
         assert_eq!(failure_detector.observe(&counts(&[(1, 2), (2, 7)]), secs(600)).len(), 2);
@@ -122,9 +123,9 @@ mod tests {
     fn dead_peers_expire() {
         let mut failure_detector = FailureDetector::default();
         for second in 0..70 {
-            assert!(failure_detector.expired(secs(second)).is_empty() || second > 60);
+            assert!(failure_detector.expired_peers(secs(second)).is_empty() || second > 60);
             failure_detector.observe(&counts(&[(1, second), (2, 7)]), secs(second));
         }
-        assert_eq!(failure_detector.expired(secs(70)), [Incarnation(2)]);
+        assert_eq!(failure_detector.expired_peers(secs(70)), [Incarnation(2)]);
     }
 }

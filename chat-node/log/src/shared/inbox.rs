@@ -29,14 +29,14 @@ pub(super) enum Item {
     SetIncarnation(Incarnation),
     Subscribe {
         from: std::collections::BTreeMap<ShardId, Index>,
-        answer: std::sync::mpsc::SyncSender<Result<Subscriber, SubscribeError>>,
+        reply: std::sync::mpsc::SyncSender<Result<Subscriber, SubscribeError>>,
     },
     Save {
         snapshot: Box<NewSnapshot>,
-        answer: oneshot::Sender<Result<Snapshot, SnapshotError>>,
+        reply: oneshot::Sender<Result<Snapshot, SnapshotError>>,
     },
     /// Requests the index of the last entry of each shard from the store.
-    Ends(oneshot::Sender<Vec<Index>>),
+    LastIndexes(oneshot::Sender<Vec<Index>>),
     /// A slow subscriber has drained its buffer and can receive more entries.
     Drained,
     Stop,
@@ -46,12 +46,12 @@ pub(super) enum Item {
 #[derive(Clone)]
 pub(super) struct Inbox {
     items: mpsc::UnboundedSender<Item>,
-    load: Arc<Load>,
+    usage: Arc<QueueUsage>,
 }
 
 /// The number and total size of the queued requests, used to enforce the queue's limits.
 #[derive(Default)]
-pub(super) struct Load {
+pub(super) struct QueueUsage {
     requests: AtomicUsize,
     bytes: AtomicUsize,
     closed: AtomicBool,
@@ -59,7 +59,7 @@ pub(super) struct Load {
 
 pub(super) fn inbox() -> (Inbox, mpsc::UnboundedReceiver<Item>) {
     let (items, receiver) = mpsc::unbounded_channel();
-    (Inbox { items, load: Arc::default() }, receiver)
+    (Inbox { items, usage: Arc::default() }, receiver)
 }
 
 impl Inbox {
@@ -74,20 +74,20 @@ impl Inbox {
         if requests.is_empty() {
             return Ok(());
         }
-        if self.load.closed.load(Ordering::Acquire) {
+        if self.usage.closed.load(Ordering::Acquire) {
             return Err(AppendError::Stopped(requests));
         }
-        let bytes: usize = requests.iter().map(Request::weight).sum();
-        let waiting = self.load.requests.load(Ordering::Relaxed);
+        let bytes: usize = requests.iter().map(Request::estimated_bytes).sum();
+        let waiting = self.usage.requests.load(Ordering::Relaxed);
         let fits = waiting + requests.len() <= max_requests
-            && self.load.bytes.load(Ordering::Relaxed) + bytes <= max_bytes;
+            && self.usage.bytes.load(Ordering::Relaxed) + bytes <= max_bytes;
         // An empty queue accepts even requests that exceed its limits. The append pipeline rejects those that
         // are too large.
         if !fits && waiting > 0 {
             return Err(AppendError::Overloaded(requests));
         }
-        self.load.requests.fetch_add(requests.len(), Ordering::Relaxed);
-        self.load.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.usage.requests.fetch_add(requests.len(), Ordering::Relaxed);
+        self.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.items.send(Item::Append { from, shard, requests, hint, bytes }).map_err(|error| match error.0 {
             Item::Append { requests, .. } => AppendError::Stopped(requests),
             _ => AppendError::Stopped(Vec::new()),
@@ -101,15 +101,15 @@ impl Inbox {
 
     /// Releases the queue capacity used by requests that the log thread has dequeued.
     pub(super) fn record_dequeued(&self, requests: usize, bytes: usize) {
-        self.load.requests.fetch_sub(requests, Ordering::Relaxed);
-        self.load.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.usage.requests.fetch_sub(requests, Ordering::Relaxed);
+        self.usage.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     pub(super) fn close(&self) {
-        self.load.closed.store(true, Ordering::Release);
+        self.usage.closed.store(true, Ordering::Release);
     }
 
-    pub(super) fn waiting(&self) -> usize {
-        self.load.requests.load(Ordering::Relaxed)
+    pub(super) fn queued_request_count(&self) -> usize {
+        self.usage.requests.load(Ordering::Relaxed)
     }
 }

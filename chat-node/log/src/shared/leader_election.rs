@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use chat_entry::ids::Incarnation;
 
-use super::{failure_detector::FailureDetector, store::Heartbeat};
+use super::{failure_detector::FailureDetector, store::HeartbeatResponse};
 
 #[derive(Debug, Default)]
 pub struct LeaderElection {
@@ -46,10 +46,10 @@ impl LeaderElection {
         leader: &str,
         counts: &BTreeMap<Incarnation, u64>,
         now: Duration,
-    ) -> Heartbeat {
+    ) -> HeartbeatResponse {
         let alive = self.failure_detector.observe(counts, now);
         leader.clone_into(&mut self.leader);
-        self.expired_peers = self.failure_detector.expired(now);
-        Heartbeat { leads: leader == me.0.to_string(), alive, is_full: false }
+        self.expired_peers = self.failure_detector.expired_peers(now);
+        HeartbeatResponse { is_leader: leader == me.0.to_string(), alive, is_full: false }
     }
 }

@@ -19,7 +19,7 @@ use chat_entry::{
 use super::{
     append_pipeline::AppendPipeline,
     log_thread::SharedOptions,
-    store::{Batch, Extent, Heartbeat, StoreError, StoredEntry},
+    store::{Batch, Extent, HeartbeatResponse, StoreError, StoredEntry},
     subscribers::Subscribers,
 };
 pub use super::{
@@ -28,7 +28,10 @@ pub use super::{
 };
 use crate::{
     committer::PendingRequest,
-    log::{CommittedBatch, Delivery, Leadership, LogStatus, Reason, Request, ShardLogStatus, SubscribeError},
+    log::{
+        CommittedBatch, Delivery, Leadership, LogStatus, RejectReason, Request, ShardLogStatus,
+        SubscribeError,
+    },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
     subscriber::{Subscriber, SubscriberId},
 };
@@ -43,22 +46,22 @@ pub struct SharedLog {
     options: SharedOptions,
     /// The retry backoff for each shard's appends. Shards back off independently, because one may fail while
     /// the others work.
-    appends: Vec<Retry>,
+    append_retries: Vec<RetryState>,
     /// The backoff for extra heartbeats, which probe whether an unreachable store has recovered.
-    heartbeat: Retry,
+    heartbeat_retry: RetryState,
     /// When the store stopped responding, or `None` if it is reachable.
     unreachable_since: Option<Duration>,
     /// The last snapshot request made to unblock compaction, as the shard and its snapshot index at that
     /// time. Used to avoid duplicate requests.
-    snapshot_requested_for: Option<(ShardId, Index)>,
+    last_compaction_request: Option<(ShardId, Index)>,
     /// When a snapshot was last requested to free space in a full store.
-    space_requested_at: Option<Duration>,
+    last_reclaim_at: Option<Duration>,
     /// The shard whose snapshot was last requested to free space. Shards are chosen round-robin.
-    space_requested_of: usize,
+    last_reclaim_shard: usize,
 }
 
 /// The message of an unrecoverable error that forces the node to exit.
-pub type Fatal = String;
+pub type FatalError = String;
 
 impl SharedLog {
     /// Creates a log from `extents`, the range of entries that the store currently holds for each shard.
@@ -67,19 +70,19 @@ impl SharedLog {
         Self {
             append_pipeline: AppendPipeline::new(
                 extents.iter().map(|extent| extent.last),
-                options.append_bytes,
+                options.max_append_bytes,
             ),
             subscribers: Subscribers::default(),
             bytes_since_snapshot: vec![0; extents.len()],
-            appends: vec![Retry::default(); extents.len()],
+            append_retries: vec![RetryState::default(); extents.len()],
             extents,
             status: Arc::new(Mutex::new(status)),
             options,
-            heartbeat: Retry::default(),
+            heartbeat_retry: RetryState::default(),
             unreachable_since: None,
-            snapshot_requested_for: None,
-            space_requested_at: None,
-            space_requested_of: 0,
+            last_compaction_request: None,
+            last_reclaim_at: None,
+            last_reclaim_shard: 0,
         }
     }
 
@@ -89,7 +92,7 @@ impl SharedLog {
     }
 
     pub fn leadership(&self) -> Leadership {
-        locked(&self.status).leadership.clone()
+        lock_status(&self.status).leadership.clone()
     }
 
     pub fn incarnation(&self) -> Option<Incarnation> {
@@ -107,7 +110,7 @@ impl SharedLog {
     }
 
     /// Returns the index of the last entry read from each shard, in shard order.
-    fn read_to(&self) -> Vec<Index> {
+    fn last_read_indexes(&self) -> Vec<Index> {
         self.append_pipeline.shards().map(|shard| self.append_pipeline.last_read(shard)).collect()
     }
 
@@ -139,24 +142,24 @@ impl SharedLog {
             .into_iter()
             .filter_map(|request| self.append_pipeline.enqueue(PendingRequest { from, shard, request }))
             .collect();
-        self.send_refusals(refused);
+        self.send_rejections(refused);
     }
 
     /// Returns the appends that are ready to be sent, at most one per shard. Skips shards that are awaiting a
     /// response or backing off.
     pub fn next_appends(&mut self, now: Duration) -> Vec<Append> {
-        if self.is_starting() {
+        if self.is_catching_up_at_startup() {
             return Vec::new();
         }
         let mut next_appends = Vec::new();
         let mut refused = Vec::new();
-        for (shard, retry) in self.append_pipeline.shards().zip(&mut self.appends) {
+        for (shard, retry) in self.append_pipeline.shards().zip(&mut self.append_retries) {
             if retry.is_due(now) {
                 retry.at = None;
                 next_appends.extend(self.append_pipeline.next_append(shard, &mut refused));
             }
         }
-        self.send_refusals(refused);
+        self.send_rejections(refused);
         next_appends
     }
 
@@ -165,27 +168,27 @@ impl SharedLog {
     /// Appends, including the registration, are held back during this time. Other nodes expect heartbeats as
     /// soon as a node has registered, but the node cannot send any until it has processed its own
     /// registration.
-    fn is_starting(&self) -> bool {
+    fn is_catching_up_at_startup(&self) -> bool {
         self.append_pipeline.incarnation().is_none() && self.subscribers.is_any_behind()
     }
 
     /// Returns the earliest time at which a failed append may be retried, or `None` if no retry is pending.
     pub fn next_append_at(&self) -> Option<Duration> {
-        if self.is_starting() {
+        if self.is_catching_up_at_startup() {
             return None;
         }
-        self.appends.iter().filter_map(|retry| retry.at).min()
+        self.append_retries.iter().filter_map(|retry| retry.at).min()
     }
 
     /// Returns when the next extra heartbeat is due after a failure, or `None` if only regular heartbeats are
     /// scheduled.
     pub fn next_heartbeat_at(&self) -> Option<Duration> {
-        self.heartbeat.at
+        self.heartbeat_retry.at
     }
 
     /// Records that a heartbeat is being sent, which cancels any scheduled extra heartbeat.
-    pub fn heartbeat_started(&mut self) {
-        self.heartbeat.at = None;
+    pub fn on_heartbeat_started(&mut self) {
+        self.heartbeat_retry.at = None;
     }
 
     /// Handles the store's response to an append. Returns an error only if the node must exit.
@@ -195,7 +198,7 @@ impl SharedLog {
         number: u64,
         result: &Result<Index, StoreError>,
         now: Duration,
-    ) -> Result<(), Fatal> {
+    ) -> Result<(), FatalError> {
         let outcome = match result {
             Ok(index) => AppendOutcome::Committed(*index),
             Err(StoreError::Fatal(reason)) => return Err(reason.clone()),
@@ -203,14 +206,14 @@ impl SharedLog {
             Err(StoreError::Unavailable(_)) => AppendOutcome::Unknown { at: now },
         };
         let refused = self.append_pipeline.on_append_outcome(shard, number, outcome);
-        self.send_refusals(refused);
+        self.send_rejections(refused);
         match result {
             Ok(_) => {
-                self.appends[usize::from(shard.0)] = Retry::default();
+                self.append_retries[usize::from(shard.0)] = RetryState::default();
                 self.unreachable_since = None;
                 self.publish_read_only();
             }
-            Err(error) => self.append_failed(shard, error, now),
+            Err(error) => self.on_append_failed(shard, error, now),
         }
         Ok(())
     }
@@ -220,39 +223,39 @@ impl SharedLog {
     /// A successful heartbeat also makes a read-only log writable again, unless the store is full.
     pub fn on_heartbeat(
         &mut self,
-        result: Result<Heartbeat, StoreError>,
+        result: Result<HeartbeatResponse, StoreError>,
         now: Duration,
-    ) -> Result<(), Fatal> {
+    ) -> Result<(), FatalError> {
         match result {
             Ok(heartbeat) => {
                 if heartbeat.is_full {
-                    self.enter_read_only(Reason::StoreFull, "the store has no space");
+                    self.enter_read_only(RejectReason::StoreFull, "the store has no space");
                 } else {
                     self.leave_read_only();
                 }
-                locked(&self.status).leadership =
-                    Leadership { leads: heartbeat.leads, alive: Some(Arc::new(heartbeat.alive)) };
-                if heartbeat.is_full && heartbeat.leads {
-                    self.make_space(now);
+                lock_status(&self.status).leadership =
+                    Leadership { is_leader: heartbeat.is_leader, alive: Some(Arc::new(heartbeat.alive)) };
+                if heartbeat.is_full && heartbeat.is_leader {
+                    self.reclaim_space(now);
                 }
             }
             Err(StoreError::Fatal(reason)) => return Err(reason),
             Err(error) => {
                 // A node that cannot reach the store cannot know whether it is still the leader.
-                locked(&self.status).leadership.leads = false;
-                self.failed(&error, now);
+                lock_status(&self.status).leadership.is_leader = false;
+                self.on_store_error(&error, now);
             }
         }
         Ok(())
     }
 
     /// Handles the result of a read from the store, and delivers any new entries to the subscribers.
-    pub fn read(&mut self, result: Result<Batch, StoreError>, now: Duration) -> Result<(), Fatal> {
+    pub fn on_read(&mut self, result: Result<Batch, StoreError>, now: Duration) -> Result<(), FatalError> {
         match result {
             Ok(batch) => self.deliver_entries(&batch),
             Err(StoreError::Fatal(reason)) => Err(reason),
             Err(error) => {
-                self.failed(&error, now);
+                self.on_store_error(&error, now);
                 Ok(())
             }
         }
@@ -260,7 +263,7 @@ impl SharedLog {
 
     /// Returns the store reads to start so that lagging workers can catch up.
     pub fn catch_up_reads(&mut self) -> Vec<CatchUpRead> {
-        let read = self.read_to();
+        let read = self.last_read_indexes();
         self.subscribers.catch_up_reads(&read, self.options.subscriber_buffer_bytes)
     }
 
@@ -270,7 +273,7 @@ impl SharedLog {
         &mut self,
         request: CatchUpRead,
         result: Result<Vec<StoredEntry>, StoreError>,
-    ) -> Result<(), Fatal> {
+    ) -> Result<(), FatalError> {
         let stored = match result {
             Ok(stored) => stored,
             Err(StoreError::Fatal(reason)) => return Err(reason),
@@ -322,7 +325,7 @@ impl SharedLog {
         // Workers also take snapshots on their own, and under load new entries follow every snapshot. If a
         // snapshot is due, it stays due unless this one covers all entries read so far.
         let since_snapshot = &mut self.bytes_since_snapshot[usize::from(shard.0)];
-        let is_snapshot_due = *since_snapshot >= self.options.snapshot_bytes;
+        let is_snapshot_due = *since_snapshot >= self.options.snapshot_threshold_bytes;
         if !is_snapshot_due || saved.meta.index == self.append_pipeline.last_read(shard) {
             *since_snapshot = 0;
         }
@@ -330,7 +333,7 @@ impl SharedLog {
         // The store keeps the entries that the previous snapshot did not cover.
         extent.first = extent.first.max(Index(extent.snapshot.0 + 1));
         extent.snapshot = saved.meta.index;
-        let mut status = locked(&self.status);
+        let mut status = lock_status(&self.status);
         let shard_status = status.shards.entry(shard).or_default();
         shard_status.first = extent.first;
         shard_status.snapshot = extent.snapshot;
@@ -339,34 +342,43 @@ impl SharedLog {
     /// Records that saving a snapshot failed, so that the snapshot is requested again if compaction still
     /// needs it.
     pub fn on_snapshot_failed(&mut self) {
-        self.snapshot_requested_for = None;
+        self.last_compaction_request = None;
     }
 
     /// Records a fatal error in the status and notifies all workers that the node is about to exit.
-    pub(super) fn fail(&self, reason: &Arc<str>) {
-        locked(&self.status).fatal = Some(Arc::clone(reason));
+    pub(super) fn report_fatal_error(&self, reason: &Arc<str>) {
+        lock_status(&self.status).fatal = Some(Arc::clone(reason));
         self.subscribers.broadcast(&Delivery::Fatal(Arc::clone(reason)));
     }
 
-    fn deliver_entries(&mut self, Batch { entries, is_by_timer }: &Batch) -> Result<(), Fatal> {
-        let before = self.read_to();
+    fn deliver_entries(
+        &mut self,
+        Batch { entries, wait_timed_out: is_by_timer }: &Batch,
+    ) -> Result<(), FatalError> {
+        let before = self.last_read_indexes();
         let mut batch = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         let writes_snapshots = self.writes_snapshots();
         for stored in entries {
-            let read = self.append_pipeline.read(stored.shard, stored.index, stored.time_ms, &stored.payload);
+            let read = self.append_pipeline.on_entry_read(
+                stored.shard,
+                stored.index,
+                stored.time_ms,
+                &stored.payload,
+            );
             if let Some(entry) = read.map_err(|error| error.to_string())? {
                 bytes += stored.payload.len();
                 let since_snapshot = &mut self.bytes_since_snapshot[usize::from(stored.shard.0)];
                 *since_snapshot += stored.payload.len() as u64;
                 // Removed messages occupy space until the next snapshot, so make a snapshot due.
                 if entry.proposals.iter().any(|proposal| proposal.command.removes_history()) {
-                    *since_snapshot = self.options.snapshot_bytes.max(*since_snapshot);
+                    *since_snapshot = self.options.snapshot_threshold_bytes.max(*since_snapshot);
                 }
-                if entry.has_sweep() {
+                if entry.forces_snapshot() {
                     // Other nodes reset their count, so that a later leader does not repeat the current
                     // leader's snapshot.
-                    *since_snapshot = if writes_snapshots { self.options.snapshot_bytes } else { 0 };
+                    *since_snapshot =
+                        if writes_snapshots { self.options.snapshot_threshold_bytes } else { 0 };
                 }
                 batch.push((stored.shard, entry));
             }
@@ -376,20 +388,20 @@ impl SharedLog {
         }
         let batch: CommittedBatch = batch.into();
         {
-            let mut status = locked(&self.status);
+            let mut status = lock_status(&self.status);
             status.commits += 1;
             for (shard, entry) in batch.iter() {
                 status.proposals += entry.proposals.len() as u64;
                 status.shards.entry(*shard).or_default().last = entry.index;
             }
-            status.waiting = self.append_pipeline.waiting();
+            status.queued_requests = self.append_pipeline.queued_request_count();
         }
         self.publish_read_only();
         if *is_by_timer {
-            self.subscribers.broadcast(&Delivery::FoundByTimer);
+            self.subscribers.broadcast(&Delivery::FoundByPolling);
         }
         self.subscribers.deliver(&batch, bytes, &before, self.options.subscriber_buffer_bytes);
-        self.want_snapshots();
+        self.request_due_snapshots();
         Ok(())
     }
 
@@ -402,8 +414,8 @@ impl SharedLog {
         // The store may be ahead of the workers, which would then have nothing new to snapshot.
         let has_new_entries =
             latest.is_some_and(|(_, covered)| covered < self.append_pipeline.last_read(shard));
-        if has_new_entries && latest != self.snapshot_requested_for {
-            self.snapshot_requested_for = latest;
+        if has_new_entries && latest != self.last_compaction_request {
+            self.last_compaction_request = latest;
             self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
         }
     }
@@ -412,35 +424,35 @@ impl SharedLog {
     ///
     /// Shards with entries after their latest snapshot are chosen round-robin, at most one per
     /// `reclaim_interval`.
-    fn make_space(&mut self, now: Duration) {
-        if self.space_requested_at.is_some_and(|at| now < at + self.options.space_interval) {
+    fn reclaim_space(&mut self, now: Duration) {
+        if self.last_reclaim_at.is_some_and(|at| now < at + self.options.reclaim_interval) {
             return;
         }
         let count = self.extents.len();
-        let read = self.read_to();
+        let read = self.last_read_indexes();
         let has_new_entries = |shard: &usize| read[*shard] > self.extents[*shard].snapshot;
-        let next = (1..=count).map(|step| (self.space_requested_of + step) % count).find(has_new_entries);
+        let next = (1..=count).map(|step| (self.last_reclaim_shard + step) % count).find(has_new_entries);
         let Some(shard) = next else { return };
-        self.space_requested_at = Some(now);
-        self.space_requested_of = shard;
+        self.last_reclaim_at = Some(now);
+        self.last_reclaim_shard = shard;
         let shard = ShardId(u16::try_from(shard).expect("shards are numbered by u16"));
         self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
     }
 
     fn writes_snapshots(&self) -> bool {
-        self.options.snapshot_writers.include(&locked(&self.status).leadership)
+        self.options.snapshot_writers.includes(&lock_status(&self.status).leadership)
     }
 
     /// Requests a snapshot of every shard that has grown by at least the snapshot threshold.
     ///
     /// Does nothing on a node that does not write snapshots, because the store would already have a newer
     /// snapshot from the leader.
-    fn want_snapshots(&mut self) {
+    fn request_due_snapshots(&mut self) {
         if !self.writes_snapshots() {
             return;
         }
         for (shard, bytes_since_snapshot) in (0..).map(ShardId).zip(&mut self.bytes_since_snapshot) {
-            if *bytes_since_snapshot >= self.options.snapshot_bytes {
+            if *bytes_since_snapshot >= self.options.snapshot_threshold_bytes {
                 *bytes_since_snapshot = 0;
                 self.subscribers.broadcast(&Delivery::SnapshotWanted { shard });
             }
@@ -451,18 +463,18 @@ impl SharedLog {
     ///
     /// The failure may affect only this shard. If the outcome of the append stays unknown, the shard becomes
     /// read-only and subscribers are told which of their requests are in doubt.
-    fn append_failed(&mut self, shard: ShardId, error: &StoreError, now: Duration) {
-        self.appends[usize::from(shard.0)].failed(now, &self.options);
+    fn on_append_failed(&mut self, shard: ShardId, error: &StoreError, now: Duration) {
+        self.append_retries[usize::from(shard.0)].record_failure(now, &self.options);
         // A rejection by a shared store applies to all shards. A full disk affects only the node that leads
         // this shard.
         if let StoreError::Refused(reason, detail) = error
-            && *reason != Reason::DiskFull
+            && *reason != RejectReason::DiskFull
         {
             self.enter_read_only(*reason, detail);
             // The store may have enough memory left for heartbeats but not for appends, in which case no
             // heartbeat reports it as full.
-            if *reason == Reason::StoreFull {
-                self.make_space(now);
+            if *reason == RejectReason::StoreFull {
+                self.reclaim_space(now);
             }
         }
         let Some(in_doubt_since) = self.append_pipeline.in_doubt_since(shard) else { return };
@@ -474,9 +486,9 @@ impl SharedLog {
             _ => return,
         };
         let refused = self.append_pipeline.set_shard_read_only(shard, reason);
-        self.send_refusals(refused);
+        self.send_rejections(refused);
         for PendingRequest { from, shard, request } in self.append_pipeline.take_newly_in_doubt(shard) {
-            let weight = request.weight();
+            let weight = request.estimated_bytes();
             self.subscribers.send_to(from, Delivery::InDoubt { shard, request }, weight);
         }
         self.publish_read_only();
@@ -486,8 +498,8 @@ impl SharedLog {
     ///
     /// The log becomes read-only immediately after a rejection, or once the store has been unreachable for
     /// `unreachable_timeout`.
-    fn failed(&mut self, error: &StoreError, now: Duration) {
-        self.heartbeat.failed(now, &self.options);
+    fn on_store_error(&mut self, error: &StoreError, now: Duration) {
+        self.heartbeat_retry.record_failure(now, &self.options);
         match error {
             StoreError::Refused(reason, detail) => self.enter_read_only(*reason, detail),
             StoreError::Unavailable(detail) => {
@@ -500,7 +512,7 @@ impl SharedLog {
         }
     }
 
-    fn enter_read_only(&mut self, reason: Reason, detail: &str) {
+    fn enter_read_only(&mut self, reason: RejectReason, detail: &str) {
         if self.append_pipeline.read_only_reason() == Some(reason) {
             return;
         }
@@ -508,16 +520,16 @@ impl SharedLog {
         let refused = self.append_pipeline.set_read_only(Some(reason));
         self.publish_read_only();
         self.subscribers.broadcast(&Delivery::ReadOnly(Some(reason)));
-        self.send_refusals(refused);
+        self.send_rejections(refused);
     }
 
     fn leave_read_only(&mut self) {
         self.unreachable_since = None;
-        self.heartbeat = Retry::default();
+        self.heartbeat_retry = RetryState::default();
         if self.append_pipeline.read_only_reason().is_some() {
             tracing::info!("the log accepts requests again");
             self.append_pipeline.set_read_only(None);
-            for retry in &mut self.appends {
+            for retry in &mut self.append_retries {
                 retry.at = None;
             }
             self.publish_read_only();
@@ -528,27 +540,27 @@ impl SharedLog {
     fn publish_read_only(&self) {
         let reason =
             self.append_pipeline.read_only_reason().or_else(|| self.append_pipeline.shard_read_only_reason());
-        locked(&self.status).read_only = reason;
+        lock_status(&self.status).read_only = reason;
     }
 
-    fn send_refusals(&self, refused: Vec<(PendingRequest, Reason)>) {
+    fn send_rejections(&self, refused: Vec<(PendingRequest, RejectReason)>) {
         for (PendingRequest { from, shard, request }, reason) in refused {
-            let weight = request.weight();
-            self.subscribers.send_to(from, Delivery::Refused { shard, request, reason }, weight);
+            let weight = request.estimated_bytes();
+            self.subscribers.send_to(from, Delivery::Rejected { shard, request, reason }, weight);
         }
     }
 }
 
 /// The backoff state of a failing operation.
 #[derive(Clone, Copy, Debug, Default)]
-struct Retry {
+struct RetryState {
     at: Option<Duration>,
     failing_since: Option<Duration>,
 }
 
-impl Retry {
+impl RetryState {
     /// Records a failure and schedules a retry, unless a retry is already pending.
-    fn failed(&mut self, now: Duration, options: &SharedOptions) {
+    fn record_failure(&mut self, now: Duration, options: &SharedOptions) {
         let since = *self.failing_since.get_or_insert(now);
         if self.is_due(now) {
             self.at = Some(now + options.backoff.proportional(now.saturating_sub(since)));
@@ -560,7 +572,7 @@ impl Retry {
     }
 }
 
-pub(super) fn locked(status: &Mutex<LogStatus>) -> MutexGuard<'_, LogStatus> {
+pub(super) fn lock_status(status: &Mutex<LogStatus>) -> MutexGuard<'_, LogStatus> {
     status.lock().expect("no thread panics while it holds the status")
 }
 

@@ -25,13 +25,13 @@ use tokio::{
 
 use super::{
     inbox::{Inbox, Item, inbox},
-    log::{Append, CatchUpRead, Fatal, SharedLog, locked},
-    reading::read_on,
-    store::{Extent, Heartbeat, Store, StoreError, StoredEntry},
+    log::{Append, CatchUpRead, FatalError, SharedLog, lock_status},
+    reading::run_reader,
+    store::{Extent, HeartbeatResponse, Store, StoreError, StoredEntry},
 };
 use crate::{
     backoff::Backoff,
-    log::{AppendError, Durability, Leadership, Log, LogStatus, Reason, Request, SubscribeError},
+    log::{AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, SubscribeError},
     log_thread::{HandleOptions, OnFatal},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
     subscriber::{CATCH_UP_BYTES, Subscriber, SubscriberId},
@@ -41,17 +41,17 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct SharedOptions {
     /// Maximum number of requests in the log thread's queue.
-    pub queue_requests: usize,
-    pub queue_bytes: usize,
+    pub max_queued_requests: usize,
+    pub max_queued_bytes: usize,
     /// Maximum total size of the requests in one append, in bytes.
-    pub append_bytes: usize,
+    pub max_append_bytes: usize,
     /// Maximum number of entry bytes buffered for a subscriber. A subscriber that falls further behind
     /// catches up from the store.
     pub subscriber_buffer_bytes: usize,
     /// Number of bytes by which a shard's log must grow before a new snapshot is requested.
-    pub snapshot_bytes: u64,
+    pub snapshot_threshold_bytes: u64,
     /// Minimum interval between snapshots that are requested to free space in a full store.
-    pub space_interval: Duration,
+    pub reclaim_interval: Duration,
     /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
     /// Number of reads within [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) at which the room counts as
@@ -59,7 +59,7 @@ pub struct SharedOptions {
     ///
     /// In a busy room, a node stops waking for every entry and waits for hints (notifications addressed to
     /// it) instead.
-    pub busy_reads: usize,
+    pub busy_read_threshold: usize,
     /// Bounds of the retry delay, which grows in proportion to how long the operation has been failing.
     pub backoff: Backoff,
     /// How long the store may fail to respond before it is considered unreachable.
@@ -69,7 +69,7 @@ pub struct SharedOptions {
     /// Which nodes write snapshots.
     pub snapshot_writers: SnapshotWriters,
     /// The reason reported for requests that are rejected because the store is unreachable.
-    pub unreachable_reason: Reason,
+    pub unreachable_reason: RejectReason,
 }
 
 /// Which nodes write snapshots.
@@ -82,30 +82,34 @@ pub enum SnapshotWriters {
 }
 
 impl SnapshotWriters {
-    pub(super) fn include(self, leadership: &Leadership) -> bool {
-        self == Self::EveryNode || leadership.leads
+    pub(super) fn includes(self, leadership: &Leadership) -> bool {
+        self == Self::EveryNode || leadership.is_leader
     }
 }
 
 impl Default for SharedOptions {
     fn default() -> Self {
         // Workers get the same limits regardless of where the log is stored.
-        let HandleOptions { queue_requests, queue_bytes, subscriber_buffer_bytes, .. } =
-            HandleOptions::default();
-        Self {
-            queue_requests,
-            queue_bytes,
-            append_bytes: 1 << 20,
+        let HandleOptions {
+            max_queued_requests: queue_requests,
+            max_queued_bytes: queue_bytes,
             subscriber_buffer_bytes,
-            snapshot_bytes: 16 << 20,
-            space_interval: Duration::from_secs(2),
+            ..
+        } = HandleOptions::default();
+        Self {
+            max_queued_requests: queue_requests,
+            max_queued_bytes: queue_bytes,
+            max_append_bytes: 1 << 20,
+            subscriber_buffer_bytes,
+            snapshot_threshold_bytes: 16 << 20,
+            reclaim_interval: Duration::from_secs(2),
             heartbeat_interval: Duration::from_secs(1),
-            busy_reads: 4,
-            backoff: Backoff { first: Duration::from_millis(100), last: Duration::from_millis(500) },
+            busy_read_threshold: 4,
+            backoff: Backoff { min_delay: Duration::from_millis(100), max_delay: Duration::from_millis(500) },
             unreachable_timeout: Duration::from_secs(2),
             shutdown_timeout: Duration::from_secs(5),
             snapshot_writers: SnapshotWriters::Leader,
-            unreachable_reason: Reason::StoreUnreachable,
+            unreachable_reason: RejectReason::StoreUnreachable,
         }
     }
 }
@@ -116,16 +120,16 @@ impl SharedOptions {
         let defaults = Self::default();
         Self {
             // Retry sooner, because a new leader may be elected quickly.
-            backoff: Backoff { first: Duration::from_millis(20), ..defaults.backoff },
+            backoff: Backoff { min_delay: Duration::from_millis(20), ..defaults.backoff },
             snapshot_writers: SnapshotWriters::EveryNode,
-            unreachable_reason: Reason::NoQuorum,
+            unreachable_reason: RejectReason::NoQuorum,
             ..defaults
         }
     }
 }
 
 /// Maximum number of batches that are read from the store but not yet delivered.
-const READ_AHEAD: usize = 4;
+const MAX_READ_AHEAD_BATCHES: usize = 4;
 
 pub struct SharedLogHandle<S: Store> {
     inbox: Inbox,
@@ -134,7 +138,7 @@ pub struct SharedLogHandle<S: Store> {
     options: SharedOptions,
     /// Whether this node may wait for hints (targeted wake-up notifications) instead of waking for every
     /// entry. Requires that the store supports hints and that every node sends them.
-    allows_hints: Arc<AtomicBool>,
+    hints_enabled: Arc<AtomicBool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -175,27 +179,37 @@ impl<S: Store> SharedLogHandle<S> {
         let log = SharedLog::new(extents, options.clone());
         let status = log.shared_status();
         let allows_hints = Arc::default();
-        let thread = Thread {
+        let thread = LogThread {
             store: Arc::clone(&store),
             log,
             inbox: sender.clone(),
             options: options.clone(),
-            started: Instant::now(),
+            started_at: Instant::now(),
             appends: FuturesUnordered::new(),
             catch_up_reads: FuturesUnordered::new(),
             saves: FuturesUnordered::new(),
             heartbeat_in_flight: None,
-            allows_hints: Arc::clone(&allows_hints),
-            hinted: watch::Sender::new(None),
+            hints_enabled: Arc::clone(&allows_hints),
+            hint_recipient: watch::Sender::new(None),
         };
         let running = async move {
             if let Err((thread, reason)) = thread.run(items, after).await {
                 thread.inbox.close();
-                thread.log.fail(&reason.as_str().into());
+                thread.log.report_fatal_error(&reason.as_str().into());
                 on_fatal(&reason);
             }
         };
-        (Self { inbox: sender, store, status, options, allows_hints, thread: Mutex::default() }, running)
+        (
+            Self {
+                inbox: sender,
+                store,
+                status,
+                options,
+                hints_enabled: allows_hints,
+                thread: Mutex::default(),
+            },
+            running,
+        )
     }
 
     /// Like [`Log::subscribe`], but returns a receiver for the result instead of blocking.
@@ -205,7 +219,7 @@ impl<S: Store> SharedLogHandle<S> {
     ) -> std_mpsc::Receiver<Result<Subscriber, SubscribeError>> {
         let (answer, result) = std_mpsc::sync_channel(1);
         // If the log has stopped, the reply sender is dropped with the item.
-        self.inbox.push(Item::Subscribe { from, answer });
+        self.inbox.push(Item::Subscribe { from, reply: answer });
         result
     }
 }
@@ -240,22 +254,22 @@ impl<S: Store> Log for SharedLogHandle<S> {
         requests: Vec<Request>,
         hint_for: &dyn Fn(&[Request]) -> Hint,
     ) -> Result<(), AppendError> {
-        let hint = if S::HAS_HINTS { hint_for(&requests) } else { Hint::All };
+        let hint = if S::SUPPORTS_HINTS { hint_for(&requests) } else { Hint::All };
         self.inbox.enqueue(
             from,
             shard,
             requests,
             hint,
-            (self.options.queue_requests, self.options.queue_bytes),
+            (self.options.max_queued_requests, self.options.max_queued_bytes),
         )
     }
 
-    fn ends(&self) -> BoxFuture<'_, Vec<Index>> {
+    fn last_indexes(&self) -> BoxFuture<'_, Vec<Index>> {
         let (answer, ends) = oneshot::channel();
-        if self.allows_hints.load(Ordering::Acquire) {
-            self.inbox.push(Item::Ends(answer));
+        if self.hints_enabled.load(Ordering::Acquire) {
+            self.inbox.push(Item::LastIndexes(answer));
         }
-        async { ends.await.unwrap_or_else(|_| self.status().ends()) }.boxed()
+        async { ends.await.unwrap_or_else(|_| self.status().last_indexes()) }.boxed()
     }
 
     fn set_incarnation(&self, incarnation: Incarnation) {
@@ -265,37 +279,37 @@ impl<S: Store> Log for SharedLogHandle<S> {
 
     fn set_feature_level(&self, level: FeatureLevel) {
         self.store.set_feature_level(level);
-        self.allows_hints.store(S::HAS_HINTS && level >= Hint::SINCE, Ordering::Release);
+        self.hints_enabled.store(S::SUPPORTS_HINTS && level >= Hint::SINCE, Ordering::Release);
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
         let (answer, result) = oneshot::channel();
         // If the thread has stopped, the reply sender is dropped with the item, which notifies the caller.
-        self.inbox.push(Item::Save { snapshot: Box::new(snapshot), answer });
+        self.inbox.push(Item::Save { snapshot: Box::new(snapshot), reply: answer });
         result
     }
 
     fn leadership(&self) -> Leadership {
-        locked(&self.status).leadership.clone()
+        lock_status(&self.status).leadership.clone()
     }
 
     fn status(&self) -> LogStatus {
-        let mut status = locked(&self.status).clone();
-        status.waiting += self.inbox.waiting();
-        status.bytes = self.store.bytes();
+        let mut status = lock_status(&self.status).clone();
+        status.queued_requests += self.inbox.queued_request_count();
+        status.bytes = self.store.disk_usage_bytes();
         status.compaction_blocked_by = self.store.compaction_blocked_by();
         status.is_short_of_space = self.store.is_short_of_space();
         status.disk_busy_since_ms = self.store.disk_busy_since_ms();
         status
     }
 
-    fn writes_snapshots(&self) -> bool {
-        self.options.snapshot_writers.include(&locked(&self.status).leadership)
+    fn is_snapshot_writer(&self) -> bool {
+        self.options.snapshot_writers.includes(&lock_status(&self.status).leadership)
     }
 
     /// Returns whether this node should write final snapshots at shutdown. That is unnecessary if only the
     /// leader writes snapshots, because another node takes over.
-    fn wants_last_snapshots(&self) -> bool {
+    fn should_snapshot_on_shutdown(&self) -> bool {
         self.options.snapshot_writers == SnapshotWriters::EveryNode
     }
 
@@ -312,30 +326,30 @@ impl<S: Store> Log for SharedLogHandle<S> {
 
 type AppendResult = (ShardId, u64, Result<Index, StoreError>);
 type CatchUpResult = (CatchUpRead, Result<Vec<StoredEntry>, StoreError>);
-type Saved = (Result<Snapshot, SnapshotError>, oneshot::Sender<Result<Snapshot, SnapshotError>>);
+type SaveResult = (Result<Snapshot, SnapshotError>, oneshot::Sender<Result<Snapshot, SnapshotError>>);
 
-struct Thread<S: Store> {
+struct LogThread<S: Store> {
     store: Arc<S>,
     log: SharedLog,
     inbox: Inbox,
     options: SharedOptions,
-    started: Instant,
+    started_at: Instant,
     appends: FuturesUnordered<BoxFuture<'static, AppendResult>>,
     catch_up_reads: FuturesUnordered<BoxFuture<'static, CatchUpResult>>,
-    saves: FuturesUnordered<BoxFuture<'static, Saved>>,
-    heartbeat_in_flight: Option<BoxFuture<'static, Result<Heartbeat, StoreError>>>,
-    allows_hints: Arc<AtomicBool>,
+    saves: FuturesUnordered<BoxFuture<'static, SaveResult>>,
+    heartbeat_in_flight: Option<BoxFuture<'static, Result<HeartbeatResponse, StoreError>>>,
+    hints_enabled: Arc<AtomicBool>,
     /// Tells the reader task whether it may wait for hints (targeted wake-up notifications). Holds this
     /// node's incarnation if so, and `None` otherwise.
-    hinted: watch::Sender<Option<Incarnation>>,
+    hint_recipient: watch::Sender<Option<Incarnation>>,
 }
 
-impl<S: Store> Thread<S> {
+impl<S: Store> LogThread<S> {
     async fn run(
         mut self,
         items: mpsc::UnboundedReceiver<Item>,
         after: Vec<Index>,
-    ) -> Result<(), (Self, Fatal)> {
+    ) -> Result<(), (Self, FatalError)> {
         match self.event_loop(items, after).await {
             Ok(()) => Ok(()),
             Err(reason) => Err((self, reason)),
@@ -343,20 +357,20 @@ impl<S: Store> Thread<S> {
     }
 
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.started_at.elapsed()
     }
 
     async fn event_loop(
         &mut self,
         mut items: mpsc::UnboundedReceiver<Item>,
         after: Vec<Index>,
-    ) -> Result<(), Fatal> {
-        let (batches, mut read) = mpsc::channel(READ_AHEAD);
-        let SharedOptions { busy_reads, backoff, .. } = self.options;
-        let reading = tokio::spawn(read_on(
+    ) -> Result<(), FatalError> {
+        let (batches, mut read) = mpsc::channel(MAX_READ_AHEAD_BATCHES);
+        let SharedOptions { busy_read_threshold: busy_reads, backoff, .. } = self.options;
+        let reading = tokio::spawn(run_reader(
             self.store.reader(after),
             batches,
-            self.hinted.subscribe(),
+            self.hint_recipient.subscribe(),
             busy_reads,
             backoff,
         ));
@@ -365,25 +379,25 @@ impl<S: Store> Thread<S> {
         let mut received = Vec::new();
         let mut stop_deadline = None;
         loop {
-            self.fetch();
+            self.start_catch_up_reads();
             self.send_appends();
             if self.log.next_heartbeat_at().is_some_and(|at| at <= self.now()) {
-                self.heartbeat();
+                self.start_heartbeat();
             }
             if let Some(deadline) = stop_deadline
                 && ((self.log.is_idle() && self.saves.is_empty()) || Instant::now() >= deadline)
             {
                 reading.abort();
-                self.leave().await;
+                self.announce_shutdown().await;
                 return Ok(());
             }
             let retry_times = [self.log.next_append_at(), self.log.next_heartbeat_at()];
-            let retry_times = retry_times.into_iter().flatten().map(|at| self.started + at);
+            let retry_times = retry_times.into_iter().flatten().map(|at| self.started_at + at);
             let wake_at = retry_times.chain(stop_deadline).min();
             tokio::select! {
                 biased;
                 batch = read.recv() => match batch {
-                    Some(batch) => self.log.read(batch, self.now())?,
+                    Some(batch) => self.log.on_read(batch, self.now())?,
                     None => return Err("the task that reads from the store stopped unexpectedly".to_owned()),
                 },
                 Some((shard, number, result)) = self.appends.next() => {
@@ -409,19 +423,19 @@ impl<S: Store> Thread<S> {
                     // The caller may have dropped the receiver.
                     let _ = answer.send(result);
                 }
-                result = wait(&mut self.heartbeat_in_flight), if self.heartbeat_in_flight.is_some() => {
+                result = await_if_some(&mut self.heartbeat_in_flight), if self.heartbeat_in_flight.is_some() => {
                     self.heartbeat_in_flight = None;
                     self.log.on_heartbeat(result, self.now())?;
                     self.log.on_compaction_blocked(self.store.compaction_blocked_by());
                 }
-                _ = heartbeats.tick() => self.heartbeat(),
+                _ = heartbeats.tick() => self.start_heartbeat(),
                 // The next iteration performs whatever is due.
                 () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
             }
         }
     }
 
-    async fn leave(&mut self) {
+    async fn announce_shutdown(&mut self) {
         let Some(incarnation) = self.log.incarnation() else { return };
         let left =
             tokio::time::timeout(self.options.unreachable_timeout, self.store.leave(incarnation)).await;
@@ -440,9 +454,9 @@ impl<S: Store> Thread<S> {
             }
             Item::SetIncarnation(incarnation) => {
                 self.log.set_incarnation(incarnation);
-                self.heartbeat();
+                self.start_heartbeat();
             }
-            Item::Subscribe { from, answer } => {
+            Item::Subscribe { from, reply: answer } => {
                 let inbox = self.inbox.clone();
                 let subscriber = self.log.subscribe(&from, move || {
                     inbox.push(Item::Drained);
@@ -450,15 +464,15 @@ impl<S: Store> Thread<S> {
                 // If the caller has gone, the subscriber is dropped with the reply.
                 let _ = answer.send(subscriber);
             }
-            Item::Save { snapshot, answer } => {
+            Item::Save { snapshot, reply: answer } => {
                 if let Err(error) = self.log.check_snapshot(&snapshot) {
                     let _ = answer.send(Err(error));
                     return;
                 }
                 let store = Arc::clone(&self.store);
-                self.saves.push(async move { (store.save(*snapshot).await, answer) }.boxed());
+                self.saves.push(async move { (store.save_snapshot(*snapshot).await, answer) }.boxed());
             }
-            Item::Ends(answer) => {
+            Item::LastIndexes(answer) => {
                 let store = Arc::clone(&self.store);
                 tokio::spawn(async move {
                     if let Ok(extents) = store.extents().await {
@@ -481,14 +495,14 @@ impl<S: Store> Thread<S> {
         }
     }
 
-    fn heartbeat(&mut self) {
-        self.log.heartbeat_started();
+    fn start_heartbeat(&mut self) {
+        self.log.on_heartbeat_started();
         if let Some(incarnation) = self.log.incarnation()
             && self.heartbeat_in_flight.is_none()
         {
             let store = Arc::clone(&self.store);
-            let allows_hints = self.allows_hints.load(Ordering::Acquire);
-            let hinted = self.hinted.clone();
+            let allows_hints = self.hints_enabled.load(Ordering::Acquire);
+            let hinted = self.hint_recipient.clone();
             let request = async move {
                 let heartbeat = store.heartbeat(incarnation).await?;
                 // The only live node needs every entry, so it does not wait for hints.
@@ -499,13 +513,13 @@ impl<S: Store> Thread<S> {
         }
     }
 
-    fn fetch(&mut self) {
+    fn start_catch_up_reads(&mut self) {
         for wanted in self.log.catch_up_reads() {
             let store = Arc::clone(&self.store);
-            let delay = self.options.backoff.first;
+            let delay = self.options.backoff.min_delay;
             self.catch_up_reads.push(
                 async move {
-                    let result = store.range(wanted.shard, wanted.after, CATCH_UP_BYTES).await;
+                    let result = store.read_range(wanted.shard, wanted.after, CATCH_UP_BYTES).await;
                     if matches!(result, Err(StoreError::Unavailable(_))) {
                         tokio::time::sleep(delay).await;
                     }
@@ -518,7 +532,7 @@ impl<S: Store> Thread<S> {
 }
 
 /// Awaits `pending` if it is `Some`. Never completes if it is `None`.
-async fn wait<T>(pending: &mut Option<BoxFuture<'static, T>>) -> T {
+async fn await_if_some<T>(pending: &mut Option<BoxFuture<'static, T>>) -> T {
     match pending {
         Some(pending) => pending.await,
         None => std::future::pending().await,

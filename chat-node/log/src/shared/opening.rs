@@ -11,7 +11,7 @@ use std::{
 use super::store::{Extent, Snapshots, StoreError};
 
 /// A newly opened store, together with its entry ranges and latest snapshots at the time of opening.
-pub struct Opened<S> {
+pub struct OpenedStore<S> {
     pub store: S,
     pub extents: Vec<Extent>,
     pub snapshots: Snapshots,
@@ -72,13 +72,15 @@ pub struct Credentials {
 
 impl CredentialFiles {
     fn read(&self) -> Result<Credentials, OpenError> {
-        let url =
-            contract::text::decode(&read(&self.url, MAX_URL_BYTES)?).unwrap_or_default().trim().to_owned();
-        Ok(Credentials { url, ca: self.ca.as_deref().map(|ca| read(ca, MAX_CA_BYTES)).transpose()? })
+        let url = contract::text::decode(&read_limited(&self.url, MAX_URL_BYTES)?)
+            .unwrap_or_default()
+            .trim()
+            .to_owned();
+        Ok(Credentials { url, ca: self.ca.as_deref().map(|ca| read_limited(ca, MAX_CA_BYTES)).transpose()? })
     }
 }
 
-fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>, OpenError> {
+fn read_limited(path: &Path, max_bytes: u64) -> Result<Vec<u8>, OpenError> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(max_bytes + 1).read_to_end(&mut bytes))
@@ -101,14 +103,14 @@ pub type ParseEndpoint<E> = fn(&Credentials, &CredentialFiles) -> Result<E, Open
 /// A store's address and credentials, which are reloaded from files.
 ///
 /// An epoch counter increases whenever the files change, so that outdated connections can be detected.
-pub struct Endpoint<E> {
+pub struct ReloadableEndpoint<E> {
     files: CredentialFiles,
     parse: ParseEndpoint<E>,
-    state: Mutex<State>,
+    state: Mutex<EndpointState>,
 }
 
 #[derive(Default)]
-struct State {
+struct EndpointState {
     /// The most recent valid contents of the credential files, or `None` before the first successful read.
     credentials: Option<Credentials>,
     /// The error from the last reload, if it failed. Stored so that the same error is logged only once.
@@ -116,7 +118,7 @@ struct State {
     epoch: u64,
 }
 
-impl<E> Endpoint<E> {
+impl<E> ReloadableEndpoint<E> {
     pub fn new(files: CredentialFiles, parse: ParseEndpoint<E>) -> Self {
         Self { files, parse, state: Mutex::default() }
     }
@@ -127,7 +129,7 @@ impl<E> Endpoint<E> {
     /// Invalid files are a permanent error only at startup. Afterwards the error is transient and the node
     /// waits for a fix, because all nodes of a room read the same files and would exit together.
     pub fn read(&self) -> Result<(E, u64), OpenError> {
-        let read = self.parsed();
+        let read = self.read_and_parse();
         let mut state = self.state();
         match read {
             Err(OpenError::Unusable(reason)) if state.credentials.is_some() => {
@@ -149,7 +151,7 @@ impl<E> Endpoint<E> {
     ///
     /// If the files are invalid, logs a warning and returns `false`, so existing connections stay open.
     pub fn reload(&self) -> bool {
-        let read = self.parsed();
+        let read = self.read_and_parse();
         let mut state = self.state();
         match read {
             Ok((credentials, _)) => {
@@ -182,17 +184,17 @@ impl<E> Endpoint<E> {
     }
 
     /// Marks all existing connections as outdated by advancing the epoch.
-    pub fn begin_epoch(&self) {
+    pub fn invalidate_connections(&self) {
         self.state().epoch += 1;
     }
 
-    fn parsed(&self) -> Result<(Credentials, E), OpenError> {
+    fn read_and_parse(&self) -> Result<(Credentials, E), OpenError> {
         let credentials = self.files.read()?;
         let endpoint = (self.parse)(&credentials, &self.files)?;
         Ok((credentials, endpoint))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, EndpointState> {
         self.state.lock().expect("no thread panics while it holds the endpoint's state")
     }
 }

@@ -26,7 +26,7 @@ use chat_entry::{
 };
 
 use crate::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
 
@@ -35,7 +35,7 @@ use crate::{
 pub enum StoreError {
     /// The store rejected the operation and changed nothing.
     #[error("{1}")]
-    Refused(Reason, String),
+    Refused(RejectReason, String),
     /// The store did not respond, or the outcome of the operation is unknown. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
@@ -60,12 +60,12 @@ pub struct StoredEntry {
 pub struct Batch {
     pub entries: Vec<StoredEntry>,
     /// Whether the read was triggered by a timeout rather than by a wake-up notification.
-    pub is_by_timer: bool,
+    pub wait_timed_out: bool,
 }
 
 impl From<Vec<StoredEntry>> for Batch {
     fn from(entries: Vec<StoredEntry>) -> Self {
-        Self { entries, is_by_timer: false }
+        Self { entries, wait_timed_out: false }
     }
 }
 
@@ -81,9 +81,9 @@ pub struct Extent {
 
 /// The store's response to a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Heartbeat {
+pub struct HeartbeatResponse {
     /// Whether this node is the leader, which runs the room's background jobs.
-    pub leads: bool,
+    pub is_leader: bool,
     /// The nodes that sent a heartbeat recently, including this node.
     pub alive: BTreeSet<Incarnation>,
     /// Whether the store has no space left for appends. A full store must still accept snapshots, because
@@ -96,7 +96,7 @@ pub trait Store: Send + Sync + 'static {
 
     /// Whether the store can deliver hints, which wake only the nodes that need a new entry. If `false`, no
     /// hints are computed.
-    const HAS_HINTS: bool = false;
+    const SUPPORTS_HINTS: bool = false;
 
     /// Returns the durability of an acknowledged append under the store's current configuration.
     fn durability(&self) -> Durability;
@@ -140,7 +140,7 @@ pub trait Store: Send + Sync + 'static {
     /// Reads the entries of `shard` that follow the index `after`, in order.
     ///
     /// Returns up to about `max_bytes` of entries, but always at least one entry if any exists.
-    fn range(
+    fn read_range(
         &self,
         shard: ShardId,
         after: Index,
@@ -150,14 +150,17 @@ pub trait Store: Send + Sync + 'static {
     /// Saves a snapshot and removes the data that it makes obsolete, unless a newer snapshot exists.
     ///
     /// The operation is atomic, so a snapshot that arrives late changes nothing.
-    fn save(&self, snapshot: NewSnapshot) -> impl Future<Output = Result<Snapshot, SnapshotError>> + Send;
+    fn save_snapshot(
+        &self,
+        snapshot: NewSnapshot,
+    ) -> impl Future<Output = Result<Snapshot, SnapshotError>> + Send;
 
     /// Sends a heartbeat for this node, and returns the live nodes and whether this node is the leader.
     /// Called about once per second.
     fn heartbeat(
         &self,
         incarnation: Incarnation,
-    ) -> impl Future<Output = Result<Heartbeat, StoreError>> + Send;
+    ) -> impl Future<Output = Result<HeartbeatResponse, StoreError>> + Send;
 
     /// Returns the shard that needs a new snapshot before the store can compact its log, if any.
     fn compaction_blocked_by(&self) -> Option<ShardId> {
@@ -165,7 +168,7 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Returns the size of the log on this node's disk, in bytes. The default is 0, for remote stores.
-    fn bytes(&self) -> u64 {
+    fn disk_usage_bytes(&self) -> u64 {
         0
     }
 
@@ -207,18 +210,18 @@ pub trait Reader: Send + 'static {
 }
 
 /// The latest snapshot of each shard, together with the chunks that a node needs to start from it (see
-/// [`chunks_for_start`](crate::snapshot::chunks_for_start)).
+/// [`chunks_needed_at_startup`](crate::snapshot::chunks_for_start)).
 #[derive(Clone, Debug, Default)]
 pub struct Snapshots {
-    pub of: BTreeMap<ShardId, (Snapshot, Vec<Vec<u8>>)>,
+    pub by_shard: BTreeMap<ShardId, (Snapshot, Vec<Vec<u8>>)>,
 }
 
 impl Snapshots {
     /// Returns whether the store still holds every entry that follows these snapshots. If not, newer
     /// snapshots have replaced them.
-    pub fn lead_to(&self, extents: &[Extent]) -> bool {
+    pub fn are_contiguous_with(&self, extents: &[Extent]) -> bool {
         (0..).map(ShardId).zip(extents).all(|(shard, extent)| {
-            let covered = self.of.get(&shard).map_or(Index(0), |(snapshot, _)| snapshot.meta.index);
+            let covered = self.by_shard.get(&shard).map_or(Index(0), |(snapshot, _)| snapshot.meta.index);
             extent.first.0 <= covered.0 + 1
         })
     }

@@ -16,12 +16,12 @@ use crate::{
 
 /// Maximum backlog at which a subscriber still counts as caught up. A worker processes this many bytes within
 /// milliseconds, even on a busy host.
-const SMALL_BACKLOG_BYTES: usize = 64 << 10;
+const MAX_CAUGHT_UP_BACKLOG_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Subscribers {
-    all: BTreeMap<SubscriberId, Subscription>,
-    last: u64,
+    subscriptions: BTreeMap<SubscriberId, Subscription>,
+    last_id: u64,
 }
 
 struct Subscription {
@@ -37,11 +37,11 @@ enum Progress {
     ///
     /// Shards that have caught up are already delivered live. While other nodes keep writing, there may never
     /// be a moment at which all shards are caught up at once.
-    Behind { after: Vec<Index>, reading: Option<Reading> },
+    Behind { after: Vec<Index>, catch_up: Option<PendingCatchUp> },
 }
 
 /// An in-progress read of one shard's older entries for a lagging subscriber.
-struct Reading {
+struct PendingCatchUp {
     shard: ShardId,
     /// Consecutive entries that were appended to the shard during the read. They are delivered after the
     /// read's result.
@@ -88,10 +88,11 @@ impl Subscribers {
             }
             after[usize::from(shard.0)] = Index(wanted.0 - 1);
         }
-        self.last += 1;
-        let id = SubscriberId(self.last);
+        self.last_id += 1;
+        let id = SubscriberId(self.last_id);
         let (sender, subscriber) = subscriber::channel(id, on_drained);
-        self.all.insert(id, Subscription { sender, progress: Progress::Behind { after, reading: None } });
+        self.subscriptions
+            .insert(id, Subscription { sender, progress: Progress::Behind { after, catch_up: None } });
         Ok(subscriber)
     }
 
@@ -106,20 +107,26 @@ impl Subscribers {
         previous_indexes: &[Index],
         max_backlog_bytes: usize,
     ) {
-        self.all.retain(|_, subscription| {
-            if let Progress::Behind { after, reading } = &mut subscription.progress
-                && subscription.sender.backlog() <= max_backlog_bytes
+        self.subscriptions.retain(|_, subscription| {
+            if let Progress::Behind { after, catch_up: reading } = &mut subscription.progress
+                && subscription.sender.backlog_bytes() <= max_backlog_bytes
             {
                 // The sizes of individual entries are unknown, so assume that they are equal.
                 let estimate_bytes = |entries: usize| bytes * entries / batch.len();
-                let live = take_live(batch, after, reading.as_mut(), max_backlog_bytes, estimate_bytes);
+                let live = select_deliverable_entries(
+                    batch,
+                    after,
+                    reading.as_mut(),
+                    max_backlog_bytes,
+                    estimate_bytes,
+                );
                 let weight = estimate_bytes(live.len());
                 if !live.is_empty() {
                     return subscription.sender.send(Delivery::Committed(live.into()), weight).is_ok();
                 }
             }
             if let Progress::Live = subscription.progress {
-                if subscription.sender.backlog() > max_backlog_bytes {
+                if subscription.sender.backlog_bytes() > max_backlog_bytes {
                     #[cfg(feature = "mutations")]
                     if chat_entry::known_bugs::is_active(
                         chat_entry::known_bugs::Mutation::LaggingMissesEntries,
@@ -127,7 +134,7 @@ impl Subscribers {
                         return !subscription.sender.is_closed();
                     }
                     subscription.progress =
-                        Progress::Behind { after: previous_indexes.to_vec(), reading: None };
+                        Progress::Behind { after: previous_indexes.to_vec(), catch_up: None };
                 } else {
                     return subscription.sender.send(Delivery::Committed(Arc::clone(batch)), bytes).is_ok();
                 }
@@ -142,9 +149,9 @@ impl Subscribers {
     /// For a subscriber with a large backlog, also arranges for `on_drained` to be called once the backlog is
     /// processed.
     pub(super) fn is_any_behind(&self) -> bool {
-        self.all.values().any(|Subscription { sender, progress }| {
+        self.subscriptions.values().any(|Subscription { sender, progress }| {
             matches!(progress, Progress::Behind { .. })
-                || (sender.backlog() > SMALL_BACKLOG_BYTES && sender.notify_when_drained())
+                || (sender.backlog_bytes() > MAX_CAUGHT_UP_BACKLOG_BYTES && sender.notify_when_drained())
         })
     }
 
@@ -158,8 +165,8 @@ impl Subscribers {
         max_backlog_bytes: usize,
     ) -> Vec<CatchUpRead> {
         let mut reads = Vec::new();
-        for (id, subscription) in &mut self.all {
-            let Progress::Behind { after, reading } = &mut subscription.progress else { continue };
+        for (id, subscription) in &mut self.subscriptions {
+            let Progress::Behind { after, catch_up: reading } = &mut subscription.progress else { continue };
             if reading.is_some() {
                 continue;
             }
@@ -168,13 +175,14 @@ impl Subscribers {
                 subscription.progress = Progress::Live;
                 continue;
             };
-            if subscription.sender.backlog() > max_backlog_bytes && subscription.sender.notify_when_drained()
+            if subscription.sender.backlog_bytes() > max_backlog_bytes
+                && subscription.sender.notify_when_drained()
             {
                 continue;
             }
             let shard = ShardId(shard);
             reads.push(CatchUpRead { subscriber: *id, shard, after: *after });
-            *reading = Some(Reading { shard, appended: Vec::new(), bytes: 0 });
+            *reading = Some(PendingCatchUp { shard, appended: Vec::new(), bytes: 0 });
         }
         reads
     }
@@ -182,8 +190,8 @@ impl Subscribers {
     /// Delivers the result of a catch-up read to its subscriber. `batch` holds the entries and their size in
     /// bytes, or is `None` if the read failed and must be retried.
     pub(super) fn on_catch_up_read(&mut self, request: CatchUpRead, batch: Option<(CommittedBatch, usize)>) {
-        let Some(subscription) = self.all.get_mut(&request.subscriber) else { return };
-        let Progress::Behind { after, reading } = &mut subscription.progress else { return };
+        let Some(subscription) = self.subscriptions.get_mut(&request.subscriber) else { return };
+        let Progress::Behind { after, catch_up: reading } = &mut subscription.progress else { return };
         let reading = reading.take();
         let (Some((batch, bytes)), Some(reading)) = (batch, reading) else { return };
         let Some((shard, last)) = batch.last() else { return };
@@ -201,19 +209,19 @@ impl Subscribers {
             sent = subscription.sender.send(Delivery::Committed(appended.into()), reading.bytes);
         }
         if sent.is_err() {
-            self.all.remove(&request.subscriber);
+            self.subscriptions.remove(&request.subscriber);
         }
     }
 
     pub(super) fn send_to(&self, subscriber: SubscriberId, delivery: Delivery, bytes: usize) {
-        if let Some(subscription) = self.all.get(&subscriber) {
+        if let Some(subscription) = self.subscriptions.get(&subscriber) {
             // If the subscriber was dropped, its sessions were closed with it.
             let _ = subscription.sender.send(delivery, bytes);
         }
     }
 
     pub(super) fn broadcast(&self, delivery: &Delivery) {
-        for subscription in self.all.values() {
+        for subscription in self.subscriptions.values() {
             let _ = subscription.sender.send(delivery.clone(), 0);
         }
     }
@@ -223,10 +231,10 @@ impl Subscribers {
 /// in their shards.
 ///
 /// Entries of the shard that is currently being read from the store are buffered in `catch_up` instead.
-fn take_live(
+fn select_deliverable_entries(
     batch: &CommittedBatch,
     after: &mut [Index],
-    mut catch_up: Option<&mut Reading>,
+    mut catch_up: Option<&mut PendingCatchUp>,
     max_buffered_bytes: usize,
     estimate_bytes: impl Fn(usize) -> usize,
 ) -> Vec<(ShardId, Arc<Entry>)> {

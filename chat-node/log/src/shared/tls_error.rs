@@ -5,7 +5,7 @@ use std::{error::Error, io};
 use rustls::{AlertDescription, CertificateError, Error as TlsError};
 
 /// Returns the first error of type `T` in the source chain of `error`, starting with `error` itself.
-pub fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
+pub fn find_in_chain<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<T>() {

@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, io, ops::Range, sync::PoisonError};
 
 use chat_entry::ids::ShardId;
 
-use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, indexes};
+use super::{ChunkRef, NewChunk, SnapshotError, SnapshotStore, format, snapshot_indexes};
 use crate::chunks::{ChunkError, Chunks};
 
 impl SnapshotStore {
     /// Marks a chunk for repair after reading it for a peer failed. The peer's transfer resumes after the
     /// repair.
-    pub fn suspect(&self, shard: ShardId, chunk: ChunkRef) {
-        self.suspects.lock().unwrap_or_else(PoisonError::into_inner).insert((shard, chunk));
+    pub fn mark_for_repair(&self, shard: ShardId, chunk: ChunkRef) {
+        self.chunks_to_repair.lock().unwrap_or_else(PoisonError::into_inner).insert((shard, chunk));
     }
 
     /// Returns the free space on the disk, in bytes.
@@ -21,11 +21,11 @@ impl SnapshotStore {
 
     pub(super) fn read_range(&self, file: &str, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
         /// The `EIO` error number, which is returned when the disk cannot read a sector.
-        const BAD_SECTOR: i32 = 5;
+        const EIO: i32 = 5;
         let length = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
         self.disk.read_range(file, range.start, length).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ChunkError::Missing,
-            _ if error.raw_os_error() == Some(BAD_SECTOR) => ChunkError::Damaged(error.to_string()),
+            _ if error.raw_os_error() == Some(EIO) => ChunkError::Damaged(error.to_string()),
             _ => ChunkError::Unavailable(format!("cannot read {file}: {error}")),
         })
     }
@@ -33,9 +33,11 @@ impl SnapshotStore {
 
 impl Chunks for SnapshotStore {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        let indexes = indexes(&self.files().map_err(|error| unavailable(&error))?, shard);
+        let indexes = snapshot_indexes(&self.files().map_err(|error| unavailable(&error))?, shard);
         let Some(newest) = indexes.first() else { return Ok(None) };
-        format::catalog_of(&self.read_range(&format::snapshot_name(shard, *newest), 0..format::START_BYTES)?)
+        format::decode_catalog_ref(
+            &self.read_range(&format::snapshot_name(shard, *newest), 0..format::START_BYTES)?,
+        )
     }
 
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
@@ -43,23 +45,24 @@ impl Chunks for SnapshotStore {
     }
 
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
-        let written = chunk.reference();
+        let written = chunk.to_ref();
         let name = format::chunk_name(shard, &written);
         // The shard's lock is not held, so the temporary name must differ from that of a chunk being received
         // from a peer.
         let temporary = format::temporary_name(&format!("{name}-0"));
-        self.write_as(shard, &temporary, &name, &[&chunk.bytes]).map_err(|error| unavailable(&error))?;
+        self.write_via_temporary(shard, &temporary, &name, &[&chunk.bytes])
+            .map_err(|error| unavailable(&error))?;
         Ok(written)
     }
 
     fn has_space_for(&self, bytes: u64) -> bool {
         /// Maximum free space to leave for snapshots. It equals the WAL's default reserve.
-        const RESERVE: u64 = 32 << 20;
-        self.disk.free_bytes().is_ok_and(|free| free >= bytes + RESERVE.min(2 * bytes))
+        const MAX_RESERVE_BYTES: u64 = 32 << 20;
+        self.disk.free_bytes().is_ok_and(|free| free >= bytes + MAX_RESERVE_BYTES.min(2 * bytes))
     }
 
-    fn take_suspects(&self) -> BTreeSet<(ShardId, ChunkRef)> {
-        std::mem::take(&mut self.suspects.lock().unwrap_or_else(PoisonError::into_inner))
+    fn take_chunks_to_repair(&self) -> BTreeSet<(ShardId, ChunkRef)> {
+        std::mem::take(&mut self.chunks_to_repair.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn discard(&self, shard: ShardId, chunk: &ChunkRef) {

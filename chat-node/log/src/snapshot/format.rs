@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 use super::{ChunkRef, MAX_STATE_BYTES, Snapshot, SnapshotMeta};
 use crate::{
     chunks::ChunkError,
-    data_files::{TEMPORARY, is_data},
+    data_files::{TEMPORARY, is_data_file},
 };
 
 const MAGIC: &[u8; 8] = b"CHATSNAP";
 const VERSION: u32 = 1;
 /// Format version in which log metadata follows the header. It is written only if there is such metadata,
 /// because older releases cannot read it.
-const VERSION_WITH_PLACE: u32 = 2;
+const VERSION_WITH_LOG_METADATA: u32 = 2;
 /// Size of the fixed prefix of a snapshot file: magic number, version, header length and CRC.
-const PREFIX: usize = 8 + 4 + 4 + 4;
+const PREFIX_BYTES: usize = 8 + 4 + 4 + 4;
 
 /// Number of bytes at the start of a snapshot file that [`decode_catalog_ref`] needs.
 pub const START_BYTES: u64 = 128;
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Header {
     meta: SnapshotMeta,
     chunks: Vec<ChunkRef>,
     state_bytes: u64,
@@ -29,25 +29,25 @@ struct Head {
 
 /// Encodes a snapshot with its checksum.
 pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], log_metadata: &[u8], state: &[u8]) -> Vec<u8> {
-    [&encode_start(meta, chunks, log_metadata, state), state].concat()
+    [&encode_header(meta, chunks, log_metadata, state), state].concat()
 }
 
 /// Encodes the part of a snapshot file that precedes the state. The checksum in it also covers `state`.
-pub(super) fn encode_start(
+pub(super) fn encode_header(
     meta: &SnapshotMeta,
     chunks: &[ChunkRef],
     log_metadata: &[u8],
     state: &[u8],
 ) -> Vec<u8> {
-    let head = Head { meta: *meta, chunks: chunks.to_vec(), state_bytes: state.len() as u64 };
+    let head = Header { meta: *meta, chunks: chunks.to_vec(), state_bytes: state.len() as u64 };
     let (version, head) = if log_metadata.is_empty() {
         (VERSION, postcard::to_allocvec(&head))
     } else {
-        (VERSION_WITH_PLACE, postcard::to_allocvec(&(head, log_metadata)))
+        (VERSION_WITH_LOG_METADATA, postcard::to_allocvec(&(head, log_metadata)))
     };
     let head = head.expect("writing to memory does not fail");
     let head_bytes = u32::try_from(head.len()).expect("a snapshot has fewer than 4 GiB of chunk names");
-    let mut bytes = Vec::with_capacity(PREFIX + head.len());
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + head.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&head_bytes.to_le_bytes());
@@ -60,60 +60,60 @@ pub(super) fn encode_start(
 
 /// Decodes and verifies a snapshot file produced by [`encode`]. The error describes the corruption.
 pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
-    if bytes.len() < PREFIX {
+    if bytes.len() < PREFIX_BYTES {
         return Err("it is truncated");
     }
     if &bytes[..8] != MAGIC {
         return Err("it does not start like a snapshot");
     }
-    if checksum(bytes) != number(bytes, 16) {
+    if checksum(bytes) != u32_at(bytes, 16) {
         return Err("its checksum does not match");
     }
-    let head_bytes = number(bytes, 12) as usize;
-    let head = bytes.get(PREFIX..PREFIX + head_bytes).ok_or("it is truncated")?;
+    let head_bytes = u32_at(bytes, 12) as usize;
+    let head = bytes.get(PREFIX_BYTES..PREFIX_BYTES + head_bytes).ok_or("it is truncated")?;
     let unreadable = |_| "its header cannot be decoded";
-    let (head, place): (Head, Vec<u8>) = match number(bytes, 8) {
+    let (head, place): (Header, Vec<u8>) = match u32_at(bytes, 8) {
         VERSION => (postcard::from_bytes(head).map_err(unreadable)?, Vec::new()),
-        VERSION_WITH_PLACE => postcard::from_bytes(head).map_err(unreadable)?,
+        VERSION_WITH_LOG_METADATA => postcard::from_bytes(head).map_err(unreadable)?,
         _ => {
             return Err("its format is unknown: a newer version of chat-node may have written it");
         }
     };
-    let state = &bytes[PREFIX + head_bytes..];
+    let state = &bytes[PREFIX_BYTES + head_bytes..];
     if head.state_bytes > MAX_STATE_BYTES || state.len() as u64 != head.state_bytes {
         return Err("its length is wrong");
     }
     if head.meta.index.0 > MAX_COUNTER {
         return Err("its index is out of range");
     }
-    Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, place })
+    Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, log_metadata: place })
 }
 
 /// Decodes the list of chunks from a snapshot's header, without verifying the checksum. Returns `None` if the
 /// header is unreadable.
 ///
 /// `read_prefix(n)` must return the first `n` bytes of the snapshot file.
-pub(super) fn chunks_of(read_prefix: impl Fn(u64) -> Option<Vec<u8>>) -> Option<Vec<ChunkRef>> {
-    let prefix =
-        read_prefix(PREFIX as u64).filter(|prefix| prefix.len() == PREFIX && prefix.starts_with(MAGIC))?;
-    let start = read_prefix(PREFIX as u64 + u64::from(number(&prefix, 12)))?;
-    postcard::from_bytes(start.get(PREFIX..)?).ok().map(|head: Head| head.chunks)
+pub(super) fn read_chunk_refs(read_prefix: impl Fn(u64) -> Option<Vec<u8>>) -> Option<Vec<ChunkRef>> {
+    let prefix = read_prefix(PREFIX_BYTES as u64)
+        .filter(|prefix| prefix.len() == PREFIX_BYTES && prefix.starts_with(MAGIC))?;
+    let start = read_prefix(PREFIX_BYTES as u64 + u64::from(u32_at(&prefix, 12)))?;
+    postcard::from_bytes(start.get(PREFIX_BYTES..)?).ok().map(|head: Header| head.chunks)
 }
 
 /// Decodes the reference to the catalog chunk from the first bytes of a snapshot file. Returns `None` if the
 /// snapshot has no catalog.
 ///
 /// The checksum is not verified.
-pub fn catalog_of(start: &[u8]) -> Result<Option<ChunkRef>, ChunkError> {
+pub fn decode_catalog_ref(start: &[u8]) -> Result<Option<ChunkRef>, ChunkError> {
     let damaged = || ChunkError::Damaged("the header of the latest snapshot cannot be decoded".to_owned());
-    let head = start.get(PREFIX..).filter(|_| start.starts_with(MAGIC)).ok_or_else(damaged)?;
+    let head = start.get(PREFIX_BYTES..).filter(|_| start.starts_with(MAGIC)).ok_or_else(damaged)?;
     let ((_, chunks), rest): ((SnapshotMeta, u64), _) =
         postcard::take_from_bytes(head).map_err(|_| damaged())?;
     let first = (chunks > 0).then(|| postcard::from_bytes::<ChunkRef>(rest)).transpose();
     Ok(first.map_err(|_| damaged())?.filter(ChunkRef::is_catalog))
 }
 
-fn number(bytes: &[u8], at: usize) -> u32 {
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
@@ -157,5 +157,5 @@ pub(super) fn temporary_name(name: &str) -> String {
 }
 
 pub(super) fn is_temporary(name: &str) -> bool {
-    name.ends_with(TEMPORARY) && is_data(name)
+    name.ends_with(TEMPORARY) && is_data_file(name)
 }

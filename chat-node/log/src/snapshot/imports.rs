@@ -15,15 +15,19 @@ impl SnapshotStore {
     /// import of the shard.
     ///
     /// The first chunk must be the catalog. The chunks themselves may be written afterwards.
-    pub fn begin_import(&self, meta: &SnapshotMeta, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
-        let expected = self.expected(meta.shard);
+    pub fn start_import(&self, meta: &SnapshotMeta, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
+        let expected = self.incoming_snapshot(meta.shard);
         let _saving = self.lock(&expected);
-        self.write(meta.shard, &format::import_name(meta.shard), &[&format::encode(meta, chunks, &[], &[])])
+        self.write_atomically(
+            meta.shard,
+            &format::import_name(meta.shard),
+            &[&format::encode(meta, chunks, &[], &[])],
+        )
     }
 
     /// Returns the chunks listed in the shard's history import file, or an empty list if no import is in
     /// progress.
-    pub fn import(&self, shard: ShardId) -> Result<Vec<ChunkRef>, SnapshotError> {
+    pub fn imported_chunks(&self, shard: ShardId) -> Result<Vec<ChunkRef>, SnapshotError> {
         let file = format::import_name(shard);
         match self.disk.read(&file) {
             Ok(bytes) => {
@@ -36,7 +40,7 @@ impl SnapshotStore {
 
     /// Removes the shard's history import file. The next snapshot then removes the imported chunks that it
     /// does not reference.
-    pub fn end_import(&self, shard: ShardId) -> Result<(), SnapshotError> {
+    pub fn finish_import(&self, shard: ShardId) -> Result<(), SnapshotError> {
         self.remove(&format::import_name(shard))
     }
 
@@ -44,7 +48,7 @@ impl SnapshotStore {
     pub fn imported_files(&self) -> Result<BTreeSet<String>, SnapshotError> {
         let mut names = BTreeSet::new();
         for shard in self.files()?.keys().filter_map(|name| format::parse_import_name(name)) {
-            names.extend(self.import(shard)?.iter().map(|chunk| format::chunk_name(shard, chunk)));
+            names.extend(self.imported_chunks(shard)?.iter().map(|chunk| format::chunk_name(shard, chunk)));
             names.insert(format::import_name(shard));
         }
         Ok(names)

@@ -16,7 +16,7 @@ pub enum WalError {
     #[error("{file} is damaged at byte {offset}: {what}. Nothing was changed. {}", REMEDY)]
     Damaged { file: String, offset: u64, what: &'static str },
     #[error("{file} has only {length} of its {capacity} bytes: it was truncated. {}", REMEDY)]
-    Cut { file: String, length: u64, capacity: u64 },
+    Truncated { file: String, length: u64, capacity: u64 },
     #[error("{file} is missing. {}", REMEDY)]
     Missing { file: String },
     #[error(

@@ -6,14 +6,14 @@
 //! The CRC of a record covers its header, its payload and its position (log ID, segment and offset). A record
 //! that was written elsewhere, or earlier in a reused file, is therefore invalid.
 
-use super::{Kind, Record};
+use super::{Record, RecordKind};
 
-pub const SEGMENT_HEADER: usize = 64;
-pub const RECORD_HEADER: usize = 32;
+pub const SEGMENT_HEADER_BYTES: usize = 64;
+pub const RECORD_HEADER_BYTES: usize = 32;
 pub const ALIGNMENT: usize = 8;
 
 /// Maximum size of a record's payload.
-pub const MAX_PAYLOAD: usize = 32 << 20;
+pub const MAX_PAYLOAD_BYTES: usize = 32 << 20;
 
 const MAGIC: &[u8; 8] = b"CHAT-WAL";
 pub const VERSION: u32 = 1;
@@ -38,22 +38,23 @@ pub enum HeaderError {
 }
 
 impl SegmentHeader {
-    pub fn encode(&self) -> [u8; SEGMENT_HEADER] {
-        let mut bytes = [0; SEGMENT_HEADER];
+    pub fn encode(&self) -> [u8; SEGMENT_HEADER_BYTES] {
+        let mut bytes = [0; SEGMENT_HEADER_BYTES];
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8..12].copy_from_slice(&VERSION.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.log_id.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.sequence.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.capacity.to_le_bytes());
         bytes[40..48].copy_from_slice(&self.previous_end.to_le_bytes());
-        let crc = crc32c::crc32c(&bytes[..SEGMENT_HEADER - 4]);
-        bytes[SEGMENT_HEADER - 4..].copy_from_slice(&crc.to_le_bytes());
+        let crc = crc32c::crc32c(&bytes[..SEGMENT_HEADER_BYTES - 4]);
+        bytes[SEGMENT_HEADER_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
-        let bytes = bytes.get(..SEGMENT_HEADER).ok_or(HeaderError::Damaged)?;
-        let crc_fits = crc32c::crc32c(&bytes[..SEGMENT_HEADER - 4]) == u32_at(bytes, SEGMENT_HEADER - 4);
+        let bytes = bytes.get(..SEGMENT_HEADER_BYTES).ok_or(HeaderError::Damaged)?;
+        let crc_fits =
+            crc32c::crc32c(&bytes[..SEGMENT_HEADER_BYTES - 4]) == u32_at(bytes, SEGMENT_HEADER_BYTES - 4);
         if &bytes[..8] != MAGIC || !crc_fits {
             return Err(HeaderError::Damaged);
         }
@@ -81,7 +82,7 @@ impl SegmentCrc {
 
     fn checksum(self, offset: usize, header: &[u8], payload: &[u8]) -> u32 {
         let position_crc = crc32c::crc32c_append(self.0, &(offset as u64).to_le_bytes());
-        crc32c::crc32c_append(crc32c::crc32c_append(position_crc, &header[4..RECORD_HEADER]), payload)
+        crc32c::crc32c_append(crc32c::crc32c_append(position_crc, &header[4..RECORD_HEADER_BYTES]), payload)
     }
 }
 
@@ -115,17 +116,17 @@ impl Batch {
     pub fn push(
         &mut self,
         group: u16,
-        kind: Kind,
+        kind: RecordKind,
         term: u64,
         index: u64,
         write_payload: impl FnOnce(&mut Vec<u8>),
     ) {
         let start = self.bytes.len();
-        self.bytes.resize(start + RECORD_HEADER, 0);
+        self.bytes.resize(start + RECORD_HEADER_BYTES, 0);
         write_payload(&mut self.bytes);
-        let length = self.bytes.len() - start - RECORD_HEADER;
-        assert!(length <= MAX_PAYLOAD, "the caller must limit the size of a record's payload");
-        let header = &mut self.bytes[start..start + RECORD_HEADER];
+        let length = self.bytes.len() - start - RECORD_HEADER_BYTES;
+        assert!(length <= MAX_PAYLOAD_BYTES, "the caller must limit the size of a record's payload");
+        let header = &mut self.bytes[start..start + RECORD_HEADER_BYTES];
         header[4..8].copy_from_slice(&u32::try_from(length).expect("below the bound").to_le_bytes());
         header[8] = kind as u8;
         header[10..12].copy_from_slice(&group.to_le_bytes());
@@ -144,7 +145,7 @@ impl Batch {
             let record = &mut self.bytes[*start..];
             let length = u32_at(record, 4) as usize;
             record[12..16].copy_from_slice(&batch);
-            let (header, payload) = record.split_at(RECORD_HEADER);
+            let (header, payload) = record.split_at(RECORD_HEADER_BYTES);
             let crc = segment_crc.checksum(offset + start, header, &payload[..length]);
             record[..4].copy_from_slice(&crc.to_le_bytes());
         }
@@ -159,42 +160,42 @@ impl Batch {
 
 /// A record with a valid checksum, and its location in the segment.
 #[derive(Debug)]
-pub struct FoundRecord<'a> {
+pub struct DecodedRecord<'a> {
     pub record: Record<'a>,
     /// Byte offset of the batch that contains the record. All data before this offset was durable when the
     /// record was written.
     pub batch_start: usize,
     /// Byte offset of the next record in the segment.
-    pub next: usize,
+    pub next_offset: usize,
 }
 
 /// Decodes the record at `offset` in a segment. Returns `None` if there is no complete record with a valid
 /// checksum.
 ///
 /// `window` contains the segment's bytes starting at offset `window_start`.
-pub fn find(
+pub fn decode_record(
     segment_crc: SegmentCrc,
     window: &[u8],
     window_start: usize,
     offset: usize,
-) -> Option<FoundRecord<'_>> {
+) -> Option<DecodedRecord<'_>> {
     let bytes = window.get(offset.checked_sub(window_start)?..)?;
-    if bytes.len() < RECORD_HEADER || bytes[8] == 0 {
+    if bytes.len() < RECORD_HEADER_BYTES || bytes[8] == 0 {
         return None;
     }
-    Kind::from_byte(bytes[8])?;
+    RecordKind::from_byte(bytes[8])?;
     let length = u32_at(bytes, 4) as usize;
     let batch_start = u32_at(bytes, 12) as usize;
-    let is_batch_start_valid = (SEGMENT_HEADER..=offset).contains(&batch_start);
-    if bytes[9] != 0 || length > MAX_PAYLOAD || !is_batch_start_valid {
+    let is_batch_start_valid = (SEGMENT_HEADER_BYTES..=offset).contains(&batch_start);
+    if bytes[9] != 0 || length > MAX_PAYLOAD_BYTES || !is_batch_start_valid {
         return None;
     }
-    let payload = bytes.get(RECORD_HEADER..RECORD_HEADER + length)?;
-    if segment_crc.checksum(offset, &bytes[..RECORD_HEADER], payload) != u32_at(bytes, 0) {
+    let payload = bytes.get(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + length)?;
+    if segment_crc.checksum(offset, &bytes[..RECORD_HEADER_BYTES], payload) != u32_at(bytes, 0) {
         return None;
     }
-    let next = (offset + RECORD_HEADER + length).next_multiple_of(ALIGNMENT);
-    Some(FoundRecord { record: record_at(bytes), batch_start, next })
+    let next = (offset + RECORD_HEADER_BYTES + length).next_multiple_of(ALIGNMENT);
+    Some(DecodedRecord { record: record_at(bytes), batch_start, next_offset: next })
 }
 
 /// Returns the total record size declared by the record header at the start of `bytes`, without verifying the
@@ -202,17 +203,17 @@ pub fn find(
 ///
 /// Returns `None` if the header is incomplete or the size exceeds the maximum.
 pub fn declared_length(bytes: &[u8]) -> Option<usize> {
-    let length = u32_at(bytes.get(..RECORD_HEADER)?, 4) as usize;
-    (length <= MAX_PAYLOAD).then(|| (RECORD_HEADER + length).next_multiple_of(ALIGNMENT))
+    let length = u32_at(bytes.get(..RECORD_HEADER_BYTES)?, 4) as usize;
+    (length <= MAX_PAYLOAD_BYTES).then(|| (RECORD_HEADER_BYTES + length).next_multiple_of(ALIGNMENT))
 }
 
 fn record_at(bytes: &[u8]) -> Record<'_> {
     Record {
         group: u16::from_le_bytes(bytes[10..12].try_into().expect("two bytes")),
-        kind: Kind::from_byte(bytes[8]).expect("checked or written here"),
+        kind: RecordKind::from_byte(bytes[8]).expect("checked or written here"),
         term: u64_at(bytes, 16),
         index: u64_at(bytes, 24),
-        payload: &bytes[RECORD_HEADER..RECORD_HEADER + u32_at(bytes, 4) as usize],
+        payload: &bytes[RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + u32_at(bytes, 4) as usize],
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chat_entry::ids::MAX_COUNTER;
 
-use super::{Kind, Record};
+use super::{Record, RecordKind};
 
 /// The state of one group in the write-ahead log. A group is a shard's log or its Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Groups {
     /// Updates the state of the record's group. If the record is invalid, returns a description and leaves
     /// the state unchanged.
     pub(super) fn apply(&mut self, record: &Record<'_>) -> Result<(), &'static str> {
-        if record.kind == Kind::Mark {
+        if record.kind == RecordKind::Mark {
             return if record.group == 0 { Ok(()) } else { Err("a mark record has a non-zero group ID") };
         }
         if record.index > MAX_COUNTER {
@@ -54,7 +54,7 @@ impl Groups {
         }
         let group = self.0.entry(record.group).or_default();
         match record.kind {
-            Kind::Entry => {
+            RecordKind::Entry => {
                 if record.index == 0 {
                     return Err("an entry has the index 0");
                 }
@@ -70,7 +70,7 @@ impl Groups {
                 group.last = record.index;
                 group.last_term = record.term;
             }
-            Kind::Truncate => {
+            RecordKind::Truncate => {
                 if record.index > group.last && group.first.is_some() {
                     return Err("a truncation refers to an entry that never existed");
                 }
@@ -80,7 +80,7 @@ impl Groups {
                 group.last = record.index;
                 group.last_term = record.term;
             }
-            Kind::Purge => {
+            RecordKind::Purge => {
                 if record.index > group.last {
                     group.last = record.index;
                     group.last_term = record.term;
@@ -91,9 +91,9 @@ impl Groups {
                     group.purged = Some(LatestRecord::new(record));
                 }
             }
-            Kind::Vote => group.vote = Some(LatestRecord::new(record)),
-            Kind::Committed => group.committed = Some(LatestRecord::new(record)),
-            Kind::Mark => unreachable!("handled above"),
+            RecordKind::Vote => group.vote = Some(LatestRecord::new(record)),
+            RecordKind::Committed => group.committed = Some(LatestRecord::new(record)),
+            RecordKind::Mark => unreachable!("handled above"),
         }
         Ok(())
     }

@@ -34,20 +34,20 @@ mod tests;
 pub(crate) use error::REMEDY;
 pub use error::{AppendError, WalError};
 pub use format::Batch;
-use format::{SEGMENT_HEADER, SegmentCrc, segment_name};
+use format::{SEGMENT_HEADER_BYTES, SegmentCrc, segment_name};
 use groups::Groups;
 pub use groups::{Group, LatestRecord};
 pub use read::{Cursor, OwnedRecord, Reader};
-use segment::{EntryRange, Segment, create_segment, full_or, smallest_volume};
+use segment::{EntryRange, Segment, create_segment, min_volume_bytes, to_append_error};
 
-use crate::disk::{Disk, DiskFile, is_full};
+use crate::disk::{Disk, DiskFile, is_out_of_space};
 
 /// Group ID of the directory shard.
-const DIRECTORY: u16 = 0;
+const DIRECTORY_GROUP: u16 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub enum RecordKind {
     Entry = 1,
     Vote = 2,
     Truncate = 3,
@@ -56,7 +56,7 @@ pub enum Kind {
     Mark = 6,
 }
 
-impl Kind {
+impl RecordKind {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             1 => Self::Entry,
@@ -73,7 +73,7 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub group: u16,
-    pub kind: Kind,
+    pub kind: RecordKind,
     pub term: u64,
     pub index: u64,
     pub payload: &'a [u8],
@@ -105,19 +105,19 @@ impl WalOptions {
 
 /// Whether a batch may use the space that is reserved for writes on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Space {
+pub enum SpacePolicy {
     Ordinary,
     /// The batch may also use the reserve at the end of the active segment. For writes that must succeed on a
     /// full disk.
-    Reserved,
+    AllowReserved,
 }
 
 /// Whether [`Wal::open`] creates a new log or opens an existing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expect {
+pub enum OpenMode {
     /// Creates a new log. The disk must contain no log, except one whose creation was interrupted.
-    Nothing,
-    Log,
+    Create,
+    Existing,
 }
 
 /// Summary of what recovery found and repaired when the log was opened.
@@ -125,9 +125,9 @@ pub enum Expect {
 pub struct RecoveryReport {
     pub records: u64,
     /// Number of bytes of a torn batch that were truncated from the end of the log.
-    pub cut_bytes: u64,
+    pub truncated_bytes: u64,
     /// Whether recovery removed a segment whose creation had been interrupted.
-    pub unfinished_segment: bool,
+    pub removed_unfinished_segment: bool,
     /// File name and byte offset of the end of the log, or `None` for a new log.
     pub end: Option<(String, u64)>,
 }
@@ -143,7 +143,7 @@ pub struct Wal {
     /// from removal.
     retain_from: u64,
     /// Whether the last record is a [`RecordKind::Mark`].
-    marked: bool,
+    ends_with_mark: bool,
     /// Whether the next append should start a new segment because the active segment is old. Set by
     /// [`Self::compact`].
     is_active_segment_old: bool,
@@ -151,7 +151,7 @@ pub struct Wal {
     ///
     /// It is tracked separately from `groups`, where a purge record raises the index before `compact` is
     /// called.
-    directory_compacted: u64,
+    directory_compacted_index: u64,
     broken: bool,
 }
 
@@ -159,13 +159,13 @@ impl Wal {
     pub fn open(
         disk: Arc<dyn Disk>,
         options: WalOptions,
-        expect: Expect,
+        expect: OpenMode,
     ) -> Result<(Self, RecoveryReport), WalError> {
-        if expect == Expect::Nothing {
+        if expect == OpenMode::Create {
             recover::remove_unfinished(&disk)?;
         }
         let recovered = recover::recover(&disk, options.log_id)?;
-        if expect == Expect::Log && recovered.segments.is_empty() {
+        if expect == OpenMode::Existing && recovered.segments.is_empty() {
             return Err(WalError::Missing { file: segment_name(1) });
         }
         let mut segments = VecDeque::from(recovered.segments);
@@ -176,16 +176,18 @@ impl Wal {
                 match file.allocate(last.capacity) {
                     // Truncating the tail freed space that may be in use by now. In that case, later writes
                     // report a full disk.
-                    Err(error) if !is_full(&error) => return Err(WalError::io("allocate", &name, error)),
+                    Err(error) if !is_out_of_space(&error) => {
+                        return Err(WalError::io("allocate", &name, error));
+                    }
                     _ => {}
                 }
                 file
             }
             None => {
                 let (segment, file) =
-                    create_segment(&disk, &options, 1, SEGMENT_HEADER as u64, 0, &mut Batch::default())
+                    create_segment(&disk, &options, 1, SEGMENT_HEADER_BYTES as u64, 0, &mut Batch::default())
                         .map_err(|error| match error {
-                            AppendError::Full => WalError::NoSpace { needed: smallest_volume(&options) },
+                            AppendError::Full => WalError::NoSpace { needed: min_volume_bytes(&options) },
                             AppendError::Fatal(error) => error,
                         })?;
                 segments.push_back(segment);
@@ -198,10 +200,10 @@ impl Wal {
             options,
             segments,
             file,
-            directory_compacted: groups.0.get(&DIRECTORY).map_or(0, |group| group.compacted),
+            directory_compacted_index: groups.0.get(&DIRECTORY_GROUP).map_or(0, |group| group.compacted),
             groups,
             retain_from: u64::MAX,
-            marked: recovered.marked,
+            ends_with_mark: recovered.ends_with_mark,
             is_active_segment_old: false,
             broken: false,
         };
@@ -212,7 +214,7 @@ impl Wal {
     ///
     /// After [`AppendError::Full`], nothing was written and the log remains usable. After
     /// [`AppendError::Fatal`], the outcome is unknown and all further appends fail.
-    pub fn append(&mut self, batch: &mut Batch, space: Space) -> Result<(), AppendError> {
+    pub fn append(&mut self, batch: &mut Batch, space: SpacePolicy) -> Result<(), AppendError> {
         if self.broken {
             return Err(AppendError::Fatal(WalError::Broken));
         }
@@ -231,22 +233,22 @@ impl Wal {
     ///
     /// Corruption of those records is then not mistaken for a torn write. Called when the log is idle and at
     /// graceful shutdown.
-    pub fn mark(&mut self) -> Result<(), AppendError> {
-        if self.marked {
+    pub fn write_mark(&mut self) -> Result<(), AppendError> {
+        if self.ends_with_mark {
             return Ok(());
         }
         let mut batch = Batch::default();
-        batch.push(0, Kind::Mark, 0, 0, |_| {});
-        self.append(&mut batch, Space::Reserved)
+        batch.push(0, RecordKind::Mark, 0, 0, |_| {});
+        self.append(&mut batch, SpacePolicy::AllowReserved)
     }
 
-    fn try_append(&mut self, batch: &mut Batch, space: Space) -> Result<(), AppendError> {
+    fn try_append(&mut self, batch: &mut Batch, space: SpacePolicy) -> Result<(), AppendError> {
         let length = batch.len() as u64;
         let active = self.active();
         let free = active.capacity.saturating_sub(active.end);
-        if !self.fits(length) {
+        if !self.fits_in_active_segment(length) {
             match self.rotate(length) {
-                Err(AppendError::Full) if space == Space::Reserved && length <= free => {}
+                Err(AppendError::Full) if space == SpacePolicy::AllowReserved && length <= free => {}
                 result => result?,
             }
         } else if self.is_active_segment_old {
@@ -265,7 +267,7 @@ impl Wal {
         let new_end = end + bytes.len() as u64;
         match self.file.write_at(end, bytes) {
             Ok(()) => {}
-            Err(error) if is_full(&error) => {
+            Err(error) if is_out_of_space(&error) => {
                 // Part of the batch may have been written. It must not reappear after a crash, because the
                 // batch is rejected.
                 let undo = self.file.zero_from(end).and_then(|()| self.file.sync_data());
@@ -281,7 +283,7 @@ impl Wal {
         active.end = new_end;
         for (start, record) in batch.records() {
             active.add_record(&record, end + start as u64);
-            self.marked = record.kind == Kind::Mark;
+            self.ends_with_mark = record.kind == RecordKind::Mark;
             let applied = self.groups.apply(&record);
             assert!(applied.is_ok(), "a batch was written that breaks the order of its group: {applied:?}");
         }
@@ -298,26 +300,26 @@ impl Wal {
 
     /// Starts a new segment with space for at least `needed_bytes`.
     fn rotate(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
-        let mut opening = self.carried_records();
+        let mut opening = self.records_to_carry_over();
         let (sequence, end) = (self.active().sequence + 1, self.active().end);
         let (segment, file) =
             create_segment(&self.disk, &self.options, sequence, end, needed_bytes, &mut opening)?;
         self.segments.push_back(segment);
         self.file = file;
-        self.marked = true;
+        self.ends_with_mark = true;
         self.is_active_segment_old = false;
         self.remove_compacted().map_err(AppendError::Fatal)
     }
 
     /// Returns copies of each group's latest purge, vote and commit records, which every new segment starts
     /// with.
-    fn carried_records(&self) -> Batch {
+    fn records_to_carry_over(&self) -> Batch {
         let mut batch = Batch::default();
         for (group, state) in &self.groups.0 {
             let kept = [
-                (Kind::Purge, &state.purged),
-                (Kind::Vote, &state.vote),
-                (Kind::Committed, &state.committed),
+                (RecordKind::Purge, &state.purged),
+                (RecordKind::Vote, &state.vote),
+                (RecordKind::Committed, &state.committed),
             ];
             for (kind, kept) in kept {
                 if let Some(kept) = kept {
@@ -337,11 +339,11 @@ impl Wal {
     /// schedules a rotation. Otherwise, the active segment of a quiet room could retain deleted messages for
     /// years.
     pub fn compact(&mut self, group: u16, index: u64) -> Result<(), WalError> {
-        if group == DIRECTORY {
+        if group == DIRECTORY_GROUP {
             let first = self.active().entries.get(&group).map(|range| range.first);
             self.is_active_segment_old |=
-                first.is_some_and(|first| (first..index).contains(&self.directory_compacted));
-            self.directory_compacted = self.directory_compacted.max(index);
+                first.is_some_and(|first| (first..index).contains(&self.directory_compacted_index));
+            self.directory_compacted_index = self.directory_compacted_index.max(index);
         }
         let group = self.groups.0.entry(group).or_default();
         group.compacted = group.compacted.max(index);
@@ -421,12 +423,12 @@ impl Wal {
     fn try_probe(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
         let active = self.active();
         let (sequence, capacity) = (active.sequence, active.capacity);
-        if !self.fits(needed_bytes) {
+        if !self.fits_in_active_segment(needed_bytes) {
             return self.rotate(needed_bytes);
         }
         // Undoing a rejected write released the segment's preallocated space, so allocate it again.
         self.file.allocate(capacity).map_err(|error| {
-            full_or(error, |source| {
+            to_append_error(error, |source| {
                 AppendError::Fatal(WalError::io("allocate", &segment_name(sequence), source))
             })
         })
@@ -440,7 +442,7 @@ impl Wal {
     }
 
     /// Returns whether `bytes` more bytes fit in the active segment without using its reserve.
-    fn fits(&self, bytes: u64) -> bool {
+    fn fits_in_active_segment(&self, bytes: u64) -> bool {
         let active = self.active();
         let reserve = self.options.essential_reserve_bytes.min(active.capacity / 8);
         active.end + bytes + reserve <= active.capacity
@@ -459,7 +461,7 @@ impl Wal {
         self.segments.iter().map(|segment| segment.capacity).sum()
     }
 
-    pub fn segments(&self) -> usize {
+    pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
 

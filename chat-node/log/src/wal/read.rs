@@ -3,8 +3,10 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{
-    Kind, Wal, WalError,
-    format::{RECORD_HEADER, SEGMENT_HEADER, SegmentCrc, declared_length, find, segment_name},
+    RecordKind, Wal, WalError,
+    format::{
+        RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, SegmentCrc, declared_length, decode_record, segment_name,
+    },
 };
 use crate::disk::Disk;
 
@@ -18,7 +20,7 @@ pub struct Cursor {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedRecord {
     pub group: u16,
-    pub kind: Kind,
+    pub kind: RecordKind,
     pub term: u64,
     pub index: u64,
     pub payload: Vec<u8>,
@@ -49,11 +51,11 @@ impl Wal {
     /// Returns the position of the oldest record.
     pub fn start(&self) -> Cursor {
         let oldest = self.segments.front().expect("there is a segment to write to");
-        Cursor { sequence: oldest.sequence, offset: SEGMENT_HEADER as u64 }
+        Cursor { sequence: oldest.sequence, offset: SEGMENT_HEADER_BYTES as u64 }
     }
 
     /// Returns a position from which a reader sees all entries of `group` from `index` onward.
-    pub fn cursor_of(&self, group: u16, index: u64) -> Cursor {
+    pub fn cursor_for_entry(&self, group: u16, index: u64) -> Cursor {
         let holding = self
             .segments
             .iter()
@@ -74,7 +76,7 @@ impl Wal {
         // If the cursor's segment was removed, the cursor was at its end, so continue at the start of the
         // next segment.
         let was_removed = segments.front().is_some_and(|(sequence, _)| *sequence > from.sequence);
-        let offset = if was_removed { SEGMENT_HEADER as u64 } else { from.offset };
+        let offset = if was_removed { SEGMENT_HEADER_BYTES as u64 } else { from.offset };
         Reader {
             disk: Arc::clone(&self.disk),
             log_id: self.options.log_id,
@@ -102,21 +104,22 @@ impl Reader {
                 Some(_) if self.segments.len() == 1 => return Ok(None),
                 Some(_) => {
                     self.segments.pop_front();
-                    self.offset = SEGMENT_HEADER as u64;
+                    self.offset = SEGMENT_HEADER_BYTES as u64;
                     self.window.clear();
                 }
             }
         };
-        let needed = self.needed(sequence, end)?;
-        self.fill(sequence, end, needed)?;
+        let needed = self.next_record_size(sequence, end)?;
+        self.fill_window(sequence, end, needed)?;
         let as_usize = |n: u64| usize::try_from(n).expect("a segment is smaller than memory");
         let segment_crc = SegmentCrc::new(self.log_id, sequence);
-        let found = find(segment_crc, &self.window, as_usize(self.window_start), as_usize(self.offset));
+        let found =
+            decode_record(segment_crc, &self.window, as_usize(self.window_start), as_usize(self.offset));
         let Some(found) = found else {
             let what = "a record that was valid before cannot be read";
             return Err(WalError::Damaged { file: segment_name(sequence), offset: self.offset, what });
         };
-        self.offset = found.next as u64;
+        self.offset = found.next_offset as u64;
         let record = found.record;
         Ok(Some(OwnedRecord {
             group: record.group,
@@ -128,15 +131,15 @@ impl Reader {
     }
 
     /// Returns the size of the record at the current position, according to its header.
-    fn needed(&mut self, sequence: u64, end: u64) -> Result<usize, WalError> {
-        self.fill(sequence, end, RECORD_HEADER)?;
+    fn next_record_size(&mut self, sequence: u64, end: u64) -> Result<usize, WalError> {
+        self.fill_window(sequence, end, RECORD_HEADER_BYTES)?;
         let at = usize::try_from(self.offset - self.window_start).expect("within the window");
-        Ok(self.window.get(at..).and_then(declared_length).unwrap_or(RECORD_HEADER))
+        Ok(self.window.get(at..).and_then(declared_length).unwrap_or(RECORD_HEADER_BYTES))
     }
 
     /// Ensures that the read buffer holds `needed_bytes` from the current position, or the rest of the
     /// segment if that is less.
-    fn fill(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
+    fn fill_window(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
         let window_end = self.window_start + self.window.len() as u64;
         let held = if self.window.is_empty() || self.offset < self.window_start {
             0

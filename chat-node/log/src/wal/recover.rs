@@ -15,14 +15,14 @@
 use std::{io, ops::Range, sync::Arc};
 
 use super::{
-    Kind, Record, RecoveryReport, Segment, WalError,
+    Record, RecordKind, RecoveryReport, Segment, WalError,
     format::{
-        ALIGNMENT, FoundRecord, HeaderError, SEGMENT_HEADER, SegmentCrc, SegmentHeader, find,
-        parse_segment_name, segment_name,
+        ALIGNMENT, DecodedRecord, HeaderError, SEGMENT_HEADER_BYTES, SegmentCrc, SegmentHeader,
+        decode_record, parse_segment_name, segment_name,
     },
     groups::Groups,
 };
-use crate::disk::{Disk, is_full};
+use crate::disk::{Disk, is_out_of_space};
 
 /// The state recovered from the segment files.
 #[derive(Debug)]
@@ -32,11 +32,11 @@ pub(super) struct Recovered {
     pub groups: Groups,
     pub report: RecoveryReport,
     /// Whether the last record is a [`RecordKind::Mark`], which proves that all earlier records were fsynced.
-    pub marked: bool,
+    pub ends_with_mark: bool,
 }
 
 pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, WalError> {
-    let mut files = segment_files(disk)?;
+    let mut files = list_segments(disk)?;
     let mut report = RecoveryReport::default();
     let mut headers = Vec::new();
     for (n, (sequence, length)) in files.iter().enumerate() {
@@ -45,20 +45,21 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
             Ok(header) => headers.push(header),
             // The first segment cannot be unfinished, because it was completed before the log was first used.
             Err(error @ WalError::Damaged { .. }) if is_last && n > 0 => {
-                if holds_batches(disk, log_id, *sequence)? {
+                if has_appended_batches(disk, log_id, *sequence)? {
                     return Err(error);
                 }
                 // The crash came while this segment was being created; it never held a batch.
                 let file = segment_name(*sequence);
                 disk.remove(&file).map_err(|source| WalError::io("remove", &file, source))?;
-                report.unfinished_segment = true;
+                report.removed_unfinished_segment = true;
             }
             Err(error) => return Err(error),
         }
     }
     files.truncate(headers.len());
 
-    let mut recovered = Recovered { segments: Vec::new(), groups: Groups::default(), report, marked: false };
+    let mut recovered =
+        Recovered { segments: Vec::new(), groups: Groups::default(), report, ends_with_mark: false };
     for (n, header) in headers.iter().enumerate() {
         let file = segment_name(header.sequence);
         let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
@@ -71,13 +72,13 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
 /// Removes a log whose creation was interrupted. Returns an error if the disk contains a log that has been
 /// used.
 pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
-    for (n, (sequence, _)) in segment_files(disk)?.into_iter().enumerate() {
+    for (n, (sequence, _)) in list_segments(disk)?.into_iter().enumerate() {
         let file = segment_name(sequence);
         let bytes = disk
-            .read_range(&file, 0, SEGMENT_HEADER)
+            .read_range(&file, 0, SEGMENT_HEADER_BYTES)
             .map_err(|source| WalError::io("read", &file, source))?;
         let in_use = match SegmentHeader::decode(&bytes) {
-            Ok(header) => holds_batches(disk, header.log_id, sequence)?,
+            Ok(header) => has_appended_batches(disk, header.log_id, sequence)?,
             Err(_) => false,
         };
         let is_initial_segment = n == 0 && sequence == 1;
@@ -91,7 +92,7 @@ pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
 
 /// Returns the sequence number and file length of each segment, oldest first. Fails if the sequence has a
 /// gap.
-fn segment_files(disk: &Arc<dyn Disk>) -> Result<Vec<(u64, u64)>, WalError> {
+fn list_segments(disk: &Arc<dyn Disk>) -> Result<Vec<(u64, u64)>, WalError> {
     let files = disk.list().map_err(|source| WalError::io("list", "the data directory", source))?;
     let mut segments: Vec<_> =
         files.iter().filter_map(|file| Some((parse_segment_name(&file.name)?, file.length))).collect();
@@ -111,8 +112,9 @@ fn read_header(
     length: u64,
 ) -> Result<SegmentHeader, WalError> {
     let file = segment_name(sequence);
-    let bytes =
-        disk.read_range(&file, 0, SEGMENT_HEADER).map_err(|source| WalError::io("read", &file, source))?;
+    let bytes = disk
+        .read_range(&file, 0, SEGMENT_HEADER_BYTES)
+        .map_err(|source| WalError::io("read", &file, source))?;
     let header = match SegmentHeader::decode(&bytes) {
         Ok(header) => header,
         Err(HeaderError::Version(found)) => return Err(WalError::Version { file, found }),
@@ -129,30 +131,31 @@ fn read_header(
     // The length was on the disk before the header was written, so a crash cannot have shortened
     // the file.
     if length < header.capacity {
-        return Err(WalError::Cut { file, length, capacity: header.capacity });
+        return Err(WalError::Truncated { file, length, capacity: header.capacity });
     }
     Ok(header)
 }
 
 /// Returns whether any batch was appended to the segment after its creation. This works even if the segment
 /// header is corrupt.
-fn holds_batches(disk: &Arc<dyn Disk>, log_id: u64, sequence: u64) -> Result<bool, WalError> {
+fn has_appended_batches(disk: &Arc<dyn Disk>, log_id: u64, sequence: u64) -> Result<bool, WalError> {
     let file = segment_name(sequence);
     let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
     let segment_crc = SegmentCrc::new(log_id, sequence);
     // A segment's opening records are written together with its header, so they prove nothing.
-    Ok(records_after(segment_crc, &bytes, SEGMENT_HEADER).any(|found| found.batch_start > SEGMENT_HEADER))
+    Ok(scan_records_from(segment_crc, &bytes, SEGMENT_HEADER_BYTES)
+        .any(|found| found.batch_start > SEGMENT_HEADER_BYTES))
 }
 
 /// Returns all valid records that start at or after byte offset `from`, skipping invalid data.
-fn records_after(
+fn scan_records_from(
     segment_crc: SegmentCrc,
     bytes: &[u8],
     from: usize,
-) -> impl Iterator<Item = FoundRecord<'_>> {
+) -> impl Iterator<Item = DecodedRecord<'_>> {
     (from.next_multiple_of(ALIGNMENT)..bytes.len())
         .step_by(ALIGNMENT)
-        .filter_map(move |offset| find(segment_crc, bytes, 0, offset))
+        .filter_map(move |offset| decode_record(segment_crc, bytes, 0, offset))
 }
 
 impl Recovered {
@@ -166,23 +169,23 @@ impl Recovered {
     ) -> Result<(), WalError> {
         let segment_crc = SegmentCrc::new(header.log_id, header.sequence);
         let mut segment = Segment::new(header);
-        let mut offset = SEGMENT_HEADER;
-        let mut last_batch = SEGMENT_HEADER;
-        while let Some(found) = find(segment_crc, bytes, 0, offset) {
-            if expected_end.is_some_and(|end| found.next as u64 > end) {
+        let mut offset = SEGMENT_HEADER_BYTES;
+        let mut last_batch = SEGMENT_HEADER_BYTES;
+        while let Some(found) = decode_record(segment_crc, bytes, 0, offset) {
+            if expected_end.is_some_and(|end| found.next_offset as u64 > end) {
                 break;
             }
-            if found.next > bytes.len() {
+            if found.next_offset > bytes.len() {
                 let what = "the file ends within a record";
                 return Err(WalError::Damaged { file: file.to_owned(), offset: offset as u64, what });
             }
             last_batch = found.batch_start;
             self.recover_record(&mut segment, file, offset, &found.record)?;
-            offset = found.next;
+            offset = found.next_offset;
         }
         segment.end = offset as u64;
         match expected_end {
-            Some(end) if end == segment.end && find(segment_crc, bytes, 0, offset).is_none() => {}
+            Some(end) if end == segment.end && decode_record(segment_crc, bytes, 0, offset).is_none() => {}
             Some(_) => {
                 let what = "a record of a finished segment is invalid";
                 return Err(WalError::Damaged { file: file.to_owned(), offset: segment.end, what });
@@ -206,7 +209,7 @@ impl Recovered {
             what,
         })?;
         segment.add_record(record, offset as u64);
-        self.marked = record.kind == Kind::Mark;
+        self.ends_with_mark = record.kind == RecordKind::Mark;
         self.report.records += 1;
         Ok(())
     }
@@ -228,8 +231,8 @@ impl Recovered {
     ) -> Result<(), WalError> {
         let end = last_batch.end;
         // The first batch of a segment is written together with its header.
-        let begin = if last_batch.start > SEGMENT_HEADER { last_batch.start } else { 0 };
-        let damaged = records_after(segment_crc, bytes, end).any(|found| found.batch_start > end);
+        let begin = if last_batch.start > SEGMENT_HEADER_BYTES { last_batch.start } else { 0 };
+        let damaged = scan_records_from(segment_crc, bytes, end).any(|found| found.batch_start > end);
         #[cfg(feature = "mutations")]
         let damaged = damaged
             && !chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::TailCutOnAnyError);
@@ -243,7 +246,7 @@ impl Recovered {
             match open.write_at(begin as u64, &bytes[begin..end]) {
                 // A copy-on-write file system may have no space for the rewrite. The node must start anyway,
                 // so that it can free space.
-                Err(error) if !is_full(&error) => return Err(error),
+                Err(error) if !is_out_of_space(&error) => return Err(error),
                 Ok(()) | Err(_) => {}
             }
             if torn > 0 {
@@ -252,7 +255,7 @@ impl Recovered {
             open.sync_data()
         };
         repair_and_sync().map_err(|source| WalError::io("clean up the end of", file, source))?;
-        self.report.cut_bytes = torn as u64;
+        self.report.truncated_bytes = torn as u64;
         self.report.end = Some((file.to_owned(), end as u64));
         Ok(())
     }

@@ -3,47 +3,47 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use super::{
-    AppendError, Batch, Kind, Record, WalError, WalOptions,
-    format::{SEGMENT_HEADER, SegmentCrc, SegmentHeader, segment_name},
+    AppendError, Batch, Record, RecordKind, WalError, WalOptions,
+    format::{SEGMENT_HEADER_BYTES, SegmentCrc, SegmentHeader, segment_name},
 };
-use crate::disk::{Disk, DiskFile, is_full};
+use crate::disk::{Disk, DiskFile, is_out_of_space};
 
 /// Minimum size of a segment. Segments this small are created when the disk is nearly full.
-const SMALLEST_SEGMENT: u64 = 64 << 10;
+const MIN_SEGMENT_BYTES: u64 = 64 << 10;
 /// Maximum size of a segment, limited by the 32-bit offsets in record headers.
-const LARGEST_SEGMENT: u64 = 2 << 30;
+const MAX_SEGMENT_BYTES: u64 = 2 << 30;
 
 /// Limits the size of a segment to the disk size divided by this value.
 ///
 /// A segment can be removed only after the next one was created. On a small disk, a large segment could
 /// therefore never be removed.
-const SEGMENTS_ON_DISK: u64 = 8;
+const SEGMENT_SIZE_DIVISOR: u64 = 8;
 /// Limits the space reserved for snapshots to the disk size divided by this value.
-const RESERVES_ON_DISK: u64 = 4;
+const RESERVE_SIZE_DIVISOR: u64 = 4;
 
 /// The segment size and reserve sizes in bytes, scaled down to fit the disk.
-struct Sizes {
+struct EffectiveSizes {
     segment: u64,
     reserve: u64,
     essential_reserve: u64,
 }
 
-impl Sizes {
+impl EffectiveSizes {
     /// Computes the sizes for a disk. `disk_bytes` is the free space plus the space that the data directory
     /// already uses.
-    fn on(disk_bytes: u64, options: &WalOptions) -> Self {
-        let share = |one_in: u64| (disk_bytes / one_in).max(SMALLEST_SEGMENT);
-        let segment = options.segment_bytes.min(share(SEGMENTS_ON_DISK));
+    fn for_disk(disk_bytes: u64, options: &WalOptions) -> Self {
+        let share = |one_in: u64| (disk_bytes / one_in).max(MIN_SEGMENT_BYTES);
+        let segment = options.segment_bytes.min(share(SEGMENT_SIZE_DIVISOR));
         Self {
             segment,
-            reserve: options.disk_reserve_bytes.min(share(RESERVES_ON_DISK)),
+            reserve: options.disk_reserve_bytes.min(share(RESERVE_SIZE_DIVISOR)),
             essential_reserve: options.essential_reserve_bytes.min(segment / 8),
         }
     }
 }
 
 /// Returns the total size of all files in the data directory.
-fn bytes_held(disk: &dyn Disk) -> io::Result<u64> {
+fn used_bytes(disk: &dyn Disk) -> io::Result<u64> {
     Ok(disk.list()?.iter().map(|file| file.length).sum())
 }
 
@@ -57,13 +57,13 @@ pub(super) fn is_short_of_space(
     active_segment_free: u64,
 ) -> io::Result<bool> {
     let free = disk.free_bytes()?;
-    let sizes = Sizes::on(free.saturating_add(bytes_held(disk)?), options);
+    let sizes = EffectiveSizes::for_disk(free.saturating_add(used_bytes(disk)?), options);
     Ok(free.saturating_add(active_segment_free) < sizes.reserve + sizes.segment / 2)
 }
 
 /// Returns the minimum free disk space needed to create a log, in bytes.
-pub(super) fn smallest_volume(options: &WalOptions) -> u64 {
-    let sizes = Sizes::on(0, options);
+pub(super) fn min_volume_bytes(options: &WalOptions) -> u64 {
+    let sizes = EffectiveSizes::for_disk(0, options);
     sizes.segment + sizes.reserve
 }
 
@@ -90,13 +90,13 @@ impl Segment {
         Self {
             sequence: header.sequence,
             capacity: header.capacity,
-            end: SEGMENT_HEADER as u64,
+            end: SEGMENT_HEADER_BYTES as u64,
             entries: BTreeMap::new(),
         }
     }
 
     pub(super) fn add_record(&mut self, record: &Record<'_>, offset: u64) {
-        if record.kind == Kind::Entry {
+        if record.kind == RecordKind::Entry {
             let first = EntryRange { first: record.index, last: record.index, first_offset: offset };
             let range = self.entries.entry(record.group).or_insert(first);
             range.first = range.first.min(record.index);
@@ -117,20 +117,21 @@ pub(super) fn create_segment(
     opening: &mut Batch,
 ) -> Result<(Segment, Box<dyn DiskFile>), AppendError> {
     // Without a mark, the first batch could not be distinguished from the opening records.
-    opening.push(0, Kind::Mark, 0, 0, |_| {});
+    opening.push(0, RecordKind::Mark, 0, 0, |_| {});
     let name = segment_name(sequence);
     let fatal = |action, source| AppendError::Fatal(WalError::io(action, &name, source));
     let free = disk.free_bytes().map_err(|source| fatal("check the free space for", source))?;
-    let held = bytes_held(&**disk).map_err(|source| fatal("list the files next to", source))?;
-    let sizes = Sizes::on(free.saturating_add(held), options);
-    let least = SEGMENT_HEADER as u64 + opening.len() as u64 + needed_bytes + sizes.essential_reserve;
+    let held = used_bytes(&**disk).map_err(|source| fatal("list the files next to", source))?;
+    let sizes = EffectiveSizes::for_disk(free.saturating_add(held), options);
+    let least = SEGMENT_HEADER_BYTES as u64 + opening.len() as u64 + needed_bytes + sizes.essential_reserve;
     let wanted = sizes.segment.max(least);
-    assert!(wanted <= LARGEST_SEGMENT, "the caller must limit the size of batches and segments");
+    assert!(wanted <= MAX_SEGMENT_BYTES, "the caller must limit the size of batches and segments");
     let capacity = wanted.min(free.saturating_sub(sizes.reserve));
-    if capacity < least.max(SMALLEST_SEGMENT.min(wanted)) {
+    if capacity < least.max(MIN_SEGMENT_BYTES.min(wanted)) {
         return Err(AppendError::Full);
     }
-    let mut file = disk.create(&name).map_err(|source| full_or(source, |source| fatal("create", source)))?;
+    let mut file =
+        disk.create(&name).map_err(|source| to_append_error(source, |source| fatal("create", source)))?;
     let header = SegmentHeader { log_id: options.log_id, sequence, capacity, previous_end };
     let mut preallocate = || -> io::Result<()> {
         file.allocate(capacity)?;
@@ -146,10 +147,12 @@ pub(super) fn create_segment(
     };
     if let Err(source) = preallocate() {
         remove_file().map_err(|source| fatal("remove", source))?;
-        return Err(full_or(source, |source| fatal("allocate", source)));
+        return Err(to_append_error(source, |source| fatal("allocate", source)));
     }
     let mut bytes = header.encode().to_vec();
-    bytes.extend_from_slice(opening.seal(SegmentCrc::new(options.log_id, sequence), SEGMENT_HEADER as u64));
+    bytes.extend_from_slice(
+        opening.seal(SegmentCrc::new(options.log_id, sequence), SEGMENT_HEADER_BYTES as u64),
+    );
     let finish = |file: &mut Box<dyn DiskFile>| -> io::Result<()> {
         file.write_at(0, &bytes)?;
         file.sync_data()?;
@@ -157,7 +160,7 @@ pub(super) fn create_segment(
     };
     match finish(&mut file) {
         Ok(()) => {}
-        Err(error) if is_full(&error) => {
+        Err(error) if is_out_of_space(&error) => {
             remove_file().map_err(|source| fatal("remove", source))?;
             return Err(AppendError::Full);
         }
@@ -168,6 +171,6 @@ pub(super) fn create_segment(
     Ok((segment, file))
 }
 
-pub(super) fn full_or(error: io::Error, other: impl FnOnce(io::Error) -> AppendError) -> AppendError {
-    if is_full(&error) { AppendError::Full } else { other(error) }
+pub(super) fn to_append_error(error: io::Error, other: impl FnOnce(io::Error) -> AppendError) -> AppendError {
+    if is_out_of_space(&error) { AppendError::Full } else { other(error) }
 }

@@ -6,10 +6,10 @@
 //! nothing.
 
 use chat_entry::{
-    entry::{Entry as ShardEntry, MAX_LINEAGE_BYTES, Proposal, lineage_begun},
+    entry::{Entry as ShardEntry, MAX_LINEAGE_ENTRY_BYTES, Proposal, find_new_lineage},
     ids::{Index, Lineage},
 };
-use chat_log::wal::{Batch as WalBatch, Space};
+use chat_log::wal::{Batch as WalBatch, SpacePolicy};
 use openraft::EntryPayload;
 
 use super::{DataDir, DataDirError};
@@ -25,7 +25,7 @@ impl DataDir {
     /// safe because no other member can be elected: every later membership needs this member's vote first.
     ///
     /// After an error, the data directory must be reopened.
-    pub fn begin_lineages(&mut self, now_ms: u64) -> Result<(), DataDirError> {
+    pub fn start_new_lineages(&mut self, now_ms: u64) -> Result<(), DataDirError> {
         let member = self.identity.member.0;
         let mut batch = WalBatch::default();
         for group in 0..=self.identity.shards {
@@ -35,7 +35,7 @@ impl DataDir {
             if !is_sole_voter {
                 continue;
             }
-            let proposal = Proposal::begins_lineage(self.last_lineage(group).next(now_ms));
+            let proposal = Proposal::begin_lineage(self.last_lineage(group).next(now_ms));
             let payload = ShardEntry::encode_proposals(&[proposal]).into();
             let log = &mut self.logs[usize::from(group)];
             let last = log.last();
@@ -51,14 +51,14 @@ impl DataDir {
             log.push(entry);
         }
         // Use the reserved space: the node must start even on a full disk, and then waits for free space.
-        self.write(&mut batch, Space::Reserved)
+        self.write(&mut batch, SpacePolicy::AllowReserved)
     }
 
     fn last_lineage(&self, group: u16) -> Lineage {
         let started_lineage = |entry: &Entry| match &entry.payload {
-            EntryPayload::Normal(batch) if batch.payload.len() <= MAX_LINEAGE_BYTES => {
+            EntryPayload::Normal(batch) if batch.payload.len() <= MAX_LINEAGE_ENTRY_BYTES => {
                 let decoded = ShardEntry::decode_proposals(Index(0), 0, &batch.payload).ok()?;
-                lineage_begun(&decoded.proposals)
+                find_new_lineage(&decoded.proposals)
             }
             _ => None,
         };

@@ -12,7 +12,7 @@ use chat_entry::{
 use chat_log::{
     shared::store::{Snapshots, StoredEntry},
     snapshot::{SnapshotError, SnapshotStore},
-    wal::{Batch as WalBatch, Space},
+    wal::{Batch as WalBatch, SpacePolicy},
 };
 use openraft::EntryPayload;
 
@@ -28,7 +28,7 @@ use crate::{
 /// The shards' logs may have lost their tails independently, so a remaining entry may refer to a lost entry
 /// of another shard. The arguments are the latest snapshots and, in order, the entries that follow them. The
 /// error says why no consistent cut exists.
-pub type ConsistentCut = dyn Fn(Snapshots, &[StoredEntry]) -> Result<Vec<Index>, String> + Send + Sync;
+pub type FindConsistentCut = dyn Fn(Snapshots, &[StoredEntry]) -> Result<Vec<Index>, String> + Send + Sync;
 
 impl DataDir {
     /// Performs the unsafe recovery that is recorded in the data directory, if there is one.
@@ -39,7 +39,7 @@ impl DataDir {
     pub fn apply_unsafe_recovery(
         &mut self,
         me: &PeerNode,
-        consistent_cut: &ConsistentCut,
+        consistent_cut: &FindConsistentCut,
     ) -> Result<(), DataDirError> {
         let Some(successor) = self.identity.successor else { return Ok(()) };
         let member = self.identity.member.0;
@@ -50,13 +50,14 @@ impl DataDir {
         let lineage = successor.lineage();
         let new_lineage = Batch {
             time_ms: u64::from(lineage.0) * 1000,
-            payload: ShardEntry::encode_proposals(&[Proposal::begins_lineage(lineage)]).into(),
+            payload: ShardEntry::encode_proposals(&[Proposal::begin_lineage(lineage)]).into(),
         };
         let recovery_entries = [
             EntryPayload::Normal(new_lineage),
             EntryPayload::Membership(membership.expect("the one voter is a node of it")),
         ];
-        let is_first_attempt = self.logs.iter().all(|log| count_written(log, &recovery_entries) == 0);
+        let is_first_attempt =
+            self.logs.iter().all(|log| count_written_recovery_entries(log, &recovery_entries) == 0);
         if is_first_attempt && let Err(reason) = self.truncate_to_consistent_cut(consistent_cut)? {
             tracing::error!(
                 reason,
@@ -70,7 +71,7 @@ impl DataDir {
         let mut logs = self.logs.clone();
         for (group, log) in (0..).zip(&mut logs) {
             // An interrupted attempt may already have written some of the recovery entries.
-            for payload in &recovery_entries[count_written(log, &recovery_entries)..] {
+            for payload in &recovery_entries[count_written_recovery_entries(log, &recovery_entries)..] {
                 let last = log.last();
                 let next = log_id(last.as_ref().map_or(0, term), last.map_or(0, |last| last.index + 1));
                 let entry = Entry { log_id: next, payload: payload.clone() };
@@ -82,7 +83,7 @@ impl DataDir {
                 Record::Committed(committed).write(group, &mut batch);
             }
         }
-        self.write(&mut batch, Space::Ordinary)?;
+        self.write(&mut batch, SpacePolicy::Ordinary)?;
         self.logs = logs;
         self.identity.successor = None;
         self.persist_cluster_id(successor)?;
@@ -98,10 +99,11 @@ impl DataDir {
     /// The outer error is a storage failure. The inner error says why no consistent cut exists.
     fn truncate_to_consistent_cut(
         &mut self,
-        consistent_cut: &ConsistentCut,
+        consistent_cut: &FindConsistentCut,
     ) -> Result<Result<(), String>, DataDirError> {
         let shards = self.identity.shards;
-        let entries = (0..=shards).flat_map(|group| self.uncovered_entries(group)).map(|(_, entry)| entry);
+        let entries =
+            (0..=shards).flat_map(|group| self.entries_after_snapshot(group)).map(|(_, entry)| entry);
         let snapshots = load_snapshots(&self.store, shards)?;
         let last_indexes = match consistent_cut(snapshots, &entries.collect::<Vec<_>>()) {
             Ok(last_indexes) => last_indexes,
@@ -111,7 +113,7 @@ impl DataDir {
         let mut truncations = Vec::new();
         for (group, last_index) in (0..=shards).zip(last_indexes) {
             let dropped: Vec<_> =
-                self.uncovered_entries(group).filter(|(_, entry)| entry.index > last_index).collect();
+                self.entries_after_snapshot(group).filter(|(_, entry)| entry.index > last_index).collect();
             let Some((first_dropped, _)) = dropped.first() else { continue };
             tracing::warn!(
                 shard = group,
@@ -125,7 +127,7 @@ impl DataDir {
             Record::Truncate(last_retained).write(group, &mut batch);
             truncations.push((group, last_retained));
         }
-        self.write(&mut batch, Space::Ordinary)?;
+        self.write(&mut batch, SpacePolicy::Ordinary)?;
         for (group, last_retained) in truncations {
             self.logs[usize::from(group)].truncate(last_retained);
         }
@@ -133,7 +135,7 @@ impl DataDir {
     }
 
     /// Returns the data entries that follow the shard's latest snapshot, with their Raft log IDs.
-    fn uncovered_entries(&self, group: u16) -> impl Iterator<Item = (LogId, StoredEntry)> + '_ {
+    fn entries_after_snapshot(&self, group: u16) -> impl Iterator<Item = (LogId, StoredEntry)> + '_ {
         let snapshot = self.snapshots[usize::from(group)].as_ref();
         let covered = snapshot.map(|(_, place)| place.last.index);
         let mut index = snapshot.map_or(Index(0), |(snapshot, _)| snapshot.meta.index);
@@ -152,7 +154,7 @@ impl DataDir {
 }
 
 /// Returns how many of `recovery_entries` are already at the end of `log`.
-fn count_written(log: &InMemoryLog, recovery_entries: &[Payload]) -> usize {
+fn count_written_recovery_entries(log: &InMemoryLog, recovery_entries: &[Payload]) -> usize {
     let ends_with = |count: &usize| {
         let last = log.entries.iter().rev().take(*count).map(|entry| &entry.payload);
         log.entries.len() >= *count && last.eq(recovery_entries[..*count].iter().rev())
@@ -166,11 +168,11 @@ pub fn load_snapshots(store: &SnapshotStore, shards: u16) -> Result<Snapshots, S
     for shard in (0..=shards).map(ShardId) {
         let Some(loaded) = store.load(shard)? else { continue };
         let snapshot = loaded.snapshot;
-        let chunks = chat_log::snapshot::chunks_for_start(&snapshot.chunks)
+        let chunks = chat_log::snapshot::chunks_needed_at_startup(&snapshot.chunks)
             .iter()
             .map(|chunk| store.read_chunk(shard, chunk))
             .collect::<Result<_, _>>()?;
-        snapshots.of.insert(shard, (snapshot, chunks));
+        snapshots.by_shard.insert(shard, (snapshot, chunks));
     }
     Ok(snapshots)
 }

@@ -10,19 +10,19 @@ use tokio::time;
 
 use super::RETRY_INTERVAL;
 use crate::{
-    messages::{Announcement, Answer, Refusal, Request, Welcome, decode, encode},
+    messages::{Announcement, JoinResponse, RejectReason, Request, Response, decode, encode},
     node::Node,
     peers::{CallError, Peers},
 };
 
 /// Maximum time that a starting node waits for its new address to appear in the Raft membership.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
-const RECORD_INTERVAL: Duration = Duration::from_millis(100);
+const ADDRESS_UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
+const ADDRESS_UPDATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which a member announces its address to the room.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for one request to another node, such as a join request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-const PARALLEL_REQUESTS: usize = 4;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_CONCURRENT_JOIN_REQUESTS: usize = 4;
 
 /// The reason why a request to join the room failed.
 pub(super) enum JoinError {
@@ -37,22 +37,22 @@ pub(super) async fn request_join(
     peers: &Peers,
     addresses: &[String],
     announcement: &Announcement,
-) -> Result<Welcome, JoinError> {
+) -> Result<JoinResponse, JoinError> {
     let request = encode(&Request::Announce(announcement.clone()));
     let (mut refusal, mut last_error) = (None, String::new());
     for address in addresses {
         // Try every node that the name resolves to, because the first one may also be waiting to join.
-        let nodes = stream::iter(peers.nodes_behind(address).await);
+        let nodes = stream::iter(peers.resolve_nodes(address).await);
         // Spawn each request, so that returning early does not abort a handshake. The other node would log a
         // warning about an aborted handshake.
-        let ask = |node| tokio::spawn(ask_to_join(peers.clone(), node, request.clone()));
-        let mut answers = nodes.map(ask).buffer_unordered(PARALLEL_REQUESTS);
+        let ask = |node| tokio::spawn(send_join_request(peers.clone(), node, request.clone()));
+        let mut answers = nodes.map(ask).buffer_unordered(MAX_CONCURRENT_JOIN_REQUESTS);
         while let Some(answer) = answers.next().await {
             match answer.ok().flatten() {
-                Some(Answer::Welcome(welcome)) => return Ok(welcome),
-                Some(Answer::Refused(Refusal::Removed)) => return Err(JoinError::Removed),
-                Some(Answer::Refused(Refusal::Other(reason))) => refusal = Some(reason),
-                Some(Answer::Failed(reason)) => last_error = reason,
+                Some(Response::Welcome(welcome)) => return Ok(welcome),
+                Some(Response::Rejected(RejectReason::Removed)) => return Err(JoinError::Removed),
+                Some(Response::Rejected(RejectReason::Other(reason))) => refusal = Some(reason),
+                Some(Response::Failed(reason)) => last_error = reason,
                 Some(other) => last_error = format!("unexpected answer: {other:?}"),
                 None => {}
             }
@@ -61,16 +61,16 @@ pub(super) async fn request_join(
     Err(JoinError::NotAdmitted(refusal.unwrap_or(last_error)))
 }
 
-async fn ask_to_join(peers: Peers, mut address: String, request: Bytes) -> Option<Answer> {
+async fn send_join_request(peers: Peers, mut address: String, request: Bytes) -> Option<Response> {
     // A follower redirects to the leader's address, which may be outdated.
     for _ in 0..3 {
-        match peers.ask(&address, request.clone(), ANSWER_TIMEOUT).await {
-            Ok((_, body)) => match decode(&body).unwrap_or_else(Answer::Failed) {
-                Answer::Redirect(leader) => address = leader,
+        match peers.call_address(&address, request.clone(), REQUEST_TIMEOUT).await {
+            Ok((_, body)) => match decode(&body).unwrap_or_else(Response::Failed) {
+                Response::Redirect(leader) => address = leader,
                 answer => return Some(answer),
             },
             Err(CallError::Unreachable(_)) => break,
-            Err(error) => return Some(Answer::Failed(error.to_string())),
+            Err(error) => return Some(Response::Failed(error.to_string())),
         }
     }
     None
@@ -92,15 +92,15 @@ impl Announcer {
             cluster: Some(node.cluster.0),
             has_log: node.groups.iter().any(|group| group.metrics().last_log_index.is_some()),
         };
-        if node.directory().leads(node.me.0) {
+        if node.directory().is_confirmed_leader(node.me.0) {
             return Ok(());
         }
         let welcome = match self.announce_to_leader(&announcement).await {
             Some(welcome) => welcome,
-            None => request_join(&node.peers, &self.addresses(), &announcement).await?,
+            None => request_join(&node.peers, &self.peer_addresses(), &announcement).await?,
         };
-        if !node.directory().leads(node.me.0) {
-            node.failure_detector().follow_leader(welcome.live_members);
+        if !node.directory().is_confirmed_leader(node.me.0) {
+            node.failure_detector().update_from_leader(welcome.live_members);
         }
         for (id, member) in welcome.members {
             if id != node.me.0 {
@@ -114,11 +114,14 @@ impl Announcer {
     /// it.
     ///
     /// Reuses the existing connection, which saves a DNS lookup and a handshake.
-    async fn announce_to_leader(&self, announcement: &Announcement) -> Option<Welcome> {
+    async fn announce_to_leader(&self, announcement: &Announcement) -> Option<JoinResponse> {
         let leader = self.node.directory().leader().filter(|leader| *leader != self.node.me.0)?;
-        match self.node.ask(MemberId(leader), &Request::Announce(announcement.clone()), RETRY_INTERVAL).await
+        match self
+            .node
+            .call_peer(MemberId(leader), &Request::Announce(announcement.clone()), RETRY_INTERVAL)
+            .await
         {
-            Answer::Welcome(welcome) => Some(welcome),
+            Response::Welcome(welcome) => Some(welcome),
             _ => None,
         }
     }
@@ -127,7 +130,7 @@ impl Announcer {
     ///
     /// In a rollout, the next node stops as soon as this node is ready. If neither node's new address were
     /// recorded, only the leader could reach them.
-    pub(super) async fn wait_until_recorded(&self) {
+    pub(super) async fn wait_until_address_recorded(&self) {
         let is_recorded = || {
             let metrics = self.node.directory().metrics();
             let stored = &metrics.membership_config;
@@ -139,16 +142,16 @@ impl Announcer {
                 // Retry, because the room may have had no leader at the first announcement. A rejection is
                 // handled by the next periodic announcement.
                 let _ = self.announce().await;
-                time::sleep(RECORD_INTERVAL).await;
+                time::sleep(ADDRESS_UPDATE_POLL_INTERVAL).await;
             }
         };
         // Continue after a timeout: a room with full disks cannot record the address, but must still serve
         // its history.
-        let _ = time::timeout(RECORD_TIMEOUT, announcing).await;
+        let _ = time::timeout(ADDRESS_UPDATE_TIMEOUT, announcing).await;
     }
 
     /// Returns the addresses of the other members, followed by the configured peer addresses.
-    fn addresses(&self) -> Vec<String> {
+    fn peer_addresses(&self) -> Vec<String> {
         let mut addresses: Vec<_> = self.node.members().into_values().map(|member| member.address).collect();
         addresses.retain(|address| *address != self.node.settings.node.address);
         addresses.extend(self.peers.iter().cloned());
@@ -157,12 +160,13 @@ impl Announcer {
 
     /// Connects once to every known peer address, to learn which cluster each peer belongs to.
     pub(super) async fn contact_all_peers(&self) {
-        let names = self.addresses();
-        let nodes = join_all(names.iter().map(|name| self.node.peers.nodes_behind(name))).await;
+        let names = self.peer_addresses();
+        let nodes = join_all(names.iter().map(|name| self.node.peers.resolve_nodes(name))).await;
         let addresses: BTreeSet<_> = nodes.into_iter().flatten().collect();
         let ask = |address: String| async move {
             // Only the handshake matters: it shows which cluster the other node belongs to.
-            let _ = self.node.peers.ask(&address, encode(&Request::LogEnds), ANSWER_TIMEOUT).await;
+            let _ =
+                self.node.peers.call_address(&address, encode(&Request::GetLogEnds), REQUEST_TIMEOUT).await;
         };
         join_all(addresses.into_iter().map(ask)).await;
     }
@@ -170,15 +174,15 @@ impl Announcer {
     /// Announces this node periodically until the node must stop. Returns the reason for stopping.
     pub(super) async fn run(self) -> String {
         loop {
-            self.node.timer.every(ANNOUNCE_INTERVAL).await;
-            if let Some(reason) = self.node.failed_group() {
+            self.node.timer.sleep_aligned(ANNOUNCE_INTERVAL).await;
+            if let Some(reason) = self.node.fatal_group_error() {
                 return reason;
             }
             if self.node.unsafe_recovery.is_persisted() {
                 return "unsafe recovery from this member was requested: the node restarts to carry it out"
                     .to_owned();
             }
-            if let Some(reason) = self.node.peers.superseded() {
+            if let Some(reason) = self.node.peers.superseded_reason() {
                 // Stop even if the members of the abandoned cluster have a majority and serve:
                 // there is only one room.
                 return reason.to_owned();

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, net::IpAddr, net::SocketAddr};
 use chat_entry::ids::MemberId;
 
 /// Maximum number of configured addresses per member.
-const CONFIGURED_LIMIT: usize = 16;
+const MAX_CONFIGURED_ADDRESSES: usize = 16;
 /// Maximum number of addresses remembered per member from past connections.
-const OBSERVED_LIMIT: usize = 4;
+const MAX_OBSERVED_ADDRESSES: usize = 4;
 /// Maximum number of members that are tracked without having a configured address.
-const UNCONFIGURED_LIMIT: usize = 256;
+const MAX_UNCONFIGURED_MEMBERS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct AddressBook {
@@ -26,7 +26,7 @@ struct Addresses {
 impl AddressBook {
     /// Replaces the configured addresses of a member. Returns whether they changed.
     pub(super) fn set_addresses(&mut self, member: MemberId, mut addresses: Vec<String>) -> bool {
-        addresses.truncate(CONFIGURED_LIMIT);
+        addresses.truncate(MAX_CONFIGURED_ADDRESSES);
         let configured = &mut self.members.entry(member).or_default().configured;
         let changed = *configured != addresses;
         *configured = addresses;
@@ -46,7 +46,7 @@ impl AddressBook {
         let unconfigured_count =
             || self.members.values().filter(|addresses| is_unconfigured(addresses)).count();
         let is_new_member = !self.members.contains_key(&member);
-        if is_new_member && unconfigured_count() >= UNCONFIGURED_LIMIT {
+        if is_new_member && unconfigured_count() >= MAX_UNCONFIGURED_MEMBERS {
             return;
         }
         self.members.entry(member).or_default().add_observed(advertise.to_owned());
@@ -76,7 +76,7 @@ impl Addresses {
     fn add_observed(&mut self, address: String) {
         self.observed.retain(|other| *other != address);
         self.observed.insert(0, address);
-        self.observed.truncate(OBSERVED_LIMIT);
+        self.observed.truncate(MAX_OBSERVED_ADDRESSES);
     }
 }
 
@@ -135,10 +135,10 @@ mod tests {
         for member in 0..1000 {
             address_book.record_inbound(MemberId(member), "node:7000", from(1));
         }
-        assert_eq!(address_book.members.len(), UNCONFIGURED_LIMIT);
+        assert_eq!(address_book.members.len(), MAX_UNCONFIGURED_MEMBERS);
         for last in 0..100 {
             address_book.record_inbound(MemberId(0), "node:7000", from(last));
         }
-        assert_eq!(address_book.addresses(MemberId(0)).len(), OBSERVED_LIMIT);
+        assert_eq!(address_book.addresses(MemberId(0)).len(), MAX_OBSERVED_ADDRESSES);
     }
 }

@@ -16,11 +16,11 @@ use tokio::{
 
 use super::{
     CallError, PeerOptions,
-    connection::{ConnectionHandler, Ended, WRITE_BATCH_BYTES},
-    frame::{self, BODY_LIMIT, Frame, Kind},
+    connection::{ConnectionHandler, DisconnectReason, WRITE_BATCH_BYTES},
+    frame::{self, Frame, FrameKind, MAX_BODY_BYTES},
 };
 
-type Outcome = Result<Bytes, CallError>;
+type CallResult = Result<Bytes, CallError>;
 
 pub(super) struct CallQueue {
     state: Mutex<State>,
@@ -32,30 +32,30 @@ pub(super) struct CallQueue {
 
 struct State {
     /// The sequence number of the most recent call.
-    latest: u64,
-    queued: BTreeMap<u64, Queued>,
+    last_call_number: u64,
+    queued: BTreeMap<u64, QueuedCall>,
     queued_bytes: usize,
-    sent: BTreeMap<u64, oneshot::Sender<Outcome>>,
-    phase: Phase,
+    sent: BTreeMap<u64, oneshot::Sender<CallResult>>,
+    phase: ConnectionState,
     /// Number of consecutive failures to connect.
-    tries: u32,
+    failed_attempts: u32,
     /// The most recently logged connection error, kept to avoid logging the same error repeatedly.
-    last_logged: Option<String>,
+    last_logged_error: Option<String>,
     close_reason: Option<String>,
 }
 
-struct Queued {
+struct QueuedCall {
     body: Bytes,
-    answer: oneshot::Sender<Outcome>,
+    answer: oneshot::Sender<CallResult>,
 }
 
-enum Phase {
+enum ConnectionState {
     /// There is no connection. The next call dials the member.
     Idle,
     /// The connection is being established or is open.
-    Busy,
+    Active,
     /// The last connection attempt failed. Calls fail with the stored error until the backoff expires.
-    BackingOff { until: Instant, why: CallError },
+    BackingOff { until: Instant, error: CallError },
 }
 
 /// A handle to a pending call. Dropping it discards the response, and cancels the request if it has not been
@@ -63,19 +63,19 @@ enum Phase {
 pub(super) struct Call {
     call_queue: Arc<CallQueue>,
     number: u64,
-    answer: oneshot::Receiver<Outcome>,
+    answer: oneshot::Receiver<CallResult>,
 }
 
 impl CallQueue {
     pub(super) fn new(options: Arc<PeerOptions>, jitter_seed: u64) -> Self {
         let state = State {
-            latest: 0,
+            last_call_number: 0,
             queued: BTreeMap::new(),
             queued_bytes: 0,
             sent: BTreeMap::new(),
-            phase: Phase::Idle,
-            tries: 0,
-            last_logged: None,
+            phase: ConnectionState::Idle,
+            failed_attempts: 0,
+            last_logged_error: None,
             close_reason: None,
         };
         Self { state: Mutex::new(state), signal: Notify::new(), options, jitter_seed }
@@ -83,22 +83,22 @@ impl CallQueue {
 
     /// Queues a request and returns a handle to await its response. Invokes `dial` if a new connection is
     /// needed.
-    pub(super) fn call(self: &Arc<Self>, body: Bytes, dial: impl FnOnce()) -> Result<Call, CallError> {
-        if body.len() > BODY_LIMIT {
+    pub(super) fn enqueue(self: &Arc<Self>, body: Bytes, dial: impl FnOnce()) -> Result<Call, CallError> {
+        if body.len() > MAX_BODY_BYTES {
             let bytes = body.len();
-            let reason = format!("a request of {bytes} bytes is too large, the limit is {BODY_LIMIT}");
+            let reason = format!("a request of {bytes} bytes is too large, the limit is {MAX_BODY_BYTES}");
             return Err(CallError::Unreachable(reason));
         }
         let (sender, answer) = oneshot::channel();
         let (number, must_dial) = {
             let mut state = self.lock();
-            state.check(body.len(), &self.options)?;
-            state.latest += 1;
-            let number = state.latest;
+            state.check_can_enqueue(body.len(), &self.options)?;
+            state.last_call_number += 1;
+            let number = state.last_call_number;
             state.queued_bytes += body.len();
-            state.queued.insert(number, Queued { body, answer: sender });
-            let must_dial = !matches!(state.phase, Phase::Busy);
-            state.phase = Phase::Busy;
+            state.queued.insert(number, QueuedCall { body, answer: sender });
+            let must_dial = !matches!(state.phase, ConnectionState::Active);
+            state.phase = ConnectionState::Active;
             (number, must_dial)
         };
         if must_dial {
@@ -125,54 +125,54 @@ impl CallQueue {
     /// changed.
     pub(super) fn reset_backoff(&self) {
         let mut state = self.lock();
-        if matches!(state.phase, Phase::BackingOff { .. }) {
-            state.phase = Phase::Idle;
-            state.tries = 0;
+        if matches!(state.phase, ConnectionState::BackingOff { .. }) {
+            state.phase = ConnectionState::Idle;
+            state.failed_attempts = 0;
         }
     }
 
     /// Fails all pending calls after a failed connection attempt, and starts a backoff. Returns whether the
     /// error differs from the previous one and should be logged.
-    pub(super) fn failed(&self, error: CallError) -> bool {
+    pub(super) fn on_connect_failed(&self, error: CallError) -> bool {
         let mut state = self.lock();
         let reason = error.to_string();
-        let is_new = state.last_logged.as_ref() != Some(&reason);
+        let is_new = state.last_logged_error.as_ref() != Some(&reason);
         state.fail_all(&error, &reason);
-        state.last_logged = Some(reason);
+        state.last_logged_error = Some(reason);
         self.back_off(&mut state, error);
         is_new
     }
 
     /// Fails all pending calls after the connection has closed. Starts a backoff if the connection was
     /// short-lived.
-    pub(super) fn ended(&self, ended: &Ended, uptime: Duration) {
+    pub(super) fn on_disconnected(&self, ended: &DisconnectReason, uptime: Duration) {
         let mut state = self.lock();
         let (why, reason) = match ended {
-            Ended::Goodbye(reason) | Ended::Refused(reason) => {
+            DisconnectReason::Goodbye(reason) | DisconnectReason::Refused(reason) => {
                 (CallError::Refused(reason.clone()), reason.clone())
             }
-            Ended::Silent => {
-                let reason = format!("nothing was received for {:?}", self.options.silence_timeout);
+            DisconnectReason::Silent => {
+                let reason = format!("nothing was received for {:?}", self.options.read_timeout);
                 (CallError::Unreachable(reason.clone()), reason)
             }
-            Ended::Lost(reason) | Ended::LostInHandshake(reason) | Ended::Closed(reason) => {
-                (CallError::Unreachable(reason.clone()), reason.clone())
-            }
+            DisconnectReason::Lost(reason)
+            | DisconnectReason::LostInHandshake(reason)
+            | DisconnectReason::Closed(reason) => (CallError::Unreachable(reason.clone()), reason.clone()),
         };
         state.fail_all(&why, &reason);
-        state.last_logged = None;
-        if uptime >= self.options.backoff.last {
-            state.tries = 0;
-            state.phase = Phase::Idle;
+        state.last_logged_error = None;
+        if uptime >= self.options.backoff.max_delay {
+            state.failed_attempts = 0;
+            state.phase = ConnectionState::Idle;
         } else {
             self.back_off(&mut state, why);
         }
     }
 
     fn back_off(&self, state: &mut State, why: CallError) {
-        state.tries = state.tries.saturating_add(1);
-        let delay = self.options.backoff.jittered(state.tries, self.jitter_seed);
-        state.phase = Phase::BackingOff { until: Instant::now() + delay, why };
+        state.failed_attempts = state.failed_attempts.saturating_add(1);
+        let delay = self.options.backoff.jittered(state.failed_attempts, self.jitter_seed);
+        state.phase = ConnectionState::BackingOff { until: Instant::now() + delay, error: why };
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -181,19 +181,19 @@ impl CallQueue {
 }
 
 impl State {
-    fn check(&self, bytes: usize, options: &PeerOptions) -> Result<(), CallError> {
+    fn check_can_enqueue(&self, bytes: usize, options: &PeerOptions) -> Result<(), CallError> {
         if let Some(reason) = &self.close_reason {
             return Err(CallError::Unreachable(reason.clone()));
         }
-        if let Phase::BackingOff { until, why } = &self.phase
+        if let ConnectionState::BackingOff { until, error: why } = &self.phase
             && Instant::now() < *until
         {
             return Err(why.clone());
         }
         let calls = self.queued.len() + self.sent.len();
-        let too_many = calls >= options.calls_limit;
+        let too_many = calls >= options.max_pending_calls;
         // A request that exceeds the limit by itself is accepted if the queue is empty.
-        let too_large = self.queued_bytes + bytes > options.waiting_bytes_limit && !self.queued.is_empty();
+        let too_large = self.queued_bytes + bytes > options.max_pending_bytes && !self.queued.is_empty();
         if too_many || too_large {
             let waiting = self.queued_bytes;
             return Err(CallError::Unreachable(format!(
@@ -206,7 +206,7 @@ impl State {
     /// Fails all pending calls. Unsent calls fail with `unsent_error`, and sent calls with
     /// [`CallError::Lost`].
     fn fail_all(&mut self, unsent_error: &CallError, lost_reason: &str) {
-        for (_, Queued { answer, .. }) in std::mem::take(&mut self.queued) {
+        for (_, QueuedCall { answer, .. }) in std::mem::take(&mut self.queued) {
             let _ = answer.send(Err(unsent_error.clone()));
         }
         self.queued_bytes = 0;
@@ -218,11 +218,11 @@ impl State {
 
 impl Call {
     /// Waits for the response until `deadline`.
-    pub(super) async fn until(mut self, deadline: Instant) -> Outcome {
+    pub(super) async fn wait_until(mut self, deadline: Instant) -> CallResult {
         match time::timeout_at(deadline, &mut self.answer).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(CallError::Lost("the runtime of the connection has stopped".into())),
-            Err(_) if self.withdraw() => {
+            Err(_) if self.cancel() => {
                 Err(CallError::Unreachable("no connection before the call timed out".into()))
             }
             Err(_) => Err(CallError::TimedOut),
@@ -230,7 +230,7 @@ impl Call {
     }
 
     /// Removes the call from the queue. Returns `true` if the request was still waiting to be sent.
-    fn withdraw(&self) -> bool {
+    fn cancel(&self) -> bool {
         let mut state = self.call_queue.lock();
         state.sent.remove(&self.number);
         let Some(queued) = state.queued.remove(&self.number) else { return false };
@@ -241,7 +241,7 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.withdraw();
+        self.cancel();
     }
 }
 
@@ -249,26 +249,26 @@ impl Drop for Call {
 pub(super) struct ClientHandler<'a>(pub(super) &'a CallQueue);
 
 impl ConnectionHandler for ClientHandler<'_> {
-    fn fill(&mut self, out: &mut BytesMut) {
+    fn fill_write_buffer(&mut self, out: &mut BytesMut) {
         let mut state = self.0.lock();
         while out.len() < WRITE_BATCH_BYTES
-            && let Some((number, Queued { body, answer })) = state.queued.pop_first()
+            && let Some((number, QueuedCall { body, answer })) = state.queued.pop_first()
         {
             state.queued_bytes -= body.len();
-            frame::put(out, number, Kind::Request, &body);
+            frame::encode(out, number, FrameKind::Request, &body);
             state.sent.insert(number, answer);
         }
     }
 
-    fn signal(&self) -> &Notify {
+    fn notifier(&self) -> &Notify {
         &self.0.signal
     }
 
     fn on_frame(&mut self, frame: Frame) -> Result<(), String> {
         let outcome = match frame.kind {
-            Kind::Answer => Ok(frame.body),
-            Kind::Busy => Err(CallError::Unreachable(frame::reason(&frame.body))),
-            Kind::NoAnswer => Err(CallError::Lost(frame::reason(&frame.body))),
+            FrameKind::Answer => Ok(frame.body),
+            FrameKind::Busy => Err(CallError::Unreachable(frame::decode_reason(&frame.body))),
+            FrameKind::NoAnswer => Err(CallError::Lost(frame::decode_reason(&frame.body))),
             other => return Err(format!("received {other:?} instead of a response")),
         };
         // The caller may have stopped waiting.
@@ -294,10 +294,10 @@ impl Drop for CloseOnDrop {
 
 /// Returns a future that waits up to `timeout` for the response to `call`. If `call` is an error, the future
 /// returns that error.
-pub(super) fn outcome(
+pub(super) fn wait_for_response(
     call: Result<Call, CallError>,
     timeout: Duration,
-) -> impl Future<Output = Outcome> + Send + 'static {
+) -> impl Future<Output = CallResult> + Send + 'static {
     let deadline = Instant::now() + timeout;
-    async move { call?.until(deadline).await }
+    async move { call?.wait_until(deadline).await }
 }

@@ -13,7 +13,7 @@ use tokio::{
 use super::{
     PeerOptions,
     dial::EstablishedConnection,
-    frame::{self, FRAME_LIMIT, Frame, Kind},
+    frame::{self, Frame, FrameKind, MAX_FRAME_BYTES},
     hello::Hello,
     net::Stream,
     stream,
@@ -21,16 +21,16 @@ use super::{
 
 /// Number of bytes up to which outgoing frames are batched into one write.
 pub(super) const WRITE_BATCH_BYTES: usize = 256 << 10;
-const READ_BYTES: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum capacity of an empty buffer. A buffer that grew larger for a single large frame is freed.
-const MAX_KEPT_BUFFER: usize = 1 << 20;
+const MAX_IDLE_BUFFER_BYTES: usize = 1 << 20;
 
 /// The client or server side of a connection. Provides outgoing frames and handles incoming frames.
 pub(super) trait ConnectionHandler {
     /// Appends queued frames to `out`, until it holds a full write batch or no frames are left.
-    fn fill(&mut self, out: &mut BytesMut);
+    fn fill_write_buffer(&mut self, out: &mut BytesMut);
     /// Returns the `Notify` that wakes the connection when there are frames to write or it should close.
-    fn signal(&self) -> &Notify;
+    fn notifier(&self) -> &Notify;
     /// Returns whether more frames may be read. Returning `false` applies backpressure while too much output
     /// is queued.
     fn accepts_frames(&self) -> bool {
@@ -46,7 +46,7 @@ pub(super) trait ConnectionHandler {
 
 /// The reason why a connection ended.
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(super) enum DisconnectReason {
     /// The peer closed the connection gracefully, with the given reason.
     Goodbye(String),
     /// The connection was reset, or closed without a `Goodbye` frame.
@@ -65,12 +65,12 @@ pub(super) async fn drive<E: ConnectionHandler>(
     established: EstablishedConnection,
     handler: &mut E,
     options: &PeerOptions,
-) -> Ended {
+) -> DisconnectReason {
     let EstablishedConnection { stream, received, ours, theirs, mut cluster } = established;
     let (mut reader, mut writer) = tokio::io::split(stream);
     // The first ping confirms the other side's hello.
     let mut out = BytesMut::new();
-    frame::put(&mut out, 0, Kind::Ping, &[]);
+    frame::encode(&mut out, 0, FrameKind::Ping, &[]);
     let mut inbound = Inbound { received, ours, theirs, confirmed: false };
     let mut flushed = true;
     let mut ping_at = Instant::now() + options.ping_interval;
@@ -79,20 +79,20 @@ pub(super) async fn drive<E: ConnectionHandler>(
     tokio::pin!(tick);
 
     let ended = loop {
-        if let Err(ended) = inbound.on_frame(handler) {
+        if let Err(ended) = inbound.process_frames(handler) {
             break ended;
         }
         if let Some(reason) = handler.close_reason() {
-            break Ended::Closed(reason);
+            break DisconnectReason::Closed(reason);
         }
         if out.len() < WRITE_BATCH_BYTES {
-            handler.fill(&mut out);
+            handler.fill_write_buffer(&mut out);
         }
         let accepts_frames = handler.accepts_frames();
         inbound.reserve_buffer();
         // Postpone the tick while the connection is in use. Replace the timer, because a timer that is only
         // reset would still wake the thread.
-        let due_at = ping_at.min(last_received_at + options.silence_timeout);
+        let due_at = ping_at.min(last_received_at + options.read_timeout);
         if due_at > tick.deadline() + options.ping_interval / 4 {
             tick.set(time::sleep_until(due_at));
         }
@@ -100,9 +100,9 @@ pub(super) async fn drive<E: ConnectionHandler>(
         // meantime are read before the read timeout is checked.
         tokio::select! {
             biased;
-            result = write(&mut writer, &mut out), if out.has_remaining() || !flushed => match result {
-                Ok(WriteProgress::All) => flushed = true,
-                Ok(WriteProgress::Some) => {
+            result = write_or_flush(&mut writer, &mut out), if out.has_remaining() || !flushed => match result {
+                Ok(WriteProgress::Flushed) => flushed = true,
+                Ok(WriteProgress::Written) => {
                     flushed = false;
                     ping_at = Instant::now() + options.ping_interval;
                     if !accepts_frames {
@@ -110,33 +110,33 @@ pub(super) async fn drive<E: ConnectionHandler>(
                     }
                     shrink_buffer(&mut out);
                 }
-                Err(error) => break inbound.lost(&describe(&error)),
+                Err(error) => break inbound.lost(&describe_io_error(&error)),
             },
             result = reader.read_buf(&mut inbound.received), if accepts_frames => match result {
                 Ok(0) => break inbound.lost("the other side closed the connection"),
                 Ok(_) => last_received_at = Instant::now(),
-                Err(error) => break inbound.lost(&describe(&error)),
+                Err(error) => break inbound.lost(&describe_io_error(&error)),
             },
-            () = handler.signal().notified() => {}
+            () = handler.notifier().notified() => {}
             result = cluster.changed() => {
                 if result.is_err() {
-                    break Ended::Closed("the node is shutting down".into());
+                    break DisconnectReason::Closed("the node is shutting down".into());
                 }
                 inbound.ours.cluster = *cluster.borrow_and_update();
-                frame::put(&mut out, 0, Kind::Hello, &inbound.ours.encode());
-                if let Some(reason) = inbound.ours.mismatch(&inbound.theirs) {
-                    break Ended::Refused(reason);
+                frame::encode(&mut out, 0, FrameKind::Hello, &inbound.ours.encode());
+                if let Some(reason) = inbound.ours.rejection_reason(&inbound.theirs) {
+                    break DisconnectReason::Refused(reason);
                 }
             }
             () = &mut tick => {
-                let silent_at = last_received_at + options.silence_timeout;
+                let silent_at = last_received_at + options.read_timeout;
                 let now = Instant::now();
                 if now >= silent_at {
-                    break Ended::Silent;
+                    break DisconnectReason::Silent;
                 }
                 if now >= ping_at {
                     if !out.has_remaining() {
-                        frame::put(&mut out, 0, Kind::Ping, &[]);
+                        frame::encode(&mut out, 0, FrameKind::Ping, &[]);
                     }
                     ping_at = now + options.ping_interval;
                 }
@@ -145,9 +145,11 @@ pub(super) async fn drive<E: ConnectionHandler>(
         }
     };
     let reason = match &ended {
-        Ended::Goodbye(_) | Ended::Lost(_) | Ended::LostInHandshake(_) => return ended,
-        Ended::Silent => format!("nothing was received for {:?}", options.silence_timeout),
-        Ended::Refused(reason) | Ended::Closed(reason) => reason.clone(),
+        DisconnectReason::Goodbye(_) | DisconnectReason::Lost(_) | DisconnectReason::LostInHandshake(_) => {
+            return ended;
+        }
+        DisconnectReason::Silent => format!("nothing was received for {:?}", options.read_timeout),
+        DisconnectReason::Refused(reason) | DisconnectReason::Closed(reason) => reason.clone(),
     };
     // A partially written frame must be completed, or the goodbye could not be parsed.
     stream::close_with_reason(reader, writer, out, &reason).await;
@@ -155,24 +157,24 @@ pub(super) async fn drive<E: ConnectionHandler>(
 }
 
 enum WriteProgress {
-    Some,
+    Written,
     /// All data has been flushed, including the TLS buffer.
-    All,
+    Flushed,
 }
 
 /// Writes part of `out`, or flushes the writer if `out` is empty. This function is cancel safe.
-async fn write(writer: &mut WriteHalf<Stream>, out: &mut BytesMut) -> io::Result<WriteProgress> {
+async fn write_or_flush(writer: &mut WriteHalf<Stream>, out: &mut BytesMut) -> io::Result<WriteProgress> {
     if !out.has_remaining() {
-        return writer.flush().await.map(|()| WriteProgress::All);
+        return writer.flush().await.map(|()| WriteProgress::Flushed);
     }
     match writer.write_buf(out).await? {
         0 => Err(io::ErrorKind::WriteZero.into()),
-        _ => Ok(WriteProgress::Some),
+        _ => Ok(WriteProgress::Written),
     }
 }
 
 fn shrink_buffer(buffer: &mut BytesMut) {
-    if buffer.is_empty() && buffer.capacity() > MAX_KEPT_BUFFER {
+    if buffer.is_empty() && buffer.capacity() > MAX_IDLE_BUFFER_BYTES {
         *buffer = BytesMut::new();
     }
 }
@@ -187,24 +189,26 @@ struct Inbound {
 
 impl Inbound {
     /// Processes the complete frames in the read buffer, for as long as `handler` accepts frames.
-    fn on_frame<E: ConnectionHandler>(&mut self, handler: &mut E) -> Result<(), Ended> {
+    fn process_frames<E: ConnectionHandler>(&mut self, handler: &mut E) -> Result<(), DisconnectReason> {
         while handler.accepts_frames() {
-            let frame = match frame::take(&mut self.received, FRAME_LIMIT) {
+            let frame = match frame::decode(&mut self.received, MAX_FRAME_BYTES) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
-                Err(error) => return Err(Ended::Refused(error.to_string())),
+                Err(error) => return Err(DisconnectReason::Refused(error.to_string())),
             };
             self.confirmed = true;
             match frame.kind {
-                Kind::Ping => {}
-                Kind::Goodbye => return Err(Ended::Goodbye(frame::reason(&frame.body))),
-                Kind::Hello => {
-                    self.theirs = Hello::decode(&frame.body).map_err(Ended::Refused)?;
-                    if let Some(reason) = self.ours.mismatch(&self.theirs) {
-                        return Err(Ended::Refused(reason));
+                FrameKind::Ping => {}
+                FrameKind::Goodbye => {
+                    return Err(DisconnectReason::Goodbye(frame::decode_reason(&frame.body)));
+                }
+                FrameKind::Hello => {
+                    self.theirs = Hello::decode(&frame.body).map_err(DisconnectReason::Refused)?;
+                    if let Some(reason) = self.ours.rejection_reason(&self.theirs) {
+                        return Err(DisconnectReason::Refused(reason));
                     }
                 }
-                _ => handler.on_frame(frame).map_err(Ended::Refused)?,
+                _ => handler.on_frame(frame).map_err(DisconnectReason::Refused)?,
             }
         }
         Ok(())
@@ -212,11 +216,15 @@ impl Inbound {
 
     fn reserve_buffer(&mut self) {
         shrink_buffer(&mut self.received);
-        self.received.reserve(READ_BYTES);
+        self.received.reserve(READ_BUFFER_BYTES);
     }
 
-    fn lost(&self, reason: &str) -> Ended {
-        if self.confirmed { Ended::Lost(reason.into()) } else { Ended::LostInHandshake(reason.into()) }
+    fn lost(&self, reason: &str) -> DisconnectReason {
+        if self.confirmed {
+            DisconnectReason::Lost(reason.into())
+        } else {
+            DisconnectReason::LostInHandshake(reason.into())
+        }
     }
 }
 
@@ -224,7 +232,7 @@ impl Inbound {
 ///
 /// A process that dies sends no TLS `close_notify`. The rustls message for that case is confusing, so it is
 /// replaced.
-fn describe(error: &io::Error) -> String {
+fn describe_io_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "the connection was closed unexpectedly".to_owned(),
         _ => error.to_string(),
@@ -242,9 +250,9 @@ mod tests {
     struct Idle(Notify);
 
     impl ConnectionHandler for Idle {
-        fn fill(&mut self, _: &mut BytesMut) {}
+        fn fill_write_buffer(&mut self, _: &mut BytesMut) {}
 
-        fn signal(&self) -> &Notify {
+        fn notifier(&self) -> &Notify {
             &self.0
         }
 
@@ -259,14 +267,17 @@ mod tests {
             cluster,
             member: MemberId(member),
             name: format!("node-{member}"),
-            advertise: format!("node-{member}.invalid:7000"),
+            advertised_address: format!("node-{member}.invalid:7000"),
             expected_member: None,
         }
     }
 
     /// Drives a connection to a node of cluster 2. Returns why the connection ended, and all frames that the
     /// peer received.
-    async fn with_cluster_2(ours: Option<u64>, known: watch::Receiver<Option<u64>>) -> (Ended, Vec<Frame>) {
+    async fn connect_to_cluster_2(
+        ours: Option<u64>,
+        known: watch::Receiver<Option<u64>>,
+    ) -> (DisconnectReason, Vec<Frame>) {
         let (near, mut far) = tokio::io::duplex(64 << 10);
         let established = EstablishedConnection {
             stream: Box::new(near),
@@ -279,7 +290,7 @@ mod tests {
             let mut received = BytesMut::new();
             let mut frames = Vec::new();
             while let Ok(1..) = far.read_buf(&mut received).await {
-                while let Some(frame) = frame::take(&mut received, FRAME_LIMIT).expect("frames") {
+                while let Some(frame) = frame::decode(&mut received, MAX_FRAME_BYTES).expect("frames") {
                     frames.push(frame);
                 }
             }
@@ -293,21 +304,21 @@ mod tests {
     async fn learning_the_cluster_id_closes_mismatched_connections() {
         let (cluster, known) = watch::channel(None);
         cluster.send_replace(Some(1));
-        let (ended, frames) = with_cluster_2(None, known).await;
+        let (ended, frames) = connect_to_cluster_2(None, known).await;
         assert!(
-            matches!(&ended, Ended::Refused(reason) if reason.contains("belongs to cluster")),
+            matches!(&ended, DisconnectReason::Refused(reason) if reason.contains("belongs to cluster")),
             "{ended:?}"
         );
         let kinds: Vec<_> = frames.iter().map(|frame| frame.kind).collect();
-        assert_eq!(kinds, [Kind::Ping, Kind::Hello, Kind::Goodbye]);
+        assert_eq!(kinds, [FrameKind::Ping, FrameKind::Hello, FrameKind::Goodbye]);
     }
 
     #[tokio::test]
     async fn a_stopping_node_sends_goodbye() {
         let (cluster, known) = watch::channel(Some(2));
         drop(cluster);
-        let (ended, frames) = with_cluster_2(Some(2), known).await;
-        assert!(matches!(ended, Ended::Closed(_)), "{ended:?}");
+        let (ended, frames) = connect_to_cluster_2(Some(2), known).await;
+        assert!(matches!(ended, DisconnectReason::Closed(_)), "{ended:?}");
         assert_eq!(
             frames.last().map(|frame| frame.body.as_ref()),
             Some("the node is shutting down".as_bytes())

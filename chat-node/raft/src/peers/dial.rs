@@ -17,19 +17,19 @@ use tokio::{sync::watch, time};
 
 use super::{
     CallError, PeerIdentity, PeerOptions, Tls,
-    frame::{self, Kind},
+    frame::{self, FrameKind},
     hello::Hello,
     net::{Net, Stream},
     stream,
 };
 
 /// Maximum number of resolved addresses that are tried per host name.
-const RESOLVED_LIMIT: usize = 16;
+const MAX_RESOLVED_ADDRESSES: usize = 16;
 /// Maximum time to wait for "connection refused" when probing whether a peer's process has exited.
-const REFUSED_TIMEOUT: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Initial delay between probes of whether a peer's process has exited. A dying process closes its sockets
 /// one by one, so it may briefly still accept connections.
-const RETRY_DELAY: Duration = Duration::from_millis(1);
+const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(1);
 
 /// Opens connections to other nodes, using this node's identity, TLS configuration and timeouts.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub(super) struct Dialer {
     pub(super) options: Arc<PeerOptions>,
     pub(super) cluster: watch::Receiver<Option<u64>>,
     /// The error message that is set when a peer reports that a newer cluster replaced this node's cluster.
-    pub(super) superseded: Arc<OnceLock<String>>,
+    pub(super) superseded_reason: Arc<OnceLock<String>>,
     /// The members that have reported that their cluster replaced this node's cluster.
     pub(super) superseded_by: Arc<Mutex<BTreeSet<MemberId>>>,
 }
@@ -69,7 +69,7 @@ impl Dialer {
             let sockets = self.resolve(&address).await.map_err(|error| vec![error])?;
             self.connect_any(sockets, expected_member).await.map(|established| (established, address))
         });
-        let reached = race(attempts, self.options.dial_stagger).await;
+        let reached = race_staggered(attempts, self.options.connection_attempt_delay).await;
         reached.map_err(|failures: Vec<Vec<CallError>>| combine_errors(failures.concat()))
     }
 
@@ -78,18 +78,20 @@ impl Dialer {
         sockets: Vec<SocketAddr>,
         expected_member: Option<MemberId>,
     ) -> Result<EstablishedConnection, Vec<CallError>> {
-        let attempts = sockets.into_iter().take(RESOLVED_LIMIT).map(|socket| async move {
-            self.connect_one(socket, expected_member).await.map_err(|error| error.at(&socket.to_string()))
+        let attempts = sockets.into_iter().take(MAX_RESOLVED_ADDRESSES).map(|socket| async move {
+            self.connect_one(socket, expected_member)
+                .await
+                .map_err(|error| error.with_address(&socket.to_string()))
         });
-        race(attempts, self.options.dial_stagger).await
+        race_staggered(attempts, self.options.connection_attempt_delay).await
     }
 
     /// Returns whether connecting to `address` fails with "connection refused".
-    pub(super) async fn is_refused(&self, address: &str) -> bool {
+    pub(super) async fn is_connection_refused(&self, address: &str) -> bool {
         let sockets = self.resolve(address).await.unwrap_or_default();
         let Some(socket) = sockets.into_iter().next() else { return false };
         let refused = async {
-            let mut delay = RETRY_DELAY;
+            let mut delay = INITIAL_PROBE_DELAY;
             loop {
                 match self.net.connect(socket).await {
                     Ok(_) => time::sleep(delay).await,
@@ -98,15 +100,15 @@ impl Dialer {
                 delay *= 2;
             }
         };
-        time::timeout(REFUSED_TIMEOUT, refused).await.unwrap_or(false)
+        time::timeout(PROBE_TIMEOUT, refused).await.unwrap_or(false)
     }
 
     pub(super) async fn resolve(&self, address: &str) -> Result<Vec<SocketAddr>, CallError> {
         if let Ok(socket) = address.parse() {
             return Ok(vec![socket]);
         }
-        let failed = |why: String| Err(CallError::Unreachable(why).at(address));
-        match time::timeout(self.options.dial_deadline, self.net.resolve(address)).await {
+        let failed = |why: String| Err(CallError::Unreachable(why).with_address(address));
+        match time::timeout(self.options.dial_timeout, self.net.resolve(address)).await {
             Ok(Ok(sockets)) => Ok(sockets),
             Ok(Err(error)) => failed(error.to_string()),
             Err(_) => failed("the DNS lookup timed out".into()),
@@ -124,14 +126,14 @@ impl Dialer {
             let stream = stream::connect_tls(stream, self.tls.as_ref()).await?;
             self.handshake(stream, expected_member).await
         };
-        let in_time = time::timeout(self.options.dial_deadline, handshake).await;
+        let in_time = time::timeout(self.options.dial_timeout, handshake).await;
         in_time.unwrap_or_else(|_| Err(CallError::Unreachable("timed out while connecting".into())))
     }
 
     /// Records the peer and the `rejection` message if the peer's cluster has replaced this node's cluster.
-    pub(super) fn note_superseded(&self, ours: &Hello, theirs: &Hello, rejection: &str) {
+    pub(super) fn record_if_superseded(&self, ours: &Hello, theirs: &Hello, rejection: &str) {
         if ours.is_superseded_by(theirs) {
-            self.superseded.get_or_init(|| rejection.to_owned());
+            self.superseded_reason.get_or_init(|| rejection.to_owned());
             self.superseded_by.lock().unwrap_or_else(PoisonError::into_inner).insert(theirs.member);
         }
     }
@@ -142,29 +144,29 @@ impl Dialer {
         expected_member: Option<MemberId>,
     ) -> Result<EstablishedConnection, CallError> {
         let mut cluster = self.cluster.clone();
-        let ours = Hello::of(&self.me, *cluster.borrow_and_update(), expected_member);
-        stream::write_frame(&mut stream, Kind::Hello, &ours.encode()).await?;
+        let ours = Hello::new(&self.me, *cluster.borrow_and_update(), expected_member);
+        stream::write_frame(&mut stream, FrameKind::Hello, &ours.encode()).await?;
         let mut received = BytesMut::new();
-        let frame = stream::first_frame(&mut stream, &mut received).await?;
+        let frame = stream::read_first_frame(&mut stream, &mut received).await?;
         let theirs = match frame.kind {
-            Kind::Hello => Hello::decode(&frame.body),
-            Kind::Goodbye => return Err(CallError::Refused(frame::reason(&frame.body))),
+            FrameKind::Hello => Hello::decode(&frame.body),
+            FrameKind::Goodbye => return Err(CallError::Refused(frame::decode_reason(&frame.body))),
             other => Err(format!("the connection started with {other:?} instead of a hello")),
         };
         let rejection = match theirs {
             Ok(theirs) if expected_member.is_none() && theirs.member == self.me.member => {
                 return Err(CallError::Unreachable("this is the address of this node itself".into()));
             }
-            Ok(theirs) => match ours.mismatch(&theirs) {
+            Ok(theirs) => match ours.rejection_reason(&theirs) {
                 None => return Ok(EstablishedConnection { stream, received, ours, theirs, cluster }),
                 Some(rejection) => {
-                    self.note_superseded(&ours, &theirs, &rejection);
+                    self.record_if_superseded(&ours, &theirs, &rejection);
                     rejection
                 }
             },
             Err(rejection) => rejection,
         };
-        stream::write_frame(&mut stream, Kind::Goodbye, rejection.as_bytes()).await?;
+        stream::write_frame(&mut stream, FrameKind::Goodbye, rejection.as_bytes()).await?;
         Err(CallError::Refused(rejection))
     }
 }
@@ -173,7 +175,7 @@ impl Dialer {
 ///
 /// The next attempt starts when an attempt fails, or after `stagger`. The remaining attempts are dropped on
 /// success.
-async fn race<T, E, F>(attempts: impl Iterator<Item = F>, stagger: Duration) -> Result<T, Vec<E>>
+async fn race_staggered<T, E, F>(attempts: impl Iterator<Item = F>, stagger: Duration) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>>,
 {
@@ -225,11 +227,11 @@ mod tests {
             room: "chat/main".into(),
             member: MemberId(member),
             name: format!("node-{member}"),
-            advertise: format!("node-{member}.invalid:7000"),
+            advertised_address: format!("node-{member}.invalid:7000"),
         };
         // Use a long timeout, so that no test fails on a slow host.
         let dial_deadline = Duration::from_secs(120);
-        Peers::new(me, None, PeerOptions { dial_deadline, ..PeerOptions::default() })
+        Peers::new(me, None, PeerOptions { dial_timeout: dial_deadline, ..PeerOptions::default() })
     }
 
     #[tokio::test]

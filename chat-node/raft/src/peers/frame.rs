@@ -6,14 +6,14 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Maximum size of a frame in bytes. A larger frame indicates a bug, or a sender that is not a chat node.
-pub(super) const FRAME_LIMIT: usize = 64 << 20;
+pub(super) const MAX_FRAME_BYTES: usize = 64 << 20;
 const LENGTH_BYTES: usize = 4;
 /// Size in bytes of the frame header, which consists of the call number and the frame kind.
-const HEAD_BYTES: usize = 9;
-pub(super) const BODY_LIMIT: usize = FRAME_LIMIT - HEAD_BYTES;
+const HEADER_BYTES: usize = 9;
+pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME_BYTES - HEADER_BYTES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     /// The handshake frame, which carries the sender's identity. It is sent first, and again when the sender
     /// learns its cluster ID.
     Hello,
@@ -34,7 +34,7 @@ pub(super) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
     pub(super) number: u64,
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) body: Bytes,
 }
 
@@ -47,10 +47,10 @@ pub(super) enum FrameError {
 }
 
 /// Encodes a frame and appends it to `out`. Panics if `body` is longer than `MAX_BODY_BYTES`.
-pub(super) fn put(out: &mut BytesMut, number: u64, kind: Kind, body: &[u8]) {
-    assert!(body.len() <= BODY_LIMIT, "the size of a body is checked before it is queued");
-    let length = u32::try_from(HEAD_BYTES + body.len()).expect("the limit of a frame fits");
-    out.reserve(LENGTH_BYTES + HEAD_BYTES + body.len());
+pub(super) fn encode(out: &mut BytesMut, number: u64, kind: FrameKind, body: &[u8]) {
+    assert!(body.len() <= MAX_BODY_BYTES, "the size of a body is checked before it is queued");
+    let length = u32::try_from(HEADER_BYTES + body.len()).expect("the limit of a frame fits");
+    out.reserve(LENGTH_BYTES + HEADER_BYTES + body.len());
     out.put_u32(length);
     out.put_u64(number);
     out.put_u8(kind.code());
@@ -58,10 +58,10 @@ pub(super) fn put(out: &mut BytesMut, number: u64, kind: Kind, body: &[u8]) {
 }
 
 /// Removes the first frame from `received` and returns it. Returns `None` if the frame is incomplete.
-pub(super) fn take(received: &mut BytesMut, max_bytes: usize) -> Result<Option<Frame>, FrameError> {
+pub(super) fn decode(received: &mut BytesMut, max_bytes: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = received.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize;
-    if length < HEAD_BYTES || length > max_bytes {
+    if length < HEADER_BYTES || length > max_bytes {
         return Err(FrameError::Length(length));
     }
     if received.len() < LENGTH_BYTES + length {
@@ -70,19 +70,19 @@ pub(super) fn take(received: &mut BytesMut, max_bytes: usize) -> Result<Option<F
     received.advance(LENGTH_BYTES);
     let mut body = received.split_to(length);
     let number = body.get_u64();
-    let kind = Kind::of(body.get_u8())?;
+    let kind = FrameKind::from_code(body.get_u8())?;
     Ok(Some(Frame { number, kind, body: body.freeze() }))
 }
 
 /// Decodes the reason text in a frame body. Truncates long text and replaces invalid UTF-8.
-pub(super) fn reason(body: &[u8]) -> String {
-    String::from_utf8_lossy(&body[..body.len().min(REASON_LIMIT)]).into_owned()
+pub(super) fn decode_reason(body: &[u8]) -> String {
+    String::from_utf8_lossy(&body[..body.len().min(MAX_REASON_BYTES)]).into_owned()
 }
 
 /// Maximum length in bytes of an error or close reason received from a peer.
-const REASON_LIMIT: usize = 1024;
+const MAX_REASON_BYTES: usize = 1024;
 
-impl Kind {
+impl FrameKind {
     fn code(self) -> u8 {
         match self {
             Self::Hello => 1,
@@ -95,7 +95,7 @@ impl Kind {
         }
     }
 
-    fn of(code: u8) -> Result<Self, FrameError> {
+    fn from_code(code: u8) -> Result<Self, FrameError> {
         Ok(match code {
             1 => Self::Hello,
             2 => Self::Request,
@@ -113,20 +113,27 @@ impl Kind {
 mod tests {
     use super::*;
 
-    const KINDS: [Kind; 7] =
-        [Kind::Hello, Kind::Request, Kind::Answer, Kind::Goodbye, Kind::Ping, Kind::Busy, Kind::NoAnswer];
+    const KINDS: [FrameKind; 7] = [
+        FrameKind::Hello,
+        FrameKind::Request,
+        FrameKind::Answer,
+        FrameKind::Goodbye,
+        FrameKind::Ping,
+        FrameKind::Busy,
+        FrameKind::NoAnswer,
+    ];
 
     #[test]
     fn frames_survive_any_fragmentation() {
         let mut written = BytesMut::new();
         for (number, kind) in (7u64..).zip(KINDS) {
-            put(&mut written, number, kind, &vec![b'x'; number as usize]);
+            encode(&mut written, number, kind, &vec![b'x'; number as usize]);
         }
         let mut received = BytesMut::new();
         let mut frames = Vec::new();
         for byte in written {
             received.put_u8(byte);
-            frames.extend(take(&mut received, FRAME_LIMIT).expect("frames"));
+            frames.extend(decode(&mut received, MAX_FRAME_BYTES).expect("frames"));
         }
         assert!(received.is_empty());
         let expected: Vec<_> = (7u64..)
@@ -138,7 +145,7 @@ mod tests {
 
     #[test]
     fn invalid_frames_are_rejected_by_their_header() {
-        let lengths = |bytes: &[u8]| take(&mut BytesMut::from(bytes), 1024);
+        let lengths = |bytes: &[u8]| decode(&mut BytesMut::from(bytes), 1024);
         assert_eq!(lengths(b"GET / HTTP/1.1"), Err(FrameError::Length(0x4745_5420)));
         assert_eq!(lengths(&8u32.to_be_bytes()), Err(FrameError::Length(8)));
         assert_eq!(lengths(&1025u32.to_be_bytes()), Err(FrameError::Length(1025)));

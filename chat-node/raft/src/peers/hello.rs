@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::PeerIdentity;
 
 /// Version of the protocol between nodes. Nodes with different versions reject each other's connections.
-const VERSION: u16 = 1;
+const PROTOCOL_VERSION: u16 = 1;
 const MAGIC: [u8; 8] = *b"chatpeer";
 /// Maximum size in bytes of a frame received before the handshake has completed.
-pub(super) const HELLO_LIMIT: usize = 4096;
+pub(super) const MAX_HELLO_BYTES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
@@ -21,26 +21,26 @@ pub(super) struct Hello {
     pub(super) cluster: Option<u64>,
     pub(super) member: MemberId,
     pub(super) name: String,
-    pub(super) advertise: String,
+    pub(super) advertised_address: String,
     /// The member that the dialing node expects to reach, or `None` if any member is acceptable.
     pub(super) expected_member: Option<MemberId>,
 }
 
 impl Hello {
-    pub(super) fn of(me: &PeerIdentity, cluster: Option<u64>, expected_member: Option<MemberId>) -> Self {
+    pub(super) fn new(me: &PeerIdentity, cluster: Option<u64>, expected_member: Option<MemberId>) -> Self {
         Self {
             room: me.room.clone(),
             cluster,
             member: me.member,
             name: me.name.clone(),
-            advertise: me.advertise.clone(),
+            advertised_address: me.advertised_address.clone(),
             expected_member,
         }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = Vec::from(MAGIC);
-        body.extend(VERSION.to_be_bytes());
+        body.extend(PROTOCOL_VERSION.to_be_bytes());
         postcard::to_extend(self, body).expect("plain fields are always encoded")
     }
 
@@ -49,9 +49,9 @@ impl Hello {
         let rest = body.strip_prefix(&MAGIC).ok_or("the peer did not send a chat node handshake")?;
         let (version, rest) = rest.split_first_chunk().ok_or("the hello has no version")?;
         let version = u16::from_be_bytes(*version);
-        if version != VERSION {
+        if version != PROTOCOL_VERSION {
             return Err(format!(
-                "one node speaks version {version} of the nodes' protocol, the other version {VERSION}"
+                "one node speaks version {version} of the nodes' protocol, the other version {PROTOCOL_VERSION}"
             ));
         }
         postcard::from_bytes(rest).map_err(|error| format!("cannot decode the hello: {error}"))
@@ -65,7 +65,7 @@ impl Hello {
 
     /// Returns the reason why the two nodes must not connect, or `None` if they are compatible. The message
     /// is meaningful on both nodes.
-    pub(super) fn mismatch(&self, other: &Self) -> Option<String> {
+    pub(super) fn rejection_reason(&self, other: &Self) -> Option<String> {
         if self.room != other.room {
             return Some(format!("{self} belongs to room {:?}, {other} to room {:?}", self.room, other.room));
         }
@@ -110,7 +110,7 @@ mod tests {
             cluster: None,
             member: MemberId(member),
             name: format!("node-{member}"),
-            advertise: format!("node-{member}.peers:7000"),
+            advertised_address: format!("node-{member}.peers:7000"),
             expected_member: None,
         }
     }
@@ -136,30 +136,30 @@ mod tests {
     #[test]
     fn a_mismatched_hello_is_explained() {
         let one = hello(1);
-        assert_eq!(one.mismatch(&hello(2)), None);
+        assert_eq!(one.rejection_reason(&hello(2)), None);
         let other = Hello { room: "chat/other".into(), ..hello(2) };
         assert_eq!(
-            one.mismatch(&other).expect("refused"),
+            one.rejection_reason(&other).expect("refused"),
             r#"node-1 (member 1) belongs to room "chat/main", node-2 (member 2) to room "chat/other""#
         );
 
         let one = Hello { cluster: Some(1), ..hello(1) };
-        assert_eq!(one.mismatch(&hello(2)), None, "its cluster is not known yet");
-        assert_eq!(one.mismatch(&Hello { cluster: Some(1), ..hello(2) }), None);
-        assert!(one.mismatch(&Hello { cluster: Some(2), ..hello(2) }).is_some());
+        assert_eq!(one.rejection_reason(&hello(2)), None, "its cluster is not known yet");
+        assert_eq!(one.rejection_reason(&Hello { cluster: Some(1), ..hello(2) }), None);
+        assert!(one.rejection_reason(&Hello { cluster: Some(2), ..hello(2) }).is_some());
 
         let later = Hello { cluster: Some(5 << 32 | 2), ..hello(2) };
-        let reason = one.mismatch(&later).expect("refused");
+        let reason = one.rejection_reason(&later).expect("refused");
         assert!(
             reason.starts_with("node-1 (member 1) belongs to a cluster of the room that was abandoned"),
             "{reason}"
         );
-        assert_eq!(later.mismatch(&one), Some(reason));
+        assert_eq!(later.rejection_reason(&one), Some(reason));
 
         let wanting = Hello { expected_member: Some(MemberId(3)), ..hello(1) };
         let reason = "expected member 3, but this is node-2 (member 2)";
-        assert_eq!(wanting.mismatch(&hello(2)).as_deref(), Some(reason));
-        assert_eq!(hello(2).mismatch(&wanting).as_deref(), Some(reason));
-        assert_eq!(wanting.mismatch(&hello(3)), None);
+        assert_eq!(wanting.rejection_reason(&hello(2)).as_deref(), Some(reason));
+        assert_eq!(hello(2).rejection_reason(&wanting).as_deref(), Some(reason));
+        assert_eq!(wanting.rejection_reason(&hello(3)), None);
     }
 }

@@ -39,7 +39,7 @@ use tokio::{
 use self::{
     address_book::AddressBook,
     call_queue::{CallQueue, ClientHandler, CloseOnDrop},
-    connection::Ended,
+    connection::DisconnectReason,
     dial::Dialer,
 };
 pub use self::{
@@ -48,7 +48,7 @@ pub use self::{
 };
 
 /// Capacity of the broadcast channel that reports lost connections to members.
-const LOST_MEMBERS_KEPT: usize = 64;
+const LOST_MEMBERS_CHANNEL_CAPACITY: usize = 64;
 
 /// The identity of a node, sent in the first frame of each connection by both sides.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub struct PeerIdentity {
     pub member: MemberId,
     pub name: String,
     /// The `HOST:PORT` address at which other nodes can reach this node.
-    pub advertise: String,
+    pub advertised_address: String,
 }
 
 /// Provides the TLS configuration for connections between nodes.
@@ -69,30 +69,30 @@ pub struct Tls {
     pub server: Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>,
     pub client: Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>,
     /// The server name to verify. The certificates of all nodes contain this name.
-    pub name: &'static str,
+    pub server_name: &'static str,
 }
 
 /// Limits and timeouts for connections between nodes.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
     /// Maximum number of inbound connections.
-    pub connections_limit: usize,
+    pub max_inbound_connections: usize,
     /// Maximum number of pending calls per connection.
     ///
     /// The client counts calls that are queued or await a response. The server counts requests in progress.
-    pub calls_limit: usize,
+    pub max_pending_calls: usize,
     /// Maximum number of bytes queued for sending on one connection. The same limit applies to the total size
     /// of the connection's requests in progress.
-    pub waiting_bytes_limit: usize,
+    pub max_pending_bytes: usize,
     /// Timeout for connecting to one address, including the TLS and protocol handshakes. Also used as the
     /// timeout for DNS lookups.
-    pub dial_deadline: Duration,
+    pub dial_timeout: Duration,
     /// Delay before the next address is dialed concurrently with a connection attempt that is still pending.
-    pub dial_stagger: Duration,
+    pub connection_attempt_delay: Duration,
     /// Time without a write after which a keepalive ping is sent.
     pub ping_interval: Duration,
     /// Time without received data after which a connection is closed.
-    pub silence_timeout: Duration,
+    pub read_timeout: Duration,
     /// Exponential backoff, with jitter, between failed connection attempts.
     pub backoff: Backoff,
 }
@@ -100,14 +100,14 @@ pub struct PeerOptions {
 impl Default for PeerOptions {
     fn default() -> Self {
         Self {
-            connections_limit: 256,
-            calls_limit: 8192,
-            waiting_bytes_limit: frame::FRAME_LIMIT,
-            dial_deadline: Duration::from_secs(2),
-            dial_stagger: Duration::from_millis(250),
+            max_inbound_connections: 256,
+            max_pending_calls: 8192,
+            max_pending_bytes: frame::MAX_FRAME_BYTES,
+            dial_timeout: Duration::from_secs(2),
+            connection_attempt_delay: Duration::from_millis(250),
             ping_interval: Duration::from_secs(1),
-            silence_timeout: Duration::from_secs(3),
-            backoff: Backoff { first: Duration::from_millis(50), last: Duration::from_secs(1) },
+            read_timeout: Duration::from_secs(3),
+            backoff: Backoff { min_delay: Duration::from_millis(50), max_delay: Duration::from_secs(1) },
         }
     }
 }
@@ -141,7 +141,7 @@ impl CallError {
     }
 
     /// Prefixes the error message with `address`.
-    fn at(self, address: &str) -> Self {
+    fn with_address(self, address: &str) -> Self {
         match self {
             Self::Unreachable(reason) => Self::Unreachable(format!("{address}: {reason}")),
             Self::Lost(reason) => Self::Lost(format!("{address}: {reason}")),
@@ -181,9 +181,16 @@ impl Peers {
     pub fn with_net(net: Arc<dyn Net>, me: PeerIdentity, tls: Option<Tls>, options: PeerOptions) -> Self {
         let (cluster, known) = watch::channel(None);
         let (me, options, superseded) = (Arc::new(me), Arc::new(options), Arc::default());
-        let dialer =
-            Dialer { me, net, tls, options, cluster: known, superseded, superseded_by: Arc::default() };
-        let (lost_members, _) = broadcast::channel(LOST_MEMBERS_KEPT);
+        let dialer = Dialer {
+            me,
+            net,
+            tls,
+            options,
+            cluster: known,
+            superseded_reason: superseded,
+            superseded_by: Arc::default(),
+        };
+        let (lost_members, _) = broadcast::channel(LOST_MEMBERS_CHANNEL_CAPACITY);
         Self { shared: Arc::new(Shared { dialer, cluster, members: Mutex::default(), lost_members }) }
     }
 
@@ -198,8 +205,8 @@ impl Peers {
     /// Returns an error message if a peer has reported that a newer cluster replaced this node's cluster.
     ///
     /// The room then continues without this node and its data.
-    pub fn superseded(&self) -> Option<&str> {
-        self.shared.dialer.superseded.get().map(String::as_str)
+    pub fn superseded_reason(&self) -> Option<&str> {
+        self.shared.dialer.superseded_reason.get().map(String::as_str)
     }
 
     /// Returns whether `member` has reported that its cluster replaced this node's cluster.
@@ -221,7 +228,7 @@ impl Peers {
     }
 
     /// Removes the addresses of `member` and closes the connection to it. Later calls to the member fail.
-    pub fn forget(&self, member: MemberId) {
+    pub fn forget_member(&self, member: MemberId) {
         let mut members = self.shared.members();
         members.address_book.forget(member);
         if let Some(call_queue) = members.call_queues.remove(&member) {
@@ -241,11 +248,15 @@ impl Peers {
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + 'static + use<> {
         let call = self.shared.call_queue(to).and_then(|call_queue| {
-            call_queue.call(body, || {
-                tokio::spawn(stay_connected(Arc::downgrade(&self.shared), to, Arc::clone(&call_queue)));
+            call_queue.enqueue(body, || {
+                tokio::spawn(run_outbound_connection(
+                    Arc::downgrade(&self.shared),
+                    to,
+                    Arc::clone(&call_queue),
+                ));
             })
         });
-        call_queue::outcome(call, timeout)
+        call_queue::wait_for_response(call, timeout)
     }
 
     /// Sends a request to the node at `address` over a temporary connection. Returns the node's member ID and
@@ -253,7 +264,7 @@ impl Peers {
     ///
     /// This is for a node that does not know any members yet. All addresses of a host name are tried, except
     /// this node's own.
-    pub async fn ask(
+    pub async fn call_address(
         &self,
         address: &str,
         body: Bytes,
@@ -269,19 +280,19 @@ impl Peers {
         let call_queue = Arc::new(CallQueue::new(Arc::clone(&dialer.options), 0));
         // Closes the connection when this function returns or is cancelled.
         let guard = CloseOnDrop(Arc::clone(&call_queue));
-        let call = guard.0.call(body, || {
+        let call = guard.0.enqueue(body, || {
             tokio::spawn(async move {
                 let ended =
                     connection::drive(established, &mut ClientHandler(&call_queue), &dialer.options).await;
-                call_queue.ended(&ended, Duration::ZERO);
+                call_queue.on_disconnected(&ended, Duration::ZERO);
             });
         });
-        Ok((member, call?.until(deadline).await?))
+        Ok((member, call?.wait_until(deadline).await?))
     }
 
     /// Resolves a `HOST:PORT` name, such as that of a headless Service, to one address per node. Returns an
     /// empty list if the lookup fails.
-    pub(crate) async fn nodes_behind(&self, name: &str) -> Vec<String> {
+    pub(crate) async fn resolve_nodes(&self, name: &str) -> Vec<String> {
         let sockets = self.shared.dialer.resolve(name).await.unwrap_or_default();
         sockets.iter().map(ToString::to_string).collect()
     }
@@ -290,7 +301,7 @@ impl Peers {
     ///
     /// A connection is lost on a reset or an unexpected EOF, which happens immediately when a process dies. A
     /// graceful close is not reported. A member can be reported once per connection.
-    pub fn lost_members(&self) -> broadcast::Receiver<MemberId> {
+    pub fn subscribe_to_lost_members(&self) -> broadcast::Receiver<MemberId> {
         self.shared.lost_members.subscribe()
     }
 
@@ -299,7 +310,7 @@ impl Peers {
     pub async fn is_process_gone(&self, member: MemberId) -> bool {
         let address = self.shared.members().address_book.addresses(member).into_iter().next();
         match address {
-            Some(address) => self.dialer().is_refused(&address).await,
+            Some(address) => self.dialer().is_connection_refused(&address).await,
             None => false,
         }
     }
@@ -313,7 +324,7 @@ impl Peers {
     }
 
     /// Records that a member has connected to this node.
-    fn member_connected(&self, member: MemberId, advertise: &str, from: IpAddr) {
+    fn record_inbound_connection(&self, member: MemberId, advertise: &str, from: IpAddr) {
         let mut members = self.shared.members();
         members.address_book.record_inbound(member, advertise, from);
         if let Some(call_queue) = members.call_queues.get(&member) {
@@ -354,7 +365,7 @@ impl Shared {
 
 /// Dials `member` and drives the calls in `call_queue` until the connection closes. Holds only a weak
 /// reference to `shared`.
-async fn stay_connected(shared: Weak<Shared>, member: MemberId, call_queue: Arc<CallQueue>) {
+async fn run_outbound_connection(shared: Weak<Shared>, member: MemberId, call_queue: Arc<CallQueue>) {
     let Some((dialer, addresses)) = shared
         .upgrade()
         .map(|shared| (shared.dialer.clone(), shared.members().address_book.addresses(member)))
@@ -365,7 +376,7 @@ async fn stay_connected(shared: Weak<Shared>, member: MemberId, call_queue: Arc<
     let (established, address) = match dialer.connect(addresses, Some(member)).await {
         Ok(reached) => reached,
         Err(error) => {
-            if call_queue.failed(error.clone()) {
+            if call_queue.on_connect_failed(error.clone()) {
                 tracing::warn!(%member, %error, "cannot reach a member");
             }
             return;
@@ -381,9 +392,9 @@ async fn stay_connected(shared: Weak<Shared>, member: MemberId, call_queue: Arc<
     }
     let since = Instant::now();
     let ended = connection::drive(established, &mut ClientHandler(&call_queue), &dialer.options).await;
-    call_queue.ended(&ended, since.elapsed());
+    call_queue.on_disconnected(&ended, since.elapsed());
     tracing::info!(%member, name, ?ended, "disconnected from a member");
-    if let Ended::Lost(_) = ended
+    if let DisconnectReason::Lost(_) = ended
         && let Some(shared) = shared.upgrade()
     {
         shared.report_lost(member);

@@ -20,22 +20,22 @@ use tokio::{
 
 use super::{
     CallError, PeerOptions, Peers,
-    connection::{self, ConnectionHandler, Ended, WRITE_BATCH_BYTES},
+    connection::{self, ConnectionHandler, DisconnectReason, WRITE_BATCH_BYTES},
     dial::EstablishedConnection,
-    frame::{self, BODY_LIMIT, Frame, Kind},
+    frame::{self, Frame, FrameKind, MAX_BODY_BYTES},
     hello::Hello,
     net::{Listener, Stream},
     stream,
 };
 use crate::pacing::Urgency;
 
-const MAX_LAZY_ANSWERS: usize = 256;
+const MAX_DEFERRED_RESPONSES: usize = 256;
 /// Delay before retrying a failed `accept`, for example after "too many open files". Prevents a busy loop.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of rejected connections that are remembered to suppress duplicate log lines.
-const REFUSALS_LIMIT: usize = 64;
+const MAX_LOGGED_REJECTIONS: usize = 64;
 /// Estimated memory use of a queued response in addition to its body, in bytes.
-const ANSWER_OVERHEAD: usize = 64;
+const RESPONSE_OVERHEAD_BYTES: usize = 64;
 
 /// Accepts connections from other nodes and serves their requests until the future is dropped.
 ///
@@ -47,8 +47,8 @@ where
     A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
     F: Future<Output: Into<Reply>> + Send + 'static,
 {
-    let slots = Arc::new(Semaphore::new(peers.options().connections_limit));
-    let refusals = Arc::new(Refusals::default());
+    let slots = Arc::new(Semaphore::new(peers.options().max_inbound_connections));
+    let refusals = Arc::new(LoggedRejections::default());
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -61,7 +61,7 @@ where
                 let from = from.ip().to_canonical();
                 // At the connection limit, close the new connection immediately.
                 let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-                    if refusals.is_new(from, "there are too many connections") {
+                    if refusals.should_log(from, "there are too many connections") {
                         tracing::warn!(%from, "rejected a connection from another node: too many connections");
                     }
                     continue;
@@ -74,7 +74,7 @@ where
                         Ok(established) => {
                             serve_connection(established, peers, handle_request, slot).await;
                         }
-                        Err(error) if refusals.is_new(from, &error.to_string()) => {
+                        Err(error) if refusals.should_log(from, &error.to_string()) => {
                             tracing::warn!(%from, %error, "rejected a connection from another node");
                         }
                         Err(_) => {}
@@ -95,24 +95,24 @@ async fn handshake(stream: Stream, from: IpAddr, peers: &Peers) -> Result<Establ
         let mut stream = stream::accept_tls(stream, dialer.tls.as_ref()).await?;
         let mut received = BytesMut::new();
         let mut cluster = dialer.cluster.clone();
-        let ours = Hello::of(&dialer.me, *cluster.borrow_and_update(), None);
-        let theirs = match stream::first_frame(&mut stream, &mut received).await {
-            Ok(Frame { kind: Kind::Hello, body, .. }) => Hello::decode(&body),
+        let ours = Hello::new(&dialer.me, *cluster.borrow_and_update(), None);
+        let theirs = match stream::read_first_frame(&mut stream, &mut received).await {
+            Ok(Frame { kind: FrameKind::Hello, body, .. }) => Hello::decode(&body),
             Ok(Frame { kind, .. }) => Err(format!("the connection started with {kind:?} instead of a hello")),
             Err(CallError::Refused(reason)) => Err(reason),
             Err(error) => return Err(error),
         };
         let rejection = match theirs {
-            Ok(theirs) => match ours.mismatch(&theirs) {
+            Ok(theirs) => match ours.rejection_reason(&theirs) {
                 None => {
-                    stream::write_frame(&mut stream, Kind::Hello, &ours.encode()).await?;
+                    stream::write_frame(&mut stream, FrameKind::Hello, &ours.encode()).await?;
                     return Ok(EstablishedConnection { stream, received, ours, theirs, cluster });
                 }
                 Some(rejection) => {
-                    dialer.note_superseded(&ours, &theirs, &rejection);
+                    dialer.record_if_superseded(&ours, &theirs, &rejection);
                     if theirs.is_superseded_by(&ours) {
                         // The other node has to know which cluster supersedes its own.
-                        stream::write_frame(&mut stream, Kind::Hello, &ours.encode()).await?;
+                        stream::write_frame(&mut stream, FrameKind::Hello, &ours.encode()).await?;
                     }
                     rejection
                 }
@@ -123,11 +123,15 @@ async fn handshake(stream: Stream, from: IpAddr, peers: &Peers) -> Result<Establ
         stream::close_with_reason(reader, writer, BytesMut::new(), &rejection).await;
         Err(CallError::Refused(rejection))
     };
-    let in_time = time::timeout(dialer.options.dial_deadline, handshake).await;
+    let in_time = time::timeout(dialer.options.dial_timeout, handshake).await;
     let established =
         in_time.unwrap_or_else(|_| Err(CallError::Unreachable("the handshake timed out".into())))?;
     if established.theirs.member != dialer.me.member {
-        peers.member_connected(established.theirs.member, &established.theirs.advertise, from);
+        peers.record_inbound_connection(
+            established.theirs.member,
+            &established.theirs.advertised_address,
+            from,
+        );
     }
     Ok(established)
 }
@@ -144,15 +148,15 @@ async fn serve_connection<A, F>(
 {
     let (member, name) = (established.theirs.member, established.theirs.name.clone());
     let options = peers.options();
-    let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _slot: slot });
-    let mut handler = ServerHandler { member, answer: handle_request, outbox, options };
+    let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _permit: slot });
+    let mut handler = ServerHandler { member, handle_request, outbox, options };
     tracing::debug!(%member, name, "another node connected");
     match connection::drive(established, &mut handler, options).await {
-        Ended::Lost(reason) => {
+        DisconnectReason::Lost(reason) => {
             tracing::info!(%member, name, reason, "lost the connection from another node");
             peers.report_lost(member);
         }
-        Ended::Refused(reason) => {
+        DisconnectReason::Refused(reason) => {
             tracing::warn!(%member, name, reason, "rejected a connection from another node");
         }
         ended => tracing::debug!(%member, name, ?ended, "the connection from another node was closed"),
@@ -172,7 +176,7 @@ impl From<Bytes> for Reply {
 /// The server side of a connection: dispatches requests and writes their responses.
 struct ServerHandler<'a, A> {
     member: MemberId,
-    answer: A,
+    handle_request: A,
     outbox: Arc<Outbox>,
     options: &'a PeerOptions,
 }
@@ -183,27 +187,27 @@ struct Outbox {
     signal: Notify,
     /// Permit that limits the number of inbound connections. It is held until the last request completes, so
     /// that a closed connection with running requests still counts.
-    _slot: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Default)]
 struct OutboxState {
-    answers: VecDeque<(u64, Kind, Bytes)>,
-    answers_bytes: usize,
+    responses: VecDeque<(u64, FrameKind, Bytes)>,
+    response_bytes: usize,
     /// Number of responses at the front of the queue that are ready to be written. The remaining responses
     /// are deferred.
-    due: usize,
+    ready_count: usize,
     requests: usize,
     requests_bytes: usize,
 }
 
 /// A request in progress. Dropping it queues the response, or a [`FrameKind::NoAnswer`] frame if no response
 /// was set.
-struct Request {
+struct InFlightRequest {
     number: u64,
     bytes: usize,
     outbox: Arc<Outbox>,
-    answer: Option<Reply>,
+    response: Option<Reply>,
 }
 
 impl<A, F> ConnectionHandler for ServerHandler<'_, A>
@@ -211,40 +215,42 @@ where
     A: Fn(MemberId, Bytes) -> F,
     F: Future<Output: Into<Reply>> + Send + 'static,
 {
-    fn fill(&mut self, out: &mut BytesMut) {
+    fn fill_write_buffer(&mut self, out: &mut BytesMut) {
         let mut state = self.outbox.lock();
         while out.len() < WRITE_BATCH_BYTES
-            && state.due > 0
-            && let Some((number, kind, body)) = state.answers.pop_front()
+            && state.ready_count > 0
+            && let Some((number, kind, body)) = state.responses.pop_front()
         {
-            state.due -= 1;
-            state.answers_bytes -= body.len() + ANSWER_OVERHEAD;
-            frame::put(out, number, kind, &body);
+            state.ready_count -= 1;
+            state.response_bytes -= body.len() + RESPONSE_OVERHEAD_BYTES;
+            frame::encode(out, number, kind, &body);
         }
     }
 
-    fn signal(&self) -> &Notify {
+    fn notifier(&self) -> &Notify {
         &self.outbox.signal
     }
 
     fn accepts_frames(&self) -> bool {
-        self.outbox.lock().answers_bytes <= self.options.waiting_bytes_limit
+        self.outbox.lock().response_bytes <= self.options.max_pending_bytes
     }
 
     fn on_frame(&mut self, Frame { number, kind, body }: Frame) -> Result<(), String> {
-        if kind != Kind::Request {
+        if kind != FrameKind::Request {
             return Err(format!("received {kind:?} instead of a request"));
         }
-        let Some(request) = self.outbox.begin(number, body.len(), self.options) else { return Ok(()) };
-        let mut answering = Box::pin((self.answer)(self.member, body));
+        let Some(request) = self.outbox.start_request(number, body.len(), self.options) else {
+            return Ok(());
+        };
+        let mut answering = Box::pin((self.handle_request)(self.member, body));
         // Unconstrained, because tokio's cooperative budget could otherwise delay the request's
         // first step.
         let first = pin!(tokio::task::unconstrained(answering.as_mut()))
             .poll(&mut Context::from_waker(Waker::noop()));
         match first {
-            Poll::Ready(answer) => request.done(answer.into()),
+            Poll::Ready(answer) => request.complete(answer.into()),
             Poll::Pending => {
-                tokio::spawn(async move { request.done(answering.await.into()) });
+                tokio::spawn(async move { request.complete(answering.await.into()) });
             }
         }
         Ok(())
@@ -254,21 +260,26 @@ where
 impl Outbox {
     /// Registers a new request. If too many requests are in progress, queues a `Busy` response and returns
     /// `None`.
-    fn begin(self: &Arc<Self>, number: u64, bytes: usize, options: &PeerOptions) -> Option<Request> {
+    fn start_request(
+        self: &Arc<Self>,
+        number: u64,
+        bytes: usize,
+        options: &PeerOptions,
+    ) -> Option<InFlightRequest> {
         let mut state = self.lock();
-        let too_many = state.requests >= options.calls_limit;
-        let too_large = state.requests_bytes + bytes > options.waiting_bytes_limit && state.requests > 0;
+        let too_many = state.requests >= options.max_pending_calls;
+        let too_large = state.requests_bytes + bytes > options.max_pending_bytes && state.requests > 0;
         if too_many || too_large {
             state.push(
                 number,
-                Kind::Busy,
+                FrameKind::Busy,
                 Bytes::from_static(b"too many requests are waiting at the other node").into(),
             );
             return None;
         }
         state.requests += 1;
         state.requests_bytes += bytes;
-        Some(Request { number, bytes, outbox: Arc::clone(self), answer: None })
+        Some(InFlightRequest { number, bytes, outbox: Arc::clone(self), response: None })
     }
 
     fn lock(&self) -> MutexGuard<'_, OutboxState> {
@@ -277,36 +288,36 @@ impl Outbox {
 }
 
 impl OutboxState {
-    fn push(&mut self, number: u64, kind: Kind, Reply(body, urgency): Reply) {
-        self.answers_bytes += body.len() + ANSWER_OVERHEAD;
-        self.answers.push_back((number, kind, body));
-        if urgency == Urgency::Prompt || self.answers.len() > MAX_LAZY_ANSWERS {
-            self.due = self.answers.len();
+    fn push(&mut self, number: u64, kind: FrameKind, Reply(body, urgency): Reply) {
+        self.response_bytes += body.len() + RESPONSE_OVERHEAD_BYTES;
+        self.responses.push_back((number, kind, body));
+        if urgency == Urgency::Prompt || self.responses.len() > MAX_DEFERRED_RESPONSES {
+            self.ready_count = self.responses.len();
         }
     }
 }
 
-impl Request {
-    fn done(mut self, answer: Reply) {
-        self.answer = Some(answer);
+impl InFlightRequest {
+    fn complete(mut self, answer: Reply) {
+        self.response = Some(answer);
     }
 }
 
-impl Drop for Request {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        let (kind, body) = match self.answer.take() {
-            Some(answer) if answer.0.len() <= BODY_LIMIT => (Kind::Answer, answer),
+        let (kind, body) = match self.response.take() {
+            Some(answer) if answer.0.len() <= MAX_BODY_BYTES => (FrameKind::Answer, answer),
             Some(answer) => {
                 let reason = format!("a response of {} bytes is too large to be sent", answer.0.len());
-                (Kind::NoAnswer, Bytes::from(reason).into())
+                (FrameKind::NoAnswer, Bytes::from(reason).into())
             }
-            None => (Kind::NoAnswer, Bytes::from_static(b"the other node dropped the request").into()),
+            None => (FrameKind::NoAnswer, Bytes::from_static(b"the other node dropped the request").into()),
         };
         let mut state = self.outbox.lock();
         state.requests -= 1;
         state.requests_bytes -= self.bytes;
         state.push(self.number, kind, body);
-        if state.due > 0 {
+        if state.ready_count > 0 {
             self.outbox.signal.notify_one();
         }
     }
@@ -314,12 +325,12 @@ impl Drop for Request {
 
 /// The source addresses and reasons of recently rejected connections, used to suppress duplicate log lines.
 #[derive(Default)]
-struct Refusals(Mutex<BTreeSet<(IpAddr, String)>>);
+struct LoggedRejections(Mutex<BTreeSet<(IpAddr, String)>>);
 
-impl Refusals {
-    fn is_new(&self, from: IpAddr, reason: &str) -> bool {
+impl LoggedRejections {
+    fn should_log(&self, from: IpAddr, reason: &str) -> bool {
         let mut logged = self.0.lock().expect("nothing panics while it is held");
-        if logged.len() >= REFUSALS_LIMIT {
+        if logged.len() >= MAX_LOGGED_REJECTIONS {
             logged.clear();
         }
         logged.insert((from, reason.to_owned()))
@@ -334,23 +345,23 @@ mod tests {
     async fn unread_answers_apply_backpressure() {
         let slots = Arc::new(Semaphore::new(1));
         let slot = Arc::clone(&slots).try_acquire_owned().expect("room");
-        let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _slot: slot });
-        let options = PeerOptions { waiting_bytes_limit: 1000, ..PeerOptions::default() };
+        let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _permit: slot });
+        let options = PeerOptions { max_pending_bytes: 1000, ..PeerOptions::default() };
         let answer = |_, body| async { body };
-        let mut handler = ServerHandler { member: MemberId(1), answer, outbox, options: &options };
+        let mut handler = ServerHandler { member: MemberId(1), handle_request, outbox, options: &options };
         let mut requests = 0;
         while handler.accepts_frames() {
             requests += 1;
             let body = Bytes::from(vec![0; 100]);
-            handler.on_frame(Frame { number: requests, kind: Kind::Request, body }).expect("a request");
+            handler.on_frame(Frame { number: requests, kind: FrameKind::Request, body }).expect("a request");
         }
         assert_eq!(requests, 7);
         let mut out = BytesMut::new();
-        handler.fill(&mut out);
+        handler.fill_write_buffer(&mut out);
         assert!(handler.accepts_frames());
         for number in 1..=requests {
-            let answer = frame::take(&mut out, 1000).expect("a frame").expect("all of it");
-            assert_eq!((answer.number, answer.kind), (number, Kind::Answer));
+            let answer = frame::decode(&mut out, 1000).expect("a frame").expect("all of it");
+            assert_eq!((answer.number, answer.kind), (number, FrameKind::Answer));
         }
         drop(handler);
         assert_eq!(slots.available_permits(), 1);
@@ -358,15 +369,15 @@ mod tests {
 
     #[test]
     fn a_refusal_is_logged_once() {
-        let refusals = Refusals::default();
+        let refusals = LoggedRejections::default();
         let from = |last| IpAddr::from([10, 0, 0, last]);
-        assert!(refusals.is_new(from(1), "another room"));
-        assert!(!refusals.is_new(from(1), "another room"));
-        assert!(refusals.is_new(from(1), "another cluster"));
-        assert!(refusals.is_new(from(2), "another room"));
+        assert!(refusals.should_log(from(1), "another room"));
+        assert!(!refusals.should_log(from(1), "another room"));
+        assert!(refusals.should_log(from(1), "another cluster"));
+        assert!(refusals.should_log(from(2), "another room"));
         for last in 0..=255 {
-            refusals.is_new(from(last), "no node");
+            refusals.should_log(from(last), "no node");
         }
-        assert!(refusals.0.lock().expect("unharmed").len() <= REFUSALS_LIMIT);
+        assert!(refusals.0.lock().expect("unharmed").len() <= MAX_LOGGED_REJECTIONS);
     }
 }

@@ -12,40 +12,43 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::{
     CallError, Tls,
-    frame::{self, Frame, Kind},
-    hello::HELLO_LIMIT,
+    frame::{self, Frame, FrameKind},
+    hello::MAX_HELLO_BYTES,
     net::Stream,
 };
 
 /// Timeout for delivering the final `Goodbye` frame when a connection is closed.
-const GOODBYE_DEADLINE: Duration = Duration::from_secs(1);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the buffer used to discard incoming bytes while a connection is closing.
-const IGNORED_BYTES: usize = 16 << 10;
+const DISCARD_BUFFER_BYTES: usize = 16 << 10;
 
 pub(super) async fn connect_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
     let Some(tls) = tls else { return Ok(stream) };
-    let name = ServerName::try_from(tls.name).map_err(|error| {
-        CallError::Refused(format!("{:?} is not a valid certificate name: {error}", tls.name))
+    let name = ServerName::try_from(tls.server_name).map_err(|error| {
+        CallError::Refused(format!("{:?} is not a valid certificate name: {error}", tls.server_name))
     })?;
     let secured = TlsConnector::from((tls.client)()).connect(name, stream).await;
-    Ok(Box::new(secured.map_err(|error| failed(&error))?))
+    Ok(Box::new(secured.map_err(|error| to_call_error(&error))?))
 }
 
 pub(super) async fn accept_tls(stream: Stream, tls: Option<&Tls>) -> Result<Stream, CallError> {
     let Some(tls) = tls else { return Ok(stream) };
     let secured = TlsAcceptor::from((tls.server)()).accept(stream).await;
-    Ok(Box::new(secured.map_err(|error| failed(&error))?))
+    Ok(Box::new(secured.map_err(|error| to_call_error(&error))?))
 }
 
 /// Reads the peer's first frame. Any bytes that follow the frame are left in `received`.
-pub(super) async fn first_frame(stream: &mut Stream, received: &mut BytesMut) -> Result<Frame, CallError> {
+pub(super) async fn read_first_frame(
+    stream: &mut Stream,
+    received: &mut BytesMut,
+) -> Result<Frame, CallError> {
     loop {
-        match frame::take(received, HELLO_LIMIT) {
+        match frame::decode(received, MAX_HELLO_BYTES) {
             Ok(Some(frame)) => return Ok(frame),
             Ok(None) => {}
             Err(error) => return Err(CallError::Refused(error.to_string())),
         }
-        if stream.read_buf(received).await.map_err(|error| failed(&error))? == 0 {
+        if stream.read_buf(received).await.map_err(|error| to_call_error(&error))? == 0 {
             return Err(CallError::Unreachable(
                 "the connection was closed before the hello (the node may have too many connections)".into(),
             ));
@@ -53,14 +56,14 @@ pub(super) async fn first_frame(stream: &mut Stream, received: &mut BytesMut) ->
     }
 }
 
-pub(super) async fn write_frame(stream: &mut Stream, kind: Kind, body: &[u8]) -> Result<(), CallError> {
+pub(super) async fn write_frame(stream: &mut Stream, kind: FrameKind, body: &[u8]) -> Result<(), CallError> {
     let mut out = BytesMut::new();
-    frame::put(&mut out, 0, kind, body);
+    frame::encode(&mut out, 0, kind, body);
     let written = async {
         stream.write_all(&out).await?;
         stream.flush().await
     };
-    written.await.map_err(|error| failed(&error))
+    written.await.map_err(|error| to_call_error(&error))
 }
 
 /// Closes a connection gracefully: writes `unsent` and a `Goodbye` frame with `reason`, then waits for the
@@ -74,20 +77,20 @@ pub(super) async fn close_with_reason(
     mut unsent: BytesMut,
     reason: &str,
 ) {
-    frame::put(&mut unsent, 0, Kind::Goodbye, reason.as_bytes());
+    frame::encode(&mut unsent, 0, FrameKind::Goodbye, reason.as_bytes());
     let writing = async {
         writer.write_all_buf(&mut unsent).await?;
         writer.shutdown().await
     };
-    let mut ignored = vec![0; IGNORED_BYTES];
+    let mut ignored = vec![0; DISCARD_BUFFER_BYTES];
     let reading = async { while let Ok(1..) = reader.read(&mut ignored).await {} };
     // If the goodbye is not delivered, the other side still sees the connection close.
-    let _ = time::timeout(GOODBYE_DEADLINE, async { tokio::join!(writing, reading) }).await;
+    let _ = time::timeout(GOODBYE_TIMEOUT, async { tokio::join!(writing, reading) }).await;
 }
 
 /// Converts an I/O error to a `CallError`. A TLS error, such as an untrusted certificate, becomes `Refused`.
 /// All other errors become `Unreachable`.
-fn failed(error: &io::Error) -> CallError {
+fn to_call_error(error: &io::Error) -> CallError {
     if error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<rustls::Error>) {
         return CallError::Refused(format!("the TLS handshake failed: {error}"));
     }

@@ -7,17 +7,17 @@ use std::{
     time::Duration,
 };
 
-use chat_catalog::{Catalog, Cutoff, Duty};
+use chat_catalog::{Catalog, Cutoff, HistoryDuty};
 use chat_entry::ids::{Index, MemberId, ShardId};
 use chat_log::snapshot::{NewSnapshot, SnapshotError, SnapshotStore};
 use tokio::time;
 
 use super::{
-    import::complete_import,
-    state::{Shard, State},
+    import::read_complete_import,
+    state::{ShardState, SplitHistoryState},
 };
 use crate::{
-    messages::{Directive, Holding, Role},
+    messages::{HistoryAction, HistoryDirective, ShardInventory},
     node::Node,
     snapshot_transfer::SnapshotReceiver,
     state_machine::LastIncluded,
@@ -26,36 +26,38 @@ use crate::{
 
 /// Maximum time that an incoming snapshot waits for the leader to say which history this node must keep.
 const DIRECTIVE_TIMEOUT: Duration = Duration::from_secs(5);
-const DIRECTIVE_INTERVAL: Duration = Duration::from_millis(100);
+const DIRECTIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl State {
+impl SplitHistoryState {
     /// Loads the split history state from the history catalogs and pending imports in `store`.
-    pub(crate) fn read(
+    pub(crate) fn load(
         store: &SnapshotStore,
         me: MemberId,
         group_count: usize,
         is_enabled: bool,
     ) -> Result<Self, String> {
         let load_shard = |id: ShardId| {
-            let mut shard = Shard {
-                has_import_file: !store.import(id).is_ok_and(|chunks| chunks.is_empty()),
-                import: complete_import(store, id),
-                ..Shard::default()
+            let mut shard = ShardState {
+                has_import_file: !store.imported_chunks(id).is_ok_and(|chunks| chunks.is_empty()),
+                import: read_complete_import(store, id),
+                ..ShardState::default()
             };
-            let catalog = Catalog::newest(store, id);
-            shard.note(&catalog.map_err(|error| format!("cannot read the catalog of shard {id}: {error}"))?);
+            let catalog = Catalog::read_latest(store, id);
+            shard.record_catalog(
+                &catalog.map_err(|error| format!("cannot read the catalog of shard {id}: {error}"))?,
+            );
             Ok(shard)
         };
         let mut state = Self {
             me: me.0,
             now: Duration::ZERO,
             is_split: is_enabled,
-            heard_split_at: None,
+            peer_split_seen_at: None,
             free_bytes: store.free_bytes().unwrap_or(0),
             shards: (0..).map(ShardId).take(group_count).map(load_shard).collect::<Result<_, String>>()?,
             others: BTreeMap::new(),
         };
-        state.is_split |= state.lacks_any();
+        state.is_split |= state.is_missing_any_history();
         Ok(state)
     }
 
@@ -64,40 +66,55 @@ impl State {
     ///
     /// The snapshot has no history up to `cutoff`. `skipped` is the part that this node chose not to
     /// download. See [`Node::prepare_snapshot_save`] for local snapshots.
-    fn admit_received(&mut self, shard: ShardId, cutoff: Cutoff, skipped: Cutoff) -> Result<(), String> {
-        if skipped.position > self.shard(shard).skippable().position {
+    fn prepare_received_snapshot(
+        &mut self,
+        shard: ShardId,
+        cutoff: Cutoff,
+        skipped: Cutoff,
+    ) -> Result<(), String> {
+        if skipped.position > self.shard(shard).max_skippable_cutoff().position {
             return Err(SnapshotError::DropsNeededHistory { shard }.to_string());
         }
         // If history is missing, enter split mode even if the option is disabled. The node then copies the
         // missing history only once it knows that all of it fits.
         self.is_split |= !cutoff.is_none();
-        self.shard_mut(shard).receiving = cutoff;
+        self.shard_mut(shard).receiving_cutoff = cutoff;
         Ok(())
     }
 }
 
-impl Shard {
+impl ShardState {
     /// Returns the position up to which this node may omit history from a received snapshot.
     ///
     /// A member that was told to hold its current history may also omit older history, unless it has a
     /// complete copy.
-    fn skippable(&self) -> Cutoff {
-        let Holding { cutoff, end, .. } = self.holding();
+    fn max_skippable_cutoff(&self) -> Cutoff {
+        let ShardInventory { cutoff, end, .. } = self.holding();
         let is_whole_copy = cutoff.is_none() && !end.is_none();
         match self.directive {
-            Some((_, Directive { role: Role::Release, mark, .. })) => mark,
-            Some((_, Directive { role: Role::Hold, mark, .. })) if !is_whole_copy => mark,
+            Some((_, HistoryDirective { action: HistoryAction::Release, replicated_up_to: mark, .. })) => {
+                mark
+            }
+            Some((_, HistoryDirective { action: HistoryAction::Hold, replicated_up_to: mark, .. }))
+                if !is_whole_copy =>
+            {
+                mark
+            }
             _ => Cutoff::default(),
         }
     }
 
     /// Records the history that `catalog` lists as stored, unless a later snapshot is already recorded.
-    fn note(&mut self, catalog: &Catalog) {
+    fn record_catalog(&mut self, catalog: &Catalog) {
         if catalog.index >= self.snapshot_index {
             let end = Cutoff { position: catalog.through, lineage: catalog.lineage };
             self.snapshot_index = catalog.index;
-            self.stored =
-                Holding { cutoff: catalog.cutoff, end, bytes: catalog.bytes(), ..Holding::default() };
+            self.stored = ShardInventory {
+                cutoff: catalog.cutoff,
+                end,
+                bytes: catalog.total_bytes(),
+                ..ShardInventory::default()
+            };
         }
     }
 }
@@ -109,43 +126,48 @@ impl Node {
     /// The check is needed because the leader's instructions may have changed since the snapshot was built.
     /// On success, the history to be deleted is immediately reported as missing. Returns the snapshot's
     /// history catalog, if it has one.
-    pub(crate) fn admit_snapshot(&self, new: &NewSnapshot) -> Result<Option<Catalog>, SnapshotError> {
-        let first = new.new_chunks.first().filter(|chunk| chunk.reference().is_catalog());
+    pub(crate) fn prepare_snapshot_save(&self, new: &NewSnapshot) -> Result<Option<Catalog>, SnapshotError> {
+        let first = new.new_chunks.first().filter(|chunk| chunk.to_ref().is_catalog());
         let Some(catalog) = first.and_then(|chunk| Catalog::decode(&chunk.bytes).ok()) else {
             return Ok(None);
         };
         let shard = new.meta.shard;
         let mut state = self.history();
-        let released =
-            if let Duty::Release(mark) = self.duty_by(&state, shard) { mark } else { Cutoff::default() };
+        let released = if let HistoryDuty::Release(mark) = self.history_duty_from_state(&state, shard) {
+            mark
+        } else {
+            Cutoff::default()
+        };
         let local = state.shard_mut(shard);
         // The snapshot may omit history that is already missing, or that the leader has released.
         let max_cutoff = local.holding().cutoff.max(released);
         if catalog.cutoff.position > max_cutoff.position {
             return Err(SnapshotError::DropsNeededHistory { shard });
         }
-        local.saving = local.saving.max(catalog.cutoff);
+        local.saving_cutoff = local.saving_cutoff.max(catalog.cutoff);
         Ok(Some(catalog))
     }
 
     /// Records the history in a snapshot that was saved. Also removes the shard's backup import if it is no
     /// longer needed.
-    pub(crate) async fn snapshot_saved(&self, shard: ShardId, catalog: &Catalog) {
+    pub(crate) async fn on_snapshot_saved(&self, shard: ShardId, catalog: &Catalog) {
         let should_end_import = {
             let mut state = self.history();
             let local = state.shard_mut(shard);
-            local.note(catalog);
-            local.saving = Cutoff::default();
+            local.record_catalog(catalog);
+            local.saving_cutoff = Cutoff::default();
             let import_extends_history =
-                local.import.as_ref().is_some_and(|import| import.precedes(catalog.cutoff));
+                local.import.as_ref().is_some_and(|import| import.can_extend_below(catalog.cutoff));
             let has_obsolete_import = local.has_import_file && !import_extends_history;
-            has_obsolete_import && state.is_readable(shard)
+            has_obsolete_import && state.is_full_history_available(shard)
         };
         if !should_end_import {
             return;
         }
         let store = self.snapshots.clone();
-        if let Some(Ok(())) = threads::run(&*self.settings.threads, move || store.end_import(shard)).await {
+        if let Some(Ok(())) =
+            threads::run_blocking(&*self.settings.threads, move || store.finish_import(shard)).await
+        {
             let mut state = self.history();
             let local = state.shard_mut(shard);
             local.has_import_file = false;
@@ -161,10 +183,10 @@ impl Node {
     pub(crate) async fn history_to_skip(&self, shard: ShardId) -> Result<Cutoff, String> {
         let waiting = async {
             loop {
-                if let Some(cutoff) = self.skippable(&self.history(), shard) {
+                if let Some(cutoff) = self.try_history_to_skip(&self.history(), shard) {
                     return cutoff;
                 }
-                time::sleep(DIRECTIVE_INTERVAL).await;
+                time::sleep(DIRECTIVE_POLL_INTERVAL).await;
             }
         };
         let cutoff = time::timeout(DIRECTIVE_TIMEOUT, waiting).await;
@@ -173,33 +195,35 @@ impl Node {
 
     /// Returns the position up to which a snapshot download may skip history, or `None` if the leader has
     /// sent no recent instructions.
-    fn skippable(&self, state: &State, shard: ShardId) -> Option<Cutoff> {
-        if self.group(shard).is_none() || !state.is_room_split() || self.votes_in(shard) {
+    fn try_history_to_skip(&self, state: &SplitHistoryState, shard: ShardId) -> Option<Cutoff> {
+        if self.group(shard).is_none() || !state.is_room_split() || self.is_voter_in(shard) {
             return Some(Cutoff::default());
         }
         let local = state.shard(shard);
         let has_fresh_directive = local.directive.is_some_and(|(received_at, _)| state.is_fresh(received_at));
-        has_fresh_directive.then(|| local.skippable())
+        has_fresh_directive.then(|| local.max_skippable_cutoff())
     }
 
     /// Saves the snapshot received from member `from`, and records the history that it contains.
     ///
     /// Both steps run as one job, so a lost connection cannot cancel the work halfway.
-    pub(crate) async fn save_received(
+    pub(crate) async fn save_received_snapshot(
         &self,
         from: MemberId,
         shard: ShardId,
     ) -> Result<(Index, LastIncluded), String> {
         let (store, shared) = (self.snapshots.clone(), Arc::clone(&self.history));
         let save = move |receiver: &mut SnapshotReceiver| {
-            let Some((cutoff, skipped)) = receiver.cutoffs() else { return receiver.complete(from) };
+            let Some((cutoff, skipped)) = receiver.incoming_cutoffs() else {
+                return receiver.finish_transfer(from);
+            };
             let lock_state = || shared.lock().unwrap_or_else(PoisonError::into_inner);
-            lock_state().admit_received(shard, cutoff, skipped)?;
-            let saved = receiver.complete(from);
-            if let Ok(catalog) = Catalog::newest(&store, shard) {
+            lock_state().prepare_received_snapshot(shard, cutoff, skipped)?;
+            let saved = receiver.finish_transfer(from);
+            if let Ok(catalog) = Catalog::read_latest(&store, shard) {
                 let mut state = lock_state();
-                state.shard_mut(shard).note(&catalog);
-                state.shard_mut(shard).receiving = Cutoff::default();
+                state.shard_mut(shard).record_catalog(&catalog);
+                state.shard_mut(shard).receiving_cutoff = Cutoff::default();
             }
             saved
         };
@@ -208,15 +232,15 @@ impl Node {
 
     /// Re-reads the shard's history catalog after saving a snapshot failed, because the snapshot may be on
     /// disk anyway.
-    pub(crate) async fn snapshot_failed(&self, shard: ShardId) {
+    pub(crate) async fn on_snapshot_save_failed(&self, shard: ShardId) {
         let store = self.snapshots.clone();
         if let Some(Ok(catalog)) =
-            threads::run(&*self.settings.threads, move || Catalog::newest(&store, shard)).await
+            threads::run_blocking(&*self.settings.threads, move || Catalog::read_latest(&store, shard)).await
         {
             let mut state = self.history();
             // The snapshot may not be durable. Report the history that it deletes, but not the history that
             // it adds.
-            state.shard_mut(shard).saving = catalog.cutoff;
+            state.shard_mut(shard).saving_cutoff = catalog.cutoff;
         }
     }
 }

@@ -3,63 +3,63 @@
 
 use std::sync::Arc;
 
-use chat_catalog::{Catalog, Duty};
+use chat_catalog::{Catalog, HistoryDuty};
 use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::Chunks,
     snapshot::{ChunkRef, SnapshotError, SnapshotMeta, SnapshotStore},
 };
-use contract::backup::size_text;
+use contract::backup::format_size;
 
 use crate::{admin::AdminError, node::Node};
 
 pub enum ImportProgress {
     /// The import is in progress, and the listed chunks are still missing. If the list is empty, the node's
     /// next snapshot completes the import.
-    Needs(Vec<ChunkRef>),
+    MissingChunks(Vec<ChunkRef>),
     /// The import is complete: a member's snapshot contains the history.
     Done,
 }
 
 /// Returns the catalog of the history being imported for `shard`, or `None` unless all of its chunks are on
 /// disk.
-pub(super) fn complete_import(store: &SnapshotStore, shard: ShardId) -> Option<Arc<Catalog>> {
-    let chunks = store.import(shard).ok()?;
+pub(super) fn read_complete_import(store: &SnapshotStore, shard: ShardId) -> Option<Arc<Catalog>> {
+    let chunks = store.imported_chunks(shard).ok()?;
     let catalog = Catalog::read(store, shard, chunks.first()?).ok()?;
-    store.absent(shard, &chunks).ok()?.is_empty().then(|| catalog.into())
+    store.missing_chunks(shard, &chunks).ok()?.is_empty().then(|| catalog.into())
 }
 
 impl Node {
     /// Starts or resumes importing the history segments listed in `catalog` from a backup.
     pub fn import_history(&self, shard: ShardId, catalog: Catalog) -> Result<ImportProgress, AdminError> {
         if self.group(shard).is_none() {
-            return Err(AdminError::Refused(format!("the room has no shard {shard}")));
+            return Err(AdminError::Rejected(format!("the room has no shard {shard}")));
         }
-        if self.history().is_readable(shard) {
+        if self.history().is_full_history_available(shard) {
             return Ok(ImportProgress::Done);
         }
         let cutoff = self.history().shard(shard).holding().cutoff;
         // A backup with a later lineage comes from another restore, which used the same positions for other messages.
-        let continues_local_history = catalog.precedes(cutoff) && catalog.lineage == cutoff.lineage;
+        let continues_local_history = catalog.can_extend_below(cutoff) && catalog.lineage == cutoff.lineage;
         if !continues_local_history {
-            return Err(AdminError::Refused(format!(
+            return Err(AdminError::Rejected(format!(
                 "this backup does not contain the missing history of shard {shard}: name the backup from which the room was restored"
             )));
         }
         let store = &self.snapshots;
         let catalog_chunk = catalog.encode();
-        let chunks = [vec![catalog_chunk.reference()], catalog.files()].concat();
-        let missing = store.absent(shard, &chunks[1..])?;
+        let chunks = [vec![catalog_chunk.to_ref()], catalog.files()].concat();
+        let missing = store.missing_chunks(shard, &chunks[1..])?;
         let bytes = missing.iter().map(|chunk| chunk.bytes).sum();
         if !store.has_space_for(bytes) {
             return Err(AdminError::Failed(format!(
                 "the node's disk has no space for {} of shard {shard}: use larger volumes, or more nodes",
-                size_text(bytes)
+                format_size(bytes)
             )));
         }
-        let is_already_started = store.import(shard).is_ok_and(|started| started == chunks);
+        let is_already_started = store.imported_chunks(shard).is_ok_and(|started| started == chunks);
         if !is_already_started {
-            if !matches!(self.history_duty(shard), Duty::Keep(_)) {
+            if !matches!(self.history_duty(shard), HistoryDuty::Keep(_)) {
                 return Err(AdminError::Failed(format!("the node does not store shard {shard}")));
             }
             let meta = SnapshotMeta {
@@ -68,19 +68,19 @@ impl Node {
                 index: catalog.index,
                 position: catalog.through,
             };
-            store.begin_import(&meta, &chunks)?;
+            store.start_import(&meta, &chunks)?;
         }
         store.receive_chunk(shard, &chunks[0], catalog_chunk.bytes)?;
         let mut state = self.history();
         let local = state.shard_mut(shard);
         local.has_import_file = true;
         local.import = missing.is_empty().then(|| catalog.into());
-        Ok(ImportProgress::Needs(missing))
+        Ok(ImportProgress::MissingChunks(missing))
     }
 
     /// Stores a chunk that [`Self::import_history`] reported as missing.
     pub fn import_chunk(&self, shard: ShardId, name: &str, bytes: Vec<u8>) -> Result<(), AdminError> {
-        let chunk = self.snapshots.import(shard)?.into_iter().find(|chunk| chunk.name() == name);
+        let chunk = self.snapshots.imported_chunks(shard)?.into_iter().find(|chunk| chunk.name() == name);
         let chunk = chunk.ok_or_else(|| {
             AdminError::Failed("the chunk is not part of the node's current import".to_owned())
         })?;

@@ -10,34 +10,39 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::{
     group::{Group, has_committed_in_term, is_membership_committed},
-    messages::{Directive, Holding, Role},
+    messages::{HistoryAction, HistoryDirective, ShardInventory},
     node::Node,
     placement::{full_voter_count, target_voter_count},
 };
 
-pub(super) struct Decision {
+pub(super) struct LeaderDecision {
     version: (u64, u64),
     voters: BTreeSet<u64>,
     /// The members that should be the shard's voters, and must therefore keep its full history.
-    keepers: BTreeSet<u64>,
-    mark: Cutoff,
+    target_voters: BTreeSet<u64>,
+    release_cutoff: Cutoff,
     may_release: bool,
 }
 
-impl Decision {
-    pub(super) fn directive(&self, shard: ShardId, member: u64) -> Directive {
-        let role = if self.keepers.contains(&member) {
-            Role::Keep
+impl LeaderDecision {
+    pub(super) fn directive_for(&self, shard: ShardId, member: u64) -> HistoryDirective {
+        let role = if self.target_voters.contains(&member) {
+            HistoryAction::Keep
         } else if self.may_release && !self.voters.contains(&member) {
-            Role::Release
+            HistoryAction::Release
         } else {
-            Role::Hold
+            HistoryAction::Hold
         };
-        Directive { shard: shard.0, version: self.version, role, mark: self.mark }
+        HistoryDirective {
+            shard: shard.0,
+            version: self.version,
+            action: role,
+            replicated_up_to: self.release_cutoff,
+        }
     }
 
     pub(super) fn awaits_promotion(&self) -> bool {
-        !self.keepers.is_subset(&self.voters)
+        !self.target_voters.is_subset(&self.voters)
     }
 }
 
@@ -45,7 +50,12 @@ impl Node {
     /// Decides which members keep or delete the history of `shard`, which this node leads.
     ///
     /// `target_voters` are the members that should be the shard's voters.
-    pub(crate) fn direct_history(&self, shard: ShardId, group: &Group, target_voters: BTreeSet<u64>) {
+    pub(crate) fn update_history_decision(
+        &self,
+        shard: ShardId,
+        group: &Group,
+        target_voters: BTreeSet<u64>,
+    ) {
         let (current_term, voters, is_settled) = {
             let metrics = group.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -55,36 +65,38 @@ impl Node {
         let has_enough_voters =
             self.tolerated_failures().is_some_and(|failures| voters.len() >= full_voter_count(failures));
         let mut state = self.history();
-        let (known, fresh, is_split) = (state.known(shard), state.fresh(shard), state.is_room_split());
+        let (known, fresh, is_split) =
+            (state.known_holdings(shard), state.fresh_holdings(shard), state.is_room_split());
         let local = state.shard_mut(shard);
         let previous = local.decision.take().filter(|previous| previous.version.0 == current_term);
         // The cutoff never decreases, because a member may act on an earlier directive at any time.
-        let mut mark = previous.as_ref().map(|previous| previous.mark).unwrap_or_default();
+        let mut mark = previous.as_ref().map(|previous| previous.release_cutoff).unwrap_or_default();
         mark = known.values().map(|holding| holding.cutoff).fold(mark, Cutoff::max);
         if is_split {
             let ends = voters.union(&target_voters).filter_map(|id| Some(known.get(id)?.end));
             mark = mark.max(ends.min().unwrap_or_default());
         }
         let has_full_history =
-            |holding: &Holding| holding.cutoff.is_none() && holding.end.position >= mark.position;
+            |holding: &ShardInventory| holding.cutoff.is_none() && holding.end.position >= mark.position;
         let may_release = is_split
             && is_settled
             && has_enough_voters
             && voters.iter().all(|id| fresh.get(id).is_some_and(has_full_history));
-        local.decisions += u64::from(previous.is_none_or(|previous| previous.keepers != target_voters));
-        let decision = Decision {
-            version: (current_term, local.decisions),
+        local.decision_version +=
+            u64::from(previous.is_none_or(|previous| previous.target_voters != target_voters));
+        let decision = LeaderDecision {
+            version: (current_term, local.decision_version),
             voters,
-            keepers: target_voters,
-            mark,
+            target_voters,
+            release_cutoff: mark,
             may_release,
         };
-        let directive = decision.directive(shard, self.me.0);
+        let directive = decision.directive_for(shard, self.me.0);
         local.decision = Some(decision);
-        state.follow(directive, current_term);
+        state.accept_directive(directive, current_term);
     }
 
-    pub(crate) fn stop_directing_history(&self, shard: ShardId) {
+    pub(crate) fn clear_history_decision(&self, shard: ShardId) {
         self.history().shard_mut(shard).decision = None;
     }
 
@@ -92,7 +104,7 @@ impl Node {
     ///
     /// Each learner must have as much history as the most complete current voter. It must also have
     /// acknowledged that it has to keep that history.
-    pub(crate) fn have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
+    pub(crate) fn learners_have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::PromotionBeforeCopy) {
             return true;
@@ -104,15 +116,15 @@ impl Node {
             return true;
         }
         let Some(decision) = &state.shard(shard).decision else { return false };
-        let fresh = state.fresh(shard);
+        let fresh = state.fresh_holdings(shard);
         let lowest_voter_cutoff =
             decision.voters.iter().filter_map(|id| Some(fresh.get(id)?.cutoff.position)).min();
         voters.difference(&decision.voters).all(|id| {
-            decision.keepers.contains(id)
+            decision.target_voters.contains(id)
                 && fresh.get(id).is_some_and(|holding| {
-                    holding.follows == decision.version
+                    holding.directive_version == decision.version
                         && Some(holding.cutoff.position) <= lowest_voter_cutoff
-                        && holding.end.position >= decision.mark.position
+                        && holding.end.position >= decision.release_cutoff.position
                 })
         })
     }
@@ -130,7 +142,10 @@ impl Node {
     /// each channel shard.
     ///
     /// The `excluded` member is treated as if it had left the room.
-    pub(super) fn even_placement(&self, excluded: Option<u64>) -> Vec<(BTreeSet<u64>, BTreeSet<u64>)> {
+    pub(super) fn compute_even_placement(
+        &self,
+        excluded: Option<u64>,
+    ) -> Vec<(BTreeSet<u64>, BTreeSet<u64>)> {
         let Some(tolerate) = self.tolerated_failures() else { return Vec::new() };
         // A member copies history only once its workers run.
         let (members, serving) =
@@ -146,8 +161,9 @@ impl Node {
             .collect();
         let current: Vec<_> =
             self.groups[1..].iter().map(|group| group.joint_config().pop().unwrap_or_default()).collect();
-        let chosen =
-            even_placement::voters(&current, &candidates, |members| target_voter_count(tolerate, members));
+        let chosen = even_placement::target_voters(&current, &candidates, |members| {
+            target_voter_count(tolerate, members)
+        });
         current.into_iter().zip(chosen).collect()
     }
 }

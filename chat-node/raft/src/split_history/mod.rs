@@ -28,8 +28,8 @@ mod replicas;
 mod state;
 mod status;
 
-pub(crate) use exchange::exchange_holdings;
+pub(crate) use exchange::run_history_exchange;
 pub use import::ImportProgress;
-pub use replicas::Members;
+pub use replicas::RaftReplicas;
+pub(crate) use state::SplitHistoryState;
 pub use state::SplitOptions;
-pub(crate) use state::State;

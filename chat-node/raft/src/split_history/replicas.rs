@@ -3,69 +3,72 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use chat_catalog::{Catalog, Duty, Replicas};
+use chat_catalog::{Catalog, HistoryDuty, Replicas};
 use chat_entry::ids::{MemberId, Position, ShardId};
 use chat_log::{
-    chunks::{ChunkError, ChunkStore, Chunks, OnRuntime},
+    chunks::{BlockingChunks, ChunkError, ChunkStore, Chunks},
     snapshot::{ChunkRef, NewChunk, SnapshotStore},
 };
 use tokio::runtime::Handle;
 
 use crate::{
-    admin::hex,
-    messages::{Answer, Request},
+    admin::format_member_id,
+    messages::{Request, Response},
     node::Node,
     threads,
 };
 
 /// Maximum number of bytes read from a member in one request. Limiting the size lets other messages be sent
 /// between reads.
-const PIECE_BYTES: u32 = 256 << 10;
+const MAX_READ_BYTES: u32 = 256 << 10;
 /// Timeout for reading from a member. It is short enough for a history query to fall back to another member.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Gives the threads that read and write message history access to the history on other Raft members.
-pub struct Members {
+pub struct RaftReplicas {
     pub node: Arc<Node>,
     /// A handle to the tokio runtime on which the Raft node runs.
     pub runtime: Handle,
 }
 
-impl Replicas for Members {
-    fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
+impl Replicas for RaftReplicas {
+    fn candidates_for(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
         let chunks = |member| {
-            let peer = Peer { node: Arc::clone(&self.node), member };
-            Arc::new(OnRuntime::new(Arc::new(peer), self.runtime.clone())) as _
+            let peer = RemoteChunkStore { node: Arc::clone(&self.node), member };
+            Arc::new(BlockingChunks::new(Arc::new(peer), self.runtime.clone())) as _
         };
-        self.node.members_having(shard, position).into_iter().map(chunks).collect()
+        self.node.members_with_message(shard, position).into_iter().map(chunks).collect()
     }
 
-    fn duty(&self, shard: ShardId) -> Duty {
+    fn duty(&self, shard: ShardId) -> HistoryDuty {
         self.node.history_duty(shard)
     }
 
-    fn import(&self, shard: ShardId) -> Option<Arc<Catalog>> {
+    fn completed_import(&self, shard: ShardId) -> Option<Arc<Catalog>> {
         self.node.history().shard(shard).import.clone()
     }
 }
 
-struct Peer {
+struct RemoteChunkStore {
     node: Arc<Node>,
     member: MemberId,
 }
 
-impl Peer {
-    fn failed(&self, answer: &Answer) -> ChunkError {
-        let reason = if let Answer::Failed(reason) = answer { reason } else { "unexpected response" };
-        ChunkError::Unavailable(format!("cannot read the history of member {}: {reason}", hex(self.member.0)))
+impl RemoteChunkStore {
+    fn to_chunk_error(&self, answer: &Response) -> ChunkError {
+        let reason = if let Response::Failed(reason) = answer { reason } else { "unexpected response" };
+        ChunkError::Unavailable(format!(
+            "cannot read the history of member {}: {reason}",
+            format_member_id(self.member.0)
+        ))
     }
 }
 
-impl ChunkStore for Peer {
+impl ChunkStore for RemoteChunkStore {
     async fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        match self.node.ask(self.member, &Request::Catalog(shard.0), ANSWER_TIMEOUT).await {
-            Answer::Catalog(file) => Ok(file),
-            other => Err(self.failed(&other)),
+        match self.node.call_peer(self.member, &Request::GetCatalog(shard.0), READ_TIMEOUT).await {
+            Response::Catalog(file) => Ok(file),
+            other => Err(self.to_chunk_error(&other)),
         }
     }
 
@@ -76,11 +79,11 @@ impl ChunkStore for Peer {
         range: Range<u64>,
     ) -> Result<Vec<u8>, ChunkError> {
         let mut bytes = Vec::new();
-        for from in range.clone().step_by(PIECE_BYTES as usize) {
+        for from in range.clone().step_by(MAX_READ_BYTES as usize) {
             let request = Request::ReadChunk(shard.0, chunk, from, range.end);
-            match self.node.ask(self.member, &request, ANSWER_TIMEOUT).await {
-                Answer::ChunkBytes(piece) => bytes.extend_from_slice(&piece),
-                other => return Err(self.failed(&other)),
+            match self.node.call_peer(self.member, &request, READ_TIMEOUT).await {
+                Response::ChunkBytes(piece) => bytes.extend_from_slice(&piece),
+                other => return Err(self.to_chunk_error(&other)),
             }
         }
         Ok(bytes)
@@ -92,28 +95,33 @@ impl ChunkStore for Peer {
 }
 
 impl Node {
-    pub(crate) async fn catalog_for_member(&self, shard: ShardId) -> Answer {
-        self.read_disk(move |store| store.catalog(shard).map(Answer::Catalog)).await
+    pub(crate) async fn handle_catalog_request(&self, shard: ShardId) -> Response {
+        self.read_disk(move |store| store.catalog(shard).map(Response::Catalog)).await
     }
 
     /// Handles another member's request to read `range` of a chunk. The response contains at most
     /// `MAX_READ_BYTES` from the start of the range.
-    pub(crate) async fn read_for_member(&self, shard: ShardId, chunk: ChunkRef, range: Range<u64>) -> Answer {
-        let piece = range.start..range.end.min(range.start.saturating_add(PIECE_BYTES.into()));
+    pub(crate) async fn handle_read_chunk_request(
+        &self,
+        shard: ShardId,
+        chunk: ChunkRef,
+        range: Range<u64>,
+    ) -> Response {
+        let piece = range.start..range.end.min(range.start.saturating_add(MAX_READ_BYTES.into()));
         self.read_disk(move |store| {
-            store.read(shard, &chunk, piece).map(|bytes| Answer::ChunkBytes(bytes.into()))
+            store.read(shard, &chunk, piece).map(|bytes| Response::ChunkBytes(bytes.into()))
         })
         .await
     }
 
     async fn read_disk(
         &self,
-        read: impl FnOnce(&SnapshotStore) -> Result<Answer, ChunkError> + Send + 'static,
-    ) -> Answer {
+        read: impl FnOnce(&SnapshotStore) -> Result<Response, ChunkError> + Send + 'static,
+    ) -> Response {
         let store = self.snapshots.clone();
-        match threads::run(&*self.settings.threads, move || read(&store)).await {
-            Some(answer) => answer.unwrap_or_else(|error| Answer::Failed(error.to_string())),
-            None => Answer::Failed("the node is stopping".to_owned()),
+        match threads::run_blocking(&*self.settings.threads, move || read(&store)).await {
+            Some(answer) => answer.unwrap_or_else(|error| Response::Failed(error.to_string())),
+            None => Response::Failed("the node is stopping".to_owned()),
         }
     }
 }

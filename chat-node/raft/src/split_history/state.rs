@@ -7,27 +7,27 @@ use std::{
     time::Duration,
 };
 
-use chat_catalog::{Catalog, Cutoff, Duty};
+use chat_catalog::{Catalog, Cutoff, HistoryDuty};
 use chat_entry::ids::{Index, MemberId, Position, ShardId};
 
-use super::leader::Decision;
+use super::leader::LeaderDecision;
 use crate::{
-    messages::{Directive, Holding, Holdings, Role},
+    messages::{HistoryAction, HistoryDirective, HistoryInventory, ShardInventory},
     node::Node,
 };
 
 /// Time for which a member's report or a leader's instruction is considered up to date.
-const FRESH_FOR: Duration = Duration::from_secs(4);
+const MAX_REPORT_AGE: Duration = Duration::from_secs(4);
 
 /// The split history settings from the node's configuration file. They can change at runtime.
 #[derive(Clone, Debug, Default)]
 pub struct SplitOptions {
-    pub is_on: bool,
+    pub is_enabled: bool,
     /// The ID of the cluster whose missing history an administrator has accepted as lost, if any.
     pub abandon_history_of: Option<String>,
 }
 
-pub(crate) struct State {
+pub(crate) struct SplitHistoryState {
     pub(super) me: u64,
     /// The current monotonic time, updated whenever the state is locked.
     pub(crate) now: Duration,
@@ -35,11 +35,11 @@ pub(crate) struct State {
     /// stays `true` until the full history fits on the disk.
     pub(super) is_split: bool,
     /// The time at which another member last reported that it has split history enabled.
-    pub(super) heard_split_at: Option<Duration>,
+    pub(super) peer_split_seen_at: Option<Duration>,
     pub(super) free_bytes: u64,
     /// The state of each shard, indexed by shard ID. The entry for the directory shard stays empty, because
     /// that shard has no history.
-    pub(super) shards: Vec<Shard>,
+    pub(super) shards: Vec<ShardState>,
     /// The latest report from each other member, by member ID.
     pub(super) others: BTreeMap<u64, MemberReport>,
 }
@@ -47,77 +47,80 @@ pub(crate) struct State {
 /// Another member's report of the history that it stores.
 pub(super) struct MemberReport {
     pub(super) received_at: Duration,
-    pub(super) holdings: Holdings,
+    pub(super) holdings: HistoryInventory,
 }
 
 #[derive(Default)]
-pub(super) struct Shard {
+pub(super) struct ShardState {
     /// The log index of the latest snapshot.
     pub(super) snapshot_index: Index,
     /// The range and size of the history in the latest snapshot.
-    pub(super) stored: Holding,
+    pub(super) stored: ShardInventory,
     /// The position up to which the snapshot being saved omits history.
-    pub(super) saving: Cutoff,
+    pub(super) saving_cutoff: Cutoff,
     /// The position up to which the snapshot being received omits history.
-    pub(super) receiving: Cutoff,
+    pub(super) receiving_cutoff: Cutoff,
     pub(super) has_import_file: bool,
     pub(super) import: Option<Arc<Catalog>>,
-    pub(super) directive: Option<(Duration, Directive)>,
+    pub(super) directive: Option<(Duration, HistoryDirective)>,
     /// This node's latest decision on which members keep the shard's history. `None` unless this node leads
     /// the shard.
-    pub(super) decision: Option<Decision>,
-    pub(super) decisions: u64,
+    pub(super) decision: Option<LeaderDecision>,
+    pub(super) decision_version: u64,
     /// The shard's current and target voters, as of the last computation of the voter placement.
     pub(super) placement: Option<(BTreeSet<u64>, BTreeSet<u64>)>,
 }
 
-impl Shard {
-    pub(super) fn holding(&self) -> Holding {
+impl ShardState {
+    pub(super) fn holding(&self) -> ShardInventory {
         let stored = self.stored;
         let follows = self.directive.map(|(_, directive)| directive.version).unwrap_or_default();
-        let cutoff = stored.cutoff.max(self.saving).max(self.receiving);
-        let has_import = self.import.as_ref().is_some_and(|import| import.precedes(cutoff));
-        Holding { cutoff, follows, has_import, ..stored }
+        let cutoff = stored.cutoff.max(self.saving_cutoff).max(self.receiving_cutoff);
+        let has_import = self.import.as_ref().is_some_and(|import| import.can_extend_below(cutoff));
+        ShardInventory { cutoff, directive_version: follows, has_import, ..stored }
     }
 }
 
-impl State {
-    pub(super) fn shard(&self, shard: ShardId) -> &Shard {
+impl SplitHistoryState {
+    pub(super) fn shard(&self, shard: ShardId) -> &ShardState {
         &self.shards[usize::from(shard.0)]
     }
 
-    pub(super) fn shard_mut(&mut self, shard: ShardId) -> &mut Shard {
+    pub(super) fn shard_mut(&mut self, shard: ShardId) -> &mut ShardState {
         &mut self.shards[usize::from(shard.0)]
     }
 
     pub(super) fn is_fresh(&self, at: Duration) -> bool {
-        self.now.saturating_sub(at) < FRESH_FOR
+        self.now.saturating_sub(at) < MAX_REPORT_AGE
     }
 
     /// Returns whether this node or any other member has split history enabled.
     ///
     /// All leaders must agree on this, or they would move voters back and forth.
     pub(crate) fn is_room_split(&self) -> bool {
-        self.is_split || self.heard_split_at.is_some_and(|at| self.is_fresh(at))
+        self.is_split || self.peer_split_seen_at.is_some_and(|at| self.is_fresh(at))
     }
 
-    pub(super) fn lacks_any(&self) -> bool {
+    pub(super) fn is_missing_any_history(&self) -> bool {
         self.shards.iter().any(|shard| !shard.holding().cutoff.is_none())
     }
 
     /// Returns whether any node may be missing history: split history is enabled in the room, or this node's
     /// history is incomplete.
-    pub(crate) fn is_in_use(&self) -> bool {
-        self.is_room_split() || self.lacks_any()
+    pub(crate) fn may_have_partial_history(&self) -> bool {
+        self.is_room_split() || self.is_missing_any_history()
     }
 
-    pub(super) fn holdings(&self) -> Holdings {
-        Holdings { free_bytes: self.free_bytes, shards: self.shards.iter().map(Shard::holding).collect() }
+    pub(super) fn holdings(&self) -> HistoryInventory {
+        HistoryInventory {
+            free_bytes: self.free_bytes,
+            shards: self.shards.iter().map(ShardState::holding).collect(),
+        }
     }
 
     /// Returns the history of `shard` that each member last reported storing, by member ID. Includes this
     /// node.
-    pub(super) fn known(&self, shard: ShardId) -> BTreeMap<u64, Holding> {
+    pub(super) fn known_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
         let others = self
             .others
             .iter()
@@ -127,31 +130,31 @@ impl State {
 
     /// Returns the history of `shard` that each member stores, omitting members that have not reported
     /// recently. Includes this node.
-    pub(super) fn fresh(&self, shard: ShardId) -> BTreeMap<u64, Holding> {
-        let mut known = self.known(shard);
+    pub(super) fn fresh_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
+        let mut known = self.known_holdings(shard);
         known.retain(|id, _| self.others.get(id).is_none_or(|report| self.is_fresh(report.received_at)));
         known
     }
 
     /// Returns whether the full history of `shard` is available, either locally or with the help of a
     /// responsive member.
-    pub(super) fn is_readable(&self, shard: ShardId) -> bool {
+    pub(super) fn is_full_history_available(&self, shard: ShardId) -> bool {
         let cutoff = self.shard(shard).holding().cutoff;
-        self.fresh(shard)
+        self.fresh_holdings(shard)
             .values()
             .any(|other| other.cutoff.is_none() && other.end.position >= cutoff.position)
     }
 
     /// Returns the shard's ID and the size of its history in bytes, which is the largest size that any member
     /// has reported.
-    pub(super) fn sized(&self, shard: ShardId) -> (u16, u64) {
-        (shard.0, self.known(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
+    pub(super) fn shard_id_and_size(&self, shard: ShardId) -> (u16, u64) {
+        (shard.0, self.known_holdings(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
     }
 
     /// Stores a leader's instruction about which history to keep, unless the instruction is outdated.
     ///
     /// `term` is this member's current Raft term in the shard.
-    pub(super) fn follow(&mut self, directive: Directive, term: u64) {
+    pub(super) fn accept_directive(&mut self, directive: HistoryDirective, term: u64) {
         let now = self.now;
         let current = &mut self.shard_mut(ShardId(directive.shard)).directive;
         let (leader_term, _) = directive.version;
@@ -164,35 +167,37 @@ impl State {
 }
 
 impl Node {
-    pub fn history_duty(&self, shard: ShardId) -> Duty {
-        self.duty_by(&self.history(), shard)
+    pub fn history_duty(&self, shard: ShardId) -> HistoryDuty {
+        self.history_duty_from_state(&self.history(), shard)
     }
 
-    pub(super) fn duty_by(&self, state: &State, shard: ShardId) -> Duty {
-        if self.abandons(state, shard) {
-            return Duty::Abandon;
+    pub(super) fn history_duty_from_state(&self, state: &SplitHistoryState, shard: ShardId) -> HistoryDuty {
+        if self.should_abandon_history(state, shard) {
+            return HistoryDuty::Abandon;
         }
         match state.shard(shard).directive {
-            Some((_, Directive { role: Role::Keep, mark, .. })) => Duty::Keep(mark.position),
-            _ if !state.is_split => Duty::Keep(Position(0)),
+            Some((_, HistoryDirective { action: HistoryAction::Keep, replicated_up_to: mark, .. })) => {
+                HistoryDuty::Keep(mark.position)
+            }
+            _ if !state.is_split => HistoryDuty::Keep(Position(0)),
             #[cfg(feature = "mutations")]
-            Some((_, Directive { mark, .. }))
+            Some((_, HistoryDirective { replicated_up_to: mark, .. }))
                 if chat_entry::known_bugs::is_active(
                     chat_entry::known_bugs::Mutation::ReleaseBeforePromotion,
                 ) =>
             {
-                Duty::Release(mark)
+                HistoryDuty::Release(mark)
             }
-            Some((at, Directive { role: Role::Release, mark, .. }))
-                if state.is_fresh(at) && !self.votes_in(shard) =>
+            Some((at, HistoryDirective { action: HistoryAction::Release, replicated_up_to: mark, .. }))
+                if state.is_fresh(at) && !self.is_voter_in(shard) =>
             {
-                Duty::Release(mark)
+                HistoryDuty::Release(mark)
             }
-            _ => Duty::Hold,
+            _ => HistoryDuty::Hold,
         }
     }
 
-    pub(super) fn votes_in(&self, shard: ShardId) -> bool {
+    pub(super) fn is_voter_in(&self, shard: ShardId) -> bool {
         self.group(shard).is_some_and(|group| group.joint_config().iter().any(|set| set.contains(&self.me.0)))
     }
 
@@ -200,7 +205,7 @@ impl Node {
     ///
     /// This requires an administrator's consent, and reports from all members that they do not have that
     /// history. Only the leader gives up history. The other members copy the result.
-    fn abandons(&self, state: &State, shard: ShardId) -> bool {
+    fn should_abandon_history(&self, state: &SplitHistoryState, shard: ShardId) -> bool {
         let local = state.shard(shard);
         let cutoff = local.holding().cutoff;
         let is_missing_history = !cutoff.is_none();
@@ -214,22 +219,23 @@ impl Node {
         if !has_consent {
             return false;
         }
-        let fresh = state.fresh(shard);
+        let fresh = state.fresh_holdings(shard);
         let has_no_older_history =
-            |holding: &Holding| holding.cutoff.position >= cutoff.position && !holding.has_import;
+            |holding: &ShardInventory| holding.cutoff.position >= cutoff.position && !holding.has_import;
         self.members().keys().all(|id| fresh.get(id).is_some_and(has_no_older_history))
     }
 
     /// Returns the other members that may store the message at `position`, best candidate first.
     ///
     /// Unresponsive members are omitted if a responsive member is known to have the message.
-    pub fn members_having(&self, shard: ShardId, position: Position) -> Vec<MemberId> {
+    pub fn members_with_message(&self, shard: ShardId, position: Position) -> Vec<MemberId> {
         let state = self.history();
-        let (known, fresh) = (state.known(shard), state.fresh(shard));
+        let (known, fresh) = (state.known_holdings(shard), state.fresh_holdings(shard));
         let may_have = |id: &u64| known.get(id).is_none_or(|holding| holding.cutoff.position < position);
         let mut members: Vec<_> =
             self.members().into_keys().filter(|id| *id != self.me.0).filter(may_have).collect();
-        let has_message = |holding: &Holding| holding.cutoff.is_none() && holding.end.position >= position;
+        let has_message =
+            |holding: &ShardInventory| holding.cutoff.is_none() && holding.end.position >= position;
         let responsive_member_has_message = members.iter().any(|id| fresh.get(id).is_some_and(has_message));
         if responsive_member_has_message {
             members.retain(|id| fresh.contains_key(id));

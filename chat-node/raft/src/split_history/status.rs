@@ -1,7 +1,7 @@
 //! Reports split history to administrators: what a node stores, what is missing, and why a member cannot be
 //! removed.
 
-use chat_catalog::Duty;
+use chat_catalog::HistoryDuty;
 use chat_entry::ids::ShardId;
 use contract::{
     history_size,
@@ -9,12 +9,12 @@ use contract::{
 };
 
 use crate::{
-    messages::{Holding, Holdings},
+    messages::{HistoryInventory, ShardInventory},
     node::Node,
 };
 
-pub(super) fn stored(holdings: &Holdings) -> StoredHistory {
-    let to_stored_shard = |(shard, holding): (u16, &Holding)| {
+pub(super) fn to_stored_history(holdings: &HistoryInventory) -> StoredHistory {
+    let to_stored_shard = |(shard, holding): (u16, &ShardInventory)| {
         let extent = if holding.cutoff.is_none() { HistoryExtent::Whole } else { HistoryExtent::Newest };
         StoredShard { shard, bytes: holding.bytes, extent }
     };
@@ -24,15 +24,15 @@ pub(super) fn stored(holdings: &Holdings) -> StoredHistory {
 
 impl Node {
     pub fn stored_history(&self) -> Option<StoredHistory> {
-        let state = Some(self.history()).filter(|state| state.is_in_use())?;
-        let mut stored = StoredHistory { is_split: state.is_split, ..stored(&state.holdings()) };
+        let state = Some(self.history()).filter(|state| state.may_have_partial_history())?;
+        let mut stored = StoredHistory { is_split: state.is_split, ..to_stored_history(&state.holdings()) };
         for stored_shard in &mut stored.shards {
             let shard = ShardId(stored_shard.shard);
             let end = state.shard(shard).holding().end.position;
             // Before its first snapshot, a new member has no cutoff, although it has no history either.
-            let is_behind = state.known(shard).values().any(|other| other.cutoff.position > end);
+            let is_behind = state.known_holdings(shard).values().any(|other| other.cutoff.position > end);
             if stored_shard.extent != HistoryExtent::Whole || is_behind {
-                let keeps = matches!(self.duty_by(&state, shard), Duty::Keep(_));
+                let keeps = matches!(self.history_duty_from_state(&state, shard), HistoryDuty::Keep(_));
                 stored_shard.extent = if keeps { HistoryExtent::Copying } else { HistoryExtent::Newest };
             }
         }
@@ -43,27 +43,27 @@ impl Node {
     ///
     /// The first list has the shards whose history is available from a responsive member. The second list has
     /// the rest.
-    pub fn lacking_history(&self) -> (Vec<u16>, Vec<u16>) {
+    pub fn shards_with_missing_history(&self) -> (Vec<u16>, Vec<u16>) {
         let state = self.history();
         let lacking = self.shards().filter(|shard| !state.shard(*shard).holding().cutoff.is_none());
-        lacking.map(|shard| shard.0).partition(|shard| state.is_readable(ShardId(*shard)))
+        lacking.map(|shard| shard.0).partition(|shard| state.is_full_history_available(ShardId(*shard)))
     }
 
     /// Returns why `member` cannot be removed yet, if the other members cannot take over its history.
     ///
     /// Returns `None` for an unresponsive member, which must be replaced in any case.
-    pub(crate) fn reason_to_keep(&self, member: u64) -> Option<String> {
+    pub(crate) fn reason_to_reject_removal(&self, member: u64) -> Option<String> {
         if !self.history().is_room_split() {
             return None;
         }
-        let placement = self.even_placement(Some(member));
+        let placement = self.compute_even_placement(Some(member));
         let members = self.members();
         let state = self.history();
         let channel_shards = || self.shards().skip(1).zip(&placement);
         for (shard, (current_voters, _)) in channel_shards() {
-            let fresh = state.fresh(shard);
+            let fresh = state.fresh_holdings(shard);
             let member_cutoff = fresh.get(&member)?.cutoff.position;
-            let has_less_history = |voter: &Holding| voter.cutoff.position > member_cutoff;
+            let has_less_history = |voter: &ShardInventory| voter.cutoff.position > member_cutoff;
             if current_voters.iter().filter_map(|id| fresh.get(id)).any(has_less_history) {
                 return Some(format!(
                     "the voters of shard {shard} are still copying its history: try again later"
@@ -75,14 +75,18 @@ impl Node {
         let all_holdings = other_holdings.chain([(&self.me.0, &local_holdings)]);
         let shortfall = |(id, holdings)| {
             let assigned = channel_shards().filter(|(_, (_, target_voters))| target_voters.contains(id));
-            (stored(holdings).shortfall(assigned.map(|(shard, _)| state.sized(shard))), id)
+            (
+                to_stored_history(holdings)
+                    .missing_disk_bytes(assigned.map(|(shard, _)| state.shard_id_and_size(shard))),
+                id,
+            )
         };
         let (bytes, id) = all_holdings.map(shortfall).max().filter(|(bytes, _)| *bytes > 0)?;
         Some(format!(
             "the history would not fit on the other members: the disk of {} needs {} more. Enlarge that volume, or \
              add a node first",
             members.get(id)?.name,
-            history_size::text(bytes)
+            history_size::format_quantity(bytes)
         ))
     }
 }

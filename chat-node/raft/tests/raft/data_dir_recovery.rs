@@ -14,7 +14,7 @@ use chat_log::{
     clock::SystemClock,
     disk::{
         Disk,
-        memory::{Loss, MemoryDisk},
+        memory::{MemoryDisk, WriteLoss},
     },
     identity::{ClusterId, Identity},
     shared::store::{Snapshots, StoredEntry},
@@ -62,7 +62,7 @@ fn consistent_cut(_: Snapshots, entries: &[StoredEntry]) -> Result<Vec<Index>, S
 
 /// Returns the disk of a member that has bootstrapped a cluster and then appended the given entries to each
 /// group.
-fn bootstrapped(groups: [Vec<Payload>; 2]) -> MemoryDisk {
+fn bootstrapped_disk(groups: [Vec<Payload>; 2]) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let mut data_dir = open(&disk).expect("an empty directory");
     data_dir.bootstrap(&me(), FIRST).expect("bootstrapped");
@@ -73,7 +73,7 @@ fn bootstrapped(groups: [Vec<Payload>; 2]) -> MemoryDisk {
     for (group, payloads) in (0..).zip(groups) {
         let entry = |(payload, index)| Record::Entry(Entry { log_id: log_id(3, index), payload });
         let records = payloads.into_iter().zip(1..).map(entry).collect();
-        journal.submit(WriteRequest { group, records, done: None });
+        journal.submit(WriteRequest { group, records, on_written: None });
     }
     disk
 }
@@ -83,8 +83,8 @@ fn text(text: &str) -> Payload {
 }
 
 /// Returns a disk with a pending unsafe recovery, and the ID of the new cluster.
-fn requested_recovery() -> (MemoryDisk, ClusterId) {
-    let disk = bootstrapped([vec![text("a"), text("b")], vec![text("c"), text("torn"), text("d")]]);
+fn disk_with_pending_recovery() -> (MemoryDisk, ClusterId) {
+    let disk = bootstrapped_disk([vec![text("a"), text("b")], vec![text("c"), text("torn"), text("d")]]);
     let successor = FIRST.after_unsafe_recovery(MemberId(7), 1_800_000_000_000);
     let identity = Identity { cluster: Some(FIRST), successor: Some(successor), ..identity() };
     identity.write(&disk).expect("written");
@@ -92,9 +92,9 @@ fn requested_recovery() -> (MemoryDisk, ClusterId) {
 }
 
 /// Returns a short description of each entry in a group's log.
-fn log(data_dir: &DataDir, group: usize) -> Vec<String> {
+fn describe_log(data_dir: &DataDir, group: usize) -> Vec<String> {
     let new_lineage =
-        |lineage| chat_entry::entry::Entry::encode_proposals(&[Proposal::begins_lineage(lineage)]);
+        |lineage| chat_entry::entry::Entry::encode_proposals(&[Proposal::begin_lineage(lineage)]);
     let entries = data_dir.logs[group].entries.iter().zip(0..);
     let describe = |(entry, index): (&Entry, u64)| {
         assert_eq!(entry.log_id.index, index);
@@ -122,10 +122,12 @@ fn apply_unsafe_recovery(disk: &MemoryDisk) -> Result<DataDir, String> {
 
 #[test]
 fn unsafe_recovery_survives_power_loss_at_any_point() {
-    let (before, successor) = requested_recovery();
+    let (before, successor) = disk_with_pending_recovery();
     let mut cuts = 0;
     for operations in 0.. {
-        for loss in [Loss::All, Loss::Nothing, Loss::TornAt(200), Loss::Random(operations)] {
+        for loss in
+            [WriteLoss::All, WriteLoss::Nothing, WriteLoss::TornAt(200), WriteLoss::Random(operations)]
+        {
             let disk = before.copy();
             disk.cut_power_after(operations);
             let done = apply_unsafe_recovery(&disk).is_ok();
@@ -133,8 +135,12 @@ fn unsafe_recovery_survives_power_loss_at_any_point() {
             let data_dir = apply_unsafe_recovery(&disk).expect("the second attempt succeeds");
             assert_eq!(data_dir.identity.cluster, Some(successor));
             assert_eq!(data_dir.identity.successor, None);
-            assert_eq!(log(&data_dir, 0), ["[7]", "a", "b", "lineage", "[7]"], "cut after {operations}");
-            assert_eq!(log(&data_dir, 1), ["[7]", "c", "lineage", "[7]"], "cut after {operations}");
+            assert_eq!(
+                describe_log(&data_dir, 0),
+                ["[7]", "a", "b", "lineage", "[7]"],
+                "cut after {operations}"
+            );
+            assert_eq!(describe_log(&data_dir, 1), ["[7]", "c", "lineage", "[7]"], "cut after {operations}");
             let committed = data_dir.logs.iter().map(|log| (log.committed, log.last()));
             assert!(committed.clone().all(|(committed, last)| committed == last), "{committed:?}");
             if done {
@@ -148,7 +154,7 @@ fn unsafe_recovery_survives_power_loss_at_any_point() {
 
 #[test]
 fn unsafe_recovery_without_a_consistent_cut_changes_nothing() {
-    let (disk, _) = requested_recovery();
+    let (disk, _) = disk_with_pending_recovery();
     let mut data_dir = open(&disk).expect("it opens");
     data_dir
         .apply_unsafe_recovery(&me(), &|_, _| Err("no consistent cut".to_owned()))
@@ -156,21 +162,21 @@ fn unsafe_recovery_without_a_consistent_cut_changes_nothing() {
     drop(data_dir);
     let data_dir = open(&disk).expect("it opens");
     assert_eq!((data_dir.identity.cluster, data_dir.identity.successor), (Some(FIRST), None));
-    assert_eq!(log(&data_dir, 1), ["[7]", "c", "torn", "d"]);
+    assert_eq!(describe_log(&data_dir, 1), ["[7]", "c", "torn", "d"]);
 }
 
 #[test]
-fn a_lineage_begins_only_where_the_member_votes_alone() {
+fn a_lineage_starts_only_where_the_member_is_the_sole_voter() {
     let nodes = BTreeMap::from([(7, me()), (8, PeerNode::default())]);
     let both = Membership::new(vec![BTreeSet::from([7, 8])], nodes).expect("both are nodes");
-    let disk = bootstrapped([vec![text("a")], vec![EntryPayload::Membership(both)]]);
+    let disk = bootstrapped_disk([vec![text("a")], vec![EntryPayload::Membership(both)]]);
     let mut data_dir = open(&disk).expect("it opens");
-    data_dir.begin_lineages(1_800_000_000_000).expect("there is space");
+    data_dir.start_new_lineages(1_800_000_000_000).expect("there is space");
     drop(data_dir);
 
     let data_dir = open(&disk).expect("it opens");
-    assert_eq!(log(&data_dir, 0), ["[7]", "a", "lineage"]);
-    assert_eq!(log(&data_dir, 1), ["[7]", "[7, 8]"], "the other voter may have been elected");
+    assert_eq!(describe_log(&data_dir, 0), ["[7]", "a", "lineage"]);
+    assert_eq!(describe_log(&data_dir, 1), ["[7]", "[7, 8]"], "the other voter may have been elected");
     let [alone, with_others] = [0, 1].map(|group: usize| &data_dir.logs[group]);
     assert_eq!(alone.last(), Some(log_id(4, 2)), "learners may have other entries of the last term");
     assert_eq!(alone.vote.map(|vote| vote.leader_id.term), Some(4));
@@ -179,15 +185,15 @@ fn a_lineage_begins_only_where_the_member_votes_alone() {
 
 #[test]
 fn a_clock_that_is_behind_does_not_repeat_a_lineage() {
-    let disk = bootstrapped([vec![text("a")], vec![text("b")]]);
+    let disk = bootstrapped_disk([vec![text("a")], vec![text("b")]]);
     let start = |now_ms| {
         let mut data_dir = open(&disk).expect("it opens");
-        data_dir.begin_lineages(now_ms).expect("there is space");
+        data_dir.start_new_lineages(now_ms).expect("there is space");
         let EntryPayload::Normal(batch) = &data_dir.logs[1].entries.back().expect("an entry").payload else {
             panic!("not a lineage");
         };
         let entry = chat_entry::entry::Entry::decode_proposals(Index(1), 0, &batch.payload).expect("valid");
-        chat_entry::entry::lineage_begun(&entry.proposals)
+        chat_entry::entry::find_new_lineage(&entry.proposals)
     };
     assert_eq!(start(1_800_000_000_000), Some(Lineage(1_800_000_000)));
     assert_eq!(start(1_700_000_000_000), Some(Lineage(1_800_000_001)));
@@ -201,11 +207,11 @@ fn a_log_that_differs_from_the_snapshot_is_dropped() {
         ("another entry is in its place", log_id(2, 2), false),
         ("the log has its last entry", log_id(3, 2), true),
     ] {
-        let disk = bootstrapped([vec![], vec![text("a"), text("b"), text("c")]]);
+        let disk = bootstrapped_disk([vec![], vec![text("a"), text("b"), text("c")]]);
         let place = LastIncluded { last, membership: StoredMembership::default() };
         let (index, position) = (Index(last.index), Position(0));
         let meta = SnapshotMeta { shard: ShardId(1), lineage: Lineage(0), index, position };
-        let snapshot = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
+        let snapshot = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
         SnapshotStore::new(Arc::new(disk.clone())).save(&snapshot).expect("saved");
         // Open twice, to check that the changes made by the first start are readable.
         for _ in 0..2 {
@@ -217,14 +223,14 @@ fn a_log_that_differs_from_the_snapshot_is_dropped() {
 }
 
 #[test]
-fn files_of_people_in_a_data_dir_are_never_deleted() {
-    let (disk, _) = requested_recovery();
+fn unrelated_files_in_a_data_dir_are_never_deleted() {
+    let (disk, _) = disk_with_pending_recovery();
     let files = ["node.yaml", "notes.tmp", "snapshot-monday.tar", "20261225T030000Z.tar.gz"];
     for file in files {
         disk.create(file).expect("created");
     }
     open(&disk).expect("it opens").clear().expect("cleared");
-    assert_eq!(log(&open(&disk).expect("it opens"), 1).len(), 0);
+    assert_eq!(describe_log(&open(&disk).expect("it opens"), 1).len(), 0);
     for file in files {
         disk.read(file).expect(file);
     }
@@ -232,16 +238,16 @@ fn files_of_people_in_a_data_dir_are_never_deleted() {
 
 #[test]
 fn clearing_a_data_dir_survives_power_loss_at_any_point() {
-    let (before, _) = requested_recovery();
+    let (before, _) = disk_with_pending_recovery();
     for operations in 0.. {
-        for loss in [Loss::All, Loss::Nothing, Loss::Random(operations)] {
+        for loss in [WriteLoss::All, WriteLoss::Nothing, WriteLoss::Random(operations)] {
             let disk = before.copy();
             disk.cut_power_after(operations);
             let cleared =
                 open(&disk).and_then(|data_dir| data_dir.clear().map_err(|error| error.to_string()));
             disk.crash(loss);
             let data_dir = open(&disk).expect("it opens");
-            let entries = log(&data_dir, 1).len();
+            let entries = describe_log(&data_dir, 1).len();
             assert!(matches!(entries, 0 | 4), "{entries} of 4 entries are left, cut after {operations}");
             if cleared.is_ok() {
                 assert_eq!(entries, 0);

@@ -7,5 +7,5 @@ mod data_dir_recovery;
 mod peers;
 mod room;
 mod snapshot_transfer;
-mod stalling;
+mod stalling_disk;
 mod storage;

@@ -12,7 +12,7 @@ use chat_log::{
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta, SnapshotStore},
 };
 use chat_raft::{
-    messages::{Answer, Request},
+    messages::{Request, Response},
     record::log_id,
     snapshot_transfer::{self, SnapshotReceiver},
     state_machine::LastIncluded,
@@ -20,7 +20,7 @@ use chat_raft::{
     types::{StoredMembership, Vote},
 };
 
-use crate::stalling;
+use crate::stalling_disk;
 
 const SHARD: ShardId = ShardId(1);
 const LEADER: MemberId = MemberId(1);
@@ -43,7 +43,7 @@ fn save(store: &SnapshotStore, index: u64) {
         state: format!("up to {index}").into_bytes(),
         kept_chunks: Vec::new(),
         new_chunks: vec![chunk],
-        place: place.encode(),
+        log_metadata: place.encode(),
     };
     store.save(&new).expect("saved");
 }
@@ -59,19 +59,19 @@ async fn send(
     let installed = Mutex::new(0);
     let call = |request: &Request, _| {
         let mut receiver = receiver.lock().expect("whole");
-        let answer: Result<Answer, String> = match request {
+        let answer: Result<Response, String> = match request {
             Request::SnapshotOffer(_, offer) => {
-                receiver.receive_offer(LEADER, offer.clone(), Default::default()).map(Answer::MissingChunks)
+                receiver.receive_offer(LEADER, offer.clone(), Default::default()).map(Response::MissingChunks)
             }
             Request::SnapshotPiece(_, piece) => {
-                receiver.receive_piece(LEADER, piece.clone()).map(|()| Answer::Done)
+                receiver.receive_piece(LEADER, piece.clone()).map(|()| Response::Done)
             }
-            Request::InstallSnapshot(_, vote) => receiver.complete(LEADER).and_then(|(index, _)| {
+            Request::InstallSnapshot(_, vote) => receiver.finish_transfer(LEADER).and_then(|(index, _)| {
                 *installed.lock().expect("whole") = index.0;
                 if lose_response {
                     Err("the connection was lost".to_owned())
                 } else {
-                    Ok(Answer::SnapshotInstalled(*vote))
+                    Ok(Response::SnapshotInstalled(*vote))
                 }
             }),
             other => Err(format!("unexpected request: {other:?}")),
@@ -110,13 +110,13 @@ async fn a_slow_disk_receives_a_large_state() {
     let place = LastIncluded { last: log_id(3, 11), membership: StoredMembership::default() };
     let meta =
         SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index: Index(10), position: Position(10) };
-    let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, vec![0; 100_000_000]) };
+    let new = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, vec![0; 100_000_000]) };
     leader.save(&new).expect("saved");
     let call = |request: &Request, timeout: Duration| {
         let (answer, bytes) = match request {
-            Request::SnapshotOffer(..) => (Answer::MissingChunks(Vec::new()), 0),
-            Request::InstallSnapshot(_, vote) => (Answer::SnapshotInstalled(*vote), 100_000_000),
-            _ => (Answer::Done, 0),
+            Request::SnapshotOffer(..) => (Response::MissingChunks(Vec::new()), 0),
+            Request::InstallSnapshot(_, vote) => (Response::SnapshotInstalled(*vote), 100_000_000),
+            _ => (Response::Done, 0),
         };
         let in_time = Duration::from_secs(bytes / 5_000_000) < timeout;
         async move { in_time.then_some(answer).ok_or_else(|| "timed out".to_owned()) }
@@ -130,16 +130,16 @@ fn chunks_stay_until_their_snapshot_has_arrived() {
     let (leader, follower) = (store(), store());
     save(&leader, 20);
     let sent = leader.load(SHARD).expect("readable").expect("saved").snapshot;
-    follower.expect(SHARD, sent.meta.index, sent.chunks.iter().copied());
+    follower.register_incoming(SHARD, sent.meta.index, sent.chunks.iter().copied());
     let bytes = leader.read_chunk(SHARD, &sent.chunks[0]).expect("readable");
     follower.receive_chunk(SHARD, &sent.chunks[0], bytes).expect("written");
     save(&follower, 5);
-    follower.receive(sent).expect("its chunk is still there");
+    follower.receive_snapshot(sent).expect("its chunk is still there");
 }
 
 /// Runs `save` on another thread and waits briefly for it. The wait is expected to time out if `save` blocks
 /// on a transfer in progress.
-fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
+fn save_concurrently(save: impl FnOnce() + Send + 'static) {
     let (saved, wait) = mpsc::channel();
     thread::spawn(move || {
         save();
@@ -151,22 +151,22 @@ fn save_meanwhile(save: impl FnOnce() + Send + 'static) {
 /// A worker saves an older snapshot just before the receiver renames the received snapshot, whose chunks it
 /// has already checked.
 #[tokio::test]
-async fn a_received_snapshot_stays_whole_while_the_node_saves_its_own() {
+async fn a_received_snapshot_stays_intact_while_the_node_saves_its_own() {
     static FOLLOWER: OnceLock<SnapshotStore> = OnceLock::new();
     let save_own = |name: &str| {
         if !name.starts_with("snapshot") || name.ends_with("15") {
             return;
         }
-        save_meanwhile(move || {
+        save_concurrently(move || {
             let place = LastIncluded { last: log_id(3, 16), membership: StoredMembership::default() };
             let (index, position) = (Index(15), Position(15));
             let meta = SnapshotMeta { shard: SHARD, lineage: Lineage::default(), index, position };
-            let new = NewSnapshot { place: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
+            let new = NewSnapshot { log_metadata: place.encode(), ..NewSnapshot::new(meta, Vec::new()) };
             // The save may fail because the received snapshot is newer, which is fine.
             let _ = FOLLOWER.get().expect("it receives").save(&new);
         });
     };
-    let disk = stalling::StallingDisk {
+    let disk = stalling_disk::StallingDisk {
         disk: Arc::new(MemoryDisk::new()),
         stalled: Arc::default(),
         before_rename: save_own,
@@ -185,11 +185,11 @@ fn a_chunk_is_received_while_the_node_saves_the_same_one() {
     static TO_SAVE: Mutex<Option<SnapshotStore>> = Mutex::new(None);
     let save_own = |_: &str| {
         let Some(follower) = TO_SAVE.lock().expect("whole").take() else { return };
-        save_meanwhile(move || {
+        save_concurrently(move || {
             save(&follower, 20);
         });
     };
-    let disk = stalling::StallingDisk {
+    let disk = stalling_disk::StallingDisk {
         disk: Arc::new(MemoryDisk::new()),
         stalled: Arc::default(),
         before_rename: save_own,

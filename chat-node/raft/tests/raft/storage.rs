@@ -8,18 +8,18 @@ use std::{
 
 use chat_entry::{
     command::{Command, CommonCommand},
-    entry::{Proposal, Stamp},
+    entry::{ProducerStamp, Proposal},
     ids::{FeatureLevel, Incarnation, Index, Lineage, MemberId, Position, ShardId},
 };
 use chat_log::{
     clock::SystemClock,
     disk::{
         Disk,
-        memory::{Loss, MemoryDisk},
+        memory::{MemoryDisk, WriteLoss},
     },
     identity::{ClusterId, Identity},
     local::{LocalLog, LocalOptions},
-    wal::{Space, WalOptions},
+    wal::{SpacePolicy, WalOptions},
 };
 use chat_raft::{
     data_dir::{DataDir, DataDirError, RecoveredGroup},
@@ -82,12 +82,12 @@ fn open(disk: &Arc<dyn Disk>) -> DataDir {
     DataDir::open(Arc::clone(disk), &identity(), &options()).expect("the directory can be used")
 }
 
-struct OnARealDisk;
+struct FileStoreBuilder;
 
 /// A state machine that takes a snapshot whenever Raft requests one, as a worker thread would.
-struct WithWorker(StateMachine);
+struct SnapshottingStateMachine(StateMachine);
 
-impl RaftStateMachine<Config> for WithWorker {
+impl RaftStateMachine<Config> for SnapshottingStateMachine {
     type SnapshotData = StoredSnapshot;
     type SnapshotBuilder = Self;
 
@@ -121,7 +121,7 @@ impl RaftStateMachine<Config> for WithWorker {
     }
 }
 
-impl RaftSnapshotBuilder<Config> for WithWorker {
+impl RaftSnapshotBuilder<Config> for SnapshottingStateMachine {
     type SnapshotData = StoredSnapshot;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Config, StoredSnapshot>, io::Error> {
@@ -131,24 +131,24 @@ impl RaftSnapshotBuilder<Config> for WithWorker {
                 snapshot: StoredSnapshot(Index(0)),
             });
         };
-        self.0.snapshot_saved(index, place);
+        self.0.record_snapshot(index, place);
         RaftSnapshotBuilder::<Config>::build_snapshot(&mut self.0).await
     }
 }
 
-impl StoreBuilder<Config, GroupLog, WithWorker, TempDir> for OnARealDisk {
-    async fn build(&self) -> Result<(TempDir, GroupLog, WithWorker), StorageError<Config>> {
+impl StoreBuilder<Config, GroupLog, SnapshottingStateMachine, TempDir> for FileStoreBuilder {
+    async fn build(&self) -> Result<(TempDir, GroupLog, SnapshottingStateMachine), StorageError<Config>> {
         let place = tempfile::tempdir().expect("a directory");
         let disk: Arc<dyn Disk> =
             Arc::new(chat_log::disk::FileDisk::open(place.path()).expect("a directory"));
         let Store { mut groups, mut state_machines, journal: _ } = start(open(&disk));
-        Ok((place, groups.remove(0), WithWorker(state_machines.remove(0))))
+        Ok((place, groups.remove(0), SnapshottingStateMachine(state_machines.remove(0))))
     }
 }
 
 #[tokio::test]
 async fn openraft_storage_suite_passes() {
-    Suite::<Config, _, _, _, _>::test_all(OnARealDisk).await.expect("the suite passes");
+    Suite::<Config, _, _, _, _>::test_all(FileStoreBuilder).await.expect("the suite passes");
 }
 
 fn entry(term: u64, index: u64, text: &'static str) -> Entry {
@@ -160,7 +160,7 @@ fn entry(term: u64, index: u64, text: &'static str) -> Entry {
 fn write(store: &Store, group: u16, records: Vec<Record>) {
     let (done, written) = mpsc::channel();
     let on_done = Box::new(move |result: io::Result<()>| drop(done.send(result)));
-    store.journal.submit(WriteRequest { group, records, done: Some(on_done) });
+    store.journal.submit(WriteRequest { group, records, on_written: Some(on_done) });
     written.recv_timeout(fixtures::TIMEOUT).expect("an answer").expect("it is written");
 }
 
@@ -181,7 +181,7 @@ async fn written_and_truncated_entries_survive_power_loss() {
     write(&store, 0, vec![Record::Vote(vote)]);
     drop(store);
 
-    memory.crash(Loss::All);
+    memory.crash(WriteLoss::All);
     let store = start(open(&disk));
     assert_eq!(read(&store.groups[1]).await, [entry(1, 0, "a"), entry(2, 1, "B")]);
     assert_eq!(read(&store.groups[0]).await, [entry(1, 0, "x"), entry(1, 1, "y")]);
@@ -210,7 +210,7 @@ fn a_purge_frees_a_disk_that_the_log_filled() {
         store.journal.submit(WriteRequest {
             group: 1,
             records: vec![Record::Entry(entry)],
-            done: Some(on_done),
+            on_written: Some(on_done),
         });
         match written.recv_timeout(Duration::from_secs(1)) {
             Ok((index, true)) => last = Some(index),
@@ -223,7 +223,7 @@ fn a_purge_frees_a_disk_that_the_log_filled() {
     store.journal.submit(WriteRequest {
         group: 1,
         records: vec![Record::Purge(log_id(1, last))],
-        done: None,
+        on_written: None,
     });
     let next = written.recv_timeout(Duration::from_secs(10));
     // Requests that wait for space must end even if this test fails.
@@ -246,7 +246,7 @@ fn a_stale_purge_changes_nothing() {
 
 fn proposal(sequence: u64) -> Proposal {
     Proposal {
-        producer: Stamp { incarnation: Incarnation(1), sequence },
+        producer: ProducerStamp { incarnation: Incarnation(1), sequence },
         origin: None,
         directory_position: Position(1),
         command: Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1))),
@@ -260,7 +260,7 @@ async fn a_standalone_data_dir_can_bootstrap_a_cluster() {
     let (mut log, _) = LocalLog::open(Arc::clone(&disk), &local).expect("an empty directory");
     for sequence in 1..=3 {
         let batches = vec![(ShardId(1), vec![proposal(sequence)])];
-        log.commit(batches, Space::Ordinary, 1_000 + sequence).expect("written");
+        log.commit(batches, SpacePolicy::Ordinary, 1_000 + sequence).expect("written");
     }
     drop(log);
 
@@ -291,11 +291,11 @@ async fn a_standalone_data_dir_can_bootstrap_a_cluster() {
 fn the_data_dir_of_another_member_is_refused() {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
     let mut data_dir = open(&disk);
-    data_dir.check_name("lounge-1").expect("it has no owner yet");
+    data_dir.check_node_name("lounge-1").expect("it has no owner yet");
     data_dir.bootstrap(&me(), ClusterId(5)).expect("bootstrapped");
     drop(data_dir);
     let data_dir = open(&disk);
-    data_dir.check_name("lounge-0").expect("its own");
-    let refused = data_dir.check_name("lounge-1").expect_err("another one's").to_string();
+    data_dir.check_node_name("lounge-0").expect("its own");
+    let refused = data_dir.check_node_name("lounge-1").expect_err("another one's").to_string();
     assert!(refused.contains("\"lounge-0\"") && refused.contains("\"lounge-1\""), "{refused}");
 }

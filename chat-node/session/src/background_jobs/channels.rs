@@ -25,13 +25,13 @@ pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requ
         let Some(channel) = shard.channel_by_name(name) else { continue };
         let flags = letters.chars().filter_map(Flag::from_letter).map(channel_flag);
         let missing: Vec<ChannelFlag> =
-            flags.filter(|flag| flag.since() <= shard.level() && !channel.has(*flag)).collect();
+            flags.filter(|flag| flag.min_feature_level() <= shard.level() && !channel.has(*flag)).collect();
         let key = key.clone().filter(|key| channel.key.as_ref() != Some(key));
         let flood = flood.filter(|limit| shard.flood_limit(channel.id) != Some(*limit));
         if !missing.is_empty() || key.is_some() || flood.is_some() {
             let by = Arc::from(&*worker.config.server_name);
             let command = ChannelCommand::SetModes { channel: channel.id, flags: missing, key, flood, by };
-            job_requests.once(Job::Modes(channel.id), shard.shard(), Command::Channel(command));
+            job_requests.request_once(Job::Modes(channel.id), shard.shard(), Command::Channel(command));
         }
     }
 }
@@ -41,14 +41,14 @@ pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requ
 pub(crate) fn drop_ended_incarnations(
     worker: &Worker,
     shard: &ChannelShard,
-    own: Incarnation,
+    this_node: Incarnation,
     job_requests: &mut JobRequests<'_>,
 ) {
-    for (incarnation, _) in shard.producers().open() {
+    for (incarnation, _) in shard.producers().active() {
         let known = worker.replicas.directory().position().0 >= incarnation.0;
-        if incarnation != own && known && worker.replicas.directory().node(incarnation).is_none() {
+        if incarnation != this_node && known && worker.replicas.directory().node(incarnation).is_none() {
             let command = Command::Common(CommonCommand::DropNode(incarnation));
-            job_requests.once(Job::Drop(shard.shard(), incarnation), shard.shard(), command);
+            job_requests.request_once(Job::Drop(shard.shard(), incarnation), shard.shard(), command);
         }
     }
 }

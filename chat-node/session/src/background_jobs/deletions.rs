@@ -5,7 +5,7 @@ use chat_state::{
     channels::ChannelShard,
     command::{ChannelCommand, Command, CommonCommand},
     deletions::{
-        Deadline, Deletion, GracePeriod, HeldLimits, HistoryLimits, INITIAL_GRACE_PERIOD_MS, Subject,
+        Deadline, Deletion, DeletionTarget, GracePeriod, HeldLimits, HistoryLimits, INITIAL_GRACE_PERIOD_MS,
     },
     ids::ShardId,
 };
@@ -28,12 +28,12 @@ use crate::{
 ///
 /// Compaction may free enough space in the meantime, and the previous removal only takes effect with the next
 /// snapshot.
-const SHED_AFTER_MS: u64 = 5_000;
+const SHED_DELAY_MS: u64 = 5_000;
 /// Extra delay per shard before the first early removal of history, since a full store compacts one shard at
 /// a time.
-const SHED_AFTER_PER_SHARD_MS: u64 = 2_000;
+const SHED_DELAY_PER_SHARD_MS: u64 = 2_000;
 /// Time after which an uncommitted request to remove history expires. It includes a margin for clock skew.
-const SHED_WITHIN_MS: u64 = 30_000;
+const SHED_REQUEST_TTL_MS: u64 = 30_000;
 
 /// The deletion settings from a node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,65 +50,89 @@ impl Default for DeletionRules {
 }
 
 /// A deletion in one shard that is waiting for its grace period to expire.
-struct Waiting {
+struct ScheduledDeletion {
     shard: ShardId,
-    subject: Subject,
+    subject: DeletionTarget,
     kind: DeletionKind,
     name: String,
     deadline: Deadline,
     /// The size of a forward clock jump that the shard does not trust yet, and so does not count towards
     /// deadlines.
-    doubted_ms: u64,
+    untrusted_jump_ms: u64,
     /// The shard's current time, in Unix milliseconds.
-    time_ms: u64,
+    shard_time_ms: u64,
 }
 
-impl Waiting {
+impl ScheduledDeletion {
     fn id(&self) -> DeletionId {
-        DeletionId::of(self.kind, &self.name, self.deadline.since_ms)
+        DeletionId::new(self.kind, &self.name, self.deadline.since_ms)
     }
 
     fn due_ms(&self) -> u64 {
         // A grace period that started after the clock jump already includes the jump.
-        let is_after_jump = self.deadline.since_ms > self.time_ms.saturating_sub(self.doubted_ms);
-        self.deadline.due_ms.saturating_add(if is_after_jump { 0 } else { self.doubted_ms })
+        let is_after_jump =
+            self.deadline.since_ms > self.shard_time_ms.saturating_sub(self.untrusted_jump_ms);
+        self.deadline.due_ms.saturating_add(if is_after_jump { 0 } else { self.untrusted_jump_ms })
     }
 }
 
-fn describe(HistoryLimits { max_age_ms, max_messages, max_bytes }: HistoryLimits, shards: u16) -> String {
-    let (age, size) = (Span::from_secs(max_age_ms / 1000), history_size::text(max_bytes * u64::from(shards)));
+fn describe_limits(
+    HistoryLimits { max_age_ms, max_messages, max_bytes }: HistoryLimits,
+    shards: u16,
+) -> String {
+    let (age, size) =
+        (Span::from_secs(max_age_ms / 1000), history_size::format_quantity(max_bytes * u64::from(shards)));
     format!("maxAge {age}, maxMessages {max_messages}, maxBytes {size}")
 }
 
 impl Worker {
-    fn waiting_deletions(&self) -> Vec<Waiting> {
+    fn scheduled_deletions(&self) -> Vec<ScheduledDeletion> {
         let history = |held: Option<HeldLimits>, limits| {
             held.map(|held| {
-                (Subject::History, DeletionKind::History, describe(limits, self.config.shards), held.deadline)
+                (
+                    DeletionTarget::History,
+                    DeletionKind::History,
+                    describe_limits(limits, self.config.shards),
+                    held.deadline,
+                )
             })
         };
         let mut all = Vec::new();
         let mut add = |shard, (time_ms, doubted_ms), (subject, kind, name, deadline)| {
-            all.push(Waiting { shard, subject, kind, name, deadline, doubted_ms, time_ms });
+            all.push(ScheduledDeletion {
+                shard,
+                subject,
+                kind,
+                name,
+                deadline,
+                untrusted_jump_ms: doubted_ms,
+                shard_time_ms: time_ms,
+            });
         };
         let directory = self.replicas.directory();
-        let accounts = directory.set_aside_accounts().map(|(key, aside)| {
+        let accounts = directory.pending_account_deletions().map(|(key, aside)| {
             let kind = if aside.account.is_managed() {
                 DeletionKind::Account
             } else {
                 DeletionKind::ReplacedAccount
             };
-            (Subject::Account(key.to_owned()), kind, aside.account.name.to_string(), aside.deadline)
+            (DeletionTarget::Account(key.to_owned()), kind, aside.account.name.to_string(), aside.deadline)
         });
-        for found in accounts.chain(history(directory.held_limits(), directory.history_limits())) {
-            add(ShardId::DIRECTORY, (directory.time_ms(), directory.doubted_jump_ms()), found);
+        for found in accounts.chain(history(directory.deferred_history_limits(), directory.history_limits()))
+        {
+            add(ShardId::DIRECTORY, (directory.time_ms(), directory.unconfirmed_jump_ms()), found);
         }
         for shard in self.replicas.channels() {
             let channels = shard.undeclared_channels().map(|(channel, deadline)| {
-                (Subject::Channel(channel.id), DeletionKind::Channel, channel.name.to_string(), deadline)
+                (
+                    DeletionTarget::Channel(channel.id),
+                    DeletionKind::Channel,
+                    channel.name.to_string(),
+                    deadline,
+                )
             });
-            for found in channels.chain(history(shard.held_limits(), shard.history_limits())) {
-                add(shard.shard(), (shard.time_ms(), shard.doubted_jump_ms()), found);
+            for found in channels.chain(history(shard.deferred_history_limits(), shard.history_limits())) {
+                add(shard.shard(), (shard.time_ms(), shard.unconfirmed_jump_ms()), found);
             }
         }
         all
@@ -116,23 +140,25 @@ impl Worker {
 
     /// Returns the pending deletions to report to administrators, or `None` if there are none.
     pub fn pending_deletions(&self) -> Option<PendingDeletions> {
-        let loses_nothing = |waiting: &Waiting| match waiting.subject {
-            Subject::Channel(channel) => self.replicas.shard(channel.shard).registration(channel).is_some(),
-            Subject::Account(_) | Subject::History => false,
+        let loses_nothing = |waiting: &ScheduledDeletion| match waiting.subject {
+            DeletionTarget::Channel(channel) => {
+                self.replicas.shard(channel.shard).registration(channel).is_some()
+            }
+            DeletionTarget::Account(_) | DeletionTarget::History => false,
         };
-        let waiting = self.waiting_deletions().into_iter().filter(|waiting| !loses_nothing(waiting));
+        let waiting = self.scheduled_deletions().into_iter().filter(|waiting| !loses_nothing(waiting));
         let (history, others): (Vec<_>, Vec<_>) =
-            waiting.partition(|found| found.subject == Subject::History);
+            waiting.partition(|found| found.subject == DeletionTarget::History);
         // Each shard received the lower limits at a different time. Confirming the latest ID confirms all
         // shards.
         let history = history.into_iter().max_by_key(|waiting| waiting.deadline.since_ms);
-        let listed = |waiting: Waiting| PendingDeletion {
+        let listed = |waiting: ScheduledDeletion| PendingDeletion {
             kind: waiting.kind,
             due_ms: waiting.due_ms(),
             id: waiting.id(),
             name: waiting.name,
         };
-        PendingDeletions::of(history.into_iter().chain(others).map(listed).collect())
+        PendingDeletions::from_list(history.into_iter().chain(others).map(listed).collect())
     }
 }
 
@@ -149,7 +175,7 @@ impl Deletions {
     ///
     /// `revision` is the revision of the configuration file. `latest_revision` is the revision of the room's
     /// settings.
-    pub(super) fn grace_period(
+    pub(super) fn grace_period_update(
         &self,
         current: GracePeriod,
         (kind, revision): (SettingsRevision, u64),
@@ -166,17 +192,17 @@ impl Deletions {
     }
 
     /// Proposes every deletion whose grace period has expired or that an administrator has confirmed.
-    pub(super) fn delete(
+    pub(super) fn propose_due_deletions(
         &self,
         worker: &Worker,
         managed: &ManagedAccounts,
         job_requests: &mut JobRequests<'_>,
     ) {
         let now_ms = job_requests.now.unix_ms;
-        for waiting in worker.waiting_deletions() {
+        for waiting in worker.scheduled_deletions() {
             // Skip the account if its configuration was restored or is unreadable. The log may not reflect
             // that yet.
-            if let Subject::Account(name) = &waiting.subject
+            if let DeletionTarget::Account(name) = &waiting.subject
                 && managed.has_entry(name) != Some(waiting.kind == DeletionKind::ReplacedAccount)
             {
                 continue;
@@ -185,11 +211,11 @@ impl Deletions {
                 id.since_ms <= now_ms.max(waiting.deadline.since_ms) && id.confirms(&waiting.id())
             };
             let is_confirmed = self.rules.confirmed.iter().any(confirms);
-            if is_confirmed || waiting.deadline.is_due(now_ms.saturating_sub(waiting.doubted_ms)) {
-                let Waiting { shard, subject, deadline, .. } = waiting;
+            if is_confirmed || waiting.deadline.is_due(now_ms.saturating_sub(waiting.untrusted_jump_ms)) {
+                let ScheduledDeletion { shard, subject, deadline, .. } = waiting;
                 let job = Job::Delete(shard, subject.clone());
                 let deletion = Deletion { subject, since_ms: deadline.since_ms, is_confirmed };
-                job_requests.once(job, shard, Command::Common(CommonCommand::Delete(deletion)));
+                job_requests.request_once(job, shard, Command::Common(CommonCommand::Delete(deletion)));
             }
         }
     }
@@ -209,20 +235,22 @@ impl Deletions {
             self.shed_at_ms = None;
             return;
         }
-        let compaction_ms = SHED_AFTER_PER_SHARD_MS * shards.len() as u64;
-        if now.monotonic_ms < *self.shed_at_ms.get_or_insert(now.monotonic_ms + SHED_AFTER_MS + compaction_ms)
+        let compaction_ms = SHED_DELAY_PER_SHARD_MS * shards.len() as u64;
+        if now.monotonic_ms < *self.shed_at_ms.get_or_insert(now.monotonic_ms + SHED_DELAY_MS + compaction_ms)
         {
             return;
         }
-        self.shed_at_ms = Some(now.monotonic_ms + SHED_AFTER_MS);
+        self.shed_at_ms = Some(now.monotonic_ms + SHED_DELAY_MS);
         let step_of = |shard: &ChannelShard| Some((shard.next_shedding_step()?, shard.shard()));
         let Some((step, shard)) = shards.iter().filter_map(step_of).min() else { return };
         tracing::warn!(
             shard = shard.0,
             "storage is full: removing the oldest messages that exceed the lowered history limits before the grace period expires"
         );
-        let command =
-            ChannelCommand::ShedHistory { through: step.through, until_ms: now.unix_ms + SHED_WITHIN_MS };
-        job_requests.once(Job::Shed(shard), shard, Command::Channel(command));
+        let command = ChannelCommand::ShedHistory {
+            through: step.through,
+            until_ms: now.unix_ms + SHED_REQUEST_TTL_MS,
+        };
+        job_requests.request_once(Job::Shed(shard), shard, Command::Channel(command));
     }
 }

@@ -13,7 +13,7 @@ use chat_state::{
 use crate::background_jobs::requests::{Job, JobRequests};
 
 /// Time within which every node is expected to see a changed Secret: twice the kubelet's default delay.
-const SECRET_ARRIVES_WITHIN_MS: u64 = 180_000;
+const SECRET_PROPAGATION_MS: u64 = 180_000;
 
 /// The credentials that administrators have configured, by account name.
 ///
@@ -31,7 +31,7 @@ pub(super) struct ManagedAccounts {
     synced_under: Option<SyncRules>,
     /// The monotonic time since which accounts have been locked in the log although this node has credentials
     /// for them.
-    locked_despite_entries_ms: Option<u64>,
+    stale_locks_since_ms: Option<u64>,
 }
 
 /// The room settings that affect how configured accounts are written to the log.
@@ -62,21 +62,21 @@ impl ManagedAccounts {
             has_grace_period: directory.level() >= deletions::SINCE,
         };
         let changes = if self.synced_under == Some(rules) {
-            self.forgotten_locks(directory, leads, job_requests.now.monotonic_ms)
+            self.accounts_to_unlock(directory, leads, job_requests.now.monotonic_ms)
         } else {
-            let changes = self.changes(directory);
+            let changes = self.required_changes(directory);
             self.synced_under = changes.is_empty().then_some(rules);
             changes
         };
         for (account, credentials) in changes {
             let job = Job::ManageAccount(account.clone());
             let command = DirectoryCommand::ManageAccount { account, credentials };
-            job_requests.once(job, ShardId::DIRECTORY, Command::Directory(command));
+            job_requests.request_once(job, ShardId::DIRECTORY, Command::Directory(command));
         }
     }
 
     /// Returns the accounts that must be created, updated or locked for the log to match the configuration.
-    fn changes(&self, directory: &Directory) -> Vec<(String, Option<Credentials>)> {
+    fn required_changes(&self, directory: &Directory) -> Vec<(String, Option<Credentials>)> {
         let Some(entries) = &self.entries else { return Vec::new() };
         let has_grace = directory.level() >= deletions::SINCE;
         // The log would reject a change to an account with any other name.
@@ -93,7 +93,7 @@ impl ManagedAccounts {
         let lock = (!has_grace).then(Credentials::default);
         let unlocked = missing.filter(|account| {
             if has_grace {
-                !directory.is_withdrawn(&account.name)
+                !directory.is_managed_account_removed(&account.name)
             } else {
                 !directory.is_locked(&account.name)
             }
@@ -109,17 +109,18 @@ impl ManagedAccounts {
     ///
     /// This happens if another node locked an account and stopped before it could unlock it. Only the leader
     /// returns accounts, and only after [`SECRET_PROPAGATION_MS`].
-    fn forgotten_locks(
+    fn accounts_to_unlock(
         &mut self,
         directory: &Directory,
         leads: bool,
         now_ms: u64,
     ) -> Vec<(String, Option<Credentials>)> {
-        let locked = directory.set_aside_accounts().filter(|(_, aside)| leads && aside.account.is_managed());
+        let locked =
+            directory.pending_account_deletions().filter(|(_, aside)| leads && aside.account.is_managed());
         let entries = locked.filter_map(|(name, _)| self.entries.as_ref()?.get(name));
         let usable: Vec<_> = entries.filter(|(_, entry)| entry.is_some()).cloned().collect();
-        let since_ms = self.locked_despite_entries_ms.unwrap_or(now_ms);
-        self.locked_despite_entries_ms = (!usable.is_empty()).then_some(since_ms);
-        if now_ms.saturating_sub(since_ms) >= SECRET_ARRIVES_WITHIN_MS { usable } else { Vec::new() }
+        let since_ms = self.stale_locks_since_ms.unwrap_or(now_ms);
+        self.stale_locks_since_ms = (!usable.is_empty()).then_some(since_ms);
+        if now_ms.saturating_sub(since_ms) >= SECRET_PROPAGATION_MS { usable } else { Vec::new() }
     }
 }

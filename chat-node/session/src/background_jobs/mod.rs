@@ -15,9 +15,9 @@
 //! - `requests.rs` deduplicates requests, and retries those that had no effect.
 
 mod channels;
-mod copies;
 mod deletions;
 mod managed_accounts;
+mod message_copies;
 mod provider_rights;
 mod requests;
 mod timeouts;
@@ -47,9 +47,9 @@ use crate::{
         channels::{drop_ended_incarnations, set_declared_modes},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
-        provider_rights::follow_provider_rights,
+        provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
-        users::{announce_away, close, end_accounts, erase_messages},
+        users::{announce_away, erase_messages, propagate_account_deletions, remove_closing_user},
     },
     replicas::Replicas,
     types::Now,
@@ -61,7 +61,7 @@ use crate::{
 ///
 /// From feature level 5, every shard also gets a `Sweep` command (which triggers a snapshot) at this
 /// interval, even if it is busy.
-const AGES_EVERY_MS: u64 = 60 * 60 * 1000;
+const DEFAULT_SWEEP_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
 /// Whether the settings in this node's configuration file have a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ pub struct BackgroundJobs {
     /// The configured fault tolerance. `None` if the nodes do not replicate the log themselves.
     tolerance: Option<ConfiguredTolerance>,
     /// The maximum feature level to which this node raises the room.
-    level: FeatureLevel,
+    max_level: FeatureLevel,
     replay_budget: ReplayBudget,
-    ages_every_ms: u64,
+    sweep_interval_ms: u64,
     leadership: Leadership,
     /// The node incarnations (process runs) that have sent at least one heartbeat.
     ever_alive: BTreeSet<Incarnation>,
@@ -93,20 +93,20 @@ pub struct BackgroundJobs {
     managed_accounts: ManagedAccounts,
     deletions: Deletions,
     /// Whether the log's disk or store is out of space.
-    is_full: bool,
+    is_storage_full: bool,
     /// The monotonic time at which each job was last requested.
     requested_at: BTreeMap<Job, u64>,
     /// The monotonic time at which each session was first seen without a connection.
-    detached: BTreeMap<(SessionId, Generation), u64>,
+    detached_since: BTreeMap<(SessionId, Generation), u64>,
     /// How far the copying of direct messages has been requested, for each source and destination shard.
-    copied: BTreeMap<(ShardId, ShardId), CopyCursor>,
+    copy_cursors: BTreeMap<(ShardId, ShardId), CopyCursor>,
     /// The position up to which each shard was fully scanned for direct messages to copy. A shard that has
     /// not advanced is skipped.
     scanned_to: BTreeMap<ShardId, Position>,
     /// The index of each shard's latest entry, and the monotonic time at which it was first seen.
     last_entries: BTreeMap<ShardId, (Index, u64)>,
     /// The shards for which this node has yet to propose a `Sweep` command, which triggers a snapshot.
-    wanted_sweeps: BTreeSet<ShardId>,
+    requested_snapshots: BTreeSet<ShardId>,
 }
 
 /// The fault tolerance in a node's configuration file.
@@ -156,34 +156,34 @@ impl BackgroundJobs {
             settings,
             revision,
             tolerance: None,
-            level: FeatureLevel::SUPPORTED,
+            max_level: FeatureLevel::SUPPORTED,
             replay_budget: ReplayBudget::FULL,
-            ages_every_ms: AGES_EVERY_MS,
+            sweep_interval_ms: DEFAULT_SWEEP_INTERVAL_MS,
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
             unresponsive_since: BTreeMap::new(),
             managed_accounts: ManagedAccounts::default(),
             deletions: Deletions::default(),
-            is_full: false,
+            is_storage_full: false,
             requested_at: BTreeMap::new(),
-            detached: BTreeMap::new(),
-            copied: BTreeMap::new(),
+            detached_since: BTreeMap::new(),
+            copy_cursors: BTreeMap::new(),
             scanned_to: BTreeMap::new(),
             last_entries: BTreeMap::new(),
-            wanted_sweeps: BTreeSet::new(),
+            requested_snapshots: BTreeSet::new(),
         }
     }
 
     /// Limits the feature level to which this node raises the room, so that nodes of older versions can still
     /// join.
     pub fn with_max_level(mut self, level: FeatureLevel) -> Self {
-        self.level = level.min(FeatureLevel::SUPPORTED);
+        self.max_level = level.min(FeatureLevel::SUPPORTED);
         self
     }
 
     /// Sets the time within which deleted messages are purged from storage. The default is one day.
-    pub fn purging_within(mut self, time: Duration) -> Self {
-        self.ages_every_ms = u64::try_from(time.as_millis() / 24).unwrap_or(AGES_EVERY_MS);
+    pub fn with_purge_deadline(mut self, time: Duration) -> Self {
+        self.sweep_interval_ms = u64::try_from(time.as_millis() / 24).unwrap_or(DEFAULT_SWEEP_INTERVAL_MS);
         self
     }
 
@@ -216,7 +216,7 @@ impl BackgroundJobs {
     /// read.
     ///
     /// The log is updated to match only once, because another node may read a newer version later.
-    pub fn manage_accounts(&mut self, entries: Option<ManagedEntries>) {
+    pub fn set_managed_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.managed_accounts = ManagedAccounts::new(entries);
     }
 
@@ -225,13 +225,13 @@ impl BackgroundJobs {
     }
 
     /// Requests a snapshot of each shard on this node, even if the shard has no new entries.
-    pub fn want_sweeps(&mut self, shards: impl IntoIterator<Item = ShardId>) {
-        self.wanted_sweeps.extend(shards);
+    pub fn request_snapshots(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.requested_snapshots.extend(shards);
     }
 
     /// Sets whether the log is rejecting requests because its storage is full.
-    pub fn set_full(&mut self, is_full: bool) {
-        self.is_full = is_full;
+    pub fn set_storage_full(&mut self, is_full: bool) {
+        self.is_storage_full = is_full;
     }
 
     /// Updates whether this node is the leader and which nodes are alive. Until the first call, the node
@@ -240,9 +240,9 @@ impl BackgroundJobs {
         if let Some(alive) = &leadership.alive {
             self.ever_alive.extend(alive.iter());
         }
-        if !leadership.leads {
+        if !leadership.is_leader {
             // The next leader starts its own timers.
-            self.detached.clear();
+            self.detached_since.clear();
             self.unresponsive_since.clear();
         }
         self.leadership = leadership;
@@ -259,18 +259,18 @@ impl BackgroundJobs {
         };
         if worker.incarnation().is_none() {
             // The node must support at least the room's current level.
-            let level = self.level.max(worker.replicas.directory().level());
+            let level = self.max_level.max(worker.replicas.directory().level());
             let register = DirectoryCommand::RegisterNode { member: self.member, nonce: self.nonce, level };
-            job_requests.once(Job::Register, ShardId::DIRECTORY, Command::Directory(register));
+            job_requests.request_once(Job::Register, ShardId::DIRECTORY, Command::Directory(register));
             return job_requests.requests;
         }
-        if !self.leadership.leads {
+        if !self.leadership.is_leader {
             return job_requests.requests;
         }
         for (user, closing) in worker.replicas.directory().closing() {
-            close(worker, user, closing, &mut job_requests);
+            remove_closing_user(worker, user, closing, &mut job_requests);
         }
-        end_accounts(worker, &mut job_requests);
+        propagate_account_deletions(worker, &mut job_requests);
         announce_away(worker, &mut job_requests);
         let requests = job_requests.requests;
         self.copy_direct_messages(worker, requests)
@@ -283,7 +283,7 @@ impl BackgroundJobs {
         let Some(incarnation) = worker.incarnation() else { return requests };
         let desired = self.desired_settings(worker.replicas.directory());
         let is_initialized = self.is_initialized(worker);
-        let tolerance = self.proposed_tolerance(worker.replicas.directory(), incarnation);
+        let tolerance = self.tolerance_update(worker.replicas.directory(), incarnation);
         self.requested_at.retain(|_, at_ms| now.monotonic_ms.saturating_sub(*at_ms) < RETRY_AFTER_MS);
         // Moved out temporarily, so that the jobs can borrow `self` mutably.
         let mut requested_at = std::mem::take(&mut self.requested_at);
@@ -302,26 +302,30 @@ impl BackgroundJobs {
             self.update_grace_period(&shard, desired.revision, &mut job_requests);
             if shard.settings_revision < desired.revision && !awaits_grace(shard.level) {
                 let command = Command::Common(CommonCommand::Settings(Arc::clone(&desired)));
-                job_requests.once(Job::Settings(shard.id, desired.revision), shard.id, command);
+                job_requests.request_once(Job::Settings(shard.id, desired.revision), shard.id, command);
             }
             raise_feature_level(directory, &shard, &mut job_requests);
             self.sweep_if_due(worker, &shard, &mut job_requests);
         }
         if worker.offers_accounts() && !awaits_grace(directory.level()) {
-            self.managed_accounts.run(directory, self.leadership.leads, &mut job_requests);
+            self.managed_accounts.run(directory, self.leadership.is_leader, &mut job_requests);
         }
-        self.deletions.shed_history(worker, self.is_full && self.leadership.leads, &mut job_requests);
+        self.deletions.shed_history(
+            worker,
+            self.is_storage_full && self.leadership.is_leader,
+            &mut job_requests,
+        );
         if let Some(command) = tolerance {
-            job_requests.once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
+            job_requests.request_once(Job::Tolerance, ShardId::DIRECTORY, Command::Directory(command));
         }
         announce_incarnation(worker, incarnation, &mut job_requests);
-        if self.leadership.leads {
+        if self.leadership.is_leader {
             self.run_leader_jobs(worker, incarnation, is_initialized, &mut job_requests);
         }
         requests.append(&mut job_requests.requests);
         self.requested_at = requested_at;
-        if self.leadership.leads {
-            requests.append(&mut self.expire(worker, now));
+        if self.leadership.is_leader {
+            requests.append(&mut self.expire_sessions(worker, now));
             requests.append(&mut self.drop_dead_nodes(worker, incarnation, now));
         }
         requests
@@ -347,9 +351,9 @@ impl BackgroundJobs {
         let configured = (self.revision, self.settings.revision);
         if shard.level >= GRACE_SINCE
             && let Some(command) =
-                self.deletions.grace_period(shard.grace_period, configured, desired_revision)
+                self.deletions.grace_period_update(shard.grace_period, configured, desired_revision)
         {
-            job_requests.once(Job::GracePeriod(shard.id, desired_revision), shard.id, command);
+            job_requests.request_once(Job::GracePeriod(shard.id, desired_revision), shard.id, command);
         }
     }
 
@@ -363,24 +367,28 @@ impl BackgroundJobs {
             *last_index = shard.index;
             *seen_ms = now_ms;
         }
-        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.ages_every_ms;
+        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.sweep_interval_ms;
         if shard.level < GRACE_SINCE {
-            if self.leadership.leads && is_idle {
+            if self.leadership.is_leader && is_idle {
                 // A no-op that only advances the shard's clock.
                 let command = Command::Common(CommonCommand::RaiseLevel(shard.level));
-                job_requests.once(Job::Age(shard.id), shard.id, command);
+                job_requests.request_once(Job::Sweep(shard.id), shard.id, command);
             }
             return;
         }
         // A snapshot request that arrives right after a sweep stays queued for a later tick.
-        if job_requests.requested_at.contains_key(&Job::Age(shard.id)) {
+        if job_requests.requested_at.contains_key(&Job::Sweep(shard.id)) {
             return;
         }
-        let is_requested = self.wanted_sweeps.remove(&shard.id);
-        let is_due =
-            self.leadership.leads && (is_idle || worker.replicas.unswept_ms(shard.id) >= self.ages_every_ms);
+        let is_requested = self.requested_snapshots.remove(&shard.id);
+        let is_due = self.leadership.is_leader
+            && (is_idle || worker.replicas.ms_since_forced_snapshot(shard.id) >= self.sweep_interval_ms);
         if is_requested || is_due {
-            job_requests.once(Job::Age(shard.id), shard.id, Command::Common(CommonCommand::Sweep));
+            job_requests.request_once(
+                Job::Sweep(shard.id),
+                shard.id,
+                Command::Common(CommonCommand::ForceSnapshot),
+            );
         }
     }
 
@@ -395,9 +403,9 @@ impl BackgroundJobs {
         let now = job_requests.now;
         let directory = worker.replicas.directory();
         let shards = worker.replicas.channels();
-        for user in directory.ended_absences(now.unix_ms) {
-            let command = Command::Directory(DirectoryCommand::EndAbsence { user });
-            job_requests.once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
+        for user in directory.expired_absent_users(now.unix_ms) {
+            let command = Command::Directory(DirectoryCommand::CloseAbsentUser { user });
+            job_requests.request_once(Job::EndAbsence(user), ShardId::DIRECTORY, command);
         }
         for shard in shards {
             drop_ended_incarnations(worker, shard, incarnation, job_requests);
@@ -405,23 +413,23 @@ impl BackgroundJobs {
         }
         set_replay_budget(worker, self.replay_budget, job_requests);
         erase_messages(worker, job_requests);
-        follow_provider_rights(worker, job_requests);
+        sync_provider_rights(worker, job_requests);
         // A node that has just started may have settings that cancel the pending deletions.
         if is_initialized {
-            self.deletions.delete(worker, &self.managed_accounts, job_requests);
+            self.deletions.propose_due_deletions(worker, &self.managed_accounts, job_requests);
         }
         // Check only one shard per second, since a shard may have many registered channels.
         let shard = &shards[usize::try_from(now.unix_ms / 1000).unwrap_or_default() % shards.len()];
         for channel in shard.abandoned_channels(directory) {
-            let command = Command::Channel(ChannelCommand::Abandon { channel });
-            job_requests.once(Job::Abandon(channel), shard.shard(), command);
+            let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
+            job_requests.request_once(Job::Abandon(channel), shard.shard(), command);
         }
     }
 
     /// Handles a background request that the log rejected. Resets the progress of copying direct messages, so
     /// that the copies are retried.
-    pub fn refused(&mut self) {
-        self.copied.clear();
+    pub fn on_request_rejected(&mut self) {
+        self.copy_cursors.clear();
         self.scanned_to.clear();
     }
 
@@ -448,16 +456,12 @@ impl BackgroundJobs {
 
     /// Returns the command that sets the room's fault tolerance to this node's value, or `None` if no update
     /// is needed.
-    fn proposed_tolerance(
-        &self,
-        directory: &Directory,
-        proposed_by: Incarnation,
-    ) -> Option<DirectoryCommand> {
+    fn tolerance_update(&self, directory: &Directory, proposed_by: Incarnation) -> Option<DirectoryCommand> {
         let ConfiguredTolerance { revision, node_failures } = self.tolerance?;
         let tolerance = Tolerance { revision, proposed_by, node_failures };
         (directory.level() >= Tolerance::SINCE
             && directory.tolerance().is_none_or(|present| tolerance.replaces(&present)))
-        .then_some(DirectoryCommand::SetTolerance { revision, node_failures })
+        .then_some(DirectoryCommand::SetFaultTolerance { revision, node_failures })
     }
 
     fn desired_settings(&self, directory: &Directory) -> Arc<Settings> {
@@ -493,7 +497,7 @@ fn raise_feature_level(directory: &Directory, shard: &ShardSummary, job_requests
     };
     if shard.level < supported {
         let command = Command::Common(CommonCommand::RaiseLevel(supported));
-        job_requests.once(Job::Level(shard.id), shard.id, command);
+        job_requests.request_once(Job::Level(shard.id), shard.id, command);
     }
 }
 
@@ -505,7 +509,7 @@ fn announce_incarnation(worker: &Worker, incarnation: Incarnation, job_requests:
     for shard in worker.replicas.channels() {
         if shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation) {
             let command = Command::Common(CommonCommand::RaiseLevel(shard.level()));
-            job_requests.once(Job::Announce(shard.shard()), shard.shard(), command);
+            job_requests.request_once(Job::Announce(shard.shard()), shard.shard(), command);
         }
     }
 }
@@ -519,7 +523,7 @@ fn set_replay_budget(worker: &Worker, budget: ReplayBudget, job_requests: &mut J
     {
         if level >= ReplayBudget::SINCE && present != budget {
             let command = Command::Common(CommonCommand::SetReplayBudget(budget));
-            job_requests.once(Job::ReplayBudget(shard), shard, command);
+            job_requests.request_once(Job::ReplayBudget(shard), shard, command);
         }
     }
 }

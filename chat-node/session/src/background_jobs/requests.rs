@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chat_state::{
     command::Command,
-    deletions::Subject,
+    deletions::DeletionTarget,
     entry::Request,
     ids::{AccountNumber, ChannelId, Generation, Incarnation, Position, SessionId, ShardId, UserId},
 };
@@ -22,7 +22,7 @@ pub(crate) enum Job {
     Tolerance,
     Level(ShardId),
     Announce(ShardId),
-    Age(ShardId),
+    Sweep(ShardId),
     Drop(ShardId, Incarnation),
     Forget(UserId, ShardId),
     ReleaseNick(UserId),
@@ -37,7 +37,7 @@ pub(crate) enum Job {
     EndServerOperator(UserId),
     LendRank(ChannelId, UserId),
     GracePeriod(ShardId, u64),
-    Delete(ShardId, Subject),
+    Delete(ShardId, DeletionTarget),
     Shed(ShardId),
     ReplayBudget(ShardId),
 }
@@ -52,7 +52,7 @@ pub(crate) struct JobRequests<'a> {
 
 impl JobRequests<'_> {
     /// Queues `command` for `shard`, unless `job` was already requested within [`RETRY_AFTER_MS`].
-    pub(crate) fn once(&mut self, job: Job, shard: ShardId, command: Command) {
+    pub(crate) fn request_once(&mut self, job: Job, shard: ShardId, command: Command) {
         let now = self.now.monotonic_ms;
         match self.requested_at.get(&job) {
             Some(requested_at) if now.saturating_sub(*requested_at) < RETRY_AFTER_MS => {}

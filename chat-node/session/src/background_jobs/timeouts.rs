@@ -21,7 +21,7 @@ impl BackgroundJobs {
     /// Returns requests to expire the sessions that have been disconnected for longer than the resume window.
     ///
     /// The time is measured by this node's monotonic clock.
-    pub(crate) fn expire(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
+    pub(crate) fn expire_sessions(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let window_ms = worker.replicas.directory().settings().resume_window_ms;
         let mut since = BTreeMap::new();
         let mut job_requests = JobRequests {
@@ -32,16 +32,16 @@ impl BackgroundJobs {
         };
         for (session, known) in worker.replicas.directory().detached() {
             let key = (session, known.generation);
-            let seen_ms = self.detached.get(&key).copied().unwrap_or(now.monotonic_ms);
+            let seen_ms = self.detached_since.get(&key).copied().unwrap_or(now.monotonic_ms);
             since.insert(key, seen_ms);
             if now.monotonic_ms.saturating_sub(seen_ms) >= window_ms {
                 let generation = known.generation;
                 let command = Command::Directory(DirectoryCommand::Expire { session, generation });
-                job_requests.once(Job::Expire(session, generation), ShardId::DIRECTORY, command);
+                job_requests.request_once(Job::Expire(session, generation), ShardId::DIRECTORY, command);
             }
         }
         let requests = job_requests.requests;
-        self.detached = since;
+        self.detached_since = since;
         requests
     }
 
@@ -49,7 +49,7 @@ impl BackgroundJobs {
     pub(crate) fn drop_dead_nodes(
         &mut self,
         worker: &Worker,
-        own: Incarnation,
+        this_node: Incarnation,
         now: Now,
     ) -> Vec<(ShardId, Request)> {
         let mut job_requests = JobRequests {
@@ -61,7 +61,7 @@ impl BackgroundJobs {
         let Some(alive) = &self.leadership.alive else { return job_requests.requests };
         let mut unresponsive_since = BTreeMap::new();
         for (incarnation, _) in worker.replicas.directory().nodes() {
-            if incarnation == own || alive.contains(&incarnation) {
+            if incarnation == this_node || alive.contains(&incarnation) {
                 continue;
             }
             let since = self.unresponsive_since.get(&incarnation).copied().unwrap_or(now.monotonic_ms);
@@ -70,7 +70,11 @@ impl BackgroundJobs {
                 || now.monotonic_ms.saturating_sub(since) >= FIRST_HEARTBEAT_TIMEOUT_MS
             {
                 let command = Command::Common(CommonCommand::DropNode(incarnation));
-                job_requests.once(Job::Drop(ShardId::DIRECTORY, incarnation), ShardId::DIRECTORY, command);
+                job_requests.request_once(
+                    Job::Drop(ShardId::DIRECTORY, incarnation),
+                    ShardId::DIRECTORY,
+                    command,
+                );
             }
         }
         let requests = job_requests.requests;

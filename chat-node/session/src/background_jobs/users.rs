@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chat_state::{
     channels::ChannelShard,
     command::{ChannelCommand, Command, DirectoryCommand},
-    directory::{Accounts, Closing},
+    directory::{Accounts, ClosingUser},
     ids::{AccountNumber, ShardId, UserId},
 };
 
@@ -15,52 +15,66 @@ use crate::{
 };
 
 /// Maximum number of deleted accounts handled per run. Each account makes every shard scan its channels.
-const ACCOUNTS_AT_A_TIME: usize = 16;
+const MAX_DELETED_ACCOUNTS_PER_RUN: usize = 16;
 
 /// Removes a user who has quit from every shard that may know the user, and then releases the nick.
-pub(crate) fn close(worker: &Worker, user: UserId, closing: &Closing, job_requests: &mut JobRequests<'_>) {
+pub(crate) fn remove_closing_user(
+    worker: &Worker,
+    user: UserId,
+    closing: &ClosingUser,
+    job_requests: &mut JobRequests<'_>,
+) {
     let mut forgotten = Vec::new();
-    for shard in &closing.user.reach {
-        match worker.replicas.shard(*shard).forgotten(user) {
+    for shard in &closing.user.shards {
+        match worker.replicas.shard(*shard).forgotten_user(user) {
             Some(mark) => forgotten.push((*shard, mark.at)),
             None => {
                 let (prefix, reason) = (Arc::clone(&closing.user.prefix), closing.reason.clone());
                 let (directory, level) = (worker.replicas.directory(), worker.replicas.shard(*shard).level());
-                let command = match directory.account_of_closing(user) {
+                let command = match directory.account_of_closing_user(user) {
                     // Wait for the shard's feature level, which is about to catch up with the directory
                     // shard's.
                     Some(_) if level < AccountNumber::SINCE => continue,
-                    Some(account) => {
-                        ChannelCommand::ForgetAs { account, user, closing: closing.at, prefix, reason }
+                    Some(account) => ChannelCommand::ForgetUserOfAccount {
+                        account,
+                        user,
+                        closing: closing.at,
+                        prefix,
+                        reason,
+                    },
+                    None if directory.is_former_user_retained(user) && level >= Accounts::SINCE => {
+                        ChannelCommand::ForgetSignedInUser { user, closing: closing.at, prefix, reason }
                     }
-                    None if directory.keeps_account_of_former(user) && level >= Accounts::SINCE => {
-                        ChannelCommand::ForgetSignedIn { user, closing: closing.at, prefix, reason }
-                    }
-                    None => ChannelCommand::Forget { user, closing: closing.at, prefix, reason },
+                    None => ChannelCommand::ForgetUser { user, closing: closing.at, prefix, reason },
                 };
-                job_requests.once(Job::Forget(user, *shard), *shard, Command::Channel(command));
+                job_requests.request_once(Job::Forget(user, *shard), *shard, Command::Channel(command));
             }
         }
     }
-    if forgotten.len() == closing.user.reach.len() {
+    if forgotten.len() == closing.user.shards.len() {
         let command = Command::Directory(DirectoryCommand::ReleaseNick { user, forgotten });
-        job_requests.once(Job::ReleaseNick(user), ShardId::DIRECTORY, command);
+        job_requests.request_once(Job::ReleaseNick(user), ShardId::DIRECTORY, command);
     }
 }
 
 /// Notifies every channel shard of deleted accounts, and then removes those accounts from the directory
 /// shard.
-pub(crate) fn end_accounts(worker: &Worker, job_requests: &mut JobRequests<'_>) {
-    for (account, ended) in worker.replicas.directory().ended_accounts().take(ACCOUNTS_AT_A_TIME) {
+pub(crate) fn propagate_account_deletions(worker: &Worker, job_requests: &mut JobRequests<'_>) {
+    for (account, ended) in worker.replicas.directory().deleted_accounts().take(MAX_DELETED_ACCOUNTS_PER_RUN)
+    {
         let mut unaware =
-            worker.replicas.channels().iter().filter(|shard| !shard.knows_end_of(account)).peekable();
+            worker.replicas.channels().iter().filter(|shard| !shard.is_account_deleted(account)).peekable();
         if unaware.peek().is_none() {
             let command = Command::Directory(DirectoryCommand::ForgetAccount { account });
-            job_requests.once(Job::EndAccount(account, ShardId::DIRECTORY), ShardId::DIRECTORY, command);
+            job_requests.request_once(
+                Job::EndAccount(account, ShardId::DIRECTORY),
+                ShardId::DIRECTORY,
+                command,
+            );
         }
         for shard in unaware.filter(|shard| shard.level() >= AccountNumber::SINCE).map(ChannelShard::shard) {
-            let command = ChannelCommand::EndAccount { account, ended: ended.clone() };
-            job_requests.once(Job::EndAccount(account, shard), shard, Command::Channel(command));
+            let command = ChannelCommand::RemoveAccount { account, ended: ended.clone() };
+            job_requests.request_once(Job::EndAccount(account, shard), shard, Command::Channel(command));
         }
     }
 }
@@ -69,14 +83,14 @@ pub(crate) fn end_accounts(worker: &Worker, job_requests: &mut JobRequests<'_>) 
 pub(crate) fn announce_away(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     for (user, session) in worker.replicas.directory().unannounced_away() {
         let command = Command::Directory(DirectoryCommand::AnnounceAway { user });
-        job_requests.once(Job::Away(session), ShardId::DIRECTORY, command);
+        job_requests.request_once(Job::Away(session), ShardId::DIRECTORY, command);
     }
 }
 
 /// Erases the messages of deleted accounts that predate account numbers. These messages are identified by
 /// user ID.
 pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
-    let users = worker.replicas.directory().to_erase();
+    let users = worker.replicas.directory().users_to_erase();
     if users.is_empty() {
         return;
     }
@@ -84,10 +98,14 @@ pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>
     for shard in worker.replicas.channels().iter().filter(|shard| shard.has_messages_of(users)) {
         is_done = false;
         let command = ChannelCommand::Erase { users: users.clone() };
-        job_requests.once(Job::Erase(shard.shard()), shard.shard(), Command::Channel(command));
+        job_requests.request_once(Job::Erase(shard.shard()), shard.shard(), Command::Channel(command));
     }
     if is_done {
-        let command = DirectoryCommand::Erased { users: users.clone() };
-        job_requests.once(Job::Erase(ShardId::DIRECTORY), ShardId::DIRECTORY, Command::Directory(command));
+        let command = DirectoryCommand::ConfirmErasure { users: users.clone() };
+        job_requests.request_once(
+            Job::Erase(ShardId::DIRECTORY),
+            ShardId::DIRECTORY,
+            Command::Directory(command),
+        );
     }
 }

@@ -8,7 +8,7 @@ use chat_state::{
 
 use crate::{
     connection::{
-        credential_check::{Purpose, Via},
+        credential_check::{AuthMethod, CheckPurpose},
         pending::PendingKind,
     },
     request::Request,
@@ -33,7 +33,7 @@ const HELP: &[&str] = &[
 const TOO_MANY_REGISTRATIONS: &str =
     "Too many accounts were registered from your address, please try again in a few minutes";
 
-const NO_SPACES: &str = "Nothing was registered: write REGISTER and a password without spaces. For one with spaces, \
+const PASSWORD_HAS_SPACES: &str = "Nothing was registered: write REGISTER and a password without spaces. For one with spaces, \
     type /quote REGISTER * * :your password";
 
 impl Request<'_> {
@@ -42,67 +42,67 @@ impl Request<'_> {
     }
 
     /// Handles a NickServ command, sent either as a message to NickServ or as the parameters of `NICKSERV`.
-    pub(crate) fn nick_serv(&mut self, text: &str) {
+    pub(crate) fn handle_nickserv(&mut self, text: &str) {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         let (command, words) = words.split_first().map_or(("HELP", &[][..]), |(first, rest)| (*first, rest));
         if !self.worker.offers_accounts() {
             let text = "Accounts are available once every node of this network runs the new version.";
-            return self.notice_from_service(text);
+            return self.send_nickserv_notice(text);
         }
         match (&*command.to_ascii_uppercase(), words) {
             // Other networks expect an email address after the password, so one is tolerated.
             ("REGISTER", [_, rest @ ..])
                 if !matches!(rest, [] | ["*"]) && !matches!(rest, [email] if email.contains('@')) =>
             {
-                self.notice_from_service(NO_SPACES);
+                self.send_nickserv_notice(PASSWORD_HAS_SPACES);
             }
             ("REGISTER", [password, ..]) => match self
                 .worker
-                .refuse_account(&self.worker.replicas.nick_or(self.identity.user, ""), password)
+                .account_registration_error(&self.worker.replicas.nick_or(self.identity.user, ""), password)
             {
-                Some((_, text)) => self.notice_from_service(&format!("{text}.")),
-                None if !self.may_write(Service::NickServ.name()) => {}
-                None if !self.may_register_more() => self.notice_from_service(TOO_MANY_REGISTRATIONS),
+                Some((_, text)) => self.send_nickserv_notice(&format!("{text}.")),
+                None if !self.check_writable(Service::NickServ.name()) => {}
+                None if !self.may_register_more() => self.send_nickserv_notice(TOO_MANY_REGISTRATIONS),
                 None => {
-                    let via = Via::NickServ { then_nick: None };
-                    self.hash_new_password(password, Purpose::Register(via));
+                    let via = AuthMethod::NickServ { then_nick: None };
+                    self.hash_new_password(password, CheckPurpose::Register(via));
                 }
             },
             ("IDENTIFY" | "LOGIN", [account, _, ..])
                 if self.worker.replicas.directory().account(account).is_some() =>
             {
-                self.identify(account, after_word(after_word(text)), None);
+                self.identify(account, skip_first_word(skip_first_word(text)), None);
             }
-            ("IDENTIFY" | "LOGIN", [_, ..]) => self.identify_by_nick(after_word(text)),
+            ("IDENTIFY" | "LOGIN", [_, ..]) => self.identify_by_nick(skip_first_word(text)),
             ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick, _, ..]) => {
-                self.identify(nick, after_word(after_word(text)), Some((*nick).to_owned()));
+                self.identify(nick, skip_first_word(skip_first_word(text)), Some((*nick).to_owned()));
             }
             ("REGAIN" | "RECOVER" | "GHOST" | "RELEASE", [nick]) => self.regain(nick),
             ("PASSWD", [password]) => self.change_password(password),
             ("PASSWD", [account, password]) => self.reset_password(account, password),
             ("SET", [what, _, ..]) if what.eq_ignore_ascii_case("PASSWORD") => {
-                self.change_password(after_word(after_word(text)));
+                self.change_password(skip_first_word(skip_first_word(text)));
             }
             ("SET", [what, value]) if what.eq_ignore_ascii_case("ALWAYS-ON") => {
                 let is_on = value.eq_ignore_ascii_case("ON");
                 if !is_on && !value.eq_ignore_ascii_case("OFF") {
-                    self.notice_from_service("Write SET ALWAYS-ON ON, or OFF.");
-                } else if self.may_write(Service::NickServ.name()) {
-                    self.propose_account(
+                    self.send_nickserv_notice("Write SET ALWAYS-ON ON, or OFF.");
+                } else if self.check_writable(Service::NickServ.name()) {
+                    self.propose_account_command(
                         DirectoryCommand::SetAlwaysOn { is_on },
                         PendingKind::AccountSetting,
                     );
                 }
             }
-            ("CERT", [what]) if what.eq_ignore_ascii_case("ADD") => self.certify(true),
-            ("CERT", [what]) if what.eq_ignore_ascii_case("DEL") => self.certify(false),
+            ("CERT", [what]) if what.eq_ignore_ascii_case("ADD") => self.set_certificate_sign_in(true),
+            ("CERT", [what]) if what.eq_ignore_ascii_case("DEL") => self.set_certificate_sign_in(false),
             ("LOGOUT" | "SIGNOUT", [what]) if what.eq_ignore_ascii_case("EVERYWHERE") => {
                 self.sign_out_everywhere();
             }
-            ("INFO", [account]) => self.account_info(account),
+            ("INFO", [account]) => self.send_account_info(account),
             ("INFO", []) => {
                 let nick = self.worker.replicas.nick_or(self.identity.user, "");
-                self.account_info(&nick);
+                self.send_account_info(&nick);
             }
             ("DROP" | "UNREGISTER", [account]) => self.drop_account(account, false),
             ("DROP" | "UNREGISTER", [account, what]) if what.eq_ignore_ascii_case("EVERYTHING") => {
@@ -110,7 +110,7 @@ impl Request<'_> {
             }
             _ => {
                 for line in HELP {
-                    self.notice_from_service(line);
+                    self.send_nickserv_notice(line);
                 }
             }
         }
@@ -122,12 +122,12 @@ impl Request<'_> {
     /// the first. So the rejected nick is used if the current nick has no account.
     fn identify_by_nick(&mut self, password: &str) {
         let nick = self.worker.replicas.nick_or(self.identity.user, "");
-        let refused = self.connection().refused_nick.clone();
+        let refused = self.connection().rejected_nick.clone();
         match refused.filter(|_| self.worker.replicas.directory().account(&nick).is_none()) {
             Some(wanted) => {
                 // If another client of the account holds the nick, do not take it away.
                 let then_nick =
-                    self.worker.replicas.user_named(&wanted).is_none().then(|| wanted.to_string());
+                    self.worker.replicas.user_by_nick(&wanted).is_none().then(|| wanted.to_string());
                 self.identify(&wanted, password, then_nick);
             }
             None => self.identify(&nick, password, None),
@@ -135,13 +135,13 @@ impl Request<'_> {
     }
 
     fn identify(&mut self, account: &str, password: &str, then_nick: Option<String>) {
-        self.check_password(account, password, Purpose::SignIn(Via::NickServ { then_nick }));
+        self.check_password(account, password, CheckPurpose::SignIn(AuthMethod::NickServ { then_nick }));
     }
 
     fn regain(&mut self, nick: &str) {
         let account = self.worker.replicas.directory().account_of(self.identity.user);
-        if account.is_none_or(|account| !casemap::same(&account.name, nick)) {
-            return self.notice_from_service(&format!("{nick} is not your account. Add its password."));
+        if account.is_none_or(|account| !casemap::eq_ignore_case(&account.name, nick)) {
+            return self.send_nickserv_notice(&format!("{nick} is not your account. Add its password."));
         }
         let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
         self.propose(ShardId::DIRECTORY, command, PendingKind::Nick { nick: nick.to_owned() });
@@ -149,25 +149,25 @@ impl Request<'_> {
 
     fn change_password(&mut self, password: &str) {
         if self.worker.replicas.directory().account_of(self.identity.user).is_none() {
-            self.notice_from_service("You are not signed in.");
+            self.send_nickserv_notice("You are not signed in.");
         } else {
-            self.replace_password(password, Purpose::SetPassword);
+            self.replace_password(password, CheckPurpose::SetPassword);
         }
     }
 
     /// Sets a new password for an account whose owner has forgotten it. Requires server operator privileges.
     fn reset_password(&mut self, account: &str, password: &str) {
         if !self.worker.is_server_operator(self.identity.user) {
-            self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
+            self.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
         } else {
-            self.replace_password(password, Purpose::ResetPassword(account.to_owned()));
+            self.replace_password(password, CheckPurpose::ResetPassword(account.to_owned()));
         }
     }
 
-    fn replace_password(&mut self, password: &str, purpose: Purpose) {
-        if let Some(text) = unacceptable(password) {
-            self.notice_from_service(&format!("{text}."));
-        } else if self.may_write(Service::NickServ.name()) {
+    fn replace_password(&mut self, password: &str, purpose: CheckPurpose) {
+        if let Some(text) = password_length_error(password) {
+            self.send_nickserv_notice(&format!("{text}."));
+        } else if self.check_writable(Service::NickServ.name()) {
             self.hash_new_password(password, purpose);
         }
     }
@@ -176,18 +176,18 @@ impl Request<'_> {
     ///
     /// Only the connection's own certificate is accepted, so a user cannot add a certificate without holding
     /// its private key.
-    fn certify(&mut self, signs_in: bool) {
+    fn set_certificate_sign_in(&mut self, enabled: bool) {
         let Some(certificate) = self.connection().client_info.certificate else {
             let text = "Your client has shown no certificate: set one up, and connect with TLS.";
-            return self.notice_from_service(text);
+            return self.send_nickserv_notice(text);
         };
-        if self.may_write(Service::NickServ.name()) {
-            let command = DirectoryCommand::SetCertificate { certificate, signs_in };
-            self.propose_account(command, PendingKind::AccountSetting);
+        if self.check_writable(Service::NickServ.name()) {
+            let command = DirectoryCommand::SetCertificate { certificate, signs_in: enabled };
+            self.propose_account_command(command, PendingKind::AccountSetting);
         }
     }
 
-    fn account_info(&mut self, name: &str) {
+    fn send_account_info(&mut self, name: &str) {
         let text = match self.worker.replicas.directory().account(name) {
             Some(account) => {
                 let since = chat_protocol::UnixMillis(account.registered_at_ms);
@@ -195,7 +195,7 @@ impl Request<'_> {
             }
             None => format!("There is no account {name}."),
         };
-        self.notice_from_service(&text);
+        self.send_nickserv_notice(&text);
     }
 
     /// Deletes the user's own account. A server operator may delete any account.
@@ -203,43 +203,43 @@ impl Request<'_> {
     /// The user must give the account name explicitly, because the deletion cannot be undone.
     fn drop_account(&mut self, name: &str, with_messages: bool) {
         let account = self.worker.replicas.directory().account_of(self.identity.user);
-        let is_own = account.is_some_and(|account| casemap::same(&account.name, name));
+        let is_own = account.is_some_and(|account| casemap::eq_ignore_case(&account.name, name));
         if !is_own && !self.worker.is_server_operator(self.identity.user) {
-            return self.notice_from_service(&format!("You are not signed in as {name}."));
+            return self.send_nickserv_notice(&format!("You are not signed in as {name}."));
         }
-        if !self.may_write(Service::NickServ.name()) {
+        if !self.check_writable(Service::NickServ.name()) {
             return;
         }
         if with_messages && !is_own {
             let text = "Only the owner of an account can delete what it wrote.";
-            return self.notice_from_service(text);
+            return self.send_nickserv_notice(text);
         }
         let of = (!is_own).then(|| name.to_owned());
         let command = match of.clone() {
             Some(account) => DirectoryCommand::ModerateAccount { account, password: None },
             None => DirectoryCommand::DeleteAccount { with_messages },
         };
-        self.propose_account(command, PendingKind::DeleteAccount { of });
+        self.propose_account_command(command, PendingKind::DeleteAccount { of });
     }
 }
 
 impl<Who> Request<'_, Who> {
     /// Handles the REGISTER command (IRCv3 `draft/account-registration`).
     pub(crate) fn register_account(&mut self, nick: &str, line: &Line<'_>) {
-        let (Some(account), Some(password)) = (line.params.filled(0), line.params.filled(2)) else {
+        let (Some(account), Some(password)) = (line.params.non_empty(0), line.params.non_empty(2)) else {
             return self.need_more_params("REGISTER");
         };
-        if account != "*" && !casemap::same(account, nick) {
+        if account != "*" && !casemap::eq_ignore_case(account, nick) {
             let text = "An account has the name of your nick: change that first";
             return self.fail("REGISTER", "ACCOUNT_NAME_MUST_BE_NICK", &[account], text);
         }
-        match self.worker.refuse_account(nick, password) {
+        match self.worker.account_registration_error(nick, password) {
             Some((code, text)) => self.fail("REGISTER", code, &[nick], &text),
-            None if !self.may_write("REGISTER") => {}
+            None if !self.check_writable("REGISTER") => {}
             None if !self.may_register_more() => {
                 self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], TOO_MANY_REGISTRATIONS);
             }
-            None => self.hash_new_password(password, Purpose::Register(Via::Command)),
+            None => self.hash_new_password(password, CheckPurpose::Register(AuthMethod::RegisterCommand)),
         }
     }
 
@@ -251,26 +251,26 @@ impl<Who> Request<'_, Who> {
 
 impl Worker {
     /// Returns the error code and message if `nick` cannot be registered as an account with `password`.
-    fn refuse_account(&self, nick: &str, password: &str) -> Option<(&'static str, String)> {
-        let is_open = self.config.account_registration && !self.is_closed_by_rules();
-        if !self.offers_accounts() || !is_open || self.is_reserved(nick) {
+    fn account_registration_error(&self, nick: &str, password: &str) -> Option<(&'static str, String)> {
+        let is_open = self.config.account_registration && !self.is_restricted_by_rules();
+        if !self.offers_accounts() || !is_open || self.is_reserved_account_name(nick) {
             let text = "Only administrators can create this account".to_owned();
             return Some(("TEMPORARILY_UNAVAILABLE", text));
         }
         if self.replicas.directory().account(nick).is_some() {
             return Some(("ACCOUNT_EXISTS", format!("{nick} is registered already")));
         }
-        unacceptable(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))
+        password_length_error(password).map(|text| ("UNACCEPTABLE_PASSWORD", text))
     }
 }
 
 /// Returns `text` without its first word.
-fn after_word(text: &str) -> &str {
+fn skip_first_word(text: &str) -> &str {
     text.trim_matches(' ').split_once(' ').map_or("", |(_, rest)| rest.trim_start_matches(' '))
 }
 
 /// Returns an error message if a new password is too short or too long.
-fn unacceptable(password: &str) -> Option<String> {
+fn password_length_error(password: &str) -> Option<String> {
     let (shortest, longest) = (PASSWORD_LENGTH.start(), PASSWORD_LENGTH.end());
     (!PASSWORD_LENGTH.contains(&password.len()))
         .then(|| format!("A password must have {shortest} to {longest} bytes"))

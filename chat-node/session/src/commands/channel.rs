@@ -5,27 +5,27 @@ use std::sync::Arc;
 use chat_protocol::{Capability, Line, LineWriter, casemap, name, numeric};
 use chat_state::{
     channels::{Channel, Member},
-    command::{ChannelCommand, ChannelFlag, Command, MemberPrefix},
+    command::{ChannelCommand, ChannelFlag, Command, MemberRank},
     directory::{HiddenHosts, User},
     ids::{ShardId, UserId},
 };
 
 use crate::{
     connection::pending::{JoinTargets, PendingKind},
-    lines::shown_rank,
+    lines::to_protocol_rank,
     replicas::{ChannelRef, Replicas},
     request::Request,
-    types::{Flow, Identity},
+    types::{Identity, LineOutcome},
     worker::Worker,
 };
 
 /// Splits a comma-separated list of names and removes case-insensitive duplicates.
 ///
 /// A line counts as one command for rate limiting, so repeating a name must not cause extra work.
-pub(super) fn distinct(list: &str) -> Vec<&str> {
+pub(super) fn split_unique_names(list: &str) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for name in list.split(',') {
-        if !name.is_empty() && !names.iter().any(|known| casemap::same(known, name)) {
+        if !name.is_empty() && !names.iter().any(|known| casemap::eq_ignore_case(known, name)) {
             names.push(name);
         }
     }
@@ -33,24 +33,24 @@ pub(super) fn distinct(list: &str) -> Vec<&str> {
 }
 
 impl Request<'_> {
-    pub(crate) fn join(&mut self, line: &Line<'_>) -> Flow {
-        let names = line.params.text(0);
-        if !self.may_write("JOIN") {
-            return Flow::Done;
+    pub(crate) fn join(&mut self, line: &Line<'_>) -> LineOutcome {
+        let names = line.params.get_or_empty(0);
+        if !self.check_writable("JOIN") {
+            return LineOutcome::Done;
         }
         if names == "0" {
             self.part_all();
-            return Flow::Done;
+            return LineOutcome::Done;
         }
-        let mut keys = line.params.text(1).split(',');
+        let mut keys = line.params.get_or_empty(1).split(',');
         let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
-        let names = distinct(names);
+        let names = split_unique_names(names);
         let limits = self.worker.replicas.directory().settings().limits;
-        let valid = |name: &str| name::is_channel(name, usize::from(limits.channel_length));
+        let valid = |name: &str| name::is_valid_channel(name, usize::from(limits.channel_length));
         let shards: Vec<ShardId> =
             names.iter().filter(|name| valid(name)).map(|name| self.worker.replicas.shard_of(name)).collect();
-        if !self.reaches(&shards) {
-            return Flow::Wait;
+        if !self.ensure_shard_access(&shards) {
+            return LineOutcome::Wait;
         }
         let mut targets = JoinTargets::new();
         for name in names {
@@ -61,11 +61,11 @@ impl Request<'_> {
             if valid(name) {
                 targets.push_back((name.to_owned(), key));
             } else {
-                self.numeric(numeric::ERR_BADCHANMASK, &[name]);
+                self.send_numeric(numeric::ERR_BADCHANMASK, &[name]);
             }
         }
-        self.join_next(targets);
-        Flow::Done
+        self.join_next_channel(targets);
+        LineOutcome::Done
     }
 
     /// Proposes joining the first channel in `targets`. The next channel is joined when that proposal
@@ -73,7 +73,7 @@ impl Request<'_> {
     ///
     /// Channels are joined one at a time because clients open their windows in the order of the replies.
     /// Returns the number of targets that were rejected immediately, without a proposal.
-    pub(crate) fn join_next(&mut self, mut targets: JoinTargets) -> usize {
+    pub(crate) fn join_next_channel(&mut self, mut targets: JoinTargets) -> usize {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else {
             return targets.len();
         };
@@ -82,7 +82,7 @@ impl Request<'_> {
         let is_full = self.worker.replicas.channels_of(self.identity.user).count() >= limit;
         if is_full {
             for (name, _) in &targets {
-                self.numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
+                self.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
             }
             return targets.len();
         }
@@ -96,15 +96,15 @@ impl Request<'_> {
             let has_identity = address.is_some() || account.is_some();
             let command = if has_identity && self.worker.replicas.shard(shard).level() >= HiddenHosts::SINCE {
                 let identity = chat_state::command::Identity { address, account };
-                ChannelCommand::JoinAs { identity, join: Box::new(join) }
+                ChannelCommand::JoinWithIdentity { identity, join: Box::new(join) }
             } else {
                 join
             };
-            let command = match self.worker.entrant(self.identity.user, &name) {
+            let command = match self.worker.prepare_account_join(self.identity.user, &name) {
                 Some(entrant) => ChannelCommand::JoinAsAccount { entrant, join: Box::new(command) },
                 None => command,
             };
-            let command = self.worker.with_authority(self.identity, command);
+            let command = self.worker.with_operator_privileges(self.identity, command);
             let kind = PendingKind::Join { name, rest: targets };
             self.propose(shard, Command::Channel(command), kind);
         }
@@ -112,15 +112,15 @@ impl Request<'_> {
     }
 
     pub(crate) fn part(&mut self, line: &Line<'_>) {
-        let names = line.params.text(0);
-        if !self.may_write("PART") {
+        let names = line.params.get_or_empty(0);
+        if !self.check_writable("PART") {
             return;
         }
-        let reason = line.params.filled(1).map(str::to_owned);
-        for name in distinct(names) {
-            match self.channel_or_403(name).filter(|channel| self.is_member(channel)) {
+        let reason = line.params.non_empty(1).map(str::to_owned);
+        for name in split_unique_names(names) {
+            match self.require_channel(name).filter(|channel| self.check_membership(channel)) {
                 Some(channel) => self.leave(&channel, reason.clone()),
-                None => self.worker.unlist(self.identity.user, name),
+                None => self.worker.remove_from_account_channels(self.identity.user, name),
             }
         }
     }
@@ -133,37 +133,37 @@ impl Request<'_> {
     }
 
     /// Returns whether the user is a member of the channel. If not, sends `ERR_NOTONCHANNEL`.
-    pub(super) fn is_member(&mut self, channel_ref: &ChannelRef) -> bool {
+    pub(super) fn check_membership(&mut self, channel_ref: &ChannelRef) -> bool {
         let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         let member = channel.is_some_and(|channel| channel.member(self.identity.user).is_some());
         if !member {
-            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+            self.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
         }
         member
     }
 
     fn leave(&mut self, channel: &ChannelRef, reason: Option<String>) {
         let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
-        self.worker.introduce(channel.id.shard, self.identity.user);
+        self.worker.announce_account_to_shard(channel.id.shard, self.identity.user);
         let command = ChannelCommand::Part { channel: channel.id, reason, prefix };
         let kind = PendingKind::Part { name: channel.name.to_string() };
         self.propose(channel.id.shard, Command::Channel(command), kind);
     }
 
     pub(crate) fn topic(&mut self, line: &Line<'_>) {
-        let name = line.params.text(0);
-        let Some(channel) = self.channel_or_403(name) else { return };
+        let name = line.params.get_or_empty(0);
+        let Some(channel) = self.require_channel(name) else { return };
         match line.params.at(1) {
             None => self.show_topic(&channel),
             Some(text) => {
-                if !self.may_act(&channel) || !self.may_write("TOPIC") {
+                if !self.check_member_or_server_operator(&channel) || !self.check_writable("TOPIC") {
                     return;
                 }
                 let limit = usize::from(self.worker.replicas.directory().settings().limits.topic_length);
-                let topic = name::cut(text, limit).to_owned();
+                let topic = name::truncate(text, limit).to_owned();
                 let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
                 let command = ChannelCommand::Topic { channel: channel.id, topic, prefix };
-                let command = self.worker.with_authority(self.identity, command);
+                let command = self.worker.with_operator_privileges(self.identity, command);
                 let kind = PendingKind::Topic { name: channel.name.to_string() };
                 self.propose(channel.id.shard, Command::Channel(command), kind);
             }
@@ -176,34 +176,34 @@ impl Request<'_> {
         };
         let member = channel.members.contains_key(&self.identity.user);
         if !member && channel.has(ChannelFlag::Secret) {
-            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+            self.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
         } else if channel.topic.is_none() {
-            self.numeric(numeric::RPL_NOTOPIC, &[&channel_ref.name]);
+            self.send_numeric(numeric::RPL_NOTOPIC, &[&channel_ref.name]);
         } else {
-            self.topic_numerics(channel_ref);
+            self.send_topic_if_set(channel_ref);
         }
     }
 
     pub(crate) fn names(&mut self, line: &Line<'_>) {
-        let Some(names) = line.params.filled(0) else {
-            self.numeric(numeric::RPL_ENDOFNAMES, &["*"]);
+        let Some(names) = line.params.non_empty(0) else {
+            self.send_numeric(numeric::RPL_ENDOFNAMES, &["*"]);
             return;
         };
         for name in names.split(',').filter(|name| !name.is_empty()) {
             let channel_ref = self.worker.replicas.channel(name);
-            self.names_of(channel_ref.as_ref(), name);
+            self.send_names(channel_ref.as_ref(), name);
         }
     }
 
     /// Looks up a channel by name. Sends `ERR_NOSUCHCHANNEL` if it does not exist or is hidden from the user.
-    pub(crate) fn channel_or_403(&mut self, name: &str) -> Option<ChannelRef> {
+    pub(crate) fn require_channel(&mut self, name: &str) -> Option<ChannelRef> {
         let channel = self.worker.replicas.channel(name).filter(|known| {
             let channel = self.worker.replicas.shard(known.id.shard).channel(known.id);
-            channel.is_some_and(|channel| visible(channel, Some(self.identity.user)))
+            channel.is_some_and(|channel| is_channel_visible(channel, Some(self.identity.user)))
                 || self.worker.is_server_operator(self.identity.user)
         });
         if channel.is_none() {
-            self.numeric(numeric::ERR_NOSUCHCHANNEL, &[name]);
+            self.send_numeric(numeric::ERR_NOSUCHCHANNEL, &[name]);
         }
         channel
     }
@@ -211,7 +211,7 @@ impl Request<'_> {
 
 impl<Who> Request<'_, Who> {
     /// Sends `RPL_TOPIC` and `RPL_TOPICWHOTIME` if the channel has a topic.
-    fn topic_numerics(&mut self, channel_ref: &ChannelRef) {
+    fn send_topic_if_set(&mut self, channel_ref: &ChannelRef) {
         let Some(topic) = self
             .worker
             .replicas
@@ -221,17 +221,17 @@ impl<Who> Request<'_, Who> {
         else {
             return;
         };
-        self.numeric_text(numeric::RPL_TOPIC, &[&channel_ref.name], &topic.text);
+        self.send_numeric_with_text(numeric::RPL_TOPIC, &[&channel_ref.name], &topic.text);
         let seconds = (topic.at_ms / 1000).to_string();
         // A topic without an author comes from the room's settings, and is attributed to the server.
         let by =
             if topic.by.is_empty() { self.worker.config.server_name.as_str() } else { &topic.by }.to_owned();
-        self.numeric_words(numeric::RPL_TOPICWHOTIME, &[&channel_ref.name, &by, &seconds]);
+        self.send_numeric_without_text(numeric::RPL_TOPICWHOTIME, &[&channel_ref.name, &by, &seconds]);
     }
 
     /// Sends the channel's topic, read marker and member list, which a client expects after joining.
     pub(crate) fn send_topic_and_names(&mut self, channel_ref: &ChannelRef) {
-        self.topic_numerics(channel_ref);
+        self.send_topic_if_set(channel_ref);
         if let Some(Identity { user, .. }) = self.connection().identity()
             && self.connection().has(Capability::ReadMarker)
         {
@@ -239,24 +239,24 @@ impl<Who> Request<'_, Who> {
         }
         let connection = self.connection();
         if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
-            self.names_of(Some(channel_ref), &channel_ref.name);
+            self.send_names(Some(channel_ref), &channel_ref.name);
         }
     }
 
     /// Sends the NAMES reply for a channel. The member list is omitted if the channel is hidden from the
     /// user.
-    fn names_of(&mut self, channel_ref: Option<&ChannelRef>, requested_name: &str) {
+    fn send_names(&mut self, channel_ref: Option<&ChannelRef>, requested_name: &str) {
         let client = self.client_name();
         let connection = self.connection();
-        let requester = connection.attached().map(|identity| identity.user);
-        let style = NameStyle {
-            all_prefixes: connection.has(Capability::MultiPrefix),
-            hosts: connection.has(Capability::UserhostInNames),
+        let requester = connection.attached_identity().map(|identity| identity.user);
+        let style = NamesFormat {
+            multi_prefix: connection.has(Capability::MultiPrefix),
+            userhost_in_names: connection.has(Capability::UserhostInNames),
         };
         let channel = channel_ref
             .and_then(|channel_ref| self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
-        let mut reply = self.names_reply();
-        if let Some(channel) = channel.filter(|channel| visible(channel, requester)) {
+        let mut reply = self.new_names_reply();
+        if let Some(channel) = channel.filter(|channel| is_channel_visible(channel, requester)) {
             let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
             let mut has_space = true;
             let line = |out: &mut Vec<u8>, text: &str| {
@@ -271,11 +271,11 @@ impl<Who> Request<'_, Who> {
                 self.worker.config.server_name.len() + client.len() + channel.name.len() + 12,
             );
             let append = |text: &mut String, user: &User, member: &Member| {
-                text.extend(rank_symbols(member, style.all_prefixes));
-                text.push_str(if style.hosts { &user.prefix } else { &user.nick });
+                text.extend(rank_symbols(member, style.multi_prefix));
+                text.push_str(if style.userhost_in_names { &user.prefix } else { &user.nick });
             };
             let mut text = String::new();
-            for (user, member) in self.worker.replicas.shown_members(channel, requester) {
+            for (user, member) in self.worker.replicas.visible_members(channel, requester) {
                 let before = text.len();
                 if before > 0 {
                     text.push(' ');
@@ -296,26 +296,26 @@ impl<Who> Request<'_, Who> {
                 // The list was truncated. Add the client's own nick, or it would assume that it was removed.
                 text.clear();
                 append(&mut text, user, member);
-                reply.add_always(|out| line(out, &text));
+                reply.force_add(|out| line(out, &text));
             }
         }
-        self.reply_long("NAMES", reply);
+        self.send_long_reply("NAMES", reply);
         let shown = channel_ref.map_or(requested_name, |channel_ref| &channel_ref.name);
-        self.numeric(numeric::RPL_ENDOFNAMES, &[shown]);
+        self.send_numeric(numeric::RPL_ENDOFNAMES, &[shown]);
     }
 }
 
 impl Worker {
     /// Grants a channel member the rank (such as operator or voice) that they are entitled to, if they lack
     /// it.
-    pub(crate) fn claim_rank(&mut self, user: UserId, channel_ref: &ChannelRef) {
-        let Some(rank) = self.rank_due(user, channel_ref) else { return };
+    pub(crate) fn grant_entitled_rank(&mut self, user: UserId, channel_ref: &ChannelRef) {
+        let Some(rank) = self.entitled_rank(user, channel_ref) else { return };
         let found = self.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         if found
             .and_then(|channel| channel.member(user))
             .is_some_and(|member| !member.is_at_least(Some(rank)))
         {
-            self.grant(user, channel_ref, rank);
+            self.grant_rank(user, channel_ref, rank);
         }
     }
 
@@ -323,24 +323,24 @@ impl Worker {
     ///
     /// The rank of the user's account takes precedence. Otherwise, it is the rank that the user held before
     /// losing the connection.
-    fn rank_due(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberPrefix> {
+    fn entitled_rank(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberRank> {
         self.rank_of_account(user, channel_ref)
-            .or_else(|| self.replicas.shard(channel_ref.id.shard).rank_due(channel_ref.id, user))
+            .or_else(|| self.replicas.shard(channel_ref.id.shard).rank_to_restore(channel_ref.id, user))
     }
 
     /// Returns the channel rank that the user's account has through ChanServ or the room's configuration.
-    pub(crate) fn rank_of_account(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberPrefix> {
+    pub(crate) fn rank_of_account(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberRank> {
         let account = self.replicas.directory().account_of(user)?;
         if let Some(registration) = self.replicas.shard(channel_ref.id.shard).registration(channel_ref.id) {
             return registration.rank_of(&account.id());
         }
-        self.is_declared_operator(account, &channel_ref.name).then_some(MemberPrefix::Operator)
+        self.is_configured_channel_operator(account, &channel_ref.name).then_some(MemberRank::Operator)
     }
 }
 
 impl Replicas {
     /// Returns the channel members that `requester` may see. Invisible users are only shown to other members.
-    fn shown_members<'a>(
+    fn visible_members<'a>(
         &'a self,
         channel: &'a Channel,
         requester: Option<UserId>,
@@ -356,19 +356,19 @@ impl Replicas {
 /// Returns a member's prefix symbols, such as `@+`. Only the highest is returned unless `multi_prefix` is
 /// set.
 pub(crate) fn rank_symbols(member: &Member, multi_prefix: bool) -> impl Iterator<Item = char> {
-    let symbols = member.prefixes().map(|rank| shown_rank(rank).prefix());
+    let symbols = member.prefixes().map(|rank| to_protocol_rank(rank).prefix());
     symbols.take(if multi_prefix { usize::MAX } else { 1 })
 }
 
 /// Returns whether `requester` can see the channel. Secret channels are only visible to their members.
-pub(crate) fn visible(channel: &Channel, requester: Option<UserId>) -> bool {
+pub(crate) fn is_channel_visible(channel: &Channel, requester: Option<UserId>) -> bool {
     !channel.has(ChannelFlag::Secret)
         || requester.is_some_and(|requester| channel.members.contains_key(&requester))
 }
 
 /// Formatting options for a NAMES reply, which depend on the client's capabilities.
 #[derive(Clone, Copy)]
-struct NameStyle {
-    all_prefixes: bool,
-    hosts: bool,
+struct NamesFormat {
+    multi_prefix: bool,
+    userhost_in_names: bool,
 }

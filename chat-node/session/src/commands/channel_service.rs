@@ -5,15 +5,15 @@ use std::sync::Arc;
 use chat_protocol::{UnixMillis, casemap};
 use chat_state::{
     channels::{ChannelShard, Registration},
-    command::{AccountId, Attestation, ChannelCommand, Command, MemberPrefix},
+    command::{AccountId, Attestation, ChannelCommand, Command, MemberRank},
     directory::Account,
     directory::AccountKind,
     ids::UserId,
 };
 
 use crate::{
-    connection::pending::PendingKind, replicas::ChannelRef, request::Request, service::Service, types::Flow,
-    worker::Worker,
+    connection::pending::PendingKind, replicas::ChannelRef, request::Request, service::Service,
+    types::LineOutcome, worker::Worker,
 };
 
 const HELP: &[&str] = &[
@@ -27,10 +27,10 @@ const HELP: &[&str] = &[
 ];
 
 /// Maximum number of channels that an account can register.
-const CHANNELS_PER_ACCOUNT: usize = 50;
+const MAX_CHANNELS_PER_ACCOUNT: usize = 50;
 
 /// The target channel of a ChanServ command, and the account of the user who sent it.
-struct Subject<'a> {
+struct ChanServContext<'a> {
     channel: &'a ChannelRef,
     /// The account that the user is signed in to, or `None` for a guest.
     account: Option<AccountId>,
@@ -38,30 +38,30 @@ struct Subject<'a> {
 
 impl Request<'_> {
     /// Handles a ChanServ command, sent either as a message to ChanServ or as the parameters of `CHANSERV`.
-    pub(crate) fn chan_serv(&mut self, text: &str) -> Flow {
+    pub(crate) fn handle_chanserv(&mut self, text: &str) -> LineOutcome {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
         let [command, name, words @ ..] = &words[..] else {
             for line in HELP {
                 self.notice_from(Service::ChanServ, line);
             }
-            return Flow::Done;
+            return LineOutcome::Done;
         };
         if !self.worker.offers_accounts() {
             let text = "Channels can be registered once every node of this network runs the new version.";
             self.notice_from(Service::ChanServ, text);
-            return Flow::Done;
+            return LineOutcome::Done;
         }
-        let Some(channel) = self.channel_or_403(name) else { return Flow::Done };
-        if !self.reaches(&[channel.id.shard]) {
-            return Flow::Wait;
+        let Some(channel) = self.require_channel(name) else { return LineOutcome::Done };
+        if !self.ensure_shard_access(&[channel.id.shard]) {
+            return LineOutcome::Wait;
         }
         let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
-        let context = Subject { channel: &channel, account };
+        let context = ChanServContext { channel: &channel, account };
         let result = match (&*command.to_ascii_uppercase(), words) {
             ("REGISTER", _) => self.register_channel(&context),
             ("OP" | "HALFOP" | "VOICE", words) => {
-                let rank = rank_named(command).unwrap_or(MemberPrefix::Voice);
-                self.raise(&context, words.first().copied(), rank)
+                let rank = parse_rank(command).unwrap_or(MemberRank::Voice);
+                self.promote_member(&context, words.first().copied(), rank)
             }
             ("ACCESS", [] | ["LIST" | "list"]) => self.list_access(&context),
             ("ACCESS", [change, account, rank @ ..]) => self.change_access(&context, change, account, rank),
@@ -72,35 +72,43 @@ impl Request<'_> {
         if let Err(text) = result {
             self.notice_from(Service::ChanServ, &text);
         }
-        Flow::Done
+        LineOutcome::Done
     }
 
     /// Proposes a change to a channel's registration. The user is sent `success_notice` once it is applied.
-    fn change_registration(&mut self, context: &Subject<'_>, command: ChannelCommand, done: String) {
-        if self.may_write(Service::ChanServ.name()) {
-            let command = self.worker.with_authority(self.identity, command);
-            let kind = PendingKind::Registration { name: context.channel.name.to_string(), done };
+    fn change_registration(
+        &mut self,
+        context: &ChanServContext<'_>,
+        command: ChannelCommand,
+        success_notice: String,
+    ) {
+        if self.check_writable(Service::ChanServ.name()) {
+            let command = self.worker.with_operator_privileges(self.identity, command);
+            let kind =
+                PendingKind::Registration { name: context.channel.name.to_string(), done: success_notice };
             let shard = context.channel.id.shard;
             self.propose(shard, Command::Channel(command), kind);
         }
     }
 
-    fn register_channel(&mut self, context: &Subject<'_>) -> Result<(), String> {
+    fn register_channel(&mut self, context: &ChanServContext<'_>) -> Result<(), String> {
         let name = &context.channel.name;
-        let founder = context.signed_in()?;
+        let founder = context.require_account()?;
         if self.worker.registration(context.channel).is_ok() {
             return Err(format!("{name} is registered already."));
         }
         let found = self.worker.replicas.shard(context.channel.id.shard).channel(context.channel.id);
-        if found.is_some_and(|channel| channel.declared.is_some()) {
+        if found.is_some_and(|channel| channel.declared_topic.is_some()) {
             return Err(format!("The administrators of this network manage {name}."));
         }
-        if !found.is_some_and(|channel| channel.is_at_least(self.identity.user, MemberPrefix::Operator)) {
+        if !found.is_some_and(|channel| channel.is_at_least(self.identity.user, MemberRank::Operator)) {
             return Err(format!("Only an operator of {name} can register it."));
         }
         let registrations = self.worker.replicas.channels().iter().flat_map(ChannelShard::registrations);
-        if registrations.filter(|(_, found)| found.founder == founder).count() >= CHANNELS_PER_ACCOUNT {
-            return Err(format!("An account can register {CHANNELS_PER_ACCOUNT} channels. Drop one first."));
+        if registrations.filter(|(_, found)| found.founder == founder).count() >= MAX_CHANNELS_PER_ACCOUNT {
+            return Err(format!(
+                "An account can register {MAX_CHANNELS_PER_ACCOUNT} channels. Drop one first."
+            ));
         }
         let done = format!("{name} is registered, and you are its founder.");
         let command = ChannelCommand::Register { channel: context.channel.id, founder };
@@ -112,17 +120,22 @@ impl Request<'_> {
     /// `None`.
     ///
     /// Returns an error message for the user if their account lacks the required access.
-    fn raise(&mut self, context: &Subject<'_>, nick: Option<&str>, rank: MemberPrefix) -> Result<(), String> {
+    fn promote_member(
+        &mut self,
+        context: &ChanServContext<'_>,
+        nick: Option<&str>,
+        rank: MemberRank,
+    ) -> Result<(), String> {
         let name = &context.channel.name;
         let own = self.identity.user;
         let user = match nick {
             Some(nick) => {
-                self.worker.replicas.user_named(nick).ok_or_else(|| format!("{nick} is not connected."))?.0
+                self.worker.replicas.user_by_nick(nick).ok_or_else(|| format!("{nick} is not connected."))?.0
             }
             None => own,
         };
         let own_rank = self.worker.rank_of_account(own, context.channel);
-        let needed = if user == own { rank } else { MemberPrefix::Operator };
+        let needed = if user == own { rank } else { MemberRank::Operator };
         if own_rank < Some(needed) {
             return Err(format!("You have no such right in {name}."));
         }
@@ -130,20 +143,20 @@ impl Request<'_> {
         if found.and_then(|channel| channel.member(user)).is_none() {
             return Err(format!("{} is not in {name}.", self.worker.replicas.nick_or(user, "")));
         }
-        if self.may_write(Service::ChanServ.name()) {
-            self.worker.grant(user, context.channel, rank);
+        if self.check_writable(Service::ChanServ.name()) {
+            self.worker.grant_rank(user, context.channel, rank);
         }
         Ok(())
     }
 
-    fn list_access(&mut self, context: &Subject<'_>) -> Result<(), String> {
+    fn list_access(&mut self, context: &ChanServContext<'_>) -> Result<(), String> {
         let registration = self.worker.registration(context.channel)?;
         let has_access = context.account.as_ref().is_some_and(|own| registration.rank_of(own).is_some());
         if !has_access && !self.worker.is_server_operator(self.identity.user) {
             return Err(format!("Only those who have access to {} can see the list.", context.channel.name));
         }
         let mut lines = vec![format!("{}: founder", registration.founder.name)];
-        lines.extend(registration.access().map(|(account, rank)| format!("{account}: {}", name_of(rank))));
+        lines.extend(registration.access().map(|(account, rank)| format!("{account}: {}", rank_name(rank))));
         for line in lines {
             self.notice_from(Service::ChanServ, &line);
         }
@@ -152,18 +165,22 @@ impl Request<'_> {
 
     fn change_access(
         &mut self,
-        context: &Subject<'_>,
+        context: &ChanServContext<'_>,
         change: &str,
         account: &str,
         rank: &[&str],
     ) -> Result<(), String> {
-        let by = self.as_founder(context)?;
+        let by = self.require_founder(context)?;
         let name = &context.channel.name;
         let found = self.worker.replicas.directory().account(account);
         let rank = match (&*change.to_ascii_uppercase(), rank) {
             ("DEL", []) => None,
-            ("ADD", [rank]) if rank_named(rank).is_some() => rank_named(rank),
-            _ => return Err(format!("Write ACCESS {name} ADD <account> {RANKS}, or DEL <account>.")),
+            ("ADD", [rank]) if parse_rank(rank).is_some() => parse_rank(rank),
+            _ => {
+                return Err(format!(
+                    "Write ACCESS {name} ADD <account> {ACCESS_RANKS_USAGE}, or DEL <account>."
+                ));
+            }
         };
         let account = match found {
             Some(account) => account.id(),
@@ -174,12 +191,12 @@ impl Request<'_> {
             .worker
             .registration(context.channel)?
             .access()
-            .find(|(listed, _)| casemap::same(listed, &account.name));
+            .find(|(listed, _)| casemap::eq_ignore_case(listed, &account.name));
         if rank.is_none() && listed.is_none() {
             return Err(format!("{} is not in the list.", account.name));
         }
         let done = match rank {
-            Some(rank) => format!("{} becomes {} when joining {name}.", account.name, name_of(rank)),
+            Some(rank) => format!("{} becomes {} when joining {name}.", account.name, rank_name(rank)),
             None => format!("{} is removed from the list of {name}.", account.name),
         };
         let command = ChannelCommand::SetAccess { channel: context.channel.id, by, account, rank };
@@ -187,8 +204,8 @@ impl Request<'_> {
         Ok(())
     }
 
-    fn unregister_channel(&mut self, context: &Subject<'_>) -> Result<(), String> {
-        let by = self.as_founder(context)?;
+    fn unregister_channel(&mut self, context: &ChanServContext<'_>) -> Result<(), String> {
+        let by = self.require_founder(context)?;
         let done = format!("{} is not registered any more.", context.channel.name);
         self.change_registration(
             context,
@@ -201,9 +218,9 @@ impl Request<'_> {
     /// Returns the requester's account if it is the channel's founder or the requester is a server operator.
     ///
     /// Otherwise, returns an error message for the user.
-    fn as_founder(&self, context: &Subject<'_>) -> Result<AccountId, String> {
+    fn require_founder(&self, context: &ChanServContext<'_>) -> Result<AccountId, String> {
         let founder = &self.worker.registration(context.channel)?.founder;
-        let account = context.signed_in()?;
+        let account = context.require_account()?;
         if account != *founder && !self.worker.is_server_operator(self.identity.user) {
             return Err(format!(
                 "Only {}, who registered {}, can do that.",
@@ -231,48 +248,49 @@ impl Worker {
     }
 
     /// Proposes granting `rank` to a channel member, with the server as the source of the mode change.
-    pub(crate) fn grant(&mut self, user: UserId, channel: &ChannelRef, rank: MemberPrefix) {
+    pub(crate) fn grant_rank(&mut self, user: UserId, channel: &ChannelRef, rank: MemberRank) {
         let nick = self.replicas.nick_or(user, "");
         let by = Arc::from(&*self.config.server_name);
-        let is_lent = rank == MemberPrefix::Operator
+        let is_lent = rank == MemberRank::Operator
             && self.replicas.shard(channel.id.shard).level() >= Attestation::SINCE
             && self.replicas.directory().account_of(user).is_some_and(|account| {
-                account.kind == AccountKind::Identified && self.is_declared_operator(account, &channel.name)
+                account.kind == AccountKind::Identified
+                    && self.is_configured_channel_operator(account, &channel.name)
             });
         let command = if is_lent {
-            ChannelCommand::LendRank { channel: channel.id, user, nick, set: true, by }
+            ChannelCommand::SetProviderRank { channel: channel.id, user, nick, set: true, by }
         } else {
-            ChannelCommand::Grant { channel: channel.id, user, nick, rank, by }
+            ChannelCommand::GrantRank { channel: channel.id, user, nick, rank, by }
         };
         self.request(channel.id.shard, None, Command::Channel(command));
     }
 }
 
-impl Subject<'_> {
-    fn signed_in(&self) -> Result<AccountId, String> {
+impl ChanServContext<'_> {
+    fn require_account(&self) -> Result<AccountId, String> {
         self.account.clone().ok_or_else(|| "Sign in first: /msg NickServ IDENTIFY <password>".to_owned())
     }
 }
 
 /// The ranks that `ACCESS ADD` accepts, formatted for its usage message.
-const RANKS: &str = "ADMIN|OP|HALFOP|VOICE";
+const ACCESS_RANKS_USAGE: &str = "ADMIN|OP|HALFOP|VOICE";
 
-fn rank_named(word: &str) -> Option<MemberPrefix> {
+fn parse_rank(word: &str) -> Option<MemberRank> {
     match &*word.to_ascii_uppercase() {
-        "ADMIN" => Some(MemberPrefix::Admin),
-        "OP" => Some(MemberPrefix::Operator),
-        "HALFOP" => Some(MemberPrefix::HalfOperator),
-        "VOICE" => Some(MemberPrefix::Voice),
+        "ADMIN" => Some(MemberRank::Admin),
+        "OP" => Some(MemberRank::Operator),
+        "HALFOP" => Some(MemberRank::HalfOperator),
+        "VOICE" => Some(MemberRank::Voice),
         _ => None,
     }
 }
 
-fn name_of(rank: MemberPrefix) -> &'static str {
+fn rank_name(rank: MemberRank) -> &'static str {
     match rank {
-        MemberPrefix::Founder => "founder",
-        MemberPrefix::Admin => "admin",
-        MemberPrefix::Operator => "operator",
-        MemberPrefix::HalfOperator => "half-operator",
-        MemberPrefix::Voice => "voice",
+        MemberRank::Founder => "founder",
+        MemberRank::Admin => "admin",
+        MemberRank::Operator => "operator",
+        MemberRank::HalfOperator => "half-operator",
+        MemberRank::Voice => "voice",
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use chat_protocol::{Capability, LineWriter, Source, UnixMillis, wire_sizes::BODY_BYTES};
+use chat_protocol::{Capability, LineWriter, Source, UnixMillis, wire_sizes::MAX_BODY_BYTES};
 use chat_state::{
     channels::history::{Query, Record},
     command::{MessageKind, Target},
@@ -12,35 +12,35 @@ use chat_state::{
 
 use crate::{
     connection::{
-        pending::Asker,
-        reading::{HistoryReply, Keep, Reading},
+        history_read::{HistoryReply, Keep, PendingHistoryRead},
+        pending::ReplyTarget,
     },
     lines::{Body, RecipientTags, label::LabelTag, msgid},
     request::Request,
-    types::{Flow, Now},
+    types::{LineOutcome, Now},
     worker::{
         Worker,
-        history_job::{Found, HistoryJob, ReadHistory},
+        history_job::{HistoryJob, HistoryJobResult, QueryResult},
     },
 };
 
 /// Reference tag of history batches. A fixed tag suffices because each batch is written in one piece.
-const BATCH: &str = "history";
+const BATCH_REFERENCE: &str = "history";
 
 /// Message tag that marks a history batch as incomplete, meaning that more messages are available.
 const MORE_TAG: &str = "chatroom.dev/more";
 
-pub(super) const NO_SPACE: &str = "Too much output is already waiting for you, please try again";
+pub(super) const OUTPUT_FULL_MESSAGE: &str = "Too much output is already waiting for you, please try again";
 
 /// History messages encoded as IRC lines, truncated to fit into the connection's output buffer.
-pub(super) struct Lines {
+pub(super) struct EncodedHistory {
     pub(super) bytes: Vec<u8>,
     /// Indexes of the history records that fit and are included in `bytes`.
-    pub(super) shown: Range<usize>,
+    pub(super) included: Range<usize>,
 }
 
 /// Maximum number of missed messages per conversation that are replayed to a reconnecting client.
-pub(super) const PLAYED_BACK: usize = 100;
+pub(super) const MAX_PLAYBACK_MESSAGES: usize = 100;
 
 impl Worker {
     /// Takes the queued history reads, which the caller runs on another thread.
@@ -54,39 +54,43 @@ impl Worker {
     ///
     /// The reply is inserted into the connection's output at the offset where it was requested, ahead of any
     /// later lines.
-    pub fn history_read(&mut self, ReadHistory { connection: id, number, found }: ReadHistory, now: Now) {
+    pub fn complete_history_read(
+        &mut self,
+        HistoryJobResult { connection: id, number, results: found }: HistoryJobResult,
+        now: Now,
+    ) {
         self.now = now;
         let Some(connection) = self.connections.find_mut(id) else { return };
-        let Some(nth) = connection.readings.iter().position(|reading| reading.number == number) else {
+        let Some(nth) = connection.history_reads.iter().position(|reading| reading.number == number) else {
             return;
         };
-        let Reading { at, label, reply, .. } = connection.readings.remove(nth);
+        let PendingHistoryRead { output_offset: at, label, reply, .. } = connection.history_reads.remove(nth);
         let later = connection.output.split_off(at, &mut self.shared_lines);
         let pending = connection.pending.len();
         connection.held_bytes = later.len();
         let label = label.map(|label| connection.labels.begin(&label));
-        self.answer(Asker { id, label }).send_history(reply, found);
+        self.reply_to(ReplyTarget { id, label }).send_history(reply, found);
         if let Some(label) = label {
-            self.end_of_labelled(id, label, Flow::Done, pending);
+            self.finish_labeled_command(id, label, LineOutcome::Done, pending);
         }
         let connection = self.connections.get_mut(id);
         connection.held_bytes = 0;
-        if connection.has_ended {
+        if connection.is_output_closed {
             return;
         }
         let added = connection.output.len() - at;
-        for reading in connection.readings.iter_mut().skip(nth) {
-            reading.at += added;
+        for reading in connection.history_reads.iter_mut().skip(nth) {
+            reading.output_offset += added;
         }
-        connection.output.own(&mut self.shared_lines).extend(later);
+        connection.output.make_owned(&mut self.shared_lines).extend(later);
         self.mark_dirty(id);
-        self.run_input(id);
+        self.run_queued_input(id);
     }
 }
 
 impl<Who> Request<'_, Who> {
     pub(super) fn read_history(&mut self, queries: Vec<Query>, reply: HistoryReply) {
-        if let Some(found) = queries.iter().map(|query| query.answer_from_memory().map(Ok)).collect() {
+        if let Some(found) = queries.iter().map(|query| query.execute_in_memory().map(Ok)).collect() {
             return self.send_history(reply, found);
         }
         self.worker.outbox.last_history_job += 1;
@@ -94,20 +98,27 @@ impl<Who> Request<'_, Who> {
         self.worker.outbox.history_jobs.push(HistoryJob { connection: self.id, number, queries });
         let connection = self.connection_mut();
         let label = label.and_then(|label| connection.labels.postpone(label));
-        connection.readings.push(Reading { number, at: connection.output.len(), label, reply });
+        connection.history_reads.push(PendingHistoryRead {
+            number,
+            output_offset: connection.output.len(),
+            label,
+            reply,
+        });
     }
 
-    fn send_history(&mut self, reply: HistoryReply, found: Vec<Found>) {
+    fn send_history(&mut self, reply: HistoryReply, found: Vec<QueryResult>) {
         match reply {
             HistoryReply::Page { name, keep, context } => {
                 let records = found.into_iter().next().unwrap_or(Ok(Vec::new()));
                 let page = |records: Vec<Record>| {
                     let named: Vec<_> = records.iter().map(|record| (&*name, record)).collect();
-                    let lines = self.history_lines(&named, keep, false).ok_or_else(|| NO_SPACE.to_owned())?;
-                    Ok(((lines.shown.len() < records.len()).then_some(""), lines.bytes))
+                    let lines = self
+                        .encode_history(&named, keep, false)
+                        .ok_or_else(|| OUTPUT_FULL_MESSAGE.to_owned())?;
+                    Ok(((lines.included.len() < records.len()).then_some(""), lines.bytes))
                 };
                 match records.and_then(page) {
-                    Ok((more, lines)) => self.history_batch("chathistory", Some(&name), more, &lines),
+                    Ok((more, lines)) => self.send_history_batch("chathistory", Some(&name), more, &lines),
                     Err(text) => {
                         self.fail("CHATHISTORY", "MESSAGE_ERROR", &[&context[0], &context[1]], &text);
                     }
@@ -124,14 +135,16 @@ impl<Who> Request<'_, Who> {
                 }
                 self.send_targets(known, (from_ms, to_ms), limit);
             }
-            HistoryReply::Original => self.connection_mut().original = found.into_iter().next().map(Box::new),
+            HistoryReply::RedactLookup => {
+                self.connection_mut().redact_lookup = found.into_iter().next().map(Box::new)
+            }
             HistoryReply::Playback { names, recipient } => {
                 for (name, found) in names.iter().zip(found) {
                     match found {
-                        Ok(records) => self.send_missed(name, records, recipient),
+                        Ok(records) => self.send_missed_messages(name, records, recipient),
                         Err(text) => {
                             let text = format!("Messages that you may have missed are not shown. {text}");
-                            self.standard_reply("WARN", "CHATHISTORY", "MESSAGE_ERROR", &[name], &text);
+                            self.send_standard_reply("WARN", "CHATHISTORY", "MESSAGE_ERROR", &[name], &text);
                         }
                     }
                 }
@@ -154,28 +167,28 @@ impl<Who> Request<'_, Who> {
         let mut lines = Vec::new();
         for (at_ms, target) in targets {
             let line = LineWriter::begin(&mut lines);
-            let line = if batch { line.tag("batch", BATCH) } else { line };
+            let line = if batch { line.tag("batch", BATCH_REFERENCE) } else { line };
             line.command(Source::Server(&self.worker.config.server_name), "CHATHISTORY")
                 .param("TARGETS")
                 .param(&target)
                 .param(&UnixMillis(at_ms).to_string())
                 .finish();
         }
-        self.history_batch("draft/chathistory-targets", None, None, &lines);
+        self.send_history_batch("draft/chathistory-targets", None, None, &lines);
     }
 
-    fn send_missed(&mut self, name: &str, mut records: Vec<Record>, recipient: UserId) {
+    fn send_missed_messages(&mut self, name: &str, mut records: Vec<Record>, recipient: UserId) {
         // Skip direct messages that the account's other users have already received.
         records.retain(|record| match record.event.kind {
             EventKind::Message { target: Target::User { user }, .. } => user == recipient,
             _ => true,
         });
-        let newest = &records[records.len().saturating_sub(PLAYED_BACK)..];
+        let newest = &records[records.len().saturating_sub(MAX_PLAYBACK_MESSAGES)..];
         let named: Vec<_> = newest.iter().map(|record| (name, record)).collect();
         if let Some(lines) =
-            self.history_lines(&named, Keep::Newest, false).filter(|lines| !lines.bytes.is_empty())
+            self.encode_history(&named, Keep::Newest, false).filter(|lines| !lines.bytes.is_empty())
         {
-            self.history_batch("chathistory", Some(name), None, &lines.bytes);
+            self.send_history_batch("chathistory", Some(name), None, &lines.bytes);
         }
     }
 
@@ -184,12 +197,12 @@ impl<Who> Request<'_, Who> {
     ///
     /// Each record is paired with the name of its conversation. If `tag_conversation` is set, direct messages
     /// carry that name in a message tag.
-    pub(super) fn history_lines(
+    pub(super) fn encode_history(
         &self,
         records: &[(&str, &Record)],
         keep: Keep,
         tag_conversation: bool,
-    ) -> Option<Lines> {
+    ) -> Option<EncodedHistory> {
         let first = match keep {
             Keep::Oldest => 0,
             Keep::Newest => records.len(),
@@ -199,7 +212,7 @@ impl<Who> Request<'_, Who> {
         while shown.len() < records.len() {
             let is_later = shown.start == 0 || (shown.end < records.len() && shown.len().is_multiple_of(2));
             let (name, record) = records[if is_later { shown.end } else { shown.start - 1 }];
-            let line = self.history_line(name, record, tag_conversation);
+            let line = self.encode_history_record(name, record, tag_conversation);
             let Some(left) = capacity.checked_sub(line.len()) else { break };
             capacity = left;
             if is_later {
@@ -211,10 +224,10 @@ impl<Who> Request<'_, Who> {
             }
         }
         (records.is_empty() || !shown.is_empty())
-            .then(|| Lines { bytes: lines.make_contiguous().concat(), shown })
+            .then(|| EncodedHistory { bytes: lines.make_contiguous().concat(), included: shown })
     }
 
-    fn history_line(&self, name: &str, record: &Record, tag_conversation: bool) -> Vec<u8> {
+    fn encode_history_record(&self, name: &str, record: &Record, tag_conversation: bool) -> Vec<u8> {
         let Some((target, message)) = record.message() else { return Vec::new() };
         let (connection, replicas, position) =
             (self.connection(), &self.worker.replicas, record.event.position);
@@ -225,15 +238,21 @@ impl<Who> Request<'_, Who> {
         let (text, tags) = match message.kind {
             // Omit the redaction's reason from history, because it could never be deleted.
             MessageKind::Redact => ("", message.tags.clone()),
-            _ => (&*message.text, without_typing(&message.tags)),
+            _ => (&*message.text, strip_typing_tags(&message.tags)),
         };
         let body = Body::Message { prefix: &message.prefix, kind: message.kind, target, text, tags: &tags };
         let msgid = msgid(record.source, replicas.shard(record.source).lineage_at(position), position);
-        let tag =
-            connection.has(Capability::Batch).then(|| LabelTag { key: "batch", value: BATCH.to_owned() });
+        let tag = connection
+            .has(Capability::Batch)
+            .then(|| LabelTag { key: "batch", value: BATCH_REFERENCE.to_owned() });
         let recipient = RecipientTags { tag: tag.as_ref(), id: None, conversation };
-        let mut line = Vec::with_capacity(BODY_BYTES);
-        body.write(replicas.meta_with(&record.event, msgid), connection.variant, recipient, &mut line);
+        let mut line = Vec::with_capacity(MAX_BODY_BYTES);
+        body.write(
+            replicas.event_meta_with_msgid(&record.event, msgid),
+            connection.variant,
+            recipient,
+            &mut line,
+        );
         line
     }
 
@@ -241,7 +260,7 @@ impl<Who> Request<'_, Who> {
     ///
     /// The lines must already carry the `batch` tag if it is needed. `more` is the value of [`MORE_TAG`], if
     /// any.
-    pub(super) fn history_batch(
+    pub(super) fn send_history_batch(
         &mut self,
         kind: &str,
         target: Option<&str>,
@@ -258,14 +277,14 @@ impl<Who> Request<'_, Who> {
                 LineWriter::begin(out)
                     .tag_if_some(MORE_TAG, more)
                     .command(Source::Server(server), "BATCH")
-                    .params([&*format!("+{BATCH}"), kind].into_iter().chain(target))
+                    .params([&*format!("+{BATCH_REFERENCE}"), kind].into_iter().chain(target))
                     .finish();
             }
             out.extend_from_slice(lines);
             if batch {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "BATCH")
-                    .param(&format!("-{BATCH}"))
+                    .param(&format!("-{BATCH_REFERENCE}"))
                     .finish();
             }
         });
@@ -274,7 +293,7 @@ impl<Who> Request<'_, Who> {
 
 /// Removes typing notification tags, which some clients attach to a message to signal that typing has
 /// stopped.
-fn without_typing(tags: &str) -> String {
+fn strip_typing_tags(tags: &str) -> String {
     let is_typing = |tag: &&str| matches!(tag.split('=').next(), Some("+typing" | "+draft/typing"));
     tags.split(';').filter(|tag| !is_typing(tag)).collect::<Vec<_>>().join(";")
 }

@@ -11,7 +11,7 @@ use crate::{
     connection::pending::PendingKind,
     replicas::{ChannelRef, Replicas},
     request::Request,
-    types::Flow,
+    types::LineOutcome,
 };
 
 /// Message tag on the NOTICE that an offline account receives instead of an INVITE. Its value is the channel
@@ -19,66 +19,76 @@ use crate::{
 const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 impl Request<'_> {
-    pub(crate) fn invite(&mut self, line: &Line<'_>) -> Flow {
-        match (line.params.filled(0), line.params.filled(1)) {
+    pub(crate) fn invite(&mut self, line: &Line<'_>) -> LineOutcome {
+        match (line.params.non_empty(0), line.params.non_empty(1)) {
             (None, _) => self.show_invitations(),
             (_, None) => self.need_more_params("INVITE"),
-            (Some(nick), Some(name)) => return self.invite_to(nick, name).unwrap_or(Flow::Done),
+            (Some(nick), Some(name)) => return self.invite_to(nick, name).unwrap_or(LineOutcome::Done),
         }
-        Flow::Done
+        LineOutcome::Done
     }
 
     /// Invites `nick` to a channel. Returns `None` if the invitation was rejected with an error reply.
-    fn invite_to(&mut self, nick: &str, channel_name: &str) -> Option<Flow> {
-        let supports_offline = self.leaves_notices();
-        if !(supports_offline && self.worker.has_owner(nick)) {
-            self.user_or_401(nick)?;
+    fn invite_to(&mut self, nick: &str, channel_name: &str) -> Option<LineOutcome> {
+        let supports_offline = self.supports_offline_invitations();
+        if !(supports_offline && self.worker.is_personal_account(nick)) {
+            self.require_user(nick)?;
         }
-        let channel_ref = self.channel_or_403(channel_name)?;
-        if !self.may_act(&channel_ref) || !self.may_write("INVITE") {
+        let channel_ref = self.require_channel(channel_name)?;
+        if !self.check_member_or_server_operator(&channel_ref) || !self.check_writable("INVITE") {
             return None;
         }
         let replicas = &self.worker.replicas;
-        let Some((target, found)) = replicas.addressee(nick) else {
+        let Some((target, found)) = replicas.recipient_by_nick(nick) else {
             self.open_mailbox(nick);
-            return Some(Flow::Wait);
+            return Some(LineOutcome::Wait);
         };
         let (target_nick, invitee_prefix) = (found.nick.clone(), found.prefix.clone());
-        if let Some(numeric) = replicas.refusal_of(target, self.identity.user) {
-            self.numeric(numeric, &[&target_nick]);
+        if let Some(numeric) = replicas.blocked_sender_error(target, self.identity.user) {
+            self.send_numeric(numeric, &[&target_nick]);
             return None;
         }
-        if supports_offline && replicas.has_no_client(target) && !self.reaches(&[replicas.home_shard(target)])
+        if supports_offline
+            && replicas.is_offline_account(target)
+            && !self.ensure_shard_access(&[replicas.home_shard(target)])
         {
-            return Some(Flow::Wait);
+            return Some(LineOutcome::Wait);
         }
         let (prefix, shard) = (self.worker.replicas.prefix_of(self.identity)?, channel_ref.id.shard);
         let kind = PendingKind::Invite { name: channel_ref.name.to_string(), nick: target_nick.clone() };
         let mut command = ChannelCommand::Invite { channel: channel_ref.id, target, target_nick, prefix };
-        if self.worker.knows_people(shard) {
-            let invitee = Invitee { prefix: invitee_prefix, account: self.worker.account_in(shard, target) };
-            command = ChannelCommand::InviteAs { invitee, invite: Box::new(command) };
+        if self.worker.shard_tracks_accounts(shard) {
+            let invitee =
+                Invitee { prefix: invitee_prefix, account: self.worker.account_for_shard(shard, target) };
+            command = ChannelCommand::InviteWithIdentity { invitee, invite: Box::new(command) };
         }
-        let command = self.worker.with_authority(self.identity, command);
+        let command = self.worker.with_operator_privileges(self.identity, command);
         self.propose(shard, Command::Channel(command), kind);
-        Some(Flow::Done)
+        Some(LineOutcome::Done)
     }
 
-    fn leaves_notices(&self) -> bool {
-        self.worker.has_mailboxes() && self.worker.replicas.has_rich_messages()
+    fn supports_offline_invitations(&self) -> bool {
+        self.worker.stores_offline_messages() && self.worker.replicas.supports_rich_messages()
     }
 
     /// Notifies `target` of an invitation by direct message if their account is offline.
     ///
     /// Unlike an INVITE, the direct message is stored in history.
-    pub(crate) fn leave_invitation(&mut self, target: UserId, channel: &str) {
+    pub(crate) fn send_offline_invitation(&mut self, target: UserId, channel: &str) {
         let (directory, home) = (self.worker.replicas.directory(), self.worker.replicas.home_shard(target));
         let has_shard_access =
-            directory.user(self.identity.user).is_some_and(|own| own.reach.contains(&home));
-        if self.worker.replicas.has_no_client(target) && has_shard_access && self.leaves_notices() {
+            directory.user(self.identity.user).is_some_and(|own| own.shards.contains(&home));
+        if self.worker.replicas.is_offline_account(target)
+            && has_shard_access
+            && self.supports_offline_invitations()
+        {
             let mut tag = format!("{INVITE_TAG}=").into_bytes();
             tags::escape_into(channel, &mut tag);
-            self.notify(target, &format!("I have invited you to {channel}"), &String::from_utf8_lossy(&tag));
+            self.send_notice_as_user(
+                target,
+                &format!("I have invited you to {channel}"),
+                &String::from_utf8_lossy(&tag),
+            );
         }
     }
 
@@ -91,11 +101,11 @@ impl Request<'_> {
                 shard.is_invited(channel, user, account) && channel.member(user).is_none()
             })
         });
-        let invited: Vec<ChannelRef> = invited.map(ChannelRef::of).collect();
+        let invited: Vec<ChannelRef> = invited.map(ChannelRef::new).collect();
         for channel_ref in invited {
-            self.numeric_words(numeric::RPL_INVITELIST, &[&channel_ref.name]);
+            self.send_numeric_without_text(numeric::RPL_INVITELIST, &[&channel_ref.name]);
         }
-        self.numeric(numeric::RPL_ENDOFINVITELIST, &[]);
+        self.send_numeric(numeric::RPL_ENDOFINVITELIST, &[]);
     }
 }
 
@@ -103,7 +113,7 @@ impl Replicas {
     /// Returns whether the user is signed in to an account but has no connected client.
     ///
     /// Detached sessions count as offline, because they may expire without being resumed.
-    fn has_no_client(&self, user: UserId) -> bool {
+    fn is_offline_account(&self, user: UserId) -> bool {
         let directory = self.directory();
         let sessions = directory.user(user).into_iter().flat_map(|found| &found.sessions);
         directory.account_of(user).is_some()

@@ -2,14 +2,14 @@
 
 use chat_protocol::{
     Folded, Line, LineWriter,
-    list::{ListRequest, Listed},
+    list::{ChannelSummary, ListRequest},
     mask::has_wildcard,
     numeric,
 };
 use chat_state::channels::{Channel, ChannelShard};
 
 use crate::{
-    commands::{channel::visible, long_reply::WorkBudget},
+    commands::{channel::is_channel_visible, long_reply::WorkBudget},
     replicas::Replicas,
     request::Request,
     worker::Worker,
@@ -22,21 +22,23 @@ impl Request<'_> {
         // Names and conditions may be two parameters, or one.
         let asked = line.params.iter().take(2).copied().collect::<Vec<_>>().join(",");
         let request = ListRequest::parse(Some(&asked));
-        self.numeric_text(numeric::RPL_LISTSTART, &["Channel"], numeric::RPL_LISTSTART.text());
+        self.send_numeric_with_text(numeric::RPL_LISTSTART, &["Channel"], numeric::RPL_LISTSTART.text());
         let client = self.client_name();
-        let mut reply = self.long_reply();
+        let mut reply = self.new_long_reply();
         let budget = WorkBudget::new();
         let shown = self
             .worker
             .replicas
-            .listed(&request)
-            .take_while(|channel| budget.spend(WorkBudget::SCAN + request.cost(channel.name.len())))
-            .filter(|channel| visible(channel, Some(self.identity.user)))
+            .list_candidates(&request)
+            .take_while(|channel| {
+                budget.try_spend(WorkBudget::SCAN_COST + request.matching_cost(channel.name.len()))
+            })
+            .filter(|channel| is_channel_visible(channel, Some(self.identity.user)))
             .filter(|channel| !self.worker.replicas.shard(channel.id.shard).is_dormant(channel))
-            .filter(|channel| request.accepts(&self.worker.summary(channel)));
+            .filter(|channel| request.accepts(&self.worker.channel_summary(channel)));
         for channel in shown {
             let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);
-            let fits = reply.add_within(&budget, |out| {
+            let fits = reply.add_with_budget(&budget, |out| {
                 LineWriter::begin(out)
                     .numeric(&self.worker.config.server_name, numeric::RPL_LIST, &client)
                     .param(&channel.name)
@@ -47,16 +49,16 @@ impl Request<'_> {
                 break;
             }
         }
-        let reply = reply.cut_if_exhausted(&budget);
-        self.reply_long("LIST", reply);
-        self.numeric(numeric::RPL_LISTEND, &[]);
+        let reply = reply.mark_truncated_if_exhausted(&budget);
+        self.send_long_reply("LIST", reply);
+        self.send_numeric(numeric::RPL_LISTEND, &[]);
     }
 }
 
 impl Worker {
-    fn summary<'a>(&self, channel: &'a Channel) -> Listed<'a> {
+    fn channel_summary<'a>(&self, channel: &'a Channel) -> ChannelSummary<'a> {
         let minutes_ago = |at_ms: u64| self.now.unix_ms.saturating_sub(at_ms) / MINUTE_MS;
-        Listed {
+        ChannelSummary {
             name: &channel.name,
             members: u32::try_from(channel.members.len()).unwrap_or(u32::MAX),
             created_minutes_ago: minutes_ago(channel.created_ms),
@@ -68,7 +70,10 @@ impl Worker {
 impl Replicas {
     /// Returns the channels that could match a LIST request: those it names exactly, or otherwise all
     /// channels.
-    fn listed<'a>(&'a self, request: &ListRequest<'a>) -> Box<dyn Iterator<Item = &'a Channel> + 'a> {
+    fn list_candidates<'a>(
+        &'a self,
+        request: &ListRequest<'a>,
+    ) -> Box<dyn Iterator<Item = &'a Channel> + 'a> {
         if request.names.is_empty() || request.names.iter().any(|name| has_wildcard(name)) {
             return Box::new(self.channels().iter().flat_map(ChannelShard::channels));
         }

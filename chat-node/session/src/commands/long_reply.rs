@@ -17,23 +17,23 @@ pub(crate) struct LongReply {
 /// Maximum work for one command, measured in characters processed or the equivalent.
 ///
 /// This much work takes a few milliseconds, during which the worker thread serves no other client.
-const MAX_WORK: usize = 1 << 20;
+const MAX_WORK_PER_COMMAND: usize = 1 << 20;
 
 /// The amount of work that a command may still do, starting at [`MAX_WORK_PER_COMMAND`].
 pub(super) struct WorkBudget(Cell<usize>);
 
 impl WorkBudget {
     /// Cost of examining one user or channel.
-    pub(super) const SCAN: usize = 32;
+    pub(super) const SCAN_COST: usize = 32;
     /// Cost of writing one reply line.
-    pub(super) const LINE: usize = 192;
+    pub(super) const LINE_COST: usize = 192;
 
     pub(super) fn new() -> Self {
-        Self(Cell::new(MAX_WORK))
+        Self(Cell::new(MAX_WORK_PER_COMMAND))
     }
 
     /// Deducts `cost` from the budget. If the budget is insufficient, sets it to zero and returns `false`.
-    pub(super) fn spend(&self, cost: usize) -> bool {
+    pub(super) fn try_spend(&self, cost: usize) -> bool {
         let left = self.0.get().checked_sub(cost);
         self.0.set(left.unwrap_or(0));
         left.is_some()
@@ -43,19 +43,19 @@ impl WorkBudget {
 impl LongReply {
     /// Adds a line and charges its cost to `budget`. Returns `false` if the budget or the buffer is
     /// exhausted.
-    pub(super) fn add_within(&mut self, budget: &WorkBudget, write: impl FnOnce(&mut Vec<u8>)) -> bool {
-        self.truncated |= !budget.spend(WorkBudget::LINE);
+    pub(super) fn add_with_budget(&mut self, budget: &WorkBudget, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+        self.truncated |= !budget.try_spend(WorkBudget::LINE_COST);
         !self.truncated && self.add(write)
     }
 
     /// Marks the reply as truncated if `budget` is exhausted, since there may be more matches.
-    pub(super) fn cut_if_exhausted(mut self, budget: &WorkBudget) -> Self {
+    pub(super) fn mark_truncated_if_exhausted(mut self, budget: &WorkBudget) -> Self {
         self.truncated |= budget.0.get() == 0;
         self
     }
 
     /// Adds a line even if it exceeds the size limit.
-    pub(super) fn add_always(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn force_add(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.lines);
     }
 
@@ -73,16 +73,16 @@ impl LongReply {
 }
 
 impl<Who> Request<'_, Who> {
-    pub(crate) fn long_reply(&self) -> LongReply {
+    pub(crate) fn new_long_reply(&self) -> LongReply {
         LongReply { lines: Vec::new(), capacity: self.reply_capacity(), truncated: false }
     }
 
     /// Creates a buffer for a NAMES reply.
     ///
     /// It is 50 % larger than for other replies, because a client cannot request a member list in parts.
-    pub(super) fn names_reply(&self) -> LongReply {
+    pub(super) fn new_names_reply(&self) -> LongReply {
         let capacity = self.reply_capacity();
-        LongReply { capacity: capacity + capacity / 2, ..self.long_reply() }
+        LongReply { capacity: capacity + capacity / 2, ..self.new_long_reply() }
     }
 
     /// Returns the maximum size of a long reply in bytes: half of the free space in the connection's output
@@ -90,15 +90,15 @@ impl<Who> Request<'_, Who> {
     ///
     /// The other half is reserved for messages that arrive in the meantime, and for `labeled-response` tags.
     pub(crate) fn reply_capacity(&self) -> usize {
-        self.worker.config.limits.max_waiting_output.saturating_sub(self.connection().waiting_output()) / 2
+        self.worker.config.limits.max_waiting_output.saturating_sub(self.connection().unsent_bytes()) / 2
     }
 
     /// Sends a buffered reply, followed by `NOTE TOO_MANY_MATCHES` if it was truncated.
-    pub(crate) fn reply_long(&mut self, verb: &str, reply: LongReply) {
+    pub(crate) fn send_long_reply(&mut self, verb: &str, reply: LongReply) {
         self.reply(|_, out| *out = reply.lines);
         if reply.truncated {
             let text = "There may be more matches than fit into one reply; narrow your request";
-            self.standard_reply("NOTE", verb, "TOO_MANY_MATCHES", &[], text);
+            self.send_standard_reply("NOTE", verb, "TOO_MANY_MATCHES", &[], text);
         }
     }
 }

@@ -21,11 +21,11 @@ mod history;
 mod history_reply;
 pub(crate) mod input;
 mod invite;
+mod kick;
 mod list;
 mod long_reply;
 mod message;
 mod mode;
-mod moderate;
 mod monitor;
 pub(crate) mod multiline;
 mod preferences;
@@ -51,46 +51,48 @@ use crate::{
     commands::table::{CommandInfo, Handler},
     connection::{
         credential_check::CredentialCheck,
-        pending::{Asker, PendingKind, TokenConfirmation},
+        pending::{PendingKind, ReplyTarget, TokenConfirmation},
     },
     request::Request,
-    types::{ConnectionId, Flow},
+    types::{ConnectionId, LineOutcome},
     worker::Worker,
 };
 
 /// Maximum number of messages that one session may have in flight.
-const MAX_PENDING: usize = 1024;
+const MAX_MESSAGES_IN_FLIGHT: usize = 1024;
 
 impl Request<'_> {
-    fn dispatch(&mut self, command: Option<&CommandInfo>, line: &Line<'_>) -> Flow {
+    fn dispatch(&mut self, command: Option<&CommandInfo>, line: &Line<'_>) -> LineOutcome {
         match command.map(|command| (command, command.handler)) {
-            None => self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[&line.verb_upper()]),
-            Some((command, _)) if command.is_rich && !self.worker.replicas.has_rich_messages() => {
-                self.numeric(numeric::ERR_UNKNOWNCOMMAND, &[command.name]);
+            None => self.send_numeric(numeric::ERR_UNKNOWNCOMMAND, &[&line.verb_upper()]),
+            Some((command, _))
+                if command.requires_rich_messages && !self.worker.replicas.supports_rich_messages() =>
+            {
+                self.send_numeric(numeric::ERR_UNKNOWNCOMMAND, &[command.name]);
             }
-            Some((_, None)) => self.numeric(numeric::ERR_ALREADYREGISTERED, &[]),
-            Some((command, _)) if command.lacks_parameters(line) => self.need_more_params(command.name),
-            Some((_, Some(Handler::Runs(run)))) => run(self, line),
-            Some((_, Some(Handler::MayWait(run)))) => return run(self, line),
+            Some((_, None)) => self.send_numeric(numeric::ERR_ALREADYREGISTERED, &[]),
+            Some((command, _)) if command.is_missing_params(line) => self.need_more_params(command.name),
+            Some((_, Some(Handler::Immediate(run)))) => run(self, line),
+            Some((_, Some(Handler::Retryable(run)))) => return run(self, line),
         }
-        Flow::Done
+        LineOutcome::Done
     }
 
     /// Ensures that the user is allowed to propose to each of `shards`.
     ///
     /// Returns `false` if access is missing, after requesting it from the directory shard. The caller must
     /// then retry the command later.
-    pub(crate) fn reaches(&mut self, shards: &[ShardId]) -> bool {
+    pub(crate) fn ensure_shard_access(&mut self, shards: &[ShardId]) -> bool {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else { return false };
         let mut missing: Vec<ShardId> =
-            shards.iter().copied().filter(|shard| !user.reach.contains(shard)).collect();
+            shards.iter().copied().filter(|shard| !user.shards.contains(shard)).collect();
         missing.sort_unstable();
         missing.dedup();
         if missing.is_empty() {
             return true;
         }
         // The response label stays with the client's command, which will be retried.
-        let command = Command::Directory(DirectoryCommand::Reach { shards: missing });
+        let command = Command::Directory(DirectoryCommand::AllowShards { shards: missing });
         self.unlabelled().propose(ShardId::DIRECTORY, command, PendingKind::Reach);
         false
     }
@@ -98,12 +100,13 @@ impl Request<'_> {
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn need_more_params(&mut self, verb: &str) {
-        self.numeric(numeric::ERR_NEEDMOREPARAMS, &[verb]);
+        self.send_numeric(numeric::ERR_NEEDMOREPARAMS, &[verb]);
     }
 
     /// Returns whether the chat node accepts writes. If it does not, sends `FAIL READ_ONLY` with the reason.
-    pub(crate) fn may_write(&mut self, verb: &str) -> bool {
-        let out_of_memory = self.worker.lack_of_memory().filter(|_| self.worker.overload().is_some());
+    pub(crate) fn check_writable(&mut self, verb: &str) -> bool {
+        let out_of_memory =
+            self.worker.out_of_memory_reason().filter(|_| self.worker.overload_reason().is_some());
         match self.worker.read_only.clone().or(out_of_memory.map(str::to_owned)) {
             Some(reason) => {
                 self.fail(verb, "READ_ONLY", &[], &reason);
@@ -116,14 +119,14 @@ impl<Who> Request<'_, Who> {
 
 impl Worker {
     /// Runs a command from a connection that has not completed IRC registration.
-    fn run_early(&mut self, id: ConnectionId, command: Option<&CommandInfo>, line: &Line<'_>) {
-        let mut request = self.to(id);
-        match command.and_then(|command| Some((command, command.early?))) {
-            Some((command, _)) if command.lacks_parameters(line) => request.need_more_params(command.name),
+    fn run_unregistered_command(&mut self, id: ConnectionId, command: Option<&CommandInfo>, line: &Line<'_>) {
+        let mut request = self.for_connection(id);
+        match command.and_then(|command| Some((command, command.unregistered_handler?))) {
+            Some((command, _)) if command.is_missing_params(line) => request.need_more_params(command.name),
             Some((_, run)) => run(&mut request, line),
             // A web browser that was pointed at the IRC port, possibly by a malicious page.
             None if is_http_method(&line.verb_upper()) => self.close(id, CloseReason::HttpRequest),
-            None => request.numeric(numeric::ERR_NOTREGISTERED, &[]),
+            None => request.send_numeric(numeric::ERR_NOTREGISTERED, &[]),
         }
         self.try_to_register(id);
     }
@@ -133,36 +136,36 @@ impl Worker {
         id: ConnectionId,
         command: Option<&CommandInfo>,
         line: &Line<'_>,
-    ) -> Flow {
+    ) -> LineOutcome {
         let Some(identity) = self.connections.get(id).identity() else {
-            self.run_early(id, command, line);
-            return Flow::Done;
+            self.run_unregistered_command(id, command, line);
+            return LineOutcome::Done;
         };
-        if !self.may_run(id, command.is_some_and(|command| command.is_message)) {
-            return Flow::Wait;
+        if !self.can_run_now(id, command.is_some_and(|command| command.is_message)) {
+            return LineOutcome::Wait;
         }
-        let label = match self.connections.get(id).label_of(line) {
+        let label = match self.connections.get(id).response_label(line) {
             Some(label) if self.connections.get(id).has(Capability::LabeledResponse) => {
                 Some(self.connections.get_mut(id).labels.begin(&label))
             }
             _ => None,
         };
         let pending_before = self.connections.get(id).pending.len();
-        let flow = self.answer(Asker { id, label }).of(identity).dispatch(command, line);
+        let flow = self.reply_to(ReplyTarget { id, label }).with_identity(identity).dispatch(command, line);
         if let Some(label) = label {
-            self.end_of_labelled(id, label, flow, pending_before);
+            self.finish_labeled_command(id, label, flow, pending_before);
         }
         flow
     }
 
     /// Returns whether the connection's next command can run now, without waiting for earlier commands.
-    fn may_run(&self, id: ConnectionId, is_message: bool) -> bool {
+    fn can_run_now(&self, id: ConnectionId, is_message: bool) -> bool {
         #[cfg(feature = "mutations")]
         if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadWithoutBarrier) {
             return true;
         }
         let connection = self.connections.get(id);
-        let has_unconfirmed_token = connection.token_confirmation == Some(TokenConfirmation::Refused);
+        let has_unconfirmed_token = connection.token_confirmation == Some(TokenConfirmation::Rejected);
         let waits_for_search = connection.search.is_some() && !is_message;
         if has_unconfirmed_token || waits_for_search {
             return false;
@@ -170,21 +173,22 @@ impl Worker {
         let pending = &connection.pending;
         let only_messages_pending =
             || pending.iter().all(|pending| matches!(pending.kind, PendingKind::Message { .. }));
-        pending.is_empty() || (is_message && pending.len() < MAX_PENDING && only_messages_pending())
+        pending.is_empty()
+            || (is_message && pending.len() < MAX_MESSAGES_IN_FLIGHT && only_messages_pending())
     }
 
     /// Sends the reply lines that were buffered while a labeled command ran.
     ///
     /// `pending_before` is the number of proposals that the connection had pending before the command ran.
-    pub(crate) fn end_of_labelled(
+    pub(crate) fn finish_labeled_command(
         &mut self,
         id: ConnectionId,
         label: u32,
-        flow: Flow,
+        flow: LineOutcome,
         pending_before: usize,
     ) {
         let Some(connection) = self.connections.find_mut(id) else { return };
-        if flow == Flow::Wait || connection.is_closed() {
+        if flow == LineOutcome::Wait || connection.is_closed() {
             connection.labels.abort(label);
             return;
         }
@@ -192,8 +196,8 @@ impl Worker {
             connection.pending.iter().skip(pending_before).filter(|pending| pending.label == Some(label));
         let (mut remaining, mut single) = (0, true);
         for pending in proposals {
-            remaining += pending.kind.replies();
-            single &= pending.kind.is_answered_by_one_line() && remaining == 1;
+            remaining += pending.kind.outstanding_results();
+            single &= pending.kind.has_single_line_reply() && remaining == 1;
         }
         let is_checking = |check: &CredentialCheck| check.label == Some(label);
         if connection.credential_check.as_deref().is_some_and(is_checking) {
@@ -208,7 +212,7 @@ impl Worker {
 
 impl PendingKind {
     /// Returns the number of proposal results that this command is still waiting for.
-    fn replies(&self) -> usize {
+    fn outstanding_results(&self) -> usize {
         match self {
             Self::Join { rest, .. } => 1 + rest.len(),
             _ => 1,
@@ -216,7 +220,7 @@ impl PendingKind {
     }
 
     /// Returns whether the reply is always a single line, so that a labeled response needs no batch.
-    fn is_answered_by_one_line(&self) -> bool {
+    fn has_single_line_reply(&self) -> bool {
         match self {
             Self::Message { away, .. } => away.is_none(),
             Self::Join { .. } | Self::SignIn(_) | Self::Register(_) | Self::ServerOperator => false,

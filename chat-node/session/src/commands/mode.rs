@@ -10,35 +10,35 @@ use chat_protocol::{
 };
 use chat_state::{
     command::{
-        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberPrefix, ModeChange,
-        Preference, UserModes,
+        ChannelCommand, Command, DirectoryCommand, FloodLimit, ListKind, MemberRank, ModeChange, Preference,
+        UserModes,
     },
     ids::ShardId,
 };
 
 use crate::{
-    commands::channel::visible,
+    commands::channel::is_channel_visible,
     connection::pending::PendingKind,
     limits::MAX_MODES,
-    lines::{channel_flag, flag_letter, mode_text, shown_rank},
+    lines::{channel_flag, flag_letter, format_mode_changes, to_protocol_rank},
     replicas::{ChannelRef, Replicas},
     request::Request,
 };
 
 impl Request<'_> {
     pub(crate) fn mode(&mut self, line: &Line<'_>) {
-        let target = line.params.text(0);
-        if name::names_channel(target) {
-            self.mode_of_channel(target, line);
+        let target = line.params.get_or_empty(0);
+        if name::is_channel_target(target) {
+            self.handle_channel_mode(target, line);
         } else {
-            self.mode_of_user(target, line.params.filled(1));
+            self.handle_user_mode(target, line.params.non_empty(1));
         }
     }
 
-    fn mode_of_channel(&mut self, name: &str, line: &Line<'_>) {
-        let Some(channel_ref) = self.channel_or_403(name) else { return };
-        let Some(modes) = line.params.filled(1) else {
-            self.channel_modes(&channel_ref);
+    fn handle_channel_mode(&mut self, name: &str, line: &Line<'_>) {
+        let Some(channel_ref) = self.require_channel(name) else { return };
+        let Some(modes) = line.params.non_empty(1) else {
+            self.send_channel_modes(&channel_ref);
             return;
         };
         let key_length = usize::from(self.worker.replicas.directory().settings().limits.key_length);
@@ -50,64 +50,71 @@ impl Request<'_> {
         let own = self.worker.replicas.nick_or(self.identity.user, "");
         let removes_own_rank = |item: &ChannelModeItem<'_>| match item {
             ChannelModeItem::Change(ChannelModeChange::Rank { sign: Sign::Remove, nick, .. }) => {
-                casemap::same(nick, &own)
+                casemap::eq_ignore_case(nick, &own)
             }
             _ => false,
         };
         let may_change = items.iter().all(is_read_only)
-            || ((items.iter().all(removes_own_rank) || self.is_operator(&channel_ref))
-                && self.may_write("MODE"));
+            || ((items.iter().all(removes_own_rank) || self.check_channel_operator(&channel_ref))
+                && self.check_writable("MODE"));
         let mut changes = Vec::new();
         for item in items {
             match item {
-                ChannelModeItem::Query(list) => self.show_list(&channel_ref, list),
+                ChannelModeItem::Query(list) => self.send_mask_list(&channel_ref, list),
                 ChannelModeItem::Unknown(letter) => {
-                    self.numeric(numeric::ERR_UNKNOWNMODE, &[&letter.to_string()]);
+                    self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&letter.to_string()]);
                 }
                 _ if !may_change => {}
                 ChannelModeItem::MissingParam(letter) => {
-                    self.bad_mode_param(&channel_ref, letter, "*", "This mode needs a parameter");
+                    self.send_invalid_mode_param(&channel_ref, letter, "*", "This mode needs a parameter");
                 }
                 ChannelModeItem::BadLimit(given) => {
-                    self.bad_mode_param(&channel_ref, 'l', given, "The limit must be a number from 1");
+                    self.send_invalid_mode_param(
+                        &channel_ref,
+                        'l',
+                        given,
+                        "The limit must be a number from 1",
+                    );
                 }
                 ChannelModeItem::BadFlood(given) => {
                     let text = "Write the messages and the seconds, such as 5:10";
-                    self.bad_mode_param(&channel_ref, FLOOD_LETTER, given, text);
+                    self.send_invalid_mode_param(&channel_ref, FLOOD_LETTER, given, text);
                 }
-                ChannelModeItem::BadKey(_) => self.numeric(numeric::ERR_INVALIDKEY, &[&channel_ref.name]),
+                ChannelModeItem::BadKey(_) => {
+                    self.send_numeric(numeric::ERR_INVALIDKEY, &[&channel_ref.name])
+                }
                 ChannelModeItem::Change(change) => {
-                    changes.extend(self.mode_change(&channel_ref, change, &changes));
+                    changes.extend(self.convert_mode_change(&channel_ref, change, &changes));
                 }
             }
         }
-        self.propose_modes(&channel_ref, without_repeats(&changes));
+        self.propose_modes(&channel_ref, remove_overridden_changes(&changes));
     }
 
     /// Returns whether the user is at least a channel half-operator, or is a server operator.
     ///
     /// If not, sends `ERR_CHANOPRIVSNEEDED`, which the Modern IRC specification also uses for non-members.
-    pub(super) fn is_operator(&mut self, channel_ref: &ChannelRef) -> bool {
+    pub(super) fn check_channel_operator(&mut self, channel_ref: &ChannelRef) -> bool {
         let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id);
         let operator = channel
-            .is_some_and(|channel| channel.is_at_least(self.identity.user, MemberPrefix::HalfOperator))
+            .is_some_and(|channel| channel.is_at_least(self.identity.user, MemberRank::HalfOperator))
             || self.worker.is_server_operator(self.identity.user);
         if !operator {
-            self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
+            self.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
         }
         operator
     }
 
-    fn bad_mode_param(&mut self, channel_ref: &ChannelRef, letter: char, given: &str, text: &str) {
+    fn send_invalid_mode_param(&mut self, channel_ref: &ChannelRef, letter: char, given: &str, text: &str) {
         let params = [&*channel_ref.name, &letter.to_string(), given];
-        self.numeric_text(numeric::ERR_INVALIDMODEPARAM, &params, text);
+        self.send_numeric_with_text(numeric::ERR_INVALIDMODEPARAM, &params, text);
     }
 
     /// Validates a requested mode change and converts it to the state machine's representation.
     ///
     /// Returns `None` if the change is rejected. `earlier_changes` holds the preceding changes of the same
     /// MODE command.
-    fn mode_change(
+    fn convert_mode_change(
         &mut self,
         channel_ref: &ChannelRef,
         change: ChannelModeChange<'_>,
@@ -115,30 +122,32 @@ impl Request<'_> {
     ) -> Option<ModeChange> {
         Some(match change {
             ChannelModeChange::Rank { sign, rank, nick } => {
-                let known = MemberPrefix::ALL.into_iter().find(|known| shown_rank(*known) == rank);
-                let Some(prefix) = known.filter(|known| known.since() <= self.worker.replicas.level()) else {
-                    self.numeric(numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
+                let known = MemberRank::ALL.into_iter().find(|known| to_protocol_rank(*known) == rank);
+                let Some(prefix) =
+                    known.filter(|known| known.min_feature_level() <= self.worker.replicas.level())
+                else {
+                    self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
                     return None;
                 };
                 let Some(user) = self.worker.replicas.directory().user_by_nick(Folded::new(nick).as_str())
                 else {
-                    self.numeric(numeric::ERR_NOSUCHNICK, &[nick]);
+                    self.send_numeric(numeric::ERR_NOSUCHNICK, &[nick]);
                     return None;
                 };
                 let nick = self.worker.replicas.nick_or(user, nick);
                 let channel = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id)?;
                 if channel.member(user).is_none() {
-                    self.numeric(numeric::ERR_USERNOTINCHANNEL, &[&nick, &channel_ref.name]);
+                    self.send_numeric(numeric::ERR_USERNOTINCHANNEL, &[&nick, &channel_ref.name]);
                     return None;
                 }
                 ModeChange::Member { prefix, user, nick, set: sign == Sign::Add }
             }
             ChannelModeChange::List { sign, list, mask } => {
                 let set = sign == Sign::Add;
-                let mask = match Mask::complete(mask) {
+                let mask = match Mask::normalize(mask) {
                     Ok(mask) => mask,
                     Err(error) => {
-                        self.bad_mode_param(channel_ref, list.letter(), mask, &error.to_string());
+                        self.send_invalid_mode_param(channel_ref, list.letter(), mask, &error.to_string());
                         return None;
                     }
                 };
@@ -151,16 +160,16 @@ impl Request<'_> {
                     )
                 {
                     let params = [&*channel_ref.name, &list.letter().to_string()];
-                    self.numeric(numeric::ERR_BANLISTFULL, &params);
+                    self.send_numeric(numeric::ERR_BANLISTFULL, &params);
                     return None;
                 }
                 ModeChange::List { list: list_kind(list), mask: mask.to_string(), set }
             }
             // Chat nodes at a lower feature level could not decode this flag.
             ChannelModeChange::Flag { flag, .. }
-                if channel_flag(flag).since() > self.worker.replicas.level() =>
+                if channel_flag(flag).min_feature_level() > self.worker.replicas.level() =>
             {
-                self.numeric(numeric::ERR_UNKNOWNMODE, &[&flag.letter().to_string()]);
+                self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&flag.letter().to_string()]);
                 return None;
             }
             ChannelModeChange::Flag { sign, flag } => {
@@ -173,7 +182,7 @@ impl Request<'_> {
             ChannelModeChange::SetFlood(..) | ChannelModeChange::RemoveFlood
                 if FloodLimit::SINCE > self.worker.replicas.level() =>
             {
-                self.numeric(numeric::ERR_UNKNOWNMODE, &[&FLOOD_LETTER.to_string()]);
+                self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&FLOOD_LETTER.to_string()]);
                 return None;
             }
             ChannelModeChange::SetFlood(messages, seconds) => {
@@ -188,12 +197,12 @@ impl Request<'_> {
     fn propose_modes(&mut self, channel_ref: &ChannelRef, changes: Vec<ModeChange>) {
         let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
         let overhead = 1 + prefix.len() + " MODE ".len() + channel_ref.name.len() + 1;
-        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead);
+        let capacity = wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(overhead);
         let mut line: Vec<ModeChange> = Vec::new();
         let mut lines = Vec::new();
         for change in changes {
             line.push(change);
-            if line.len() > 1 && wire_bytes(&line) > capacity {
+            if line.len() > 1 && encoded_len(&line) > capacity {
                 let last = line.split_off(line.len() - 1);
                 lines.push(std::mem::replace(&mut line, last));
             }
@@ -201,14 +210,14 @@ impl Request<'_> {
         lines.push(line);
         for changes in lines.into_iter().filter(|changes| !changes.is_empty()) {
             let command = ChannelCommand::Mode { channel: channel_ref.id, changes, prefix: prefix.clone() };
-            let command = self.worker.with_authority(self.identity, command);
+            let command = self.worker.with_operator_privileges(self.identity, command);
             let kind = PendingKind::Mode { name: channel_ref.name.to_string() };
             self.propose(channel_ref.id.shard, Command::Channel(command), kind);
         }
     }
 
     /// Sends the channel's modes and creation time. The channel key is only revealed to members.
-    pub(crate) fn channel_modes(&mut self, channel_ref: &ChannelRef) {
+    pub(crate) fn send_channel_modes(&mut self, channel_ref: &ChannelRef) {
         let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return;
         };
@@ -231,14 +240,14 @@ impl Request<'_> {
         let seconds = (channel.created_ms / 1000).to_string();
         let words: Vec<&str> =
             [&*channel_ref.name, &letters].into_iter().chain(params.iter().map(String::as_str)).collect();
-        self.numeric_words(numeric::RPL_CHANNELMODEIS, &words);
-        self.numeric_words(numeric::RPL_CREATIONTIME, &[&channel_ref.name, &seconds]);
+        self.send_numeric_without_text(numeric::RPL_CHANNELMODEIS, &words);
+        self.send_numeric_without_text(numeric::RPL_CREATIONTIME, &[&channel_ref.name, &seconds]);
     }
 
     /// Sends a channel's ban list, ban exception list or invite exception list.
     ///
     /// Anyone who can see the channel may see its bans. Only operators may see the exception lists.
-    fn show_list(&mut self, channel_ref: &ChannelRef, list: ListMode) {
+    fn send_mask_list(&mut self, channel_ref: &ChannelRef, list: ListMode) {
         let Some(channel) = self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return;
         };
@@ -248,30 +257,33 @@ impl Request<'_> {
             ListMode::InviteExcept => (numeric::RPL_INVEXLIST, numeric::RPL_ENDOFINVEXLIST),
         };
         let is_server_operator = self.worker.is_server_operator(self.identity.user);
-        if list == ListMode::Ban && !is_server_operator && !visible(channel, Some(self.identity.user)) {
-            self.numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
+        if list == ListMode::Ban
+            && !is_server_operator
+            && !is_channel_visible(channel, Some(self.identity.user))
+        {
+            self.send_numeric(numeric::ERR_NOTONCHANNEL, &[&channel_ref.name]);
             return;
         }
         if list != ListMode::Ban
             && !is_server_operator
-            && !channel.is_at_least(self.identity.user, MemberPrefix::HalfOperator)
+            && !channel.is_at_least(self.identity.user, MemberRank::HalfOperator)
         {
-            self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
+            self.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&channel_ref.name]);
             return;
         }
         for entry in channel.list(list_kind(list)).clone() {
             let seconds = (entry.at_ms / 1000).to_string();
-            self.numeric_words(line, &[&channel_ref.name, &entry.mask, &entry.by, &seconds]);
+            self.send_numeric_without_text(line, &[&channel_ref.name, &entry.mask, &entry.by, &seconds]);
         }
-        self.numeric(end, &[&channel_ref.name]);
+        self.send_numeric(end, &[&channel_ref.name]);
     }
 
-    fn mode_of_user(&mut self, nick: &str, modes: Option<&str>) {
+    fn handle_user_mode(&mut self, nick: &str, modes: Option<&str>) {
         let folded = Folded::new(nick);
         match self.worker.replicas.directory().user_by_nick(folded.as_str()) {
             Some(user) if user == self.identity.user => {}
-            Some(_) => return self.numeric(numeric::ERR_USERSDONTMATCH, &[]),
-            None => return self.numeric(numeric::ERR_NOSUCHNICK, &[nick]),
+            Some(_) => return self.send_numeric(numeric::ERR_USERSDONTMATCH, &[]),
+            None => return self.send_numeric(numeric::ERR_NOSUCHNICK, &[nick]),
         }
         let Some(current) = self.worker.replicas.directory().user(self.identity.user).map(|user| user.modes)
         else {
@@ -279,30 +291,33 @@ impl Request<'_> {
         };
         let is_operator = self.worker.is_server_operator(self.identity.user);
         let Some(modes) = modes else {
-            let is_accounts_only =
-                self.worker.replicas.directory().prefers(self.identity.user, &Preference::AccountsOnly);
+            let is_accounts_only = self
+                .worker
+                .replicas
+                .directory()
+                .has_preference(self.identity.user, &Preference::AccountsOnly);
             let (operator, closed) =
                 (if is_operator { "o" } else { "" }, if is_accounts_only { "R" } else { "" });
             let letters = format!("+{}{operator}{closed}", user_mode_letters(current));
-            self.numeric_words(numeric::RPL_UMODEIS, &[&letters]);
+            self.send_numeric_without_text(numeric::RPL_UMODEIS, &[&letters]);
             return;
         };
         let (mut set, mut clear, mut accounts_only) = (UserModes::default(), UserModes::default(), None);
         for item in parse_user_modes(modes) {
             match item {
                 UserModeItem::Change(Sign::Remove, UserMode::Operator) if is_operator => {
-                    let command = DirectoryCommand::ServerOperator { is_operator: false };
-                    self.propose_account(command, PendingKind::ServerOperator);
+                    let command = DirectoryCommand::SetServerOperator { is_operator: false };
+                    self.propose_account_command(command, PendingKind::ServerOperator);
                 }
                 // `+o` can only be set with OPER.
                 UserModeItem::Change(_, UserMode::Operator) => {}
                 UserModeItem::Change(sign, UserMode::AccountsOnly)
-                    if self.worker.replicas.has_rich_messages() =>
+                    if self.worker.replicas.supports_rich_messages() =>
                 {
                     accounts_only = Some(sign == Sign::Add);
                 }
                 UserModeItem::Change(_, UserMode::AccountsOnly) | UserModeItem::Unknown(_) => {
-                    self.numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]);
+                    self.send_numeric(numeric::ERR_UMODEUNKNOWNFLAG, &[]);
                 }
                 // Record the change only if it differs from the current mode.
                 UserModeItem::Change(sign, mode) => {
@@ -310,8 +325,8 @@ impl Request<'_> {
                         Sign::Add => (&mut set, true),
                         Sign::Remove => (&mut clear, false),
                     };
-                    if let Some(change) = slot(changes, mode) {
-                        *change = holds(current, mode) != wanted;
+                    if let Some(change) = mode_flag_mut(changes, mode) {
+                        *change = is_mode_set(current, mode) != wanted;
                     }
                 }
             }
@@ -320,7 +335,7 @@ impl Request<'_> {
             self.set_preference("MODE", "R", Preference::AccountsOnly, is_set);
         }
         let nothing = UserModes::default();
-        if (set == nothing && clear == nothing) || !self.may_write("MODE") {
+        if (set == nothing && clear == nothing) || !self.check_writable("MODE") {
             return;
         }
         let command = Command::Directory(DirectoryCommand::UserModes { set, clear });
@@ -342,7 +357,7 @@ impl Replicas {
         let Some(channel) = self.shard(channel_ref.id.shard).channel(channel_ref.id) else {
             return true;
         };
-        if channel.list(list).iter().any(|entry| casemap::same(&entry.mask, mask.as_str())) {
+        if channel.list(list).iter().any(|entry| casemap::eq_ignore_case(&entry.mask, mask.as_str())) {
             return true;
         }
         let held = channel.bans.len() + channel.exceptions.len() + channel.invitations.len();
@@ -362,7 +377,7 @@ impl Replicas {
 /// Removes parameterless mode changes that a later change of the same mode overrides.
 ///
 /// This bounds the number of changes without affecting the result.
-fn without_repeats(changes: &[ModeChange]) -> Vec<ModeChange> {
+fn remove_overridden_changes(changes: &[ModeChange]) -> Vec<ModeChange> {
     let same = |one: &ModeChange, other: &ModeChange| match (one, other) {
         (ModeChange::Flag { flag, .. }, ModeChange::Flag { flag: later, .. }) => flag == later,
         (ModeChange::Key { key: None }, ModeChange::Key { .. })
@@ -379,8 +394,8 @@ fn without_repeats(changes: &[ModeChange]) -> Vec<ModeChange> {
         .collect()
 }
 
-fn wire_bytes(changes: &[ModeChange]) -> usize {
-    let (letters, params) = mode_text(changes);
+fn encoded_len(changes: &[ModeChange]) -> usize {
+    let (letters, params) = format_mode_changes(changes);
     letters.len() + params.iter().map(|param| 1 + param.len()).sum::<usize>()
 }
 
@@ -392,7 +407,7 @@ fn list_kind(list: ListMode) -> ListKind {
     }
 }
 
-fn slot(modes: &mut UserModes, mode: UserMode) -> Option<&mut bool> {
+fn mode_flag_mut(modes: &mut UserModes, mode: UserMode) -> Option<&mut bool> {
     match mode {
         UserMode::Invisible => Some(&mut modes.invisible),
         UserMode::Bot => Some(&mut modes.bot),
@@ -401,14 +416,14 @@ fn slot(modes: &mut UserModes, mode: UserMode) -> Option<&mut bool> {
     }
 }
 
-fn holds(mut modes: UserModes, mode: UserMode) -> bool {
-    slot(&mut modes, mode).is_some_and(|held| *held)
+fn is_mode_set(mut modes: UserModes, mode: UserMode) -> bool {
+    mode_flag_mut(&mut modes, mode).is_some_and(|held| *held)
 }
 
 fn user_mode_letters(modes: UserModes) -> String {
     [UserMode::Bot, UserMode::Invisible]
         .into_iter()
-        .filter(|mode| holds(modes, *mode))
+        .filter(|mode| is_mode_set(modes, *mode))
         .map(UserMode::letter)
         .collect()
 }

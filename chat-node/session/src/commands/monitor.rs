@@ -3,23 +3,24 @@
 use chat_protocol::{Capability, Folded, Line, Numeric, numeric, wire_sizes, write::pack_words};
 use chat_state::ids::UserId;
 
-use crate::{limits::MAX_MONITORED, request::Request, types::ConnectionId, worker::Worker};
+use crate::{limits::MAX_MONITORED_NICKS, request::Request, types::ConnectionId, worker::Worker};
 
 impl Request<'_> {
     pub(crate) fn monitor(&mut self, line: &Line<'_>) {
-        let action = line.params.text(0);
-        let nicks: Vec<&str> = line.params.text(1).split(',').filter(|nick| !nick.is_empty()).collect();
+        let action = line.params.get_or_empty(0);
+        let nicks: Vec<&str> =
+            line.params.get_or_empty(1).split(',').filter(|nick| !nick.is_empty()).collect();
         match &*action.to_ascii_uppercase() {
             "+" => {
-                let capacity = MAX_MONITORED.saturating_sub(self.worker.monitors.list(self.id).len());
+                let capacity = MAX_MONITORED_NICKS.saturating_sub(self.worker.monitors.list(self.id).len());
                 let (added, rejected) = nicks.split_at(capacity.min(nicks.len()));
                 for nick in added {
                     self.worker.monitors.add(self.id, nick);
                 }
-                self.show_monitored(added.iter().map(|nick| (*nick).to_owned()).collect());
+                self.send_monitor_status(added.iter().map(|nick| (*nick).to_owned()).collect());
                 if !rejected.is_empty() {
-                    let params = [&*MAX_MONITORED.to_string(), &rejected.join(",")];
-                    self.numeric(numeric::ERR_MONLISTFULL, &params);
+                    let params = [&*MAX_MONITORED_NICKS.to_string(), &rejected.join(",")];
+                    self.send_numeric(numeric::ERR_MONLISTFULL, &params);
                 }
             }
             "-" => {
@@ -30,12 +31,12 @@ impl Request<'_> {
             "C" => self.worker.monitors.clear(self.id),
             "L" => {
                 let list = self.worker.monitors.list(self.id);
-                self.list_nicks(numeric::RPL_MONLIST, list);
-                self.numeric(numeric::RPL_ENDOFMONLIST, &[]);
+                self.send_nick_list(numeric::RPL_MONLIST, list);
+                self.send_numeric(numeric::RPL_ENDOFMONLIST, &[]);
             }
             "S" => {
                 let list = self.worker.monitors.list(self.id);
-                self.show_monitored(list);
+                self.send_monitor_status(list);
             }
             _ => self.need_more_params("MONITOR"),
         }
@@ -44,23 +45,23 @@ impl Request<'_> {
 
 impl<Who> Request<'_, Who> {
     /// Sends the online or offline status of each of `nicks`.
-    fn show_monitored(&mut self, nicks: Vec<String>) {
+    fn send_monitor_status(&mut self, nicks: Vec<String>) {
         let (mut online, mut offline) = (Vec::new(), Vec::new());
         for nick in nicks {
-            match self.worker.replicas.user_named(&nick) {
+            match self.worker.replicas.user_by_nick(&nick) {
                 Some((_, user)) => online.push(user.prefix.to_string()),
                 None => offline.push(nick),
             }
         }
-        self.list_nicks(numeric::RPL_MONONLINE, online);
-        self.list_nicks(numeric::RPL_MONOFFLINE, offline);
+        self.send_nick_list(numeric::RPL_MONONLINE, online);
+        self.send_nick_list(numeric::RPL_MONOFFLINE, offline);
     }
 
-    fn list_nicks(&mut self, numeric: Numeric, nicks: Vec<String>) {
+    fn send_nick_list(&mut self, numeric: Numeric, nicks: Vec<String>) {
         let overhead = self.worker.config.server_name.len() + self.client_name().len() + 9;
-        let capacity = wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead);
+        let capacity = wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(overhead);
         for text in pack_words(nicks, capacity) {
-            self.numeric_text(numeric, &[], &text.replace(' ', ","));
+            self.send_numeric_with_text(numeric, &[], &text.replace(' ', ","));
         }
     }
 }
@@ -70,8 +71,8 @@ impl Worker {
     ///
     /// Besides clients that share a channel with the user, this includes `extended-monitor` clients that
     /// monitor the nick.
-    pub(crate) fn told_of_details(&mut self, user: UserId) -> Vec<ConnectionId> {
-        let mut found = self.told_in_all_channels(user);
+    pub(crate) fn user_change_recipients(&mut self, user: UserId) -> Vec<ConnectionId> {
+        let mut found = self.presence_recipients(user);
         let nick = self.replicas.nick_or(user, "");
         let watchers = self.monitors.watchers.get(Folded::new(&nick).as_str()).into_iter().flatten();
         found.extend(watchers.filter(|id| self.connections.get(**id).has(Capability::ExtendedMonitor)));
@@ -84,7 +85,7 @@ impl Worker {
             self.monitors.watchers.get(Folded::new(nick).as_str()).cloned().unwrap_or_default();
         watchers.retain(|id| self.connections.get(*id).identity().is_some());
         for id in watchers {
-            self.to(id).show_monitored(vec![nick.to_owned()]);
+            self.for_connection(id).send_monitor_status(vec![nick.to_owned()]);
         }
     }
 }

@@ -7,16 +7,16 @@ use std::borrow::Cow;
 
 use chat_protocol::{
     Capability, Line, Tags, casemap,
-    multiline::{CONCAT_TAG, Composition, MAX_LINES, MultilineError, Piece},
+    multiline::{CONCAT_TAG, MAX_LINES, MultilineBuilder, MultilineError, Piece},
 };
 use chat_state::command::MessageKind;
 
-use crate::{connection::Connection, request::Request, service::Service, types::Flow};
+use crate::{connection::Connection, request::Request, service::Service, types::LineOutcome};
 
 /// Number of bytes of a multiline message that count as one additional command for rate limiting.
 const BYTES_PER_COMMAND: usize = 2_048;
 /// Number of bytes added to a multiline message's size for each of its lines, for rate limiting.
-const LINE_BYTES: usize = 64;
+const LINE_OVERHEAD_BYTES: usize = 64;
 
 /// A multiline batch that a client has opened and not yet closed.
 #[derive(Debug)]
@@ -28,9 +28,9 @@ pub(crate) struct OpenBatch {
     label: Option<String>,
     /// Whether the batch consists of PRIVMSG or NOTICE lines. `None` until the first line arrives.
     kind: Option<MessageKind>,
-    lines: usize,
+    line_count: usize,
     /// The message assembled so far, or the first error. Lines after an error are discarded.
-    composition: Result<Composition, MultilineError>,
+    composition: Result<MultilineBuilder, MultilineError>,
 }
 
 impl OpenBatch {
@@ -41,20 +41,23 @@ impl OpenBatch {
     }
 
     fn add(&mut self, line: &Line<'_>) -> Result<(), MultilineError> {
-        let kind = if line.is("NOTICE") { MessageKind::Notice } else { MessageKind::Privmsg };
-        if !(line.is("PRIVMSG") || line.is("NOTICE")) || *self.kind.get_or_insert(kind) != kind {
+        let kind = if line.is_command("NOTICE") { MessageKind::Notice } else { MessageKind::Privmsg };
+        if !(line.is_command("PRIVMSG") || line.is_command("NOTICE"))
+            || *self.kind.get_or_insert(kind) != kind
+        {
             return Err(MultilineError::Invalid("a batch has only PRIVMSG, or only NOTICE"));
         }
-        if !casemap::same(line.params.text(0), &self.target) {
-            let (of_batch, given) = (self.target.clone(), line.params.text(0).to_owned());
+        if !casemap::eq_ignore_case(line.params.get_or_empty(0), &self.target) {
+            let (of_batch, given) = (self.target.clone(), line.params.get_or_empty(0).to_owned());
             return Err(MultilineError::OtherTarget { of_batch, given });
         }
-        let piece = Piece { text: line.params.text(1), continues_line: line.tags.get(CONCAT_TAG).is_some() };
+        let piece =
+            Piece { text: line.params.get_or_empty(1), continues_line: line.tags.get(CONCAT_TAG).is_some() };
         self.composition.as_mut().map_or(Ok(()), |composition| composition.push(piece))
     }
 
     fn is_closed_by(&self, line: &Line<'_>) -> bool {
-        line.is("BATCH") && line.params.text(0).strip_prefix('-') == Some(&self.reference)
+        line.is_command("BATCH") && line.params.get_or_empty(0).strip_prefix('-') == Some(&self.reference)
     }
 }
 
@@ -62,29 +65,29 @@ impl Connection {
     /// Adds `line` to the open multiline batch. Returns `false` if the line does not belong to that batch.
     ///
     /// If `is_truncated` is set, the line has lost its last character, which invalidates the batch.
-    pub(super) fn collect(&mut self, line: &Line<'_>, is_truncated: bool) -> bool {
+    pub(super) fn add_to_batch(&mut self, line: &Line<'_>, is_truncated: bool) -> bool {
         let matches_reference =
             |batch: &&mut OpenBatch| line.tags.get("batch").is_some_and(|tag| tag == batch.reference);
         let Some(batch) = self.batch.as_deref_mut().filter(matches_reference) else { return false };
-        batch.lines += 1;
+        batch.line_count += 1;
         if let Err(error) = batch.add(line) {
             batch.fail(error);
         }
         if is_truncated {
-            self.lose_line();
+            self.invalidate_open_batch();
         }
         true
     }
 
     /// Returns whether the open batch is still short enough for its lines to be exempt from the rate limit.
-    pub(super) fn is_line_free(&self) -> bool {
-        self.batch.as_ref().is_some_and(|batch| batch.lines <= 2 * MAX_LINES)
+    pub(super) fn is_batch_exempt_from_rate_limit(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.line_count <= 2 * MAX_LINES)
     }
 
     /// Marks the open multiline batch, if any, as failed after an input line was rejected.
     ///
     /// Delivering the batch without that line would alter the message.
-    pub(super) fn lose_line(&mut self) {
+    pub(super) fn invalidate_open_batch(&mut self) {
         if let Some(batch) = &mut self.batch {
             batch.fail(MultilineError::Invalid("one of its lines was too long, or not valid UTF-8"));
         }
@@ -92,22 +95,23 @@ impl Connection {
 
     /// Returns the label for the response to `line`. A line that closes a batch uses the opening line's
     /// label.
-    pub(super) fn label_of<'a>(&self, line: &Line<'a>) -> Option<Cow<'a, str>> {
+    pub(super) fn response_label<'a>(&self, line: &Line<'a>) -> Option<Cow<'a, str>> {
         let closed = self.batch.as_ref().filter(|batch| batch.is_closed_by(line));
         closed.and_then(|batch| batch.label.clone()).map(Cow::Owned).or_else(|| line.label())
     }
 }
 
 impl Request<'_> {
-    pub(crate) fn batch(&mut self, line: &Line<'_>) -> Flow {
+    pub(crate) fn batch(&mut self, line: &Line<'_>) -> LineOutcome {
         if let Some(batch) = self.connection_mut().batch.take_if(|batch| batch.is_closed_by(line)) {
             let flow = self.send_batch(&batch);
-            if flow == Flow::Wait {
+            if flow == LineOutcome::Wait {
                 self.connection_mut().batch = Some(batch);
             }
             return flow;
         }
-        let (reference, target) = (line.params.text(0).strip_prefix('+'), line.params.text(2));
+        let (reference, target) =
+            (line.params.get_or_empty(0).strip_prefix('+'), line.params.get_or_empty(2));
         let problem = match reference.filter(|reference| !reference.is_empty()) {
             _ if !self.connection().has(Capability::Multiline) => {
                 "request the capabilities batch and draft/multiline"
@@ -116,19 +120,19 @@ impl Request<'_> {
             Some(_) if self.connection().batch.is_some() => "close the open batch before the next one",
             Some(reference) => {
                 self.open_batch(reference, target, line);
-                return Flow::Done;
+                return LineOutcome::Done;
             }
         };
-        self.refuse_batch(&MultilineError::Invalid(problem))
+        self.reject_batch(&MultilineError::Invalid(problem))
     }
 
     fn open_batch(&mut self, reference: &str, target: &str, line: &Line<'_>) {
-        let composition = if line.params.text(1) != Capability::Multiline.name() {
+        let composition = if line.params.get_or_empty(1) != Capability::Multiline.name() {
             Err(MultilineError::Invalid("the only type of batch is draft/multiline"))
-        } else if target.is_empty() || target.contains(',') || Service::named(target).is_some() {
+        } else if target.is_empty() || target.contains(',') || Service::from_target(target).is_some() {
             Err(MultilineError::Invalid("a batch goes to one channel or person"))
         } else {
-            Ok(Composition::default())
+            Ok(MultilineBuilder::default())
         };
         let (label, connection) = (self.label, self.connection_mut());
         connection.batch = Some(Box::new(OpenBatch {
@@ -137,28 +141,30 @@ impl Request<'_> {
             tags: line.tags.raw().to_owned(),
             label: label.and_then(|label| connection.labels.postpone(label)),
             kind: None,
-            lines: 0,
+            line_count: 0,
             composition,
         }));
     }
 
-    fn send_batch(&mut self, batch: &OpenBatch) -> Flow {
-        let text = match batch.composition.as_ref().map_err(Clone::clone).and_then(Composition::text) {
+    fn send_batch(&mut self, batch: &OpenBatch) -> LineOutcome {
+        let text = match batch.composition.as_ref().map_err(Clone::clone).and_then(MultilineBuilder::text) {
             Ok(text) => text,
-            Err(error) => return self.refuse_batch(&error),
+            Err(error) => return self.reject_batch(&error),
         };
         let kind = batch.kind.unwrap_or(MessageKind::Privmsg);
         let flow = self.send_message(kind, &batch.target, &text, Tags::from_raw(&batch.tags));
-        if flow == Flow::Done {
-            self.connection_mut().bucket.charge((text.len() + batch.lines * LINE_BYTES) / BYTES_PER_COMMAND);
+        if flow == LineOutcome::Done {
+            self.connection_mut()
+                .bucket
+                .charge((text.len() + batch.line_count * LINE_OVERHEAD_BYTES) / BYTES_PER_COMMAND);
         }
         flow
     }
 
-    pub(super) fn refuse_batch(&mut self, error: &MultilineError) -> Flow {
+    pub(super) fn reject_batch(&mut self, error: &MultilineError) -> LineOutcome {
         // An error must not overtake the replies to earlier messages.
         if !self.connection().pending.is_empty() {
-            return Flow::Wait;
+            return LineOutcome::Wait;
         }
         let context = error.context();
         self.fail(
@@ -167,6 +173,6 @@ impl Request<'_> {
             &Vec::from_iter(context.iter().map(String::as_str)),
             &error.to_string(),
         );
-        Flow::Done
+        LineOutcome::Done
     }
 }

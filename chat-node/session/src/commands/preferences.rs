@@ -4,7 +4,7 @@
 
 use chat_protocol::{
     Capability, Line, LineWriter, Mask, Numeric, Source, casemap,
-    mask::{ACCOUNT, QUIET, is_address, names},
+    mask::{ACCOUNT_PREFIX, QUIET_PREFIX, is_address, matches_user},
     name, numeric,
 };
 use chat_state::{
@@ -14,8 +14,8 @@ use chat_state::{
 };
 
 use crate::{
-    commands::channel::distinct,
-    connection::pending::{Asker, PendingKind, Requester},
+    commands::channel::split_unique_names,
+    connection::pending::{PendingKind, ReplyTarget, Requester},
     limits::MAX_TARGETS,
     replicas::Replicas,
     request::Request,
@@ -24,51 +24,51 @@ use crate::{
 };
 
 /// Reference tag of the batch that lists a user's preferences.
-const BATCH: &str = "preferences";
+const BATCH_REFERENCE: &str = "preferences";
 
 /// Parses a list change into `(is_added, name)`. `-name` removes an entry, while `+name` and `name` add it.
-fn change(text: &str) -> (bool, &str) {
+fn parse_list_change(text: &str) -> (bool, &str) {
     text.strip_prefix('-')
         .map_or_else(|| (true, text.strip_prefix('+').unwrap_or(text)), |rest| (false, rest))
 }
 
 impl Request<'_> {
     pub(crate) fn accept(&mut self, line: &Line<'_>) {
-        let Some(list) = line.params.filled(0).filter(|list| *list != "*") else {
-            for nick in self.listed("ACCEPT") {
-                self.numeric_words(numeric::RPL_ACCEPTLIST, &[&nick]);
+        let Some(list) = line.params.non_empty(0).filter(|list| *list != "*") else {
+            for nick in self.preference_entries("ACCEPT") {
+                self.send_numeric_without_text(numeric::RPL_ACCEPTLIST, &[&nick]);
             }
-            return self.numeric(numeric::RPL_ENDOFACCEPT, &[]);
+            return self.send_numeric(numeric::RPL_ENDOFACCEPT, &[]);
         };
-        let changes = distinct(list);
+        let changes = split_unique_names(list);
         if changes.len() > MAX_TARGETS {
-            return self.numeric(numeric::ERR_TOOMANYTARGETS, &[list]);
+            return self.send_numeric(numeric::ERR_TOOMANYTARGETS, &[list]);
         }
-        for (is_set, nick) in changes.into_iter().map(change) {
-            let Some((guest, nick)) = self.user_or_401(nick) else { continue };
+        for (is_set, nick) in changes.into_iter().map(parse_list_change) {
+            let Some((guest, nick)) = self.require_user(nick) else { continue };
             let preference = Preference::Accept(guest);
-            match (self.worker.replicas.directory().prefers(self.identity.user, &preference), is_set) {
-                (true, true) => self.numeric(numeric::ERR_ACCEPTEXIST, &[&nick]),
-                (false, false) => self.numeric(numeric::ERR_ACCEPTNOT, &[&nick]),
+            match (self.worker.replicas.directory().has_preference(self.identity.user, &preference), is_set) {
+                (true, true) => self.send_numeric(numeric::ERR_ACCEPTEXIST, &[&nick]),
+                (false, false) => self.send_numeric(numeric::ERR_ACCEPTNOT, &[&nick]),
                 _ => self.set_preference("ACCEPT", &nick, preference, is_set),
             }
         }
     }
 
     pub(crate) fn silence(&mut self, line: &Line<'_>) {
-        let Some((is_set, typed)) = line.params.filled(0).map(change) else {
+        let Some((is_set, typed)) = line.params.non_empty(0).map(parse_list_change) else {
             let own = self.client_name();
-            for mask in self.listed("SILENCE") {
-                self.numeric_words(numeric::RPL_SILELIST, &[&own, &mask]);
+            for mask in self.preference_entries("SILENCE") {
+                self.send_numeric_without_text(numeric::RPL_SILELIST, &[&own, &mask]);
             }
-            return self.numeric(numeric::RPL_ENDOFSILELIST, &[]);
+            return self.send_numeric(numeric::RPL_ENDOFSILELIST, &[]);
         };
-        let mask = match Mask::complete(typed) {
+        let mask = match Mask::normalize(typed) {
             Ok(mask) => casemap::fold(mask.as_str()).into_owned(),
             Err(error) => return self.fail("SILENCE", "INVALID_PARAMS", &[typed], &error.to_string()),
         };
         let is_address = mask.rsplit_once('@').is_some_and(|(_, host)| is_address(host));
-        if is_set && (mask.starts_with(QUIET) || (is_address && self.worker.config.hide_addresses)) {
+        if is_set && (mask.starts_with(QUIET_PREFIX) || (is_address && self.worker.config.hide_addresses)) {
             let text =
                 "This would match nobody: name a nick, an account as ~a:name, or the host that WHOIS shows";
             return self.fail("SILENCE", "INVALID_PARAMS", &[typed], text);
@@ -77,10 +77,10 @@ impl Request<'_> {
         // on the list takes precedence.
         let (replicas, directory) = (&self.worker.replicas, self.worker.replicas.directory());
         let is_listed =
-            |mask: &str| directory.prefers(self.identity.user, &Preference::Silence(mask.to_owned()));
-        let by_account = |name: &str| format!("{ACCOUNT}{}", casemap::fold(name));
+            |mask: &str| directory.has_preference(self.identity.user, &Preference::Silence(mask.to_owned()));
+        let by_account = |name: &str| format!("{ACCOUNT_PREFIX}{}", casemap::fold(name));
         let account = replicas
-            .user_named(typed)
+            .user_by_nick(typed)
             .map_or(directory.account(typed), |(user, _)| directory.account_of(user));
         let mask = match account {
             _ if !is_set && is_listed(&mask) => mask,
@@ -92,16 +92,22 @@ impl Request<'_> {
     }
 
     pub(crate) fn mute(&mut self, line: &Line<'_>) {
-        let Some((is_set, target)) = line.params.filled(0).map(change) else {
-            for name in self.listed("MUTE") {
-                self.standard_reply("NOTE", "MUTE", "MUTED", &[&name], "This conversation is muted");
+        let Some((is_set, target)) = line.params.non_empty(0).map(parse_list_change) else {
+            for name in self.preference_entries("MUTE") {
+                self.send_standard_reply("NOTE", "MUTE", "MUTED", &[&name], "This conversation is muted");
             }
-            return self.standard_reply("NOTE", "MUTE", "END_OF_LIST", &[], "End of the muted conversations");
+            return self.send_standard_reply(
+                "NOTE",
+                "MUTE",
+                "END_OF_LIST",
+                &[],
+                "End of the muted conversations",
+            );
         };
         let limits = self.worker.replicas.directory().settings().limits;
         if is_set
-            && !name::is_channel(target, usize::from(limits.channel_length))
-            && !name::is_nick(target, usize::from(limits.nick_length))
+            && !name::is_valid_channel(target, usize::from(limits.channel_length))
+            && !name::is_valid_nick(target, usize::from(limits.nick_length))
         {
             return self.fail("MUTE", "INVALID_PARAMS", &[target], "This is neither a channel nor a nick");
         }
@@ -115,8 +121,8 @@ impl Request<'_> {
         preference: Preference,
         is_set: bool,
     ) {
-        if self.worker.replicas.directory().prefers(self.identity.user, &preference) != is_set
-            && self.may_write(verb)
+        if self.worker.replicas.directory().has_preference(self.identity.user, &preference) != is_set
+            && self.check_writable(verb)
         {
             let command = Command::Directory(DirectoryCommand::SetPreference { preference, is_set });
             self.propose(
@@ -127,17 +133,17 @@ impl Request<'_> {
         }
     }
 
-    fn listed(&self, verb: &str) -> Vec<String> {
-        let all = self.worker.replicas.shown_preferences(self.identity.user);
+    fn preference_entries(&self, verb: &str) -> Vec<String> {
+        let all = self.worker.replicas.preferences_as_commands(self.identity.user);
         all.filter(|(of, _)| *of == verb).map(|(_, subject)| subject.to_owned()).collect()
     }
 }
 
 impl<Who> Request<'_, Who> {
-    pub(crate) fn too_many_preferences(&mut self, verb: &str, subject: &str) {
+    pub(crate) fn send_list_full_error(&mut self, verb: &str, subject: &str) {
         match verb {
-            "ACCEPT" => self.numeric(numeric::ERR_ACCEPTFULL, &[]),
-            "SILENCE" => self.numeric(numeric::ERR_SILELISTFULL, &[subject]),
+            "ACCEPT" => self.send_numeric(numeric::ERR_ACCEPTFULL, &[]),
+            "SILENCE" => self.send_numeric(numeric::ERR_SILELISTFULL, &[subject]),
             _ => {
                 let text =
                     format!("You can mute {} conversations: unmute another one first", Preference::MAX_MUTED);
@@ -149,12 +155,13 @@ impl<Who> Request<'_, Who> {
     /// Sends the user's preferences to a client that has just registered or signed in.
     ///
     /// A change of user mode `R` is sent to any client, even without the preferences capability.
-    pub(crate) fn greet_with_preferences(&mut self) {
-        let Some(Identity { user, .. }) = self.connection().attached() else { return };
-        let (directory, asker) = (self.worker.replicas.directory(), Asker { id: self.id, label: self.label });
-        if directory.prefers(user, &Preference::AccountsOnly) {
+    pub(crate) fn send_initial_preferences(&mut self) {
+        let Some(Identity { user, .. }) = self.connection().attached_identity() else { return };
+        let (directory, asker) =
+            (self.worker.replicas.directory(), ReplyTarget { id: self.id, label: self.label });
+        if directory.has_preference(user, &Preference::AccountsOnly) {
             self.worker.send_user_modes(asker, "+R");
-        } else if directory.preferred_as_guest(user, &Preference::AccountsOnly) {
+        } else if directory.has_guest_preference(user, &Preference::AccountsOnly) {
             self.worker.send_user_modes(asker, "-R");
         }
         self.send_preferences();
@@ -162,37 +169,39 @@ impl<Who> Request<'_, Who> {
 
     pub(crate) fn send_preferences(&mut self) {
         let connection = self.connection();
-        let Some(identity) = connection.attached().filter(|_| connection.has(Capability::Preferences)) else {
+        let Some(identity) =
+            connection.attached_identity().filter(|_| connection.has(Capability::Preferences))
+        else {
             return;
         };
         let (server, mut lines) = (Source::Server(&self.worker.config.server_name), Vec::new());
-        let opening = [&*format!("+{BATCH}"), Capability::Preferences.name()];
+        let opening = [&*format!("+{BATCH_REFERENCE}"), Capability::Preferences.name()];
         LineWriter::begin(&mut lines).command(server, "BATCH").params(opening).finish();
-        for (verb, subject) in self.worker.replicas.shown_preferences(identity.user) {
-            let line = LineWriter::begin(&mut lines).tag("batch", BATCH);
+        for (verb, subject) in self.worker.replicas.preferences_as_commands(identity.user) {
+            let line = LineWriter::begin(&mut lines).tag("batch", BATCH_REFERENCE);
             line.command(server, "PREFERENCE").param(verb).param(subject).finish();
         }
-        LineWriter::begin(&mut lines).command(server, "BATCH").param(&format!("-{BATCH}")).finish();
+        LineWriter::begin(&mut lines).command(server, "BATCH").param(&format!("-{BATCH_REFERENCE}")).finish();
         self.worker.send(self.id, &lines);
     }
 }
 
 impl Worker {
     /// Notifies all of a user's clients of a changed preference, and confirms the change to the requester.
-    pub(crate) fn preferences_changed(&mut self, proposal: &Proposal, requester: Option<&Requester>) {
+    pub(crate) fn notify_preference_change(&mut self, proposal: &Proposal, requester: Option<&Requester>) {
         let (Some(origin), Command::Directory(DirectoryCommand::SetPreference { preference, is_set })) =
             (proposal.origin, &proposal.command)
         else {
             return;
         };
-        let (own, sign) = (requester.map(Requester::asker), if *is_set { '+' } else { '-' });
+        let (own, sign) = (requester.map(Requester::reply_target), if *is_set { '+' } else { '-' });
         let users = self.replicas.users_of_person(PersonId::Guest(origin.user));
         let clients: Vec<_> =
             users.iter().flat_map(|user| self.connections.of_user(*user)).copied().collect();
         for id in clients {
-            self.to(id).send_preferences();
+            self.for_connection(id).send_preferences();
             if *preference == Preference::AccountsOnly {
-                self.send_user_modes(Asker::among(id, own), &format!("{sign}R"));
+                self.send_user_modes(ReplyTarget::for_recipient(id, own), &format!("{sign}R"));
             }
         }
         let (Some(own), Some(PendingKind::Preference { verb, subject })) =
@@ -206,7 +215,7 @@ impl Worker {
             Preference::Accept(_) => {
                 let text =
                     if *is_set { "is on your accept list" } else { "is no longer on your accept list" };
-                self.answer(own).standard_reply(
+                self.reply_to(own).send_standard_reply(
                     "NOTE",
                     verb,
                     "CHANGED",
@@ -214,7 +223,7 @@ impl Worker {
                     &format!("{subject} {text}"),
                 );
             }
-            Preference::Silence(_) | Preference::Mute(_) => self.answer(own).reply(|_, out| {
+            Preference::Silence(_) | Preference::Mute(_) => self.reply_to(own).reply(|_, out| {
                 LineWriter::begin(out)
                     .command(Source::User(&prefix), verb)
                     .param(&format!("{sign}{subject}"))
@@ -228,7 +237,7 @@ impl Replicas {
     /// Returns the user's preferences as pairs of IRC command and argument, such as `("MUTE", "#chat")`.
     ///
     /// ACCEPT entries for guests who have left are omitted.
-    fn shown_preferences(&self, user: UserId) -> impl Iterator<Item = (&'static str, &str)> {
+    fn preferences_as_commands(&self, user: UserId) -> impl Iterator<Item = (&'static str, &str)> {
         self.directory().preferences(user).into_iter().flatten().filter_map(|preference| {
             Some(match preference {
                 Preference::AccountsOnly => ("MODE", "+R"),
@@ -240,7 +249,7 @@ impl Replicas {
     }
 
     /// Returns the error numeric for `sender` if `recipient` blocks their direct messages and invitations.
-    pub(super) fn refusal_of(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
+    pub(super) fn blocked_sender_error(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
         let directory = self.directory();
         let preferences = directory.preferences(recipient).filter(|_| recipient != sender)?;
         // Do not match the real address behind a hidden host, or SILENCE could be used to guess it.
@@ -248,7 +257,7 @@ impl Replicas {
             (&**directory.prefix(sender)?, directory.account_of(sender).map(|found| &*found.name));
         let is_silenced = preferences
             .iter()
-            .any(|found| matches!(found, Preference::Silence(mask) if names(mask, [prefix], account)));
+            .any(|found| matches!(found, Preference::Silence(mask) if matches_user(mask, [prefix], account)));
         if is_silenced {
             return Some(numeric::ERR_CANTSENDTOUSER);
         }

@@ -8,23 +8,23 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{Asker, PendingKind},
+    connection::pending::{PendingKind, ReplyTarget},
     request::Request,
     worker::Worker,
 };
 
 impl Request<'_> {
     pub(crate) fn mark_read(&mut self, line: &Line<'_>) {
-        let Some(target) = line.params.filled(0) else {
+        let Some(target) = line.params.non_empty(0) else {
             return self.fail("MARKREAD", "NEED_MORE_PARAMS", &[], "Name a channel or a nick");
         };
         let limits = self.worker.replicas.directory().settings().limits;
-        let is_channel = name::is_channel(target, usize::from(limits.channel_length));
-        if !is_channel && !name::is_nick(target, usize::from(limits.nick_length)) {
+        let is_channel = name::is_valid_channel(target, usize::from(limits.channel_length));
+        if !is_channel && !name::is_valid_nick(target, usize::from(limits.nick_length)) {
             let text = "This is neither a channel nor a nick";
             return self.fail("MARKREAD", "INVALID_PARAMS", &[target], text);
         }
-        let Some(at) = line.params.filled(1) else {
+        let Some(at) = line.params.non_empty(1) else {
             return self.send_read_marker(self.identity.user, target);
         };
         let Some(UnixMillis(at_ms)) = at.strip_prefix("timestamp=").and_then(|at| at.parse().ok()) else {
@@ -35,8 +35,8 @@ impl Request<'_> {
         if current.is_some_and(|marker| marker >= at_ms) {
             return self.send_read_marker(self.identity.user, target);
         }
-        if self.may_write("MARKREAD") {
-            let at_ms = at_ms.min(self.worker.replicas.readable_until_ms(
+        if self.check_writable("MARKREAD") {
+            let at_ms = at_ms.min(self.worker.replicas.max_read_marker_ms(
                 self.identity.user,
                 target,
                 self.worker.now.unix_ms,
@@ -67,15 +67,20 @@ impl Worker {
     /// Sends an updated read marker to the user's clients that support read markers.
     ///
     /// `requester`, the client that sent MARKREAD, always gets a reply.
-    pub(crate) fn read_marked(&mut self, user: UserId, target: &str, requester: Option<Asker>) {
+    pub(crate) fn broadcast_read_marker(
+        &mut self,
+        user: UserId,
+        target: &str,
+        requester: Option<ReplyTarget>,
+    ) {
         if let Some(requester) = requester {
-            self.answer(requester).send_read_marker(user, target);
+            self.reply_to(requester).send_read_marker(user, target);
         }
         for id in self.connections.of_user(user).to_vec() {
             if requester.is_none_or(|requester| requester.id != id)
                 && self.connections.get(id).has(Capability::ReadMarker)
             {
-                self.to(id).send_read_marker(user, target);
+                self.for_connection(id).send_read_marker(user, target);
             }
         }
     }

@@ -7,66 +7,66 @@ use std::sync::Arc;
 
 use chat_protocol::{Line, name};
 use chat_state::{
-    channels::history::{ConversationKey, Events, Page, Part, Query, Record},
+    channels::history::{ConversationKey, ConversationPart, Page, Query, Record, RecordFilter},
     command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
     ids::{PersonId, UserId},
     outcome::Refusal,
 };
 
 use crate::{
-    connection::{pending::PendingKind, reading::HistoryReply},
+    connection::{history_read::HistoryReply, pending::PendingKind},
     lines::redaction::Redaction,
     request::Request,
-    types::Flow,
-    worker::history_job::Found,
+    types::LineOutcome,
+    worker::history_job::QueryResult,
 };
 
 impl Request<'_> {
-    pub(crate) fn redact(&mut self, line: &Line<'_>) -> Flow {
-        let params @ [target, msgid] = [0, 1].map(|at| line.params.text(at));
-        let read = self.connection_mut().original.take();
-        if !self.may_write("REDACT") {
-            return Flow::Done;
+    pub(crate) fn redact(&mut self, line: &Line<'_>) -> LineOutcome {
+        let params @ [target, msgid] = [0, 1].map(|at| line.params.get_or_empty(at));
+        let read = self.connection_mut().redact_lookup.take();
+        if !self.check_writable("REDACT") {
+            return LineOutcome::Done;
         }
         let (replicas, is_read) = (&self.worker.replicas, read.is_some());
-        let Some(mut parts) = self.redactable(target) else {
-            self.refuse_redaction(params, &Refusal::NoSuchChannel);
-            return Flow::Done;
+        let Some(mut parts) = self.redactable_history(target) else {
+            self.reject_redaction(params, &Refusal::NoSuchChannel);
+            return LineOutcome::Done;
         };
-        let place = msgid.parse().ok().and_then(|msgid| replicas.place_of(msgid));
+        let place = msgid.parse().ok().and_then(|msgid| replicas.resolve_msgid(msgid));
         parts.retain(|part| place.is_some_and(|(shard, _)| part.source() == shard));
         let Some((shard, position)) = place.filter(|_| !parts.is_empty()) else {
-            self.refuse_redaction(params, &Refusal::NoSuchMessage);
-            return Flow::Done;
+            self.reject_redaction(params, &Refusal::NoSuchMessage);
+            return LineOutcome::Done;
         };
         let query: Query = replicas
-            .query(parts, Page::Only(position), 1)
-            .with(Events { reactions: true, redactions: false });
-        if !is_read && !self.reaches(&[shard]) {
-            return Flow::Wait;
+            .history_query(parts, Page::Only(position), 1)
+            .with_filter(RecordFilter { reactions: true, redactions: false });
+        if !is_read && !self.ensure_shard_access(&[shard]) {
+            return LineOutcome::Wait;
         }
-        let Some(found): Option<Found> =
-            read.map(|found| *found).or_else(|| query.answer_from_memory().map(Ok))
+        let Some(found): Option<QueryResult> =
+            read.map(|found| *found).or_else(|| query.execute_in_memory().map(Ok))
         else {
             // The response label stays with the client's command, which will be retried.
-            self.unlabelled().read_history(vec![query], HistoryReply::Original);
-            return Flow::Wait;
+            self.unlabelled().read_history(vec![query], HistoryReply::RedactLookup);
+            return LineOutcome::Wait;
         };
         match found.as_deref() {
-            Ok([original, ..]) => self.propose_redaction(params, original, line.params.text(2)),
-            Ok([]) => self.refuse_redaction(params, &Refusal::NoSuchMessage),
+            Ok([original, ..]) => self.propose_redaction(params, original, line.params.get_or_empty(2)),
+            Ok([]) => self.reject_redaction(params, &Refusal::NoSuchMessage),
             Err(text) => self.fail("REDACT", "INTERNAL_ERROR", &params, text),
         }
-        Flow::Done
+        LineOutcome::Done
     }
 
     /// Returns the history of `target` in which the user may redact messages, or `None` if they have no
     /// access.
-    fn redactable(&self, target: &str) -> Option<Vec<Part<'_>>> {
+    fn redactable_history(&self, target: &str) -> Option<Vec<ConversationPart<'_>>> {
         let (replicas, user) = (&self.worker.replicas, self.identity.user);
         match replicas.find_channel(target).filter(|_| self.worker.is_server_operator(user)) {
             Some(channel) => Some(vec![replicas.shard(channel.id.shard).history(channel.id)]),
-            None => Some(replicas.buffer(user, target)?.parts),
+            None => Some(replicas.readable_conversation(user, target)?.parts),
         }
     }
 
@@ -75,12 +75,12 @@ impl Request<'_> {
         let (Some(sender), Some((sent_to, sent))) = (original.event.actor, original.message()) else {
             return;
         };
-        let is_own = original.event.author().is_some_and(|author| replicas.is_person_of(user, author));
+        let is_own = original.event.author().is_some_and(|author| replicas.is_same_person(user, author));
         let (mut target, mut to_nick, mut reason) = (sent_to.clone(), String::new(), reason);
         let mut attribution = self.attribution(shard, &target);
         if let Target::User { user: recipient } = &mut target {
             if !is_own {
-                return self.refuse_redaction(params, &Refusal::NotOperator);
+                return self.reject_redaction(params, &Refusal::NotOperator);
             }
             // Only messages with an attribution have a copy in the sender's shard.
             let Some(Attribution { recipient: account, .. }) = sent.attribution else {
@@ -89,13 +89,13 @@ impl Request<'_> {
             };
             // Address the redaction to the recipient's current user ID, via the shard of the original
             // message.
-            let person = PersonId::of(*recipient, account);
-            *recipient = self.present_user(person, written).unwrap_or(*recipient);
+            let person = PersonId::new(*recipient, account);
+            *recipient = self.current_user_of(person, written).unwrap_or(*recipient);
             to_nick = replicas.nick_or(*recipient, written);
             attribution = self.attribution(shard, &Target::User { user: *recipient });
             attribution = attribution
                 .map(|found| Attribution { recipient: replicas.account_of_person(person), ..found });
-            if replicas.refusal_of(*recipient, user).is_some()
+            if replicas.blocked_sender_error(*recipient, user).is_some()
                 || replicas.directory().user(*recipient).is_none()
             {
                 reason = "";
@@ -107,31 +107,33 @@ impl Request<'_> {
             kind: MessageKind::Redact,
             prefix,
             to_nick,
-            text: name::cut(reason, usize::from(replicas.directory().settings().limits.kick_length))
+            text: name::truncate(reason, usize::from(replicas.directory().settings().limits.kick_length))
                 .to_owned(),
-            tags: Redaction { msgid, age_seconds, is_own, is_reaction: !sent.kind.is_text() }.stored(),
+            tags: Redaction { msgid, age_seconds, is_by_author: is_own, is_reaction: !sent.kind.is_text() }
+                .encode(),
             id: None,
             attribution,
         });
-        let original = Box::new((ConversationKey::of(sender, sent_to, sent), original.stamp()));
-        let command = self
-            .worker
-            .with_authority(self.identity, ChannelCommand::Redact { original, is_own, target, message });
+        let original = Box::new((ConversationKey::for_message(sender, sent_to, sent), original.stamp()));
+        let command = self.worker.with_operator_privileges(
+            self.identity,
+            ChannelCommand::Redact { original, is_own, target, message },
+        );
         let kind = PendingKind::Redact { target: written.to_owned(), msgid: msgid.to_owned() };
         self.propose(shard, Command::Channel(command), kind);
     }
 
     /// Returns a current user ID for `person` (an account or guest), preferring the user named `nick`.
-    fn present_user(&self, person: PersonId, nick: &str) -> Option<UserId> {
+    fn current_user_of(&self, person: PersonId, nick: &str) -> Option<UserId> {
         let users = self.worker.replicas.users_of_person(person);
-        let named = self.worker.replicas.addressee(nick).map(|(user, _)| user);
+        let named = self.worker.replicas.recipient_by_nick(nick).map(|(user, _)| user);
         named.filter(|user| users.contains(user)).or(users.first().copied())
     }
 }
 
 impl<Who> Request<'_, Who> {
     /// Sends the FAIL reply for a rejected REDACT. `params` holds the command's target and msgid.
-    pub(crate) fn refuse_redaction(&mut self, params: [&str; 2], refusal: &Refusal) {
+    pub(crate) fn reject_redaction(&mut self, params: [&str; 2], refusal: &Refusal) {
         match refusal {
             Refusal::NoSuchMessage => {
                 let text = "The history of this conversation has no such message: it may be deleted already";

@@ -8,30 +8,30 @@ use std::collections::BTreeMap;
 
 use chat_protocol::{Capability, Line, UnixMillis, search};
 use chat_state::{
-    channels::history::{Direction, Matches, Part, Search},
+    channels::history::{ConversationPart, Direction, Matches, Search},
     ids::UserId,
 };
 
 use crate::{
-    commands::history_reply::NO_SPACE,
-    connection::{pending::Asker, reading::Keep},
+    commands::history_reply::OUTPUT_FULL_MESSAGE,
+    connection::{history_read::Keep, pending::ReplyTarget},
     replicas::Replicas,
     request::Request,
-    types::{Flow, Now},
+    types::{LineOutcome, Now},
     worker::{
         Worker,
-        history_job::{SearchJob, Searched},
+        history_job::{SearchJob, SearchJobResult},
     },
 };
 
 /// Rate limit cost of a search, in commands. It is charged again for each full second that the search takes.
-const COMMANDS: usize = 5;
+const SEARCH_COST_IN_COMMANDS: usize = 5;
 
 /// A search in progress on a connection. Later commands, except messages, wait until it completes.
 #[derive(Debug)]
 pub(crate) struct RunningSearch {
-    number: u64,
-    began_ms: u64,
+    job_id: u64,
+    started_ms: u64,
     label: Option<String>,
     target: Option<String>,
     direction: Direction,
@@ -47,7 +47,8 @@ impl Request<'_> {
             }
         };
         let (replicas, target) = (&self.worker.replicas, request.target.clone());
-        let Some(conversations) = replicas.searchable(self.identity.user, target.as_deref()) else {
+        let Some(conversations) = replicas.searchable_conversations(self.identity.user, target.as_deref())
+        else {
             return self.fail(
                 "SEARCH",
                 "INVALID_PARAMS",
@@ -64,8 +65,9 @@ impl Request<'_> {
         self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number, search });
         let (began_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
-        connection.search = Some(Box::new(RunningSearch { number, began_ms, label, target, direction }));
-        connection.bucket.charge(COMMANDS - 1);
+        connection.search =
+            Some(Box::new(RunningSearch { job_id: number, started_ms: began_ms, label, target, direction }));
+        connection.bucket.charge(SEARCH_COST_IN_COMMANDS - 1);
     }
 
     fn send_matches(
@@ -73,24 +75,25 @@ impl Request<'_> {
         search: &RunningSearch,
         Matches { records, next_ms }: &Matches,
     ) -> Result<(), String> {
-        let conversations = self.worker.replicas.searchable(self.identity.user, search.target.as_deref());
+        let conversations =
+            self.worker.replicas.searchable_conversations(self.identity.user, search.target.as_deref());
         let parts = conversations
             .iter()
             .flatten()
             .flat_map(|(name, parts)| parts.iter().map(move |part| (*name, part)));
         let parts: BTreeMap<_, _> = parts.map(|(name, part)| (part.id(), (name, part))).collect();
         let named = records.iter().filter_map(|(id, record)| {
-            parts.get(id).filter(|(_, part)| part.keeps(&record.stamp())).map(|(name, _)| (*name, record))
+            parts.get(id).filter(|(_, part)| part.retains(&record.stamp())).map(|(name, _)| (*name, record))
         });
         let named: Vec<_> = named.collect();
         let is_forward = search.direction == Direction::Forward;
         let keep = if is_forward { Keep::Oldest } else { Keep::Newest };
-        let lines = self.history_lines(&named, keep, true).ok_or(NO_SPACE)?;
+        let lines = self.encode_history(&named, keep, true).ok_or(OUTPUT_FULL_MESSAGE)?;
         let left_out =
-            if is_forward { named.get(lines.shown.end) } else { named[..lines.shown.start].last() };
+            if is_forward { named.get(lines.included.end) } else { named[..lines.included.start].last() };
         let next_ms = left_out.map(|(_, record)| record.event.time_ms).or(*next_ms);
         let more = next_ms.map(|next_ms| UnixMillis(next_ms).to_string());
-        self.history_batch(Capability::Search.name(), None, more.as_deref(), &lines.bytes);
+        self.send_history_batch(Capability::Search.name(), None, more.as_deref(), &lines.bytes);
         Ok(())
     }
 }
@@ -104,23 +107,29 @@ impl Worker {
     }
 
     /// Handles the result of a background search, and sends the matches to the client.
-    pub fn searched(&mut self, Searched { connection: id, number, matches }: Searched, now: Now) {
+    pub fn complete_search(
+        &mut self,
+        SearchJobResult { connection: id, number, matches }: SearchJobResult,
+        now: Now,
+    ) {
         self.now = now;
         let Some(connection) = self.connections.find_mut(id) else { return };
-        let search = connection.search.take_if(|search| search.number == number);
+        let search = connection.search.take_if(|search| search.job_id == number);
         let Some((search, identity)) = search.zip(connection.identity()) else { return };
-        let seconds = now.monotonic_ms.saturating_sub(search.began_ms) / 1_000;
-        connection.bucket.charge(COMMANDS * usize::try_from(seconds).unwrap_or(0));
+        let seconds = now.monotonic_ms.saturating_sub(search.started_ms) / 1_000;
+        connection.bucket.charge(SEARCH_COST_IN_COMMANDS * usize::try_from(seconds).unwrap_or(0));
         let label = search.label.as_ref().map(|label| connection.labels.begin(label));
         let pending = connection.pending.len();
-        let mut request = self.answer(Asker { id, label });
-        if let Err(text) = matches.and_then(|matches| request.of(identity).send_matches(&search, &matches)) {
+        let mut request = self.reply_to(ReplyTarget { id, label });
+        if let Err(text) =
+            matches.and_then(|matches| request.with_identity(identity).send_matches(&search, &matches))
+        {
             request.fail("SEARCH", "INTERNAL_ERROR", &[], &text);
         }
         if let Some(label) = label {
-            self.end_of_labelled(id, label, Flow::Done, pending);
+            self.finish_labeled_command(id, label, LineOutcome::Done, pending);
         }
-        self.run_input(id);
+        self.run_queued_input(id);
     }
 }
 
@@ -128,9 +137,13 @@ impl Replicas {
     /// Returns the name and history of each conversation to search: only `target` if given, otherwise all.
     ///
     /// Returns `None` if the user has no conversation named `target`.
-    fn searchable(&self, user: UserId, target: Option<&str>) -> Option<Vec<(&str, Vec<Part<'_>>)>> {
+    fn searchable_conversations(
+        &self,
+        user: UserId,
+        target: Option<&str>,
+    ) -> Option<Vec<(&str, Vec<ConversationPart<'_>>)>> {
         if let Some(target) = target {
-            return self.buffer(user, target).map(|buffer| vec![(buffer.name, buffer.parts)]);
+            return self.readable_conversation(user, target).map(|buffer| vec![(buffer.name, buffer.parts)]);
         }
         let channels = self.channel_histories(user).map(|(name, part)| (name, vec![part]));
         let direct = self

@@ -17,7 +17,7 @@ use crate::{
 impl Request<'_> {
     pub(crate) fn nick(&mut self, line: &Line<'_>) {
         let Some(nick) = self.requested_nick(line) else { return };
-        if !self.may_write("NICK") {
+        if !self.check_writable("NICK") {
             return;
         }
         let command = Command::Directory(DirectoryCommand::Nick { nick: nick.to_owned() });
@@ -26,8 +26,8 @@ impl Request<'_> {
 
     pub(crate) fn quit(&mut self, line: &Line<'_>) {
         let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
-        let reason = match line.params.filled(0) {
-            Some(text) => format!("{QUIT}: {}", name::cut(text, limit)),
+        let reason = match line.params.non_empty(0) {
+            Some(text) => format!("{QUIT}: {}", name::truncate(text, limit)),
             None => QUIT.to_owned(),
         };
         let Identity { session, generation, .. } = self.identity;
@@ -48,7 +48,7 @@ impl Request<'_> {
     pub(crate) fn confirm_token(&mut self) {
         let connection = self.connection_mut();
         connection.token_confirmation = None;
-        connection.is_returning = false;
+        connection.is_resume_unconfirmed = false;
         let Identity { session, generation, .. } = self.identity;
         let command = Command::Directory(DirectoryCommand::ConfirmToken { session, generation });
         self.propose(ShardId::DIRECTORY, command, PendingKind::ConfirmToken);
@@ -59,13 +59,13 @@ impl<Who> Request<'_, Who> {
     /// Returns the nick requested by a NICK command. Sends an error and returns `None` if it is missing or
     /// invalid.
     pub(crate) fn requested_nick<'l>(&mut self, line: &Line<'l>) -> Option<&'l str> {
-        let Some(nick) = line.params.filled(0) else {
-            self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
+        let Some(nick) = line.params.non_empty(0) else {
+            self.send_numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return None;
         };
         let limit = usize::from(self.worker.replicas.directory().settings().limits.nick_length);
-        if !name::is_nick(nick, limit) || Service::named(nick).is_some() {
-            self.numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
+        if !name::is_valid_nick(nick, limit) || Service::from_target(nick).is_some() {
+            self.send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[nick]);
             return None;
         }
         Some(nick)

@@ -12,13 +12,13 @@ use crate::{
 };
 
 /// Minimum registration timeout while the user is choosing another nick.
-const CHOOSING_NICK: Span = Span::from_secs(60);
+const NICK_CHOICE_TIMEOUT: Span = Span::from_secs(60);
 
 /// Interval at which a client with a blocked command is sent a PING, to show that the server is alive.
 ///
 /// Many clients disconnect if their own PING gets no reply within a few seconds. That PING is queued behind
 /// the client's messages while the log has no quorum or its store is unavailable.
-const REASSURE_AFTER: Span = Span::from_secs(2);
+const BLOCKED_KEEPALIVE_INTERVAL: Span = Span::from_secs(2);
 
 /// Number of calls to [`Worker::tick`] that it takes to check every connection once.
 const TICKS_PER_ROUND: u64 = 10;
@@ -34,7 +34,7 @@ impl Worker {
         let part = (self.ticks % TICKS_PER_ROUND) as usize;
         let mut movable = 0;
         let mut due = Vec::new();
-        for (id, connection) in self.connections.every(part, TICKS_PER_ROUND as usize) {
+        for (id, connection) in self.connections.iter_strided(part, TICKS_PER_ROUND as usize) {
             movable += usize::from(connection.can_move());
             if !connection.is_closed() {
                 due.push(id);
@@ -46,20 +46,20 @@ impl Worker {
         self.tick_backlog();
         self.runnable.append(&mut self.throttled);
         self.tick_relocation(movable, part == 0, now);
-        self.run_waiting();
+        self.run_ready_connections();
     }
 
     fn tick_connection(&mut self, id: ConnectionId, now: Now) {
         if let Phase::Ready(identity) = self.connections.get(id).phase
-            && !self.admits_session(identity.user, identity.session)
+            && !self.is_session_allowed(identity.user, identity.session)
         {
-            return self.close(id, CloseReason::SignInEnded);
+            return self.close(id, CloseReason::SignInExpired);
         }
         let connection = self.connections.get(id);
         if let Some(identity) = connection.identity()
-            && connection.token_confirmation == Some(TokenConfirmation::Refused)
+            && connection.token_confirmation == Some(TokenConfirmation::Rejected)
         {
-            self.to(id).of(identity).confirm_token();
+            self.for_connection(id).with_identity(identity).confirm_token();
         }
         let limits = self.config.limits;
         let connection = self.connections.get_mut(id);
@@ -69,7 +69,8 @@ impl Worker {
             // Do not time out while the client is waiting for this chat node or the identity provider.
             Phase::Registering(_) if connection.credential_check.is_some() => None,
             Phase::Registering(registration) => {
-                let minimum = if registration.is_choosing_nick { CHOOSING_NICK } else { Span::from_secs(0) };
+                let minimum =
+                    if registration.is_choosing_nick { NICK_CHOICE_TIMEOUT } else { Span::from_secs(0) };
                 has_elapsed(registration.since_ms, limits.registration.max(minimum))
                     .then_some(CloseReason::RegistrationTimeout)
             }
@@ -78,12 +79,14 @@ impl Worker {
                 Some(sent) if !connection.paused && has_elapsed(sent, limits.pong_within) => {
                     Some(CloseReason::PingTimeout)
                 }
-                _ if !connection.input.is_empty() && has_elapsed(connection.last_told_ms, REASSURE_AFTER) => {
+                _ if !connection.input.is_empty()
+                    && has_elapsed(connection.last_output_ms, BLOCKED_KEEPALIVE_INTERVAL) =>
+                {
                     self.ping(id);
                     None
                 }
                 None if has_elapsed(
-                    connection.last_heard_ms.min(connection.last_told_ms),
+                    connection.last_heard_ms.min(connection.last_output_ms),
                     limits.ping_after,
                 ) =>
                 {
@@ -102,6 +105,7 @@ impl Worker {
 
     pub(crate) fn ping(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).ping_sent_ms.get_or_insert(self.now.monotonic_ms);
-        self.to(id).reply(|server, out| LineWriter::begin(out).bare_command("PING").trailing(server));
+        self.for_connection(id)
+            .reply(|server, out| LineWriter::begin(out).bare_command("PING").trailing(server));
     }
 }

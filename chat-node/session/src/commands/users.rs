@@ -7,18 +7,18 @@ use chat_protocol::{
 };
 use chat_state::{
     command::{Command, DirectoryCommand},
-    directory::{IN_BACKGROUND, User, is_mailbox},
+    directory::{BACKGROUND_AWAY_MESSAGE, User, is_mailbox_prefix},
     event::EventKind,
     ids::{AccountNumber, Position, ShardId, UserId},
 };
 
 use crate::{
-    commands::channel::rank_symbols, connection::pending::PendingKind, limits::REAL_NAME_LENGTH,
+    commands::channel::rank_symbols, connection::pending::PendingKind, limits::MAX_REAL_NAME_BYTES,
     replicas::Replicas, request::Request, worker::Worker,
 };
 
 /// Maximum number of users in one WHOWAS reply.
-const WHOWAS_USERS: usize = 10;
+const MAX_WHOWAS_USERS: usize = 10;
 
 /// A previous holder of a nick, as reported by WHOWAS.
 struct FormerUser {
@@ -26,59 +26,59 @@ struct FormerUser {
     username: String,
     host: String,
     /// Log position of the event in which the user released or changed the nick.
-    at: Position,
-    left: UnixMillis,
+    position: Position,
+    left_at: UnixMillis,
 }
 
 /// Maximum number of nicks that one USERHOST command looks up.
-const USERHOST_NICKS: usize = 5;
+const MAX_USERHOST_NICKS: usize = 5;
 
 impl Request<'_> {
     pub(crate) fn whois(&mut self, line: &Line<'_>) {
-        let (server, nicks) = match (line.params.filled(0), line.params.filled(1)) {
+        let (server, nicks) = match (line.params.non_empty(0), line.params.non_empty(1)) {
             (None, _) => {
-                self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
+                self.send_numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
                 return;
             }
             (Some(nicks), None) => (None, nicks),
             (server, Some(nicks)) => (server, nicks),
         };
         if let Some(server) = server.filter(|server| !self.worker.is_this_server(server)) {
-            self.numeric(numeric::ERR_NOSUCHSERVER, &[server]);
+            self.send_numeric(numeric::ERR_NOSUCHSERVER, &[server]);
             return;
         }
         let asked = nicks.split(',').next().unwrap_or_default();
-        let Some((target, user)) = self.worker.replicas.user_named(asked) else {
-            self.numeric(numeric::ERR_NOSUCHNICK, &[asked]);
-            self.numeric(numeric::RPL_ENDOFWHOIS, &[asked]);
+        let Some((target, user)) = self.worker.replicas.user_by_nick(asked) else {
+            self.send_numeric(numeric::ERR_NOSUCHNICK, &[asked]);
+            self.send_numeric(numeric::RPL_ENDOFWHOIS, &[asked]);
             return;
         };
-        self.whois_user(self.identity.user, target, &user.clone());
+        self.send_whois_reply(self.identity.user, target, &user.clone());
     }
 
-    fn whois_user(&mut self, requester: UserId, target: UserId, user: &User) {
+    fn send_whois_reply(&mut self, requester: UserId, target: UserId, user: &User) {
         let nick = &*user.nick;
         let params = [nick, &user.username, &user.host, "*"];
-        self.numeric_text(numeric::RPL_WHOISUSER, &params, &user.real_name);
-        let channels = self.channels_shown(requester, target, user);
+        self.send_numeric_with_text(numeric::RPL_WHOISUSER, &params, &user.real_name);
+        let channels = self.whois_channels(requester, target, user);
         let overhead = self.worker.config.server_name.len() + self.client_name().len() + nick.len() + 9;
-        for text in pack_words(channels, wire_sizes::BODY_TEXT_BYTES.saturating_sub(overhead)) {
-            self.numeric_text(numeric::RPL_WHOISCHANNELS, &[nick], &text);
+        for text in pack_words(channels, wire_sizes::MAX_BODY_TEXT_BYTES.saturating_sub(overhead)) {
+            self.send_numeric_with_text(numeric::RPL_WHOISCHANNELS, &[nick], &text);
         }
         let (server, network) = (self.worker.config.server_name.clone(), self.worker.config.network.clone());
-        self.numeric_text(numeric::RPL_WHOISSERVER, &[nick, &server], &network);
-        if let Some(away) = user.absence() {
-            self.numeric_text(numeric::RPL_AWAY, &[nick], away);
+        self.send_numeric_with_text(numeric::RPL_WHOISSERVER, &[nick, &server], &network);
+        if let Some(away) = user.away_message() {
+            self.send_numeric_with_text(numeric::RPL_AWAY, &[nick], away);
         }
         if self.worker.is_server_operator(target) {
-            self.numeric(numeric::RPL_WHOISOPERATOR, &[nick]);
+            self.send_numeric(numeric::RPL_WHOISOPERATOR, &[nick]);
         }
         if let Some(account) = self.worker.replicas.directory().account_of(target) {
             let account = Arc::clone(&account.name);
-            self.numeric(numeric::RPL_WHOISACCOUNT, &[nick, &account]);
+            self.send_numeric(numeric::RPL_WHOISACCOUNT, &[nick, &account]);
         }
         if user.modes.bot {
-            self.numeric(numeric::RPL_WHOISBOT, &[nick]);
+            self.send_numeric(numeric::RPL_WHOISBOT, &[nick]);
         }
         let mut sessions = user
             .sessions
@@ -86,23 +86,24 @@ impl Request<'_> {
             .filter_map(|session| self.worker.replicas.directory().session(*session))
             .peekable();
         if sessions.peek().is_some() && sessions.all(|session| session.secure) {
-            self.numeric(numeric::RPL_WHOISSECURE, &[nick]);
+            self.send_numeric(numeric::RPL_WHOISSECURE, &[nick]);
         }
         if requester == target || self.worker.is_server_operator(requester) {
             let address = self.worker.replicas.directory().address_of(target, user).to_owned();
-            self.numeric(numeric::RPL_WHOISACTUALLY, &[nick, &address]);
+            self.send_numeric(numeric::RPL_WHOISACTUALLY, &[nick, &address]);
         }
-        let idle_ms = self.worker.now.unix_ms.saturating_sub(self.worker.recent.idle_since_ms(target, user));
+        let idle_ms =
+            self.worker.now.unix_ms.saturating_sub(self.worker.user_activity.idle_since_ms(target, user));
         let [idle, since] = [idle_ms, user.opened_at_ms].map(|ms| (ms / 1000).to_string());
-        self.numeric(numeric::RPL_WHOISIDLE, &[nick, &idle, &since]);
-        self.numeric(numeric::RPL_ENDOFWHOIS, &[nick]);
+        self.send_numeric(numeric::RPL_WHOISIDLE, &[nick, &idle, &since]);
+        self.send_numeric(numeric::RPL_ENDOFWHOIS, &[nick]);
     }
 
     /// Returns the channels to list in a WHOIS reply about `target`, each with its membership prefix.
     ///
     /// Channels shared with `requester` are always listed. Other channels are omitted if they are secret or
     /// the target is invisible.
-    fn channels_shown(&self, requester: UserId, target: UserId, user: &User) -> Vec<String> {
+    fn whois_channels(&self, requester: UserId, target: UserId, user: &User) -> Vec<String> {
         let all_prefixes = self.connection().has(Capability::MultiPrefix);
         let channels = self
             .worker
@@ -126,58 +127,59 @@ impl Request<'_> {
     ///
     /// It only covers events that are still retained for resuming sessions.
     pub(crate) fn whowas(&mut self, line: &Line<'_>) {
-        let Some(nick) = line.params.filled(0) else {
-            self.numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
+        let Some(nick) = line.params.non_empty(0) else {
+            self.send_numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
             return;
         };
         let limit = line.params.at(1).and_then(|count| count.parse().ok()).filter(|count| *count > 0);
-        let former = self.worker.replicas.former_users(nick, limit.unwrap_or(WHOWAS_USERS).min(WHOWAS_USERS));
+        let former =
+            self.worker.replicas.former_users(nick, limit.unwrap_or(MAX_WHOWAS_USERS).min(MAX_WHOWAS_USERS));
         if former.is_empty() {
-            self.numeric(numeric::ERR_WASNOSUCHNICK, &[nick]);
+            self.send_numeric(numeric::ERR_WASNOSUCHNICK, &[nick]);
         }
         let server = self.worker.config.server_name.clone();
-        for FormerUser { nick, username, host, at, left } in former {
-            let real_name = self.worker.recent.real_name_at(at).to_owned();
-            self.numeric_text(numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
-            self.numeric_text(numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
+        for FormerUser { nick, username, host, position: at, left_at: left } in former {
+            let real_name = self.worker.user_activity.real_name_at(at).to_owned();
+            self.send_numeric_with_text(numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
+            self.send_numeric_with_text(numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
         }
-        self.numeric(numeric::RPL_ENDOFWHOWAS, &[nick]);
+        self.send_numeric(numeric::RPL_ENDOFWHOWAS, &[nick]);
     }
 
     pub(crate) fn ison(&mut self, line: &Line<'_>) {
         let asked = line.params.iter().flat_map(|words| words.split(' ')).filter(|word| !word.is_empty());
         let online: Vec<&str> = asked
-            .filter_map(|nick| self.worker.replicas.user_named(nick))
+            .filter_map(|nick| self.worker.replicas.user_by_nick(nick))
             .map(|(_, user)| &*user.nick)
             .collect();
         let text = online.join(" ");
-        self.numeric_text(numeric::RPL_ISON, &[], &text);
+        self.send_numeric_with_text(numeric::RPL_ISON, &[], &text);
     }
 
     pub(crate) fn userhost(&mut self, line: &Line<'_>) {
         let found: Vec<String> = line
             .params
             .iter()
-            .take(USERHOST_NICKS)
-            .filter_map(|nick| self.worker.replicas.user_named(nick))
+            .take(MAX_USERHOST_NICKS)
+            .filter_map(|nick| self.worker.replicas.user_by_nick(nick))
             .map(|(_, user)| {
-                let away = if user.absence().is_some() { '-' } else { '+' };
+                let away = if user.away_message().is_some() { '-' } else { '+' };
                 format!("{}={away}{}@{}", user.nick, user.username, user.host)
             })
             .collect();
-        self.numeric_text(numeric::RPL_USERHOST, &[], &found.join(" "));
+        self.send_numeric_with_text(numeric::RPL_USERHOST, &[], &found.join(" "));
     }
 
     pub(crate) fn away(&mut self, line: &Line<'_>) {
-        if line.params.at(0) == Some(IN_BACKGROUND) {
-            self.set_away_quietly(Some(IN_BACKGROUND));
-            return self.numeric(numeric::RPL_NOWAWAY, &[]);
+        if line.params.at(0) == Some(BACKGROUND_AWAY_MESSAGE) {
+            self.set_away_quietly(Some(BACKGROUND_AWAY_MESSAGE));
+            return self.send_numeric(numeric::RPL_NOWAWAY, &[]);
         }
-        if !self.may_write("AWAY") {
+        if !self.check_writable("AWAY") {
             return;
         }
         let limit = usize::from(self.worker.replicas.directory().settings().limits.away_length);
-        let message = line.params.filled(0).map(|text| name::cut(text, limit).to_owned());
+        let message = line.params.non_empty(0).map(|text| name::truncate(text, limit).to_owned());
         let command = Command::Directory(DirectoryCommand::Away { message });
         self.propose(ShardId::DIRECTORY, command, PendingKind::Away);
     }
@@ -196,14 +198,15 @@ impl Request<'_> {
     }
 
     pub(crate) fn set_name(&mut self, line: &Line<'_>) {
-        let real_name = line.params.text(0);
-        if real_name.len() > REAL_NAME_LENGTH || real_name.chars().any(char::is_control) {
-            let text =
-                format!("A real name must have at most {REAL_NAME_LENGTH} bytes and no control characters");
+        let real_name = line.params.get_or_empty(0);
+        if real_name.len() > MAX_REAL_NAME_BYTES || real_name.chars().any(char::is_control) {
+            let text = format!(
+                "A real name must have at most {MAX_REAL_NAME_BYTES} bytes and no control characters"
+            );
             self.fail("SETNAME", "INVALID_REALNAME", &[], &text);
             return;
         }
-        if !self.may_write("SETNAME") {
+        if !self.check_writable("SETNAME") {
             return;
         }
         let command = Command::Directory(DirectoryCommand::RealName { real_name: real_name.to_owned() });
@@ -217,7 +220,7 @@ impl Worker {
     /// It does if it matches the server name, or if it is any user's nick, since all users are on the same
     /// server.
     pub(crate) fn is_this_server(&self, target: &str) -> bool {
-        glob(target, &self.config.server_name) || self.replicas.user_named(target).is_some()
+        glob(target, &self.config.server_name) || self.replicas.user_by_nick(target).is_some()
     }
 }
 
@@ -232,10 +235,17 @@ impl Replicas {
                 else {
                     return None;
                 };
-                let (was, rest) = prefix.split_once('!').filter(|(was, _)| casemap::same(was, nick))?;
-                let (username, host) = rest.split_once('@').filter(|_| !is_mailbox(prefix))?;
+                let (was, rest) =
+                    prefix.split_once('!').filter(|(was, _)| casemap::eq_ignore_case(was, nick))?;
+                let (username, host) = rest.split_once('@').filter(|_| !is_mailbox_prefix(prefix))?;
                 let [nick, username, host] = [was, username, host].map(str::to_owned);
-                Some(FormerUser { nick, username, host, at: event.position, left: UnixMillis(event.time_ms) })
+                Some(FormerUser {
+                    nick,
+                    username,
+                    host,
+                    position: event.position,
+                    left_at: UnixMillis(event.time_ms),
+                })
             })
             .collect();
         former.reverse();

@@ -6,7 +6,7 @@ use chat_protocol::{
     Capability, Folded, Line, LineWriter,
     mask::Glob,
     name, numeric,
-    who::{Who, WhoField, WhoRequest, Whox},
+    who::{WhoField, WhoFilter, WhoRequest, Whox},
 };
 use chat_state::{
     channels::{Channel, Member},
@@ -16,7 +16,7 @@ use chat_state::{
 
 use crate::{
     commands::{
-        channel::{rank_symbols, visible},
+        channel::{is_channel_visible, rank_symbols},
         long_reply::WorkBudget,
     },
     replicas::Replicas,
@@ -24,10 +24,10 @@ use crate::{
 };
 
 /// Placeholder IP address that WHOX reports when the real address is hidden.
-const NO_ADDRESS: &str = "255.255.255.255";
+const HIDDEN_IP_PLACEHOLDER: &str = "255.255.255.255";
 
 /// One entry of a WHO reply: a user, and optionally the channel to list them under.
-struct Row<'a> {
+struct WhoEntry<'a> {
     user: &'a User,
     account: Option<&'a str>,
     is_server_operator: bool,
@@ -35,52 +35,52 @@ struct Row<'a> {
 }
 
 /// Formatting options shared by all lines of a WHO reply.
-struct Style<'a> {
+struct WhoFormat<'a> {
     server: &'a str,
     client: &'a str,
     whox: Option<Whox<'a>>,
-    all_prefixes: bool,
+    multi_prefix: bool,
 }
 
 impl Request<'_> {
     pub(crate) fn who(&mut self, line: &Line<'_>) {
         let request = WhoRequest::parse(&line.params);
         let client = self.client_name();
-        let style = Style {
+        let style = WhoFormat {
             server: &self.worker.config.server_name,
             client: &client,
             whox: request.whox,
-            all_prefixes: self.connection().has(Capability::MultiPrefix),
+            multi_prefix: self.connection().has(Capability::MultiPrefix),
         };
-        let mut reply = self.long_reply();
+        let mut reply = self.new_long_reply();
         let budget = WorkBudget::new();
-        let rows = self.worker.replicas.rows(self.identity.user, request.mask, &budget);
-        for row in rows.filter(|row| request.who == Who::Everyone || row.is_server_operator) {
-            if !reply.add_within(&budget, |out| style.write(&row, out)) {
+        let rows = self.worker.replicas.who_entries(self.identity.user, request.mask, &budget);
+        for row in rows.filter(|row| request.filter == WhoFilter::Everyone || row.is_server_operator) {
+            if !reply.add_with_budget(&budget, |out| style.write(&row, out)) {
                 break;
             }
         }
-        let reply = reply.cut_if_exhausted(&budget);
-        self.reply_long("WHO", reply);
+        let reply = reply.mark_truncated_if_exhausted(&budget);
+        self.send_long_reply("WHO", reply);
         // Echo the mask as it was sent (`0` means all users), because clients match the reply against it.
-        let asked = line.params.filled(0).unwrap_or(request.mask);
-        self.numeric(numeric::RPL_ENDOFWHO, &[asked]);
+        let asked = line.params.non_empty(0).unwrap_or(request.mask);
+        self.send_numeric(numeric::RPL_ENDOFWHO, &[asked]);
     }
 }
 
 impl Replicas {
-    fn rows<'a>(
+    fn who_entries<'a>(
         &'a self,
         requester: UserId,
         mask: &'a str,
         budget: &'a WorkBudget,
-    ) -> Box<dyn Iterator<Item = Row<'a>> + 'a> {
-        if name::names_channel(mask) {
-            return Box::new(self.rows_of_channel(requester, mask, budget));
+    ) -> Box<dyn Iterator<Item = WhoEntry<'a>> + 'a> {
+        if name::is_channel_target(mask) {
+            return Box::new(self.who_entries_of_channel(requester, mask, budget));
         }
         let own: HashSet<ChannelId> = self.channels_of(requester).collect();
         let row = move |id: UserId, user: &'a User| {
-            self.row(id, user, self.shown_channel(id, user, requester, &own))
+            self.who_entry(id, user, self.choose_who_channel(id, user, requester, &own))
         };
         let named = self.directory().user_by_nick(Folded::new(mask).as_str());
         if let Some((id, user)) = named.and_then(|id| Some((id, self.directory().user(id)?))) {
@@ -89,7 +89,7 @@ impl Replicas {
         let mask = Glob::new(mask);
         let texts = |user: &'a User| [&user.nick, &user.username, &user.host, &user.real_name];
         let charge_scan = move |user| {
-            budget.spend(WorkBudget::SCAN + texts(user).into_iter().map(String::len).sum::<usize>())
+            budget.try_spend(WorkBudget::SCAN_COST + texts(user).into_iter().map(String::len).sum::<usize>())
         };
         let users = self.directory().users().take_while(move |(_, user)| charge_scan(user));
         let matching = users.filter(move |(_, user)| texts(user).into_iter().any(|text| mask.matches(text)));
@@ -100,8 +100,13 @@ impl Replicas {
         }))
     }
 
-    fn row<'a>(&'a self, id: UserId, user: &'a User, channel: Option<(&'a Channel, &'a Member)>) -> Row<'a> {
-        Row {
+    fn who_entry<'a>(
+        &'a self,
+        id: UserId,
+        user: &'a User,
+        channel: Option<(&'a Channel, &'a Member)>,
+    ) -> WhoEntry<'a> {
+        WhoEntry {
             user,
             account: self.directory().account_of(id).map(|account| &*account.name),
             is_server_operator: self.directory().is_server_operator(id),
@@ -109,28 +114,31 @@ impl Replicas {
         }
     }
 
-    fn rows_of_channel<'a>(
+    fn who_entries_of_channel<'a>(
         &'a self,
         requester: UserId,
         name: &str,
         budget: &'a WorkBudget,
-    ) -> impl Iterator<Item = Row<'a>> + use<'a> {
+    ) -> impl Iterator<Item = WhoEntry<'a>> + use<'a> {
         let channel = self.channel(name).and_then(|known| self.shard(known.id.shard).channel(known.id));
-        channel.filter(|channel| visible(channel, Some(requester))).into_iter().flat_map(move |channel| {
-            let inside = channel.member(requester).is_some();
-            let members = channel.members.iter().take_while(|_| budget.spend(WorkBudget::SCAN));
-            members.filter_map(move |(id, member)| {
-                let user = self.directory().user(*id)?;
-                (inside || !user.modes.invisible).then(|| self.row(*id, user, Some((channel, member))))
-            })
-        })
+        channel.filter(|channel| is_channel_visible(channel, Some(requester))).into_iter().flat_map(
+            move |channel| {
+                let inside = channel.member(requester).is_some();
+                let members = channel.members.iter().take_while(|_| budget.try_spend(WorkBudget::SCAN_COST));
+                members.filter_map(move |(id, member)| {
+                    let user = self.directory().user(*id)?;
+                    (inside || !user.modes.invisible)
+                        .then(|| self.who_entry(*id, user, Some((channel, member))))
+                })
+            },
+        )
     }
 
     /// Chooses the channel to list a user under in a WHO reply.
     ///
     /// Prefers a channel shared with `requester`. Otherwise picks a public channel, unless the user is
     /// invisible.
-    fn shown_channel<'a>(
+    fn choose_who_channel<'a>(
         &'a self,
         id: UserId,
         user: &User,
@@ -138,12 +146,12 @@ impl Replicas {
         requester_channels: &HashSet<ChannelId>,
     ) -> Option<(&'a Channel, &'a Member)> {
         // Search only the shards that the user has accessed, since the room may have many more.
-        let shards = || user.reach.iter().map(|shard| self.shard(*shard));
+        let shards = || user.shards.iter().map(|shard| self.shard(*shard));
         let channels = || shards().flat_map(|shard| shard.channels_of(id).map(move |at| (shard, at)));
         let shared = channels().find(|(_, channel)| requester_channels.contains(channel));
         let open = || {
             let mut open = channels().filter(|(shard, at)| {
-                shard.channel(*at).is_some_and(|channel| visible(channel, Some(requester)))
+                shard.channel(*at).is_some_and(|channel| is_channel_visible(channel, Some(requester)))
             });
             if user.modes.invisible { None } else { open.next() }
         };
@@ -153,9 +161,9 @@ impl Replicas {
     }
 }
 
-impl Style<'_> {
-    fn write(&self, row: &Row<'_>, out: &mut Vec<u8>) {
-        let Row { user, channel, account, .. } = row;
+impl WhoFormat<'_> {
+    fn write(&self, row: &WhoEntry<'_>, out: &mut Vec<u8>) {
+        let WhoEntry { user, channel, account, .. } = row;
         let flags = self.flags(row);
         let channel: &str = channel.map_or("*", |(channel, _)| &channel.name);
         let line = LineWriter::begin(out);
@@ -171,9 +179,11 @@ impl Style<'_> {
                 WhoField::Token => line.param(whox.token),
                 WhoField::Channel => line.param(channel),
                 WhoField::User => line.param(&user.username),
-                WhoField::Ip => {
-                    line.param(if user.host.parse::<IpAddr>().is_ok() { &user.host } else { NO_ADDRESS })
-                }
+                WhoField::Ip => line.param(if user.host.parse::<IpAddr>().is_ok() {
+                    &user.host
+                } else {
+                    HIDDEN_IP_PLACEHOLDER
+                }),
                 WhoField::Host => line.param(&user.host),
                 WhoField::Server => line.param(self.server),
                 WhoField::Nick => line.param(&user.nick),
@@ -192,13 +202,13 @@ impl Style<'_> {
 
     /// Returns the flags field of a WHO line: `H` (here) or `G` (gone), then server operator, channel rank
     /// and bot flags.
-    fn flags(&self, row: &Row<'_>) -> String {
-        let mut flags = String::from(if row.user.absence().is_some() { 'G' } else { 'H' });
+    fn flags(&self, row: &WhoEntry<'_>) -> String {
+        let mut flags = String::from(if row.user.away_message().is_some() { 'G' } else { 'H' });
         if row.is_server_operator {
             flags.push('*');
         }
         if let Some((_, member)) = row.channel {
-            flags.extend(rank_symbols(member, self.all_prefixes));
+            flags.extend(rank_symbols(member, self.multi_prefix));
         }
         if row.user.modes.bot {
             flags.push('B');

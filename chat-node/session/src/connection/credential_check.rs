@@ -4,24 +4,24 @@ use chat_state::command::{PasswordKeys, SignedIn};
 
 /// The command that a client used to sign in or register. It determines the format of the reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Via {
+pub(crate) enum AuthMethod {
     /// SASL authentication with the AUTHENTICATE command.
     Sasl,
     /// The PASS command.
     Pass,
     /// The REGISTER command.
-    Command,
+    RegisterCommand,
     /// A message to `NickServ`. `then_nick` is the nick to switch to after signing in.
     NickServ { then_nick: Option<String> },
 }
 
 /// The operation for which a password or token is being checked or hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    SignIn(Via),
+pub(crate) enum CheckPurpose {
+    SignIn(AuthMethod),
     /// Connecting as a guest by sending the shared server password with PASS.
-    Enter,
-    Register(Via),
+    ServerPassword,
+    Register(AuthMethod),
     SetPassword,
     /// A server operator is setting a new password for the named account.
     ResetPassword(String),
@@ -33,25 +33,25 @@ pub(crate) enum Purpose {
 #[derive(Debug)]
 pub(crate) struct CredentialCheck {
     pub(crate) number: u64,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: CheckPurpose,
     /// The account name as sent by the client.
     pub(crate) account: String,
     pub(crate) label: Option<u32>,
     /// Number of the connection's pending proposals when the result arrived. Used to detect whether handling
     /// the result added any.
-    pub(crate) pending: usize,
+    pub(crate) pending_count: usize,
 }
 
 /// A SASL exchange in progress, including the partially received next message from the client.
 #[derive(Debug)]
-pub(crate) struct Exchange {
-    pub(crate) next: Step,
+pub(crate) struct SaslExchange {
+    pub(crate) next: SaslStep,
     pub(crate) received: String,
 }
 
 /// The SASL message that the server expects next from the client.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum SaslStep {
     External,
     Device,
     Bearer,
@@ -75,5 +75,5 @@ pub(crate) struct Scram {
     pub(crate) nonce: String,
     /// The account's keys and sign-in data, or `None` if the account does not exist. This is not revealed
     /// before the client sends its proof.
-    pub(crate) known: Option<(PasswordKeys, SignedIn)>,
+    pub(crate) credentials: Option<(PasswordKeys, SignedIn)>,
 }

@@ -5,10 +5,10 @@
 //! - `table.rs`: all connections of a worker.
 
 pub(crate) mod credential_check;
+pub(crate) mod history_read;
 pub(crate) mod output;
 pub(crate) mod pending;
 pub(crate) mod rate_limit;
-pub(crate) mod reading;
 pub(crate) mod registration;
 pub(crate) mod table;
 
@@ -20,17 +20,17 @@ use chat_state::{command::MessageKind, ids::Position};
 use crate::{
     commands::{multiline::OpenBatch, search::RunningSearch},
     connection::{
-        credential_check::{CredentialCheck, Exchange, Purpose},
+        credential_check::{CheckPurpose, CredentialCheck, SaslExchange},
+        history_read::PendingHistoryRead,
         output::Output,
         pending::{Pending, PendingKind, TokenConfirmation},
-        rate_limit::{Arrival, TokenBucket},
-        reading::Reading,
+        rate_limit::{JoinBurst, TokenBucket},
         registration::{Registration, ResumeCursor},
     },
-    lines::{encode::Variant, label::Labels},
+    lines::{encode::LineFormat, label::LabeledResponses},
     token::Token,
     types::{ClientInfo, Framing, Identity, Now},
-    worker::history_job::Found,
+    worker::history_job::QueryResult,
 };
 
 /// The stage of a connection's lifecycle, from registration to close.
@@ -77,69 +77,69 @@ pub(crate) struct Connection {
     pub(crate) capabilities: Capabilities,
     pub(crate) cap_version: CapVersion,
     /// How event lines are encoded for this connection.
-    pub(crate) variant: Variant,
+    pub(crate) variant: LineFormat,
 
     pub(crate) output: Output,
     /// Replies that are waiting for history to be read from storage, ordered by their offset in `output`.
-    pub(crate) readings: Vec<Reading>,
+    pub(crate) history_reads: Vec<PendingHistoryRead>,
     /// Number of output bytes that are temporarily removed from `output` while a history reply is inserted
     /// before them.
     pub(crate) held_bytes: usize,
     pub(crate) dirty: bool,
     /// Whether the final ERROR line was written. No output may follow it.
-    pub(crate) has_ended: bool,
+    pub(crate) is_output_closed: bool,
 
     /// Received lines that have not been processed yet.
     pub(crate) input: VecDeque<Box<[u8]>>,
     /// Whether the client has closed its sending side. Lines that it sent earlier may still be unread.
     pub(crate) has_hung_up: bool,
     /// The quit message, if the client has disconnected while its commands are still running.
-    pub(crate) left_because: Option<String>,
+    pub(crate) disconnect_reason: Option<String>,
     pub(crate) input_bytes: usize,
     /// Whether the I/O layer was told to stop reading from the socket.
     pub(crate) paused: bool,
     /// Whether the rate limit postponed the last line.
     pub(crate) throttled: bool,
     pub(crate) bucket: TokenBucket,
-    pub(crate) arrival: Arrival,
+    pub(crate) join_burst: JoinBurst,
 
     /// The first nick that was denied during registration because it belongs to an account.
-    pub(crate) refused_nick: Option<Box<str>>,
+    pub(crate) rejected_nick: Option<Box<str>>,
     /// The SASL exchange in progress. Boxed, like `credential_check`, because few connections have one.
-    pub(crate) sasl: Option<Box<Exchange>>,
+    pub(crate) sasl: Option<Box<SaslExchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
     pub(crate) batch: Option<Box<OpenBatch>>,
     pub(crate) search: Option<Box<RunningSearch>>,
     /// The result of looking up the message that a REDACT command refers to. The command uses it when it is
     /// retried.
-    pub(crate) original: Option<Box<Found>>,
+    pub(crate) redact_lookup: Option<Box<QueryResult>>,
 
     pub(crate) pending: VecDeque<Pending>,
     pub(crate) next_request: u32,
-    pub(crate) labels: Labels,
+    pub(crate) labels: LabeledResponses,
 
     pub(crate) connected_ms: u64,
     pub(crate) last_heard_ms: u64,
     /// Whether the session was opened on this connection and the client has sent nothing since.
-    pub(crate) is_new: bool,
+    pub(crate) is_new_session: bool,
     /// Whether the client closed the connection before reading all output.
-    pub(crate) has_unread: bool,
+    pub(crate) has_unread_output: bool,
     /// The monotonic time at which output was last queued.
-    pub(crate) last_told_ms: u64,
+    pub(crate) last_output_ms: u64,
     pub(crate) ping_sent_ms: Option<u64>,
     pub(crate) token_confirmation: Option<TokenConfirmation>,
     /// Whether the client resumed a detached session and has not yet confirmed that it received the missed
     /// events.
-    pub(crate) is_returning: bool,
+    pub(crate) is_resume_unconfirmed: bool,
     /// Whether the client was told to reconnect to another node.
     pub(crate) is_drained: bool,
     /// The ID of the last broadcast sent to this connection. Prevents duplicate delivery of a broadcast.
-    pub(crate) mark: u64,
+    pub(crate) last_broadcast: u64,
 }
 
 impl Connection {
     pub(crate) fn new(client_info: ClientInfo, bucket: TokenBucket, now: Now) -> Self {
-        let variant = Variant::new(client_info.framing, Capabilities::EMPTY);
+        let variant = LineFormat::new(client_info.framing, Capabilities::EMPTY);
         Self {
             client_info,
             phase: Phase::Registering(Registration::new(now)),
@@ -148,37 +148,37 @@ impl Connection {
             cap_version: CapVersion::V301,
             variant,
             output: Output::EMPTY,
-            readings: Vec::new(),
+            history_reads: Vec::new(),
             held_bytes: 0,
             dirty: false,
-            has_ended: false,
+            is_output_closed: false,
             input: VecDeque::new(),
             has_hung_up: false,
-            left_because: None,
+            disconnect_reason: None,
             input_bytes: 0,
             paused: false,
             throttled: false,
             bucket,
-            arrival: Arrival::default(),
-            refused_nick: None,
+            join_burst: JoinBurst::default(),
+            rejected_nick: None,
             sasl: None,
             credential_check: None,
             batch: None,
             search: None,
-            original: None,
+            redact_lookup: None,
             pending: VecDeque::new(),
             next_request: 0,
-            labels: Labels::default(),
+            labels: LabeledResponses::default(),
             connected_ms: now.monotonic_ms,
             last_heard_ms: now.monotonic_ms,
-            is_new: false,
-            has_unread: false,
-            last_told_ms: now.monotonic_ms,
+            is_new_session: false,
+            has_unread_output: false,
+            last_output_ms: now.monotonic_ms,
             ping_sent_ms: None,
             token_confirmation: None,
-            is_returning: false,
+            is_resume_unconfirmed: false,
             is_drained: false,
-            mark: 0,
+            last_broadcast: 0,
         }
     }
 
@@ -204,7 +204,7 @@ impl Connection {
     }
 
     /// Returns the connection's user and session, even if a resumed connection is still catching up.
-    pub(crate) fn attached(&self) -> Option<Identity> {
+    pub(crate) fn attached_identity(&self) -> Option<Identity> {
         match &self.phase {
             Phase::Ready(identity) | Phase::CatchingUp { identity, .. } => Some(*identity),
             _ => None,
@@ -213,31 +213,32 @@ impl Connection {
 
     /// Returns whether the client can resume its session on another node without losing anything.
     pub(crate) fn can_move(&self) -> bool {
-        self.has(Capability::Resume) && self.identity().is_some() && self.may_be_sent_away()
+        self.has(Capability::Resume) && self.identity().is_some() && self.can_be_drained()
     }
 
     /// Returns whether the client may be told to reconnect to another node.
     ///
     /// This excludes a client that has hung up, since it would not resend its commands. It also excludes a
     /// client that is waiting for history, since another node would not repeat the playback.
-    pub(crate) fn may_be_sent_away(&self) -> bool {
-        !self.is_closed() && !self.is_drained && !self.has_hung_up && self.readings.is_empty()
+    pub(crate) fn can_be_drained(&self) -> bool {
+        !self.is_closed() && !self.is_drained && !self.has_hung_up && self.history_reads.is_empty()
     }
 
     /// Returns whether the client has queued or running commands.
     ///
     /// A sign-in does not count, because it has no effect once the client is gone.
-    pub(crate) fn has_commands(&self) -> bool {
+    pub(crate) fn has_unfinished_commands(&self) -> bool {
         let is_command = |pending: &Pending| {
             !matches!(
                 pending.kind,
                 PendingKind::Quit | PendingKind::ConfirmToken | PendingKind::RememberDevice(_)
             )
         };
-        let is_sign_in =
-            |check: &CredentialCheck| matches!(check.purpose, Purpose::SignIn(_) | Purpose::Enter);
+        let is_sign_in = |check: &CredentialCheck| {
+            matches!(check.purpose, CheckPurpose::SignIn(_) | CheckPurpose::ServerPassword)
+        };
         !self.input.is_empty()
-            || !self.readings.is_empty()
+            || !self.history_reads.is_empty()
             || self.pending.iter().any(is_command)
             || self.credential_check.as_deref().is_some_and(|check| !is_sign_in(check))
     }
@@ -248,17 +249,17 @@ impl Connection {
 
     /// Records that output was added. Returns `true` if the connection was not already marked as dirty.
     pub(crate) fn mark_dirty(&mut self, now: Now) -> bool {
-        self.last_told_ms = now.monotonic_ms;
+        self.last_output_ms = now.monotonic_ms;
         !std::mem::replace(&mut self.dirty, true)
     }
 
     /// Returns whether the connection is open and has more than `limit` bytes of unsent output.
-    pub(crate) fn is_too_slow(&self, limit: usize) -> bool {
-        self.waiting_output() > limit && !self.is_closed()
+    pub(crate) fn exceeds_send_queue(&self, limit: usize) -> bool {
+        self.unsent_bytes() > limit && !self.is_closed()
     }
 
     /// Returns the number of bytes that have not been written to the socket yet.
-    pub(crate) fn waiting_output(&self) -> usize {
+    pub(crate) fn unsent_bytes(&self) -> usize {
         self.output.len() + self.held_bytes
     }
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::lines::encode::Variant;
+use crate::lines::encode::LineFormat;
 
 /// Total size of the shared buffers at which every connection copies out its unsent bytes.
 ///
@@ -14,7 +14,7 @@ use crate::lines::encode::Variant;
 const MAX_SHARED_BYTES: usize = 256 * 1024;
 /// Maximum capacity of a shared buffer that is reused rather than freed. A buffer this small is likely still
 /// in the CPU cache.
-const MAX_KEPT_BYTES: usize = 32 * 1024;
+const MAX_REUSED_BUFFER_BYTES: usize = 32 * 1024;
 /// Number of unused bytes at the start of a shared buffer, so that the data is not page-aligned.
 ///
 /// TLS copies lines to an offset of 5 bytes within a page. On some AMD CPUs, that copy is several times
@@ -28,9 +28,9 @@ const MAX_SENT_BYTES: usize = 64 * 1024;
 /// refers to them.
 #[derive(Default)]
 pub(crate) struct SharedLines {
-    buffers: Vec<(Variant, Vec<u8>)>,
+    buffers: Vec<(LineFormat, Vec<u8>)>,
     /// Number of [`Output`]s that refer to these buffers.
-    users: usize,
+    ref_count: usize,
 }
 
 /// A byte range within one buffer of [`SharedLines`].
@@ -42,9 +42,9 @@ pub(crate) struct Span {
 }
 
 /// The unsent bytes of one connection.
-pub(crate) struct Output(Place);
+pub(crate) struct Output(Storage);
 
-enum Place {
+enum Storage {
     /// A non-empty range of the shared broadcast buffers.
     Shared(Span),
     Own {
@@ -57,7 +57,7 @@ impl SharedLines {
     /// Calls `write` to append a line to the buffer for `variant`, and returns the line's span.
     ///
     /// The span is valid until the next call to [`Self::make_space`].
-    pub(crate) fn add(&mut self, variant: Variant, write: impl FnOnce(&mut Vec<u8>)) -> Span {
+    pub(crate) fn add(&mut self, variant: LineFormat, write: impl FnOnce(&mut Vec<u8>)) -> Span {
         let at = self.buffers.iter().position(|(other, _)| *other == variant).unwrap_or_else(|| {
             self.buffers.push((variant, vec![0; PADDING_BYTES]));
             self.buffers.len() - 1
@@ -74,14 +74,14 @@ impl SharedLines {
 
     /// Frees shared buffers before the next broadcast. `outputs` must include the output of every connection.
     pub(crate) fn make_space<'a>(&mut self, outputs: impl Iterator<Item = &'a mut Output>) {
-        if self.users > 0 && self.bytes() >= MAX_SHARED_BYTES {
+        if self.ref_count > 0 && self.bytes() >= MAX_SHARED_BYTES {
             for output in outputs {
-                output.own(self);
+                output.make_owned(self);
             }
-            debug_assert_eq!(self.users, 0, "an output was dropped with its bytes");
+            debug_assert_eq!(self.ref_count, 0, "an output was dropped with its bytes");
         }
-        if self.users == 0 {
-            self.buffers.retain(|(_, bytes)| bytes.capacity() <= MAX_KEPT_BYTES);
+        if self.ref_count == 0 {
+            self.buffers.retain(|(_, bytes)| bytes.capacity() <= MAX_REUSED_BUFFER_BYTES);
             self.buffers.iter_mut().for_each(|(_, bytes)| bytes.truncate(PADDING_BYTES));
         }
     }
@@ -107,19 +107,19 @@ fn offset(bytes: usize) -> u32 {
 
 impl Output {
     /// An empty output. It allocates nothing, so idle connections hold no buffer.
-    pub(crate) const EMPTY: Self = Self(Place::Own { bytes: Vec::new(), sent: 0 });
+    pub(crate) const EMPTY: Self = Self(Storage::Own { bytes: Vec::new(), sent: 0 });
 
     pub(crate) fn len(&self) -> usize {
         match &self.0 {
-            Place::Shared(span) => span.range().len(),
-            Place::Own { bytes, sent } => bytes.len() - sent,
+            Storage::Shared(span) => span.range().len(),
+            Storage::Own { bytes, sent } => bytes.len() - sent,
         }
     }
 
     pub(crate) fn bytes<'a>(&'a self, shared: &'a SharedLines) -> &'a [u8] {
         match &self.0 {
-            Place::Shared(span) => shared.get(*span),
-            Place::Own { bytes, sent } => &bytes[*sent..],
+            Storage::Shared(span) => shared.get(*span),
+            Storage::Own { bytes, sent } => &bytes[*sent..],
         }
     }
 
@@ -127,31 +127,31 @@ impl Output {
     #[inline]
     pub(crate) fn push(&mut self, line: Span, shared: &mut SharedLines) {
         match &mut self.0 {
-            Place::Shared(span) if span.buffer == line.buffer && span.end == line.start => {
+            Storage::Shared(span) if span.buffer == line.buffer && span.end == line.start => {
                 span.end = line.end;
             }
-            Place::Own { bytes, .. } if bytes.is_empty() => {
-                self.0 = Place::Shared(line);
-                shared.users += 1;
+            Storage::Own { bytes, .. } if bytes.is_empty() => {
+                self.0 = Storage::Shared(line);
+                shared.ref_count += 1;
             }
-            _ => self.own(shared).extend_from_slice(shared.get(line)),
+            _ => self.make_owned(shared).extend_from_slice(shared.get(line)),
         }
     }
 
     /// Returns the connection's private buffer for appending. Any shared bytes are copied into it first.
-    pub(crate) fn own(&mut self, shared: &mut SharedLines) -> &mut Vec<u8> {
-        if let Place::Shared(span) = self.0 {
-            self.0 = Place::Own { bytes: shared.get(span).to_vec(), sent: 0 };
-            shared.users -= 1;
+    pub(crate) fn make_owned(&mut self, shared: &mut SharedLines) -> &mut Vec<u8> {
+        if let Storage::Shared(span) = self.0 {
+            self.0 = Storage::Own { bytes: shared.get(span).to_vec(), sent: 0 };
+            shared.ref_count -= 1;
         }
-        let Place::Own { bytes, .. } = &mut self.0 else { unreachable!("the bytes were just copied") };
+        let Storage::Own { bytes, .. } = &mut self.0 else { unreachable!("the bytes were just copied") };
         bytes
     }
 
     /// Removes and returns all but the first `kept` bytes.
     pub(crate) fn split_off(&mut self, kept: usize, shared: &mut SharedLines) -> Vec<u8> {
         let later = self.len() - kept;
-        let bytes = self.own(shared);
+        let bytes = self.make_owned(shared);
         bytes.split_off(bytes.len() - later)
     }
 
@@ -162,8 +162,8 @@ impl Output {
             return self.clear(shared);
         }
         match &mut self.0 {
-            Place::Shared(span) => span.start += offset(count),
-            Place::Own { bytes, sent } => {
+            Storage::Shared(span) => span.start += offset(count),
+            Storage::Own { bytes, sent } => {
                 *sent += count;
                 if *sent > MAX_SENT_BYTES {
                     bytes.drain(..std::mem::take(sent));
@@ -173,7 +173,7 @@ impl Output {
     }
 
     pub(crate) fn clear(&mut self, shared: &mut SharedLines) {
-        shared.users -= usize::from(matches!(self.0, Place::Shared(_)));
+        shared.ref_count -= usize::from(matches!(self.0, Storage::Shared(_)));
         *self = Self::EMPTY;
     }
 }
@@ -206,7 +206,7 @@ mod tests {
                 let (text, part) = (vec![number; LINE_BYTES], expected[n].len() / size);
                 match kind {
                     0 => {
-                        outputs[n].own(&mut shared).extend_from_slice(&text);
+                        outputs[n].make_owned(&mut shared).extend_from_slice(&text);
                         expected[n].extend_from_slice(&text);
                     }
                     1 => prop_assert!(outputs[n].split_off(part, &mut shared) == expected[n].split_off(part)),
@@ -217,7 +217,7 @@ mod tests {
                     _ => {
                         shared.make_space(outputs.iter_mut());
                         let framing = if size == 1 { Framing::WebSocketText } else { Framing::Tcp };
-                        let line = shared.add(Variant::new(framing, Capabilities::EMPTY), |out| out.extend(&text));
+                        let line = shared.add(LineFormat::new(framing, Capabilities::EMPTY), |out| out.extend(&text));
                         for n in (0..READERS).filter(|n| bits >> n & 1 == 1) {
                             outputs[n].push(line, &mut shared);
                             expected[n].extend_from_slice(&text);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use chat_state::ids::ShardId;
 
-use crate::{connection::credential_check::Via, token::Token, types::ConnectionId};
+use crate::{connection::credential_check::AuthMethod, token::Token, types::ConnectionId};
 
 /// A session's proposal that has been sent to the log but not applied yet.
 pub(crate) struct Pending {
@@ -25,7 +25,7 @@ pub(crate) enum TokenConfirmation {
     /// The token was sent, followed by a PING. The client's PONG will confirm receipt.
     AwaitsPong,
     /// The confirmation had no effect in the log. It is retried on the connection's next tick.
-    Refused,
+    Rejected,
 }
 
 /// The channels of one JOIN command, each with its optional key.
@@ -71,8 +71,8 @@ pub(crate) enum PendingKind {
     Reach,
     ConfirmToken,
     Quit,
-    SignIn(Via),
-    Register(Via),
+    SignIn(AuthMethod),
+    Register(AuthMethod),
     /// A password change. `of` is the target account, or `None` for the client's own account.
     SetPassword {
         of: Option<String>,
@@ -121,22 +121,22 @@ pub(crate) struct Requester {
 }
 
 impl Requester {
-    pub(crate) fn asker(&self) -> Asker {
-        Asker { id: self.id, label: self.pending.as_ref().and_then(|pending| pending.label) }
+    pub(crate) fn reply_target(&self) -> ReplyTarget {
+        ReplyTarget { id: self.id, label: self.pending.as_ref().and_then(|pending| pending.label) }
     }
 }
 
 /// The destination of a reply: a connection, and the label of the command being replied to.
 #[derive(Clone, Copy)]
-pub(crate) struct Asker {
+pub(crate) struct ReplyTarget {
     pub(crate) id: ConnectionId,
     pub(crate) label: Option<u32>,
 }
 
-impl Asker {
+impl ReplyTarget {
     /// Returns the reply target for connection `id`. It has a label only if `id` is the connection of
     /// `requester`.
-    pub(crate) fn among(id: ConnectionId, own: Option<Self>) -> Self {
-        own.filter(|own| own.id == id).unwrap_or(Self { id, label: None })
+    pub(crate) fn for_recipient(id: ConnectionId, requester: Option<Self>) -> Self {
+        requester.filter(|own| own.id == id).unwrap_or(Self { id, label: None })
     }
 }

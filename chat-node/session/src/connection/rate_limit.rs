@@ -9,26 +9,26 @@ use crate::types::Now;
 /// These commands bypass the normal rate limit, under which rejoining fifty channels would take half a
 /// minute.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Arrival {
+pub(crate) struct JoinBurst {
     left: u16,
     tick: u64,
     left_in_tick: u16,
 }
 
-impl Arrival {
+impl JoinBurst {
     /// Total number of commands in the budget: four commands for each of 100 channels.
-    const COMMANDS: u16 = 400;
+    const MAX_COMMANDS: u16 = 400;
     /// Maximum number of commands per tick, so that one client does not delay the worker's other clients.
-    const PER_TICK: u16 = 20;
+    const MAX_COMMANDS_PER_TICK: u16 = 20;
 
-    pub(crate) fn begin() -> Self {
-        Self { left: Self::COMMANDS, ..Self::default() }
+    pub(crate) fn full() -> Self {
+        Self { left: Self::MAX_COMMANDS, ..Self::default() }
     }
 
     pub(crate) fn take(&mut self, tick: u64) -> bool {
         if self.tick != tick {
             self.tick = tick;
-            self.left_in_tick = Self::PER_TICK;
+            self.left_in_tick = Self::MAX_COMMANDS_PER_TICK;
         }
         let may_run = self.left > 0 && self.left_in_tick > 0;
         if may_run {
@@ -48,24 +48,25 @@ impl Arrival {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
     /// The available tokens, in thousandths of a command. Can be negative after [`Self::charge`].
-    milli: i64,
+    millitokens: i64,
     filled_ms: u64,
 }
 
 impl TokenBucket {
     pub(crate) fn full(limits: &ConnectionLimits, now: Now) -> Self {
-        Self { milli: i64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
+        Self { millitokens: i64::from(limits.command_burst) * 1000, filled_ms: now.monotonic_ms }
     }
 
     /// Takes the tokens for one command. Returns `false` if there are not enough.
     pub(crate) fn take(&mut self, limits: &ConnectionLimits, now: Now) -> bool {
         let elapsed = now.monotonic_ms.saturating_sub(self.filled_ms);
         let gained = elapsed.saturating_mul(u64::from(limits.commands_per_second));
-        self.milli = (self.milli.saturating_add_unsigned(gained)).min(i64::from(limits.command_burst) * 1000);
+        self.millitokens =
+            (self.millitokens.saturating_add_unsigned(gained)).min(i64::from(limits.command_burst) * 1000);
         self.filled_ms = now.monotonic_ms;
-        let enough = self.milli >= 1000;
+        let enough = self.millitokens >= 1000;
         if enough {
-            self.milli -= 1000;
+            self.millitokens -= 1000;
         }
         enough
     }
@@ -73,12 +74,12 @@ impl TokenBucket {
     /// Deducts the cost of `commands` extra commands after an expensive command has run. Later commands wait
     /// for the refill.
     pub(crate) fn charge(&mut self, commands: usize) {
-        self.milli = self.milli.saturating_sub_unsigned(commands as u64 * 1000);
+        self.millitokens = self.millitokens.saturating_sub_unsigned(commands as u64 * 1000);
     }
 
     /// Puts back the tokens of a command that could not run yet.
     pub(crate) fn refund(&mut self) {
-        self.milli += 1000;
+        self.millitokens += 1000;
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct Registration {
     pub(crate) pass: Option<String>,
     pub(crate) away: Option<String>,
     /// The sign-in to the guest account, if the client supplied the shared server password.
-    pub(crate) let_in: Option<SignedIn>,
+    pub(crate) guest_sign_in: Option<SignedIn>,
     pub(crate) signed_in: Option<SignedIn>,
 }
 
@@ -53,7 +53,7 @@ impl Registration {
             resume: None,
             pass: None,
             away: None,
-            let_in: None,
+            guest_sign_in: None,
             signed_in: None,
         }
     }

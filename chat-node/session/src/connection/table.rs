@@ -13,7 +13,7 @@ use crate::{
 /// cannot force collisions.
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
-const FORGOTTEN: &str = "the I/O layer has not removed the connection";
+const EXPECT_CONNECTION: &str = "the I/O layer has not removed the connection";
 
 #[derive(Default)]
 pub(crate) struct Connections {
@@ -47,7 +47,7 @@ impl Connections {
     }
 
     /// Iterates over the connections in every `step`th slot, starting at slot `first`.
-    pub(crate) fn every(
+    pub(crate) fn iter_strided(
         &self,
         first: usize,
         step: usize,
@@ -63,11 +63,11 @@ impl Connections {
     }
 
     pub(crate) fn get(&self, id: ConnectionId) -> &Connection {
-        self.find(id).expect(FORGOTTEN)
+        self.find(id).expect(EXPECT_CONNECTION)
     }
 
     pub(crate) fn get_mut(&mut self, id: ConnectionId) -> &mut Connection {
-        self.find_mut(id).expect(FORGOTTEN)
+        self.find_mut(id).expect(EXPECT_CONNECTION)
     }
 
     /// Returns the connection, or `None` if it has been removed.
@@ -140,7 +140,11 @@ impl Connections {
     }
 
     /// Records that `watchers` must receive the QUIT of `user`.
-    pub(crate) fn watch_quit(&mut self, user: UserId, watchers: impl IntoIterator<Item = ConnectionId>) {
+    pub(crate) fn add_quit_watchers(
+        &mut self,
+        user: UserId,
+        watchers: impl IntoIterator<Item = ConnectionId>,
+    ) {
         let all = self.quit_watchers.entry(user).or_default();
         all.extend(watchers);
         all.sort_unstable();
@@ -152,7 +156,7 @@ impl Connections {
     }
 
     /// Returns a new broadcast ID. Each recipient is marked with the ID to prevent duplicate delivery.
-    pub(crate) fn next_broadcast(&mut self) -> u64 {
+    pub(crate) fn next_broadcast_id(&mut self) -> u64 {
         self.broadcasts += 1;
         self.broadcasts
     }

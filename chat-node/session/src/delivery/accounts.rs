@@ -19,8 +19,9 @@ use crate::{
 };
 
 /// The notice that confirms always-on mode, in which a user stays in its channels while disconnected.
-const ALWAYS_ON: &str = "From now on, you stay in your channels when you disconnect, for up to 30 days.";
-const NOT_ALWAYS_ON: &str = "From now on, you leave your channels when you disconnect.";
+const ALWAYS_ON_NOTICE: &str =
+    "From now on, you stay in your channels when you disconnect, for up to 30 days.";
+const ALWAYS_ON_DISABLED_NOTICE: &str = "From now on, you leave your channels when you disconnect.";
 
 impl Worker {
     /// Notifies the affected clients of an account event. `is_from_this_node` is whether this node submitted
@@ -33,45 +34,47 @@ impl Worker {
         requester: Option<&Requester>,
         is_from_this_node: bool,
     ) {
-        let reply_target = requester.map(Requester::asker);
+        let reply_target = requester.map(Requester::reply_target);
         match &event.kind {
             EventKind::AccountChanged { user, prefix, account } => {
                 if let Some(account) = account {
                     self.close_ended_sessions(account, &CloseReason::CredentialsRemoved);
                 }
-                let receivers = self.told_of_details(*user);
+                let receivers = self.user_change_recipients(*user);
                 let body = Body::Account { prefix, account: account.as_deref() };
                 self.broadcast(shard, event, &receivers, None, &body);
                 if let (Some(requester), Some(account)) = (requester, account) {
-                    self.account_changed(requester, account);
+                    self.on_sign_in_committed(requester, account);
                     match &proposal.command {
                         Command::Directory(DirectoryCommand::SignIn(signed_in)) => {
-                            self.to(requester.id).remember_sign_in(signed_in);
+                            self.for_connection(requester.id).issue_token_after_sign_in(signed_in);
                         }
-                        _ => self.to(requester.id).remember_device(account),
+                        _ => self.for_connection(requester.id).issue_device_token(account),
                     }
                 }
             }
             EventKind::AccountRegistered { account, request } if is_from_this_node => {
-                self.early_account_done(*request, Ok(account));
+                self.finish_early_registration(*request, Ok(account));
             }
             EventKind::DevicesChanged => {
                 if let Some(requester @ Requester { pending: Some(pending), .. }) = requester {
-                    self.answer(requester.asker()).devices_changed(&pending.kind);
+                    self.reply_to(requester.reply_target()).reply_device_change(&pending.kind);
                 }
             }
-            EventKind::SignedOut { sessions } => self.signed_out(sessions, &CloseReason::SignedOut),
+            EventKind::SignedOut { sessions } => {
+                self.close_signed_out_sessions(sessions, &CloseReason::SignedOut)
+            }
             EventKind::AccountLocked { sessions, .. } => {
-                self.signed_out(sessions, &CloseReason::AccountLocked);
+                self.close_signed_out_sessions(sessions, &CloseReason::AccountLocked);
             }
             EventKind::AccountDeleted { account, users } => {
                 for user in users {
-                    let receivers = self.told_of_details(*user);
+                    let receivers = self.user_change_recipients(*user);
                     let prefix = self.replicas.directory().prefix(*user).cloned().unwrap_or_default();
                     let body = Body::Account { prefix: &prefix, account: None };
                     self.broadcast(shard, event, &receivers, None, &body);
                     for id in self.connections.of_user(*user).to_vec() {
-                        self.to(id).send_preferences();
+                        self.for_connection(id).send_preferences();
                     }
                 }
                 if let Some(requester) = requester {
@@ -80,10 +83,10 @@ impl Worker {
             }
             EventKind::AlwaysOnChanged { is_on, .. } => {
                 if let Some(reply_target) = reply_target {
-                    self.answer(reply_target).notice_from_service(if *is_on {
-                        ALWAYS_ON
+                    self.reply_to(reply_target).send_nickserv_notice(if *is_on {
+                        ALWAYS_ON_NOTICE
                     } else {
-                        NOT_ALWAYS_ON
+                        ALWAYS_ON_DISABLED_NOTICE
                     });
                 }
             }
@@ -92,7 +95,7 @@ impl Worker {
                 if let Some(reply_target) = reply_target {
                     let when = if *signs_in { "from now on" } else { "no longer" };
                     let text = format!("This certificate signs you in as {account} {when}.");
-                    self.answer(reply_target).notice_from_service(&text);
+                    self.reply_to(reply_target).send_nickserv_notice(&text);
                 }
             }
             EventKind::PasswordChanged { account } => {
@@ -129,9 +132,10 @@ impl Worker {
             tracing::info!(operator, account, "a server operator deleted an account");
         } else {
             let prefix = self.own_prefix(requester.id);
-            self.answer(requester.asker()).numeric(numeric::RPL_LOGGEDOUT, &[&prefix]);
+            self.reply_to(requester.reply_target()).send_numeric(numeric::RPL_LOGGEDOUT, &[&prefix]);
         }
-        self.answer(requester.asker()).notice_from_service(&format!("The account {account} is deleted."));
+        self.reply_to(requester.reply_target())
+            .send_nickserv_notice(&format!("The account {account} is deleted."));
     }
 
     fn reply_password_changed(&mut self, requester: &Requester, account: &str) {
@@ -139,19 +143,19 @@ impl Worker {
         if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
             let operator = self.client_name(requester.id);
             tracing::info!(operator, account, "a server operator changed a password");
-            self.answer(requester.asker())
-                .notice_from_service(&format!("The password of {account} is changed."));
+            self.reply_to(requester.reply_target())
+                .send_nickserv_notice(&format!("The password of {account} is changed."));
         } else {
-            self.answer(requester.asker()).notice_from_service("Your password is changed.");
+            self.reply_to(requester.reply_target()).send_nickserv_notice("Your password is changed.");
             let certificate = self.connections.get(requester.id).client_info.certificate;
             if certificate
                 .is_some_and(|found| self.replicas.directory().account_of_certificate(&found).is_none())
             {
                 let text =
                     "A new password removes all certificates. To sign in with this one, write CERT ADD.";
-                self.answer(requester.asker()).notice_from_service(text);
+                self.reply_to(requester.reply_target()).send_nickserv_notice(text);
             }
-            self.answer(requester.asker()).remember_device(account);
+            self.reply_to(requester.reply_target()).issue_device_token(account);
         }
     }
 

@@ -6,7 +6,7 @@
 
 use chat_state::{
     ids::{ChannelId, UserId},
-    replay::LARGE_CHANNEL,
+    replay::LARGE_CHANNEL_THRESHOLD,
 };
 
 use crate::{types::ConnectionId, worker::Worker};
@@ -16,14 +16,18 @@ impl Worker {
     ///
     /// Normally all members receive it. In a large channel, only the user's own connections do while the rate
     /// limit is exceeded.
-    pub(crate) fn told_in_channel(&mut self, channel: ChannelId, user: UserId) -> Vec<ConnectionId> {
+    pub(crate) fn presence_recipients_in_channel(
+        &mut self,
+        channel: ChannelId,
+        user: UserId,
+    ) -> Vec<ConnectionId> {
         let members = self.connections.of_channel(channel);
         let is_large = self
             .replicas
             .shard(channel.shard)
             .channel(channel)
-            .is_some_and(|channel| channel.members.len() > LARGE_CHANNEL);
-        if !is_large || self.allowance.take(members.len() as u64, self.now.monotonic_ms) {
+            .is_some_and(|channel| channel.members.len() > LARGE_CHANNEL_THRESHOLD);
+        if !is_large || self.presence_budget.take(members.len() as u64, self.now.monotonic_ms) {
             members.to_vec()
         } else {
             self.connections.of_user(user).to_vec()
@@ -34,11 +38,11 @@ impl Worker {
     /// user's channels.
     ///
     /// The result includes the user's own connections, and may contain duplicates.
-    pub(crate) fn told_in_all_channels(&mut self, user: UserId) -> Vec<ConnectionId> {
+    pub(crate) fn presence_recipients(&mut self, user: UserId) -> Vec<ConnectionId> {
         let mut found = self.connections.of_user(user).to_vec();
         let channels: Vec<ChannelId> = self.replicas.channels_of(user).collect();
         for channel in channels {
-            found.extend(self.told_in_channel(channel, user));
+            found.extend(self.presence_recipients_in_channel(channel, user));
         }
         found
     }

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use chat_protocol::{Capability, numeric};
 use chat_state::{
-    command::{Command, CommonCommand, MemberPrefix, MessageKind, Target},
+    command::{Command, CommonCommand, MemberRank, MessageKind, Target},
     directory::User,
     entry::Proposal,
     event::{Event, EventKind},
@@ -13,8 +13,8 @@ use chat_state::{
 use smallvec::SmallVec;
 
 use crate::{
-    connection::pending::{Asker, PendingKind, Requester},
-    lines::{Body, status},
+    connection::pending::{PendingKind, ReplyTarget, Requester},
+    lines::{Body, statusmsg_prefix},
     replicas::ChannelRef,
     types::ConnectionId,
     worker::Worker,
@@ -27,7 +27,7 @@ impl Worker {
         event: &Arc<Event>,
         requester: Option<&Requester>,
     ) {
-        let reply_target = requester.map(Requester::asker);
+        let reply_target = requester.map(Requester::reply_target);
         match &event.kind {
             EventKind::Joined { channel, name, prefix, real_name, .. } => {
                 let Some(actor) = event.actor else { return };
@@ -36,22 +36,22 @@ impl Worker {
                 let prefix = self.current_prefix(event, prefix);
                 let seen = self.replicas.directory_cursor(event, self.replicas.directory().position());
                 let body = Body::Join { prefix: &prefix, name, real_name, seen };
-                let recipients = self.told_in_channel(*channel, actor);
+                let recipients = self.presence_recipients_in_channel(*channel, actor);
                 self.send_to_all(shard, event, &recipients, reply_target, &body);
                 self.send_away_notify(shard, event, recipients, actor);
                 let known = ChannelRef { id: *channel, name: Arc::clone(name) };
                 for id in joiner_connections {
-                    self.answer(Asker::among(id, reply_target)).send_topic_and_names(&known);
+                    self.reply_to(ReplyTarget::for_recipient(id, reply_target)).send_topic_and_names(&known);
                 }
                 if reply_target.is_some() {
-                    self.claim_rank(actor, &known);
+                    self.grant_entitled_rank(actor, &known);
                 }
             }
             EventKind::Parted { channel, name, prefix, reason } => {
                 let prefix = self.current_prefix(event, prefix);
                 let body = Body::Part { prefix: &prefix, name, reason: reason.as_deref() };
                 let Some(actor) = event.actor else { return };
-                let recipients = self.told_in_channel(*channel, actor);
+                let recipients = self.presence_recipients_in_channel(*channel, actor);
                 self.send_to_all(shard, event, &recipients, reply_target, &body);
                 self.connections.unsubscribe_user(actor, *channel);
             }
@@ -88,13 +88,20 @@ impl Worker {
                 let body = Body::Invite { prefix: &prefix, nick: &nick, name };
                 self.broadcast(shard, event, &recipients, reply_target.map(|target| target.id), &body);
                 if let Some(reply_target) = reply_target {
-                    self.answer(reply_target).numeric_words(numeric::RPL_INVITING, &[&nick, name]);
+                    self.reply_to(reply_target)
+                        .send_numeric_without_text(numeric::RPL_INVITING, &[&nick, name]);
                     let user = self.replicas.directory().user(*target);
-                    if let Some(away) = user.and_then(User::absence).map(str::to_owned) {
-                        self.answer(reply_target).numeric_text(numeric::RPL_AWAY, &[&nick], &away);
+                    if let Some(away) = user.and_then(User::away_message).map(str::to_owned) {
+                        self.reply_to(reply_target).send_numeric_with_text(
+                            numeric::RPL_AWAY,
+                            &[&nick],
+                            &away,
+                        );
                     }
                     if let Some(identity) = self.connections.get(reply_target.id).identity() {
-                        self.to(reply_target.id).of(identity).leave_invitation(*target, name);
+                        self.for_connection(reply_target.id)
+                            .with_identity(identity)
+                            .send_offline_invitation(*target, name);
                     }
                 }
             }
@@ -122,7 +129,7 @@ impl Worker {
         let sender = self.connections.of_session(*session);
         let mut receivers = self.receivers_of(target, event.actor, sender);
         if message.kind == MessageKind::Redact {
-            receivers.extend(self.other_readers(event));
+            receivers.extend(self.direct_message_readers(event));
         }
         // In a room with many nodes, most nodes have no recipient.
         if receivers.is_empty() && sender.is_none() {
@@ -130,8 +137,8 @@ impl Worker {
         }
         let prefix = self.current_prefix(event, &message.prefix);
         let shown = match target {
-            Target::Channel { at_least: None, .. } => Cow::Borrowed(&**name),
-            Target::Channel { at_least, .. } => [status(*at_least), name].concat().into(),
+            Target::Channel { min_rank: None, .. } => Cow::Borrowed(&**name),
+            Target::Channel { min_rank: at_least, .. } => [statusmsg_prefix(*at_least), name].concat().into(),
             Target::User { user } => self.replicas.nick_or(*user, &message.to_nick).into(),
         };
         let body = Body::Message {
@@ -152,7 +159,7 @@ impl Worker {
             self.send_to_requester(
                 shard,
                 event,
-                Asker::among(id, requester.map(Requester::asker)),
+                ReplyTarget::for_recipient(id, requester.map(Requester::reply_target)),
                 &body,
                 id_tag,
             );
@@ -161,7 +168,11 @@ impl Worker {
         self.counters.acknowledged += 1;
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
-            self.answer(requester.asker()).numeric_text(numeric::RPL_AWAY, &[&shown], away);
+            self.reply_to(requester.reply_target()).send_numeric_with_text(
+                numeric::RPL_AWAY,
+                &[&shown],
+                away,
+            );
         }
     }
 
@@ -172,7 +183,7 @@ impl Worker {
         sender: Option<ConnectionId>,
     ) -> SmallVec<[ConnectionId; 8]> {
         match *target {
-            Target::Channel { channel, at_least } => {
+            Target::Channel { channel, min_rank: at_least } => {
                 let mut members = SmallVec::from_slice(self.connections.of_channel(channel));
                 if let Some(rank) = at_least {
                     members.retain(|id| self.has_rank(*id, channel, rank));
@@ -194,7 +205,7 @@ impl Worker {
     /// Returns the connections of all users of a direct message's sender and recipient accounts.
     ///
     /// Any of these users may have read the message from history.
-    fn other_readers(&self, event: &Event) -> Vec<ConnectionId> {
+    fn direct_message_readers(&self, event: &Event) -> Vec<ConnectionId> {
         let EventKind::Message { target: Target::User { .. }, message, .. } = &event.kind else {
             return Vec::new();
         };
@@ -207,8 +218,8 @@ impl Worker {
         users.flat_map(|user| self.connections.of_user(user)).copied().collect()
     }
 
-    fn has_rank(&self, id: ConnectionId, channel: ChannelId, rank: MemberPrefix) -> bool {
-        let Some(identity) = self.connections.get(id).attached() else { return false };
+    fn has_rank(&self, id: ConnectionId, channel: ChannelId, rank: MemberRank) -> bool {
+        let Some(identity) = self.connections.get(id).attached_identity() else { return false };
         let channel = self.replicas.shard(channel.shard).channel(channel);
         let member = channel.and_then(|channel| channel.members.get(&identity.user));
         member.is_some_and(|member| member.is_at_least(Some(rank)))
@@ -221,9 +232,9 @@ impl Worker {
         let mut watchers = Vec::new();
         for channel in channels {
             self.connections.unsubscribe_user(user, *channel);
-            watchers.extend(self.told_in_channel(*channel, user));
+            watchers.extend(self.presence_recipients_in_channel(*channel, user));
         }
-        self.connections.watch_quit(user, watchers);
+        self.connections.add_quit_watchers(user, watchers);
     }
 
     /// Sends AWAY to the other members if the user who just joined is away (IRCv3 `away-notify`).
@@ -237,13 +248,14 @@ impl Worker {
         let Some(user) = self.replicas.directory().user(user) else { return };
         let Some(away) = user.away.clone() else { return };
         let prefix = Arc::clone(&user.prefix);
-        receivers
-            .retain(|id| self.connections.get(*id).attached().map(|identity| identity.user) != event.actor);
+        receivers.retain(|id| {
+            self.connections.get(*id).attached_identity().map(|identity| identity.user) != event.actor
+        });
         self.broadcast(shard, event, &receivers, None, &Body::Away { prefix: &prefix, message: Some(&away) });
     }
 
     /// Sends TOPIC to the members of each channel whose topic was changed by new room settings.
-    pub(crate) fn declared_topics(
+    pub(crate) fn announce_configured_topics(
         &mut self,
         shard: ShardId,
         proposal: &Proposal,

@@ -6,7 +6,7 @@ use chat_protocol::Capability;
 use chat_state::{
     event::EventKind,
     ids::{Position, ShardId, UserId},
-    replay_buffer::Concern,
+    replay_buffer::Audience,
 };
 
 use crate::{types::ConnectionId, worker::Worker};
@@ -36,7 +36,13 @@ impl Worker {
             let connection = self.connections.get(id);
             if connection.has(Capability::ChatHistory) && connection.has(Capability::StandardReplies) {
                 let text = "Messages of a deleted account were erased";
-                self.to(id).standard_reply("NOTE", "CHATHISTORY", "ERASED", &[&target], text);
+                self.for_connection(id).send_standard_reply(
+                    "NOTE",
+                    "CHATHISTORY",
+                    "ERASED",
+                    &[&target],
+                    text,
+                );
             }
         }
     }
@@ -48,10 +54,10 @@ impl Worker {
         user: UserId,
         seen: &BTreeMap<ShardId, Position>,
     ) {
-        let concerned = BTreeSet::from([Concern::Erasures]);
+        let concerned = BTreeSet::from([Audience::Erasures]);
         let missed = self.replicas.channels().iter().flat_map(|shard| {
             let after = seen.get(&shard.shard()).copied().unwrap_or_default();
-            shard.replay_buffer().concerning(after, &concerned)
+            shard.replay_buffer().events_for(after, &concerned)
         });
         for event in missed.map(|found| found.event.clone()).collect::<Vec<_>>() {
             self.announce_erasure(&event.kind, Some((id, user)));

@@ -1,4 +1,4 @@
-//! Broadcasts an event to many connections. The line is encoded once per [`Variant`] (framing and
+//! Broadcasts an event to many connections. The line is encoded once per [`LineFormat`] (framing and
 //! capabilities), and each connection receives it once.
 
 use chat_protocol::MsgId;
@@ -6,15 +6,15 @@ use chat_state::{
     command::Attribution,
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId},
-    replay::names_changed,
+    replay::may_have_user_changes,
 };
 use smallvec::SmallVec;
 
 use crate::{
-    connection::{output::Span, pending::Asker},
+    connection::{output::Span, pending::ReplyTarget},
     lines::{
-        Body, Meta, RecipientTags,
-        encode::{Variant, frame_with},
+        Body, EventMetadata, RecipientTags,
+        encode::{LineFormat, frame_with},
         msgid,
     },
     replicas::Replicas,
@@ -30,7 +30,7 @@ impl Worker {
         shard: ShardId,
         event: &Event,
         channel: ChannelId,
-        requester: Option<Asker>,
+        requester: Option<ReplyTarget>,
         body: &Body<'_>,
     ) {
         let receivers = self.connections.of_channel(channel).to_vec();
@@ -43,7 +43,7 @@ impl Worker {
         shard: ShardId,
         event: &Event,
         receivers: &[ConnectionId],
-        requester: Option<Asker>,
+        requester: Option<ReplyTarget>,
         body: &Body<'_>,
     ) {
         self.broadcast(shard, event, receivers, requester.map(|requester| requester.id), body);
@@ -66,11 +66,11 @@ impl Worker {
         if receivers.iter().all(|id| Some(*id) == skip) {
             return 0;
         }
-        let mark = self.connections.next_broadcast();
-        let meta = self.replicas.meta(shard, event);
+        let mark = self.connections.next_broadcast_id();
+        let meta = self.replicas.event_meta(shard, event);
         let required_capability = body.required_capability();
         self.shared_lines.make_space(self.connections.outputs());
-        let mut encoded: SmallVec<[(Variant, Span); 8]> = SmallVec::new();
+        let mut encoded: SmallVec<[(LineFormat, Span); 8]> = SmallVec::new();
         let (mut reached, mut too_slow) = (0, Vec::new());
         for id in receivers.iter().filter(|id| Some(**id) != skip) {
             let Some(connection) = self.connections.find_mut(*id) else { continue };
@@ -78,10 +78,10 @@ impl Worker {
                 continue;
             }
             let wanted = required_capability.is_none_or(|capability| connection.has(capability));
-            if connection.mark == mark || !wanted {
+            if connection.last_broadcast == mark || !wanted {
                 continue;
             }
-            connection.mark = mark;
+            connection.last_broadcast = mark;
             let variant = connection.variant;
             let known = encoded.iter().find(|(other, _)| *other == variant).map(|(_, line)| *line);
             let line = known.unwrap_or_else(|| {
@@ -94,7 +94,7 @@ impl Worker {
             if connection.mark_dirty(self.now) {
                 self.outbox.dirty.push(*id);
             }
-            if connection.is_too_slow(self.config.limits.max_waiting_output) {
+            if connection.exceeds_send_queue(self.config.limits.max_waiting_output) {
                 too_slow.push(*id);
             }
             reached += 1;
@@ -111,7 +111,7 @@ impl Worker {
         &mut self,
         shard: ShardId,
         event: &Event,
-        Asker { id, label }: Asker,
+        ReplyTarget { id, label }: ReplyTarget,
         body: &Body<'_>,
         id_tag: Option<u64>,
     ) {
@@ -119,9 +119,10 @@ impl Worker {
         if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
             return;
         }
-        let (tag, variant) = (label.and_then(|label| connection.labels.tag(label)), connection.variant);
+        let (tag, variant) =
+            (label.and_then(|label| connection.labels.tag_for_reply(label)), connection.variant);
         self.send_with(id, |replicas, framing, out| {
-            let meta = replicas.meta(shard, event);
+            let meta = replicas.event_meta(shard, event);
             let tags = RecipientTags { tag: tag.as_ref(), id: id_tag, conversation: None };
             frame_with(framing, out, |out| body.write(meta, variant, tags, out));
         });
@@ -132,22 +133,22 @@ impl Replicas {
     /// Returns the values for the IRCv3 tags of an event's line, such as `time`, `msgid` and `account`.
     ///
     /// The account is the one recorded in the message, or else the sender's current account.
-    pub(crate) fn meta<'a>(&'a self, shard: ShardId, event: &'a Event) -> Meta<'a> {
+    pub(crate) fn event_meta<'a>(&'a self, shard: ShardId, event: &'a Event) -> EventMetadata<'a> {
         let lineage = self.lineage_at(shard, event.position);
-        self.meta_with(event, msgid(shard, lineage, event.position))
+        self.event_meta_with_msgid(event, msgid(shard, lineage, event.position))
     }
 
     /// Returns the values for the IRCv3 tags of an event's line, using a `msgid` that another shard assigned.
-    pub(crate) fn meta_with<'a>(&'a self, event: &'a Event, msgid: MsgId) -> Meta<'a> {
+    pub(crate) fn event_meta_with_msgid<'a>(&'a self, event: &'a Event, msgid: MsgId) -> EventMetadata<'a> {
         if let EventKind::Message { message, .. } = &event.kind
             && let Some(Attribution { author, is_bot, .. }) = &message.attribution
         {
             let account = author.as_ref().map(|author| &*author.name);
-            return Meta { time_ms: event.time_ms, msgid, account, is_bot: *is_bot };
+            return EventMetadata { time_ms: event.time_ms, msgid, account, is_bot: *is_bot };
         }
         let account = event.actor.and_then(|actor| self.directory().account_of(actor));
         let sender = event.actor.and_then(|actor| self.directory().user(actor));
-        Meta {
+        EventMetadata {
             time_ms: event.time_ms,
             msgid,
             account: account.map(|account| &*account.name),
@@ -162,7 +163,7 @@ impl Replicas {
     /// the position of the JOIN itself is sufficient.
     pub(crate) fn directory_cursor(&self, event: &Event, directory_at: Position) -> Option<MsgId> {
         let is_ahead = directory_at > event.directory_position
-            && names_changed(self.directory(), event.directory_position, directory_at);
+            && may_have_user_changes(self.directory(), event.directory_position, directory_at);
         is_ahead.then(|| msgid(ShardId::DIRECTORY, self.directory().lineage_at(directory_at), directory_at))
     }
 }

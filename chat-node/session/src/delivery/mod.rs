@@ -19,7 +19,7 @@ use chat_protocol::casemap;
 use chat_protocol::name::nick_of;
 use chat_state::{
     command::{Command, DirectoryCommand, ModeChange},
-    directory::is_mailbox,
+    directory::is_mailbox_prefix,
     entry::{Entry, Proposal},
     event::{Event, EventKind},
     ids::{FeatureLevel, ShardId},
@@ -29,7 +29,7 @@ use chat_state::{
 use crate::{
     connection::{
         Connection,
-        pending::{Asker, Pending, PendingKind, Requester},
+        pending::{Pending, PendingKind, ReplyTarget, Requester},
     },
     lines::Body,
     replicas::Replicas,
@@ -40,14 +40,14 @@ use crate::{
 
 impl Worker {
     /// Applies the proposals of a committed entry in order, and sends the resulting lines to clients.
-    pub(crate) fn deliver(&mut self, shard: ShardId, entry: &Arc<Entry>) {
-        self.replicas.begin(shard, entry);
+    pub(crate) fn deliver_entry(&mut self, shard: ShardId, entry: &Arc<Entry>) {
+        self.replicas.begin_entry(shard, entry);
         for proposal in &entry.proposals {
-            self.resumes.before_apply(&proposal.command, self.replicas.directory());
+            self.resumes.capture_pre_attach_state(&proposal.command, self.replicas.directory());
             let outcome = self.replicas.apply(shard, proposal);
             self.handle_outcome(shard, proposal, outcome);
         }
-        self.replicas.end(shard);
+        self.replicas.end_entry(shard);
         self.max_users = self.max_users.max(self.replicas.directory().user_count());
     }
 
@@ -65,7 +65,7 @@ impl Worker {
         if matches!(outcome, Outcome::Repeated) {
             return;
         }
-        let mut requester = self.requester(shard, proposal);
+        let mut requester = self.take_requester(shard, proposal);
         let is_from_this_node = self.incarnation == Some(proposal.producer.incarnation);
         if is_from_this_node && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
             self.mark_declared_dead();
@@ -82,16 +82,18 @@ impl Worker {
                 (None, Command::Directory(DirectoryCommand::Attach(attach)))
                     if is_from_this_node && self.is_own_request(attach.request) =>
                 {
-                    self.attach_refused(attach.request);
+                    self.on_resume_rejected(attach.request);
                 }
                 (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. }))
                     if is_from_this_node =>
                 {
-                    self.early_account_done(*request, Err(Some(&refusal)));
+                    self.finish_early_registration(*request, Err(Some(&refusal)));
                 }
                 (None, Command::Directory(command)) if is_from_this_node => {
-                    if let Some(open) = command.opens().filter(|open| self.is_own_request(open.request)) {
-                        self.open_refused(open.request, &refusal);
+                    if let Some(open) =
+                        command.session_to_open().filter(|open| self.is_own_request(open.request))
+                    {
+                        self.on_open_rejected(open.request, &refusal);
                     }
                 }
                 _ => {}
@@ -102,11 +104,11 @@ impl Worker {
         }
     }
 
-    fn requester(&mut self, shard: ShardId, proposal: &Proposal) -> Option<Requester> {
+    fn take_requester(&mut self, shard: ShardId, proposal: &Proposal) -> Option<Requester> {
         let origin = proposal.origin?;
         let id = self.connections.of_session(origin.session)?;
         let connection = self.connections.get_mut(id);
-        if connection.attached()?.generation != origin.generation {
+        if connection.attached_identity()?.generation != origin.generation {
             return None;
         }
         let asked = |pending: &Pending| pending.shard == shard && pending.request == origin.request;
@@ -133,7 +135,8 @@ impl Worker {
         if let Some(PendingKind::Join { rest, .. }) = pending.map(|pending| pending.kind)
             && let Some(identity) = self.connections.find(id).and_then(Connection::identity)
         {
-            answered += self.answer(Asker { id, label }).of(identity).join_next(rest);
+            answered +=
+                self.reply_to(ReplyTarget { id, label }).with_identity(identity).join_next_channel(rest);
         }
         let Some(connection) = self.connections.find(id) else { return };
         if connection.is_closed() {
@@ -144,7 +147,7 @@ impl Worker {
             (0..answered).for_each(|_| self.complete_label(id, label));
         }
         let connection = self.connections.get(id);
-        if !connection.input.is_empty() || connection.left_because.is_some() {
+        if !connection.input.is_empty() || connection.disconnect_reason.is_some() {
             self.runnable.push(id);
         }
     }
@@ -157,10 +160,12 @@ impl Worker {
             EventKind::SessionOpened { user, absent_since_ms: Some(0), .. } => {
                 self.notify_monitors(&self.replicas.nick_or(*user, ""));
             }
-            EventKind::Closing { prefix, .. } if !is_mailbox(prefix) => self.notify_monitors(nick_of(prefix)),
+            EventKind::Closing { prefix, .. } if !is_mailbox_prefix(prefix) => {
+                self.notify_monitors(nick_of(prefix))
+            }
             EventKind::NickChanged { prefix, nick, .. } => {
                 self.notify_monitors(nick_of(prefix));
-                if !casemap::same(nick_of(prefix), nick) {
+                if !casemap::eq_ignore_case(nick_of(prefix), nick) {
                     self.notify_monitors(nick);
                 }
             }
@@ -176,13 +181,13 @@ impl Worker {
         requester: Option<&Requester>,
         is_from_this_node: bool,
     ) {
-        self.recent.note(event, self.replicas.directory());
+        self.user_activity.record_event(event, self.replicas.directory());
         match &event.kind {
             EventKind::NodeRegistered { incarnation, .. } => {
                 if let Command::Directory(DirectoryCommand::RegisterNode { member, nonce, .. }) =
                     &proposal.command
                 {
-                    self.registered(*member, *nonce, *incarnation);
+                    self.on_node_registered(*member, *nonce, *incarnation);
                 }
             }
             EventKind::NodeDropped { incarnation, .. } if Some(*incarnation) == self.incarnation => {
@@ -204,7 +209,7 @@ impl Worker {
             | EventKind::ServerOperatorChanged { .. }
             | EventKind::Noted
             | EventKind::ReadMarked { .. } => {
-                self.handle_user_event(shard, proposal, event, requester.map(Requester::asker));
+                self.handle_user_event(shard, proposal, event, requester.map(Requester::reply_target));
             }
             EventKind::AccountChanged { .. }
             | EventKind::AccountRegistered { .. }
@@ -219,17 +224,19 @@ impl Worker {
             }
             EventKind::Announced { prefix, text } => {
                 let all_connections: Vec<ConnectionId> =
-                    self.connections.every(0, 1).map(|(id, _)| id).collect();
+                    self.connections.iter_strided(0, 1).map(|(id, _)| id).collect();
                 self.broadcast(shard, event, &all_connections, None, &Body::Announcement { prefix, text });
             }
             EventKind::RegistrationChanged { .. } => {
                 if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
                     && let PendingKind::Registration { done, .. } = &pending.kind
                 {
-                    self.answer(requester.asker()).notice_from(Service::ChanServ, done);
+                    self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, done);
                 }
             }
-            EventKind::Settings { topics, .. } => self.declared_topics(shard, proposal, event, topics),
+            EventKind::Settings { topics, .. } => {
+                self.announce_configured_topics(shard, proposal, event, topics)
+            }
             EventKind::Joined { .. }
             | EventKind::Parted { .. }
             | EventKind::Kicked { .. }
@@ -238,7 +245,7 @@ impl Worker {
             | EventKind::Invited { .. }
             | EventKind::Forgotten { .. } => self.handle_channel_event(shard, event, requester),
             EventKind::Message { .. } => self.deliver_message(shard, event, requester),
-            EventKind::PreferencesChanged => self.preferences_changed(proposal, requester),
+            EventKind::PreferencesChanged => self.notify_preference_change(proposal, requester),
             EventKind::MessagesErased { .. } => self.announce_erasure(&event.kind, None),
             // Clients have already displayed the removed messages.
             EventKind::Erased | EventKind::DeletionsChanged => {}

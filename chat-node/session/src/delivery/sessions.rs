@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_protocol::name::nick_of;
 use chat_state::{
-    directory::is_mailbox,
+    directory::is_mailbox_prefix,
     event::{Event, EventKind},
     ids::{SessionId, ShardId},
 };
@@ -24,38 +24,38 @@ impl Worker {
             EventKind::Opened { user, session, request, .. }
                 if is_from_this_node && self.is_own_request(*request) =>
             {
-                self.opened(*request, *user, *session);
+                self.on_session_opened(*request, *user, *session);
             }
             EventKind::SessionOpened { user, session, request, absent_since_ms }
                 if is_from_this_node && self.is_own_request(*request) =>
             {
-                self.joined_user(*request, *user, *session, *absent_since_ms);
+                self.on_session_added(*request, *user, *session, *absent_since_ms);
             }
             EventKind::Attached { user, session, generation, request } => {
-                self.replaced(*session, *generation);
+                self.close_superseded_connection(*session, *generation);
                 if is_from_this_node && self.is_own_request(*request) {
                     let directory = self.replicas.directory();
                     let is_locked =
                         directory.account_of(*user).is_some_and(|found| directory.is_locked(&found.name));
-                    if is_locked && let Some(id) = self.take_opening(*request) {
+                    if is_locked && let Some(id) = self.take_waiting_connection(*request) {
                         self.close(id, CloseReason::AccountLocked);
                     }
-                    self.attached(*request, *user, *session, *generation);
+                    self.on_session_attached(*request, *user, *session, *generation);
                 }
             }
             EventKind::Closing { user, sessions, reason, .. } => {
                 self.invisible.remove(user);
                 for session in sessions {
-                    self.session_ended(*session, reason);
+                    self.on_session_closed(*session, reason);
                 }
             }
-            EventKind::SessionClosed { session, .. } => self.session_ended(*session, "Quit"),
+            EventKind::SessionClosed { session, .. } => self.on_session_closed(*session, "Quit"),
             EventKind::NickReleased { user, prefix, reason, .. } => {
                 let watchers = self.connections.take_quit_watchers(*user);
                 let body = Body::Quit { prefix, reason };
                 self.broadcast(shard, event, &watchers, None, &body);
-                if is_mailbox(prefix) {
-                    self.empty_mailbox(*user, nick_of(prefix));
+                if is_mailbox_prefix(prefix) {
+                    self.deliver_offline_messages(*user, nick_of(prefix));
                 }
                 self.retry_nick_requests(*user);
             }
@@ -64,9 +64,9 @@ impl Worker {
     }
 
     /// Closes the connection of a session that has been closed in the log, if this worker serves it.
-    fn session_ended(&mut self, session: SessionId, reason: &str) {
+    fn on_session_closed(&mut self, session: SessionId, reason: &str) {
         let Some(id) = self.connections.of_session(session) else { return };
         self.unbind(id);
-        self.finish(id, CloseReason::Ended(reason.to_owned()));
+        self.finish_closing(id, CloseReason::Ended(reason.to_owned()));
     }
 }

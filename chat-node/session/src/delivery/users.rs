@@ -10,7 +10,7 @@ use chat_state::{
     ids::ShardId,
 };
 
-use crate::{connection::pending::Asker, lines::Body, worker::Worker};
+use crate::{connection::pending::ReplyTarget, lines::Body, worker::Worker};
 
 impl Worker {
     pub(super) fn handle_user_event(
@@ -18,23 +18,23 @@ impl Worker {
         shard: ShardId,
         proposal: &Proposal,
         event: &Arc<Event>,
-        requester: Option<Asker>,
+        requester: Option<ReplyTarget>,
     ) {
         match &event.kind {
             EventKind::NickChanged { user, prefix, nick } => {
-                let receivers = self.told_in_all_channels(*user);
+                let receivers = self.presence_recipients(*user);
                 self.send_to_all(shard, event, &receivers, requester, &Body::Nick { prefix, nick });
             }
             EventKind::AwayChanged { user, prefix, message } => {
                 let body = Body::Away { prefix, message: message.as_deref() };
                 self.away_changed(requester, proposal);
                 // The requester gets the numeric instead.
-                let receivers = self.told_of_details(*user);
+                let receivers = self.user_change_recipients(*user);
                 self.broadcast(shard, event, &receivers, requester.map(|requester| requester.id), &body);
             }
             EventKind::Noted => self.away_changed(requester, proposal),
             EventKind::RealNameChanged { user, prefix, real_name } => {
-                let receivers = self.told_of_details(*user);
+                let receivers = self.user_change_recipients(*user);
                 self.send_to_all(shard, event, &receivers, requester, &Body::SetName { prefix, real_name });
             }
             EventKind::UserModesChanged { user, modes } => {
@@ -46,40 +46,40 @@ impl Worker {
                 self.user_modes_changed(requester, proposal);
             }
             EventKind::ServerOperatorChanged { user, is_operator } => {
-                if let Command::Directory(DirectoryCommand::Provider(ProviderCommand::EndServerOperator {
-                    ..
-                })) = proposal.command
+                if let Command::Directory(DirectoryCommand::Provider(
+                    ProviderCommand::RevokeServerOperator { .. },
+                )) = proposal.command
                 {
                     for id in self.connections.of_user(*user).to_vec() {
-                        self.send_user_modes(Asker::among(id, None), "-o");
+                        self.send_user_modes(ReplyTarget::for_recipient(id, None), "-o");
                     }
                 }
                 if let Some(requester) = requester {
                     if *is_operator {
-                        self.answer(requester).numeric(numeric::RPL_YOUREOPER, &[]);
+                        self.reply_to(requester).send_numeric(numeric::RPL_YOUREOPER, &[]);
                     }
                     self.send_user_modes(requester, if *is_operator { "+o" } else { "-o" });
                 }
             }
-            EventKind::ReadMarked { user, target } => self.read_marked(*user, target, requester),
+            EventKind::ReadMarked { user, target } => self.broadcast_read_marker(*user, target, requester),
             _ => {}
         }
     }
 
-    fn away_changed(&mut self, requester: Option<Asker>, proposal: &Proposal) {
+    fn away_changed(&mut self, requester: Option<ReplyTarget>, proposal: &Proposal) {
         let (Some(requester), Command::Directory(DirectoryCommand::Away { message })) =
             (requester, &proposal.command)
         else {
             return;
         };
         if message.is_some() {
-            self.answer(requester).numeric(numeric::RPL_NOWAWAY, &[]);
+            self.reply_to(requester).send_numeric(numeric::RPL_NOWAWAY, &[]);
         } else {
-            self.answer(requester).numeric(numeric::RPL_UNAWAY, &[]);
+            self.reply_to(requester).send_numeric(numeric::RPL_UNAWAY, &[]);
         }
     }
 
-    fn user_modes_changed(&mut self, requester: Option<Asker>, proposal: &Proposal) {
+    fn user_modes_changed(&mut self, requester: Option<ReplyTarget>, proposal: &Proposal) {
         let (Some(requester), Command::Directory(DirectoryCommand::UserModes { set, clear })) =
             (requester, &proposal.command)
         else {
@@ -100,9 +100,9 @@ impl Worker {
     }
 
     /// Sends a MODE line that notifies a client of changes to its user modes.
-    pub(crate) fn send_user_modes(&mut self, target: Asker, changes: &str) {
+    pub(crate) fn send_user_modes(&mut self, target: ReplyTarget, changes: &str) {
         let nick = self.client_name(target.id);
-        self.answer(target).reply(|_, out| {
+        self.reply_to(target).reply(|_, out| {
             LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);
         });
     }

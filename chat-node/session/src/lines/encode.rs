@@ -2,15 +2,15 @@
 //!
 //! An event's line is encoded once per [`LineFormat`], and all recipients with that format share the bytes.
 
-use chat_protocol::{Capabilities, Capability, wire_sizes::BODY_BYTES};
+use chat_protocol::{Capabilities, Capability, wire_sizes::MAX_BODY_BYTES};
 
 use crate::types::Framing;
 
 /// The connection settings that affect how a line is encoded: transport framing and IRCv3 capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Variant(u8);
+pub(crate) struct LineFormat(u8);
 
-const FRAMING: u8 = 0b11;
+const FRAMING_MASK: u8 = 0b11;
 const TAGS: u8 = 1 << 2;
 const TIME: u8 = 1 << 3;
 const EXTENDED_JOIN: u8 = 1 << 4;
@@ -18,7 +18,7 @@ const ACCOUNT: u8 = 1 << 5;
 const MULTILINE: u8 = 1 << 6;
 const REDACTION: u8 = 1 << 7;
 
-impl Variant {
+impl LineFormat {
     pub(crate) fn new(framing: Framing, capabilities: Capabilities) -> Self {
         let mut bits = match framing {
             Framing::Tcp => 0,
@@ -41,38 +41,38 @@ impl Variant {
     }
 
     pub(crate) fn framing(self) -> Framing {
-        match self.0 & FRAMING {
+        match self.0 & FRAMING_MASK {
             0 => Framing::Tcp,
             1 => Framing::WebSocketText,
             _ => Framing::WebSocketBinary,
         }
     }
 
-    /// Returns whether the client has the `message-tags` capability, and so receives msgids and client-only
+    /// Returns whether the client has the `message-has_message_tags` capability, and so receives msgids and client-only
     /// tags.
-    pub(crate) fn tags(self) -> bool {
+    pub(crate) fn has_message_tags(self) -> bool {
         self.0 & TAGS != 0
     }
 
-    pub(crate) fn time(self) -> bool {
+    pub(crate) fn has_server_time(self) -> bool {
         self.0 & TIME != 0
     }
 
-    pub(crate) fn extended_join(self) -> bool {
+    pub(crate) fn has_extended_join(self) -> bool {
         self.0 & EXTENDED_JOIN != 0
     }
 
-    /// Returns whether the client has the `account-tag` capability, and so receives the sender's account
+    /// Returns whether the client has the `has_account_tag-tag` capability, and so receives the sender's account
     /// name.
-    pub(crate) fn account(self) -> bool {
+    pub(crate) fn has_account_tag(self) -> bool {
         self.0 & ACCOUNT != 0
     }
 
-    pub(crate) fn multiline(self) -> bool {
+    pub(crate) fn has_multiline(self) -> bool {
         self.0 & MULTILINE != 0
     }
 
-    pub(crate) fn redaction(self) -> bool {
+    pub(crate) fn has_redaction(self) -> bool {
         self.0 & REDACTION != 0
     }
 }
@@ -104,7 +104,7 @@ pub(crate) fn frame(lines: &[u8], framing: Framing, out: &mut Vec<u8>) {
 /// Like [`frame`], but `write` appends the lines directly to `out`. This avoids a copy for TCP connections.
 pub(crate) fn frame_with(framing: Framing, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     // Reserve enough for most lines. An empty buffer would otherwise be reallocated five times.
-    out.reserve(BODY_BYTES);
+    out.reserve(MAX_BODY_BYTES);
     let start = out.len();
     write(out);
     if framing != Framing::Tcp {
@@ -117,14 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_is_one_line_without_its_ending() {
+    fn websocket_frame_holds_one_line_without_crlf() {
         let mut out = Vec::new();
         frame(b"PING x\r\nPING y\r\n", Framing::WebSocketText, &mut out);
         assert_eq!(out, b"\x81\x06PING x\x81\x06PING y");
     }
 
     #[test]
-    fn a_long_frame_has_a_long_length() {
+    fn long_websocket_frame_uses_extended_length() {
         let mut out = Vec::new();
         frame(&[[b'a'; 300].as_slice(), b"\r\n"].concat(), Framing::WebSocketBinary, &mut out);
         assert_eq!(out[..4], [0x82, 126, 1, 44]);

@@ -8,26 +8,26 @@ use chat_protocol::tags;
 
 /// Tracks a connection's labeled commands whose responses are not yet complete.
 #[derive(Debug, Default)]
-pub(crate) struct Labels {
-    next: u32,
-    open: Vec<Label>,
+pub(crate) struct LabeledResponses {
+    last_id: u32,
+    open: Vec<PendingResponse>,
 }
 
 #[derive(Debug)]
-struct Label {
+struct PendingResponse {
     id: u32,
     label: String,
-    style: Style,
+    style: ResponseMode,
     /// Number of proposal results that the command is still waiting for.
-    remaining: usize,
+    outstanding_results: usize,
     replied: bool,
     /// Whether the reply is already a batch, such as `chathistory`, and needs no `labeled-response` batch
     /// around it.
-    own_batch: bool,
+    has_own_batch: bool,
 }
 
 #[derive(Debug)]
-enum Style {
+enum ResponseMode {
     Collecting(Vec<u8>),
     Single,
     Batch,
@@ -40,20 +40,20 @@ pub(crate) struct LabelTag {
     pub(crate) value: String,
 }
 
-impl Labels {
+impl LabeledResponses {
     /// Starts the response to a labeled command, and returns an ID that identifies the response.
     pub(crate) fn begin(&mut self, label: &str) -> u32 {
-        self.next = self.next.wrapping_add(1);
-        let style = Style::Collecting(Vec::new());
-        self.open.push(Label {
-            id: self.next,
+        self.last_id = self.last_id.wrapping_add(1);
+        let style = ResponseMode::Collecting(Vec::new());
+        self.open.push(PendingResponse {
+            id: self.last_id,
             label: label.to_owned(),
             style,
-            remaining: 0,
+            outstanding_results: 0,
             replied: false,
-            own_batch: false,
+            has_own_batch: false,
         });
-        self.next
+        self.last_id
     }
 
     /// Discards the response to a command that did not run.
@@ -74,16 +74,16 @@ impl Labels {
     /// The label is then put on that batch's opening line, instead of wrapping it in another batch.
     pub(crate) fn set_own_batch(&mut self, id: u32) {
         if let Some(label) = self.find(id) {
-            label.own_batch = true;
+            label.has_own_batch = true;
         }
     }
 
     /// Returns the buffer that collects reply lines while the command runs, or `None` once its handler has
     /// returned.
-    pub(crate) fn collecting(&mut self, id: u32) -> Option<&mut Vec<u8>> {
+    pub(crate) fn reply_buffer(&mut self, id: u32) -> Option<&mut Vec<u8>> {
         match &mut self.find(id)?.style {
-            Style::Collecting(lines) => Some(lines),
-            Style::Single | Style::Batch => None,
+            ResponseMode::Collecting(lines) => Some(lines),
+            ResponseMode::Single | ResponseMode::Batch => None,
         }
     }
 
@@ -100,54 +100,60 @@ impl Labels {
         out: &mut Vec<u8>,
     ) {
         let Some(label) = self.find(id) else { return };
-        let Style::Collecting(lines) = std::mem::replace(&mut label.style, Style::Single) else { return };
+        let ResponseMode::Collecting(lines) = std::mem::replace(&mut label.style, ResponseMode::Single)
+        else {
+            return;
+        };
         let count = lines.iter().filter(|byte| **byte == b'\n').count();
-        label.remaining = remaining;
+        label.outstanding_results = remaining;
         label.replied = count > 0;
-        if label.own_batch && remaining == 0 {
+        if label.has_own_batch && remaining == 0 {
             let tag = LabelTag { key: "label", value: label.label.clone() };
             let opening = lines.iter().position(|byte| *byte == b'\n').map_or(lines.len(), |at| at + 1);
             write_tagged(&tag, &lines[..opening], out);
             out.extend_from_slice(&lines[opening..]);
-            return self.close_if_answered(id, server, out);
+            return self.close_if_complete(id, server, out);
         }
         let tag = if count > 1 || (remaining > 0 && (count > 0 || !single)) {
-            label.style = Style::Batch;
+            label.style = ResponseMode::Batch;
             open_batch(label, server, out);
             batch_tag(id)
         } else {
             LabelTag { key: "label", value: label.label.clone() }
         };
         write_tagged(&tag, &lines, out);
-        self.close_if_answered(id, server, out);
+        self.close_if_complete(id, server, out);
     }
 
     /// Returns the tag to put on a reply line, and marks the command as replied to. The caller must send that
     /// line.
-    pub(crate) fn tag(&mut self, id: u32) -> Option<LabelTag> {
+    pub(crate) fn tag_for_reply(&mut self, id: u32) -> Option<LabelTag> {
         let label = self.find(id)?;
         label.replied = true;
         Some(match label.style {
-            Style::Batch => batch_tag(id),
-            Style::Single | Style::Collecting(_) => LabelTag { key: "label", value: label.label.clone() },
+            ResponseMode::Batch => batch_tag(id),
+            ResponseMode::Single | ResponseMode::Collecting(_) => {
+                LabelTag { key: "label", value: label.label.clone() }
+            }
         })
     }
 
     /// Records that one of the command's proposals has completed, and closes the response after the last one.
     pub(crate) fn complete_request(&mut self, id: u32, server: &str, out: &mut Vec<u8>) {
         if let Some(label) = self.find(id) {
-            label.remaining = label.remaining.saturating_sub(1);
-            self.close_if_answered(id, server, out);
+            label.outstanding_results = label.outstanding_results.saturating_sub(1);
+            self.close_if_complete(id, server, out);
         }
     }
 
-    fn close_if_answered(&mut self, id: u32, server: &str, out: &mut Vec<u8>) {
-        let Some(at) = self.open.iter().position(|label| label.id == id && label.remaining == 0) else {
+    fn close_if_complete(&mut self, id: u32, server: &str, out: &mut Vec<u8>) {
+        let Some(at) = self.open.iter().position(|label| label.id == id && label.outstanding_results == 0)
+        else {
             return;
         };
         let label = self.open.swap_remove(at);
         match label.style {
-            Style::Batch => out.extend_from_slice(format!(":{server} BATCH -L{id}\r\n").as_bytes()),
+            ResponseMode::Batch => out.extend_from_slice(format!(":{server} BATCH -L{id}\r\n").as_bytes()),
             _ if label.replied => {}
             _ => write_tagged(
                 &LabelTag { key: "label", value: label.label },
@@ -157,7 +163,7 @@ impl Labels {
         }
     }
 
-    fn find(&mut self, id: u32) -> Option<&mut Label> {
+    fn find(&mut self, id: u32) -> Option<&mut PendingResponse> {
         self.open.iter_mut().find(|label| label.id == id)
     }
 }
@@ -166,7 +172,7 @@ fn batch_tag(id: u32) -> LabelTag {
     LabelTag { key: "batch", value: format!("L{id}") }
 }
 
-fn open_batch(label: &Label, server: &str, out: &mut Vec<u8>) {
+fn open_batch(label: &PendingResponse, server: &str, out: &mut Vec<u8>) {
     let line = format!(":{server} BATCH +L{} labeled-response\r\n", label.id);
     write_tagged(&LabelTag { key: "label", value: label.label.clone() }, line.as_bytes(), out);
 }
@@ -201,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn no_line_is_an_ack() {
-        let (mut labels, mut out) = (Labels::default(), Vec::new());
+    fn empty_response_is_sent_as_ack() {
+        let (mut labels, mut out) = (LabeledResponses::default(), Vec::new());
         let id = labels.begin("x");
         labels.finish_command(id, 0, true, "s", &mut out);
         assert_eq!(text(&out), "@label=x :s ACK|");
@@ -210,20 +216,20 @@ mod tests {
 
     #[test]
     fn one_line_carries_the_label() {
-        let (mut labels, mut out) = (Labels::default(), Vec::new());
+        let (mut labels, mut out) = (LabeledResponses::default(), Vec::new());
         let id = labels.begin("a;b");
-        labels.collecting(id).unwrap().extend_from_slice(b":s PONG s\r\n");
+        labels.reply_buffer(id).unwrap().extend_from_slice(b":s PONG s\r\n");
         labels.finish_command(id, 0, true, "s", &mut out);
         assert_eq!(text(&out), "@label=a\\:b :s PONG s|");
     }
 
     #[test]
-    fn many_lines_are_a_batch_that_closes_with_the_last_answer() {
-        let (mut labels, mut out) = (Labels::default(), Vec::new());
+    fn batch_closes_after_the_last_result() {
+        let (mut labels, mut out) = (LabeledResponses::default(), Vec::new());
         let id = labels.begin("x");
-        labels.collecting(id).unwrap().extend_from_slice(b":s 1 a\r\n");
+        labels.reply_buffer(id).unwrap().extend_from_slice(b":s 1 a\r\n");
         labels.finish_command(id, 1, true, "s", &mut out);
-        let tag = labels.tag(id).unwrap();
+        let tag = labels.tag_for_reply(id).unwrap();
         write_tagged(&tag, b"@time=t :n JOIN #c\r\n", &mut out);
         labels.complete_request(id, "s", &mut out);
         assert_eq!(
@@ -233,23 +239,23 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_its_own_kind_carries_the_label_where_it_opens() {
-        let (mut labels, mut out) = (Labels::default(), Vec::new());
+    fn existing_batch_is_labeled_on_its_opening_line() {
+        let (mut labels, mut out) = (LabeledResponses::default(), Vec::new());
         let id = labels.begin("x");
         labels.set_own_batch(id);
         let lines = b":s BATCH +h chathistory #c\r\n@batch=h :n PRIVMSG #c :hi\r\n:s BATCH -h\r\n";
-        labels.collecting(id).unwrap().extend_from_slice(lines);
+        labels.reply_buffer(id).unwrap().extend_from_slice(lines);
         labels.finish_command(id, 0, true, "s", &mut out);
         let expected = "@label=x :s BATCH +h chathistory #c|@batch=h :n PRIVMSG #c :hi|:s BATCH -h|";
         assert_eq!(text(&out), expected);
     }
 
     #[test]
-    fn an_echo_carries_the_label_alone() {
-        let (mut labels, mut out) = (Labels::default(), Vec::new());
+    fn single_deferred_line_is_labeled_without_a_batch() {
+        let (mut labels, mut out) = (LabeledResponses::default(), Vec::new());
         let id = labels.begin("x");
         labels.finish_command(id, 1, true, "s", &mut out);
-        assert_eq!(labels.tag(id), Some(LabelTag { key: "label", value: "x".into() }));
+        assert_eq!(labels.tag_for_reply(id), Some(LabelTag { key: "label", value: "x".into() }));
         labels.complete_request(id, "s", &mut out);
         assert_eq!(text(&out), "");
     }

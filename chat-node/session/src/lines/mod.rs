@@ -15,12 +15,12 @@ use chat_protocol::{
     multiline::is_multiline,
 };
 use chat_state::{
-    command::{ChannelFlag, ListKind, MemberPrefix, MessageKind, ModeChange},
+    command::{ChannelFlag, ListKind, MemberRank, MessageKind, ModeChange},
     event::{Event, EventKind},
     ids::{Lineage, Position, ShardId},
 };
 
-use crate::lines::{encode::Variant, label::LabelTag, redaction::Redaction};
+use crate::lines::{encode::LineFormat, label::LabelTag, redaction::Redaction};
 
 /// Message tag with an additional msgid that the client should treat as seen once it receives the line.
 const SEEN_TAG: &str = "chatroom.dev/seen";
@@ -30,7 +30,7 @@ const CONVERSATION_TAG: &str = "chatroom.dev/conversation";
 
 /// Event metadata that is sent in message tags: time, msgid, account and bot flag.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Meta<'a> {
+pub(crate) struct EventMetadata<'a> {
     pub(crate) time_ms: u64,
     pub(crate) msgid: MsgId,
     /// The account that the sender is signed in to, or `None` for a guest.
@@ -49,30 +49,30 @@ pub(crate) struct RecipientTags<'a> {
 
 /// The inputs that determine a line's message tags.
 #[derive(Clone, Copy)]
-struct Head<'a> {
-    meta: Meta<'a>,
-    variant: Variant,
+struct TagContext<'a> {
+    meta: EventMetadata<'a>,
+    variant: LineFormat,
     recipient: RecipientTags<'a>,
 }
 
-impl Head<'_> {
+impl TagContext<'_> {
     /// Starts a line with the tags that every line of an event carries: `tag` (if given), `time` and
     /// `account`.
-    fn begin_further<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+    fn begin_with_common_tags<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
         let mut line = LineWriter::begin(out);
         if let Some(tag) = tag {
             line = line.tag(tag.key, &tag.value);
         }
-        if self.variant.time() {
+        if self.variant.has_server_time() {
             line = line.tag("time", &UnixMillis(self.meta.time_ms).to_string());
         }
-        if self.variant.account() { line.tag_if_some("account", self.meta.account) } else { line }
+        if self.variant.has_account_tag() { line.tag_if_some("account", self.meta.account) } else { line }
     }
 
     /// Starts the first line of an event, with all message tags that the recipient supports.
-    fn begin<'o>(&self, client_tags: &str, out: &'o mut Vec<u8>) -> LineWriter<'o> {
-        let mut line = self.begin_further(self.recipient.tag, out);
-        if !self.variant.tags() {
+    fn begin_first_line<'o>(&self, client_tags: &str, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+        let mut line = self.begin_with_common_tags(self.recipient.tag, out);
+        if !self.variant.has_message_tags() {
             return line;
         }
         line = line.tag("msgid", &self.meta.msgid.to_string());
@@ -171,7 +171,7 @@ impl Body<'_> {
             Self::Account { .. } => Some(Capability::AccountNotify),
             Self::Message { kind: MessageKind::Tagmsg, .. } => Some(Capability::MessageTags),
             // The removal of a reaction has no NOTICE fallback.
-            Self::Message { kind: MessageKind::Redact, tags, .. } if Redaction::of(tags).is_reaction => {
+            Self::Message { kind: MessageKind::Redact, tags, .. } if Redaction::decode(tags).is_reaction => {
                 Some(Capability::Redaction)
             }
             _ => None,
@@ -181,36 +181,36 @@ impl Body<'_> {
     /// Appends the line to `out`, including its tags and CR LF. A multiline message produces several lines.
     pub(crate) fn write(
         &self,
-        meta: Meta<'_>,
-        variant: Variant,
+        meta: EventMetadata<'_>,
+        variant: LineFormat,
         recipient: RecipientTags<'_>,
         out: &mut Vec<u8>,
     ) {
-        let context = Head { meta, variant, recipient };
+        let context = TagContext { meta, variant, recipient };
         let line = match *self {
             Self::Message { prefix, kind: MessageKind::Redact, target, text, tags } => {
-                return Redaction::of(tags).write(context, (prefix, target), text, out);
+                return Redaction::decode(tags).write(context, (prefix, target), text, out);
             }
             Self::Message { prefix, kind, target, text, tags } if is_multiline(text) => {
                 return multiline::write(context, (prefix, verb(kind), target), text, tags, out);
             }
-            Self::Message { tags, .. } => context.begin(tags, out),
-            Self::Join { seen: Some(seen), .. } if variant.tags() => {
-                context.begin("", out).tag(SEEN_TAG, &seen.to_string())
+            Self::Message { tags, .. } => context.begin_first_line(tags, out),
+            Self::Join { seen: Some(seen), .. } if variant.has_message_tags() => {
+                context.begin_first_line("", out).tag(SEEN_TAG, &seen.to_string())
             }
-            _ => context.begin("", out),
+            _ => context.begin_first_line("", out),
         };
         match self {
             Self::Join { prefix, name, real_name, .. } => {
                 let line = line.command(Source::User(prefix), "JOIN").param(name);
-                if variant.extended_join() {
+                if variant.has_extended_join() {
                     line.param(meta.account.unwrap_or("*")).trailing(real_name);
                 } else {
                     line.finish();
                 }
             }
             Self::Part { prefix, name, reason } => {
-                end(line.command(Source::User(prefix), "PART").param(name), *reason);
+                finish_line(line.command(Source::User(prefix), "PART").param(name), *reason);
             }
             Self::Kick { prefix, name, nick, reason } => {
                 line.command(Source::User(prefix), "KICK").param(name).param(nick).trailing(reason);
@@ -219,7 +219,7 @@ impl Body<'_> {
                 line.command(Source::User(prefix), "TOPIC").param(name).trailing(topic);
             }
             Self::Mode { prefix, name, changes } => {
-                let (letters, params) = mode_text(changes);
+                let (letters, params) = format_mode_changes(changes);
                 let params = params.iter().map(String::as_str);
                 line.command(Source::User(prefix), "MODE")
                     .param(name)
@@ -235,7 +235,9 @@ impl Body<'_> {
                 if *kind == MessageKind::Tagmsg { line.finish() } else { line.trailing(text) }
             }
             Self::Nick { prefix, nick } => line.command(Source::User(prefix), "NICK").param(nick).finish(),
-            Self::Away { prefix, message } => end(line.command(Source::User(prefix), "AWAY"), *message),
+            Self::Away { prefix, message } => {
+                finish_line(line.command(Source::User(prefix), "AWAY"), *message)
+            }
             Self::SetName { prefix, real_name } => {
                 line.command(Source::User(prefix), "SETNAME").trailing(real_name);
             }
@@ -250,7 +252,7 @@ impl Body<'_> {
     }
 }
 
-fn end(line: chat_protocol::write::BodyWriter<'_>, text: Option<&str>) {
+fn finish_line(line: chat_protocol::write::BodyWriter<'_>, text: Option<&str>) {
     match text {
         Some(text) => line.trailing(text),
         None => line.finish(),
@@ -337,14 +339,14 @@ pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Opt
 }
 
 /// Returns the STATUSMSG prefix (the `@` in `@#channel`) that addresses members of at least the given rank.
-pub(crate) fn status(at_least: Option<MemberPrefix>) -> &'static str {
+pub(crate) fn statusmsg_prefix(at_least: Option<MemberRank>) -> &'static str {
     match at_least {
         None => "",
-        Some(MemberPrefix::Voice) => "+",
-        Some(MemberPrefix::HalfOperator) => "%",
-        Some(MemberPrefix::Operator) => "@",
-        Some(MemberPrefix::Admin) => "&",
-        Some(MemberPrefix::Founder) => "~",
+        Some(MemberRank::Voice) => "+",
+        Some(MemberRank::HalfOperator) => "%",
+        Some(MemberRank::Operator) => "@",
+        Some(MemberRank::Admin) => "&",
+        Some(MemberRank::Founder) => "~",
     }
 }
 
@@ -358,7 +360,7 @@ pub(crate) fn verb(kind: MessageKind) -> &'static str {
 }
 
 /// Formats mode changes as a mode string, such as `+o-v`, and its parameters.
-pub(crate) fn mode_text(changes: &[ModeChange]) -> (String, Vec<String>) {
+pub(crate) fn format_mode_changes(changes: &[ModeChange]) -> (String, Vec<String>) {
     let (mut letters, mut params) = (String::new(), Vec::new());
     let mut sign = None;
     for change in changes {
@@ -371,7 +373,7 @@ pub(crate) fn mode_text(changes: &[ModeChange]) -> (String, Vec<String>) {
             }
             ModeChange::List { list, mask, set } => (*set, list_letter(*list), Some(mask.clone())),
             ModeChange::Member { prefix, nick, set, .. } => {
-                (*set, shown_rank(*prefix).letter(), Some(nick.clone()))
+                (*set, to_protocol_rank(*prefix).letter(), Some(nick.clone()))
             }
         };
         if sign != Some(set) {
@@ -406,13 +408,13 @@ fn list_letter(list: ListKind) -> char {
 }
 
 /// Converts a channel rank from the state machine's type to the IRC protocol's type.
-pub(crate) fn shown_rank(rank: MemberPrefix) -> Rank {
+pub(crate) fn to_protocol_rank(rank: MemberRank) -> Rank {
     match rank {
-        MemberPrefix::Founder => Rank::Founder,
-        MemberPrefix::Admin => Rank::Admin,
-        MemberPrefix::Operator => Rank::Op,
-        MemberPrefix::HalfOperator => Rank::HalfOp,
-        MemberPrefix::Voice => Rank::Voice,
+        MemberRank::Founder => Rank::Founder,
+        MemberRank::Admin => Rank::Admin,
+        MemberRank::Operator => Rank::Op,
+        MemberRank::HalfOperator => Rank::HalfOp,
+        MemberRank::Voice => Rank::Voice,
     }
 }
 

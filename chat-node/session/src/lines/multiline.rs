@@ -2,27 +2,32 @@
 
 use chat_protocol::{
     Capability, LineWriter, Source,
-    multiline::{CONCAT_TAG, Piece, pieces},
-    wire_sizes::BODY_TEXT_BYTES,
+    multiline::{CONCAT_TAG, Piece, split_pieces},
+    wire_sizes::MAX_BODY_TEXT_BYTES,
 };
 
-use super::Head;
+use super::TagContext;
 
 pub(super) fn write(
-    context: Head<'_>,
+    context: TagContext<'_>,
     (prefix, verb, target): (&str, &str, &str),
     text: &str,
     tags: &str,
     out: &mut Vec<u8>,
 ) {
     // ":" prefix " " verb " " target " :"
-    let pieces = pieces(text, BODY_TEXT_BYTES.saturating_sub(prefix.len() + verb.len() + target.len() + 5));
+    let pieces =
+        split_pieces(text, MAX_BODY_TEXT_BYTES.saturating_sub(prefix.len() + verb.len() + target.len() + 5));
     // A `label` tag goes on the first line only, so only a `batch` tag is carried over.
     let (source, outer) = (Source::User(prefix), context.recipient.tag.filter(|tag| tag.key == "batch"));
-    if !context.variant.multiline() {
+    if !context.variant.has_multiline() {
         for (nth, piece) in pieces.filter(|piece| !piece.text.is_empty()).enumerate() {
-            let line = if nth == 0 { context.begin(tags, out) } else { context.begin_further(outer, out) };
-            let line = if nth > 0 && context.meta.is_bot && context.variant.tags() {
+            let line = if nth == 0 {
+                context.begin_first_line(tags, out)
+            } else {
+                context.begin_with_common_tags(outer, out)
+            };
+            let line = if nth > 0 && context.meta.is_bot && context.variant.has_message_tags() {
                 line.tag("bot", "")
             } else {
                 line
@@ -33,7 +38,7 @@ pub(super) fn write(
     }
     let batch = format!("m{}-{}", context.meta.msgid.stream.shard, context.meta.msgid.position);
     let opening = [&*format!("+{batch}"), Capability::Multiline.name(), target];
-    context.begin(tags, out).command(source, "BATCH").params(opening).finish();
+    context.begin_first_line(tags, out).command(source, "BATCH").params(opening).finish();
     for Piece { text, continues_line } in pieces {
         let line =
             LineWriter::begin(out).tag("batch", &batch).tag_if_some(CONCAT_TAG, continues_line.then_some(""));

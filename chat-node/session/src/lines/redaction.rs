@@ -3,7 +3,7 @@
 
 use chat_protocol::Source;
 
-use super::{Head, end};
+use super::{TagContext, finish_line};
 
 /// Describes the message that a REDACT deleted.
 ///
@@ -14,47 +14,47 @@ pub(crate) struct Redaction<'a> {
     pub(crate) msgid: &'a str,
     pub(crate) age_seconds: u64,
     /// Whether the message was deleted by its own author.
-    pub(crate) is_own: bool,
+    pub(crate) is_by_author: bool,
     pub(crate) is_reaction: bool,
 }
 
 impl<'a> Redaction<'a> {
-    pub(crate) fn stored(self) -> String {
+    pub(crate) fn encode(self) -> String {
         format!(
             "{} {} {} {}",
             self.msgid,
             self.age_seconds,
-            u8::from(self.is_own),
+            u8::from(self.is_by_author),
             u8::from(self.is_reaction)
         )
     }
 
-    pub(super) fn of(stored: &'a str) -> Self {
+    pub(super) fn decode(stored: &'a str) -> Self {
         let mut fields = stored.split(' ');
         let mut next = || fields.next().unwrap_or_default();
         let (msgid, age_seconds) = (next(), next().parse().unwrap_or(0));
-        Self { msgid, age_seconds, is_own: next() == "1", is_reaction: next() == "1" }
+        Self { msgid, age_seconds, is_by_author: next() == "1", is_reaction: next() == "1" }
     }
 
     pub(super) fn write(
         self,
-        context: Head<'_>,
+        context: TagContext<'_>,
         (prefix, target): (&str, &str),
         reason: &str,
         out: &mut Vec<u8>,
     ) {
-        let (line, source) = (context.begin("", out), Source::User(prefix));
-        if context.variant.redaction() {
+        let (line, source) = (context.begin_first_line("", out), Source::User(prefix));
+        if context.variant.has_redaction() {
             let line = line.command(source, "REDACT").param(target).param(self.msgid);
-            return end(line, Some(reason).filter(|reason| !reason.is_empty()));
+            return finish_line(line, Some(reason).filter(|reason| !reason.is_empty()));
         }
-        let whose = if self.is_own { "their own" } else { "another person's" };
+        let whose = if self.is_by_author { "their own" } else { "another person's" };
         let colon = if reason.is_empty() { "" } else { ": " };
-        let text = format!("(deleted {whose} message from {} ago{colon}{reason})", self.age());
+        let text = format!("(deleted {whose} message from {} ago{colon}{reason})", self.format_age());
         line.command(source, "NOTICE").param(target).trailing(&text);
     }
 
-    fn age(self) -> String {
+    fn format_age(self) -> String {
         let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
         match units
             .into_iter()

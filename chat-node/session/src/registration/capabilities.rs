@@ -6,15 +6,15 @@ use chat_protocol::{
     multiline, numeric, wire_sizes,
 };
 
-use crate::{lines::encode::Variant, request::Request, worker::Worker};
+use crate::{lines::encode::LineFormat, request::Request, worker::Worker};
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn cap(&mut self, line: &Line<'_>) {
-        let subcommand = line.params.text(0);
+        let subcommand = line.params.get_or_empty(0);
         match &*subcommand.to_ascii_uppercase() {
             "LS" => {
                 let connection = self.connection_mut();
-                connection.negotiate(true);
+                connection.set_negotiating(true);
                 // A lower version sent later does not revoke the higher one.
                 let version = CapVersion::parse(line.params.at(1));
                 connection.cap_version = connection.cap_version.max(version);
@@ -28,9 +28,9 @@ impl<Who> Request<'_, Who> {
                 let connection = self.connection();
                 self.cap_lists("LIST", connection.requested, connection.cap_version);
             }
-            "REQ" => self.cap_request(line.params.text(1)),
-            "END" => self.connection_mut().negotiate(false),
-            _ => self.numeric(numeric::ERR_INVALIDCAPCMD, &[subcommand]),
+            "REQ" => self.cap_request(line.params.get_or_empty(1)),
+            "END" => self.connection_mut().set_negotiating(false),
+            _ => self.send_numeric(numeric::ERR_INVALIDCAPCMD, &[subcommand]),
         }
     }
 
@@ -42,12 +42,12 @@ impl<Who> Request<'_, Who> {
                 .replicas
                 .directory()
                 .session(identity.session)
-                .is_none_or(|session| !session.resumable())
+                .is_none_or(|session| !session.is_resumable())
         });
         let offered = self.worker.offered_capabilities();
         let connection = self.connection_mut();
-        connection.negotiate(true);
-        let granted = capability::request(list, connection.requested, offered, connection.cap_version);
+        connection.set_negotiating(true);
+        let granted = capability::apply_request(list, connection.requested, offered, connection.cap_version);
         let answer = match granted {
             Ok(_) if no_token && list.split(' ').any(|name| name == Capability::Resume.name()) => "NAK",
             Ok(requested) => {
@@ -57,7 +57,7 @@ impl<Who> Request<'_, Who> {
                 if no_token {
                     connection.capabilities = connection.capabilities.without(Capability::Resume);
                 }
-                connection.variant = Variant::new(connection.framing(), connection.capabilities);
+                connection.variant = LineFormat::new(connection.framing(), connection.capabilities);
                 "ACK"
             }
             Err(Nak) => "NAK",
@@ -84,8 +84,9 @@ impl<Who> Request<'_, Who> {
         let mechanisms = self.sasl_mechanisms();
         let is_early = self.worker.offers_early_registration();
         self.reply(|server, out| {
-            let capacity = wire_sizes::BODY_TEXT_BYTES - server.len() - client.len() - subcommand.len() - 12;
-            let words = capability::words(set, version, |capability| match capability {
+            let capacity =
+                wire_sizes::MAX_BODY_TEXT_BYTES - server.len() - client.len() - subcommand.len() - 12;
+            let words = capability::list_items(set, version, |capability| match capability {
                 Capability::Sasl if offers => Some(mechanisms.clone()),
                 Capability::AccountRegistration if offers && is_early => Some("before-connect".to_owned()),
                 Capability::Multiline if offers => {
@@ -94,7 +95,7 @@ impl<Who> Request<'_, Who> {
                 _ => None,
             })
             .chain(sts);
-            for list in capability::lines(words, version, capacity) {
+            for list in capability::pack_lines(words, version, capacity) {
                 let line = LineWriter::begin(out)
                     .command(Source::Server(server), "CAP")
                     .param(&client)
@@ -116,13 +117,13 @@ impl Worker {
         if !self.offers_accounts() || !self.config.account_registration {
             offered = offered.without(Capability::AccountRegistration);
         }
-        if !self.knows_devices() || self.config.stay_signed_in_ms == 0 {
+        if !self.supports_device_tokens() || self.config.stay_signed_in_ms == 0 {
             offered = offered.without(Capability::SignIn);
         }
         if self.replicas.directory().level() < chat_state::ids::AccountNumber::SINCE {
             offered = offered.without(Capability::Channels);
         }
-        if !self.replicas.has_rich_messages() {
+        if !self.replicas.supports_rich_messages() {
             let rich = [
                 Capability::EventPlayback,
                 Capability::Multiline,

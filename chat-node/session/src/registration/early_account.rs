@@ -11,9 +11,9 @@ use chat_state::{
 };
 
 use crate::{
-    connection::credential_check::{Purpose, Via},
+    connection::credential_check::{AuthMethod, CheckPurpose},
     request::Request,
-    sign_in::accounts::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS, signed_in_to},
+    sign_in::accounts::{ACCOUNT_EXISTS, NO_SPACE_FOR_ACCOUNTS, password_sign_in},
     worker::Worker,
 };
 
@@ -27,7 +27,7 @@ impl<Who> Request<'_, Who> {
         let is_signed_in = connection.registration().signed_in.is_some();
         let host = connection.client_info.host.clone();
         match connection.wanted_nick().map(str::to_owned) {
-            Some(nick) if self.worker.replicas.directory().ban_of_client(&nick, &host).is_some() => {
+            Some(nick) if self.worker.replicas.directory().find_ban_for_client(&nick, &host).is_some() => {
                 self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[&nick], "You are banned from this server");
             }
             None => self.fail("REGISTER", "NEED_NICK", &["*"], "Send NICK first: it names the account"),
@@ -39,10 +39,11 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Proposes a new account for a client that has no session yet. Called once the password has been hashed.
-    pub(crate) fn request_early_account(&mut self, password: PasswordKeys) {
+    pub(crate) fn propose_account_before_connect(&mut self, password: PasswordKeys) {
         let account = self.client_name();
-        let check = self.begin_check(&account, Purpose::Register(Via::Command));
-        let request = self.worker.new_open_request();
+        let check =
+            self.start_credential_check(&account, CheckPurpose::Register(AuthMethod::RegisterCommand));
+        let request = self.worker.next_open_request_id();
         self.worker.registrations.early_accounts.insert(request, (self.id, check));
         let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
         self.worker.request(ShardId::DIRECTORY, None, Command::Directory(command));
@@ -55,20 +56,24 @@ impl Worker {
     /// This is disabled if the server requires an account, because any client could then create one to get
     /// in.
     pub(crate) fn offers_early_registration(&self) -> bool {
-        self.knows_devices() && !self.config.account_required
+        self.supports_device_tokens() && !self.config.account_required
     }
 
     /// Replies to a `REGISTER` command that was sent before connection registration completed.
     ///
     /// `outcome` is the new account's name or the reason for the rejection. `Err(None)` means that the
     /// request failed without a decision by the directory shard.
-    pub(crate) fn early_account_done(&mut self, request: u64, outcome: Result<&str, Option<&Refusal>>) {
+    pub(crate) fn finish_early_registration(
+        &mut self,
+        request: u64,
+        outcome: Result<&str, Option<&Refusal>>,
+    ) {
         let Some((id, number)) = self.registrations.early_accounts.remove(&request) else { return };
-        let Some(check) = self.take_check(id, number) else { return };
+        let Some(check) = self.take_credential_check(id, number) else { return };
         let nick = self.client_name(id);
         if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory().account(name)) {
-            let signed_in = signed_in_to(account);
-            self.to(id).signed_in(signed_in, Via::Command);
+            let signed_in = password_sign_in(account);
+            self.for_connection(id).complete_sign_in(signed_in, AuthMethod::RegisterCommand);
         } else {
             let (code, text) = match outcome {
                 Err(Some(Refusal::AccountExists)) => ACCOUNT_EXISTS,
@@ -78,8 +83,8 @@ impl Worker {
                 Err(Some(Refusal::ListFull)) => NO_SPACE_FOR_ACCOUNTS,
                 _ => ("TEMPORARILY_UNAVAILABLE", "The account could not be stored, please try again"),
             };
-            self.to(id).fail("REGISTER", code, &[&nick], text);
+            self.for_connection(id).fail("REGISTER", code, &[&nick], text);
         }
-        self.end_check(id, &check);
+        self.finish_credential_check(id, &check);
     }
 }

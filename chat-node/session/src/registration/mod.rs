@@ -23,10 +23,10 @@ use crate::{
     close::CloseReason,
     connection::{
         Connection, Phase,
-        credential_check::{Purpose, Via},
+        credential_check::{AuthMethod, CheckPurpose},
         registration::{Registration, Resume},
     },
-    limits::{REAL_NAME_LENGTH, USERNAME_LENGTH},
+    limits::{MAX_REAL_NAME_BYTES, MAX_USERNAME_BYTES},
     registration::nick_requests::NickRequest,
     request::Request,
     types::{ConnectionId, StrictTransport},
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Maximum number of msgids that a client may list in `RESUME`: one per shard.
-const MAX_CURSORS: usize = 1 + MAX_SHARDS as usize;
+const MAX_RESUME_CURSORS: usize = 1 + MAX_SHARDS as usize;
 
 /// Per-worker state of connection registration, mainly the requests that are waiting to be committed.
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(crate) struct Registrations {
 impl Registrations {
     /// Removes a pending request to open or resume a session. Called when the request is cancelled before it
     /// reaches the log.
-    pub(crate) fn withdraw(&mut self, request: u64) {
+    pub(crate) fn cancel_request(&mut self, request: u64) {
         self.opening.remove(&request);
     }
 }
@@ -72,7 +72,7 @@ impl Connection {
 
     /// Sets whether capability negotiation is in progress. `CAP LS` and `CAP REQ` suspend registration until
     /// `CAP END`.
-    fn negotiate(&mut self, is_negotiating: bool) {
+    fn set_negotiating(&mut self, is_negotiating: bool) {
         if let Phase::Registering(registration) = &mut self.phase {
             registration.negotiating = is_negotiating;
         }
@@ -88,27 +88,27 @@ impl Connection {
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn set_pass(&mut self, line: &Line<'_>) {
-        self.connection_mut().registration().pass = Some(line.params.text(0).to_owned());
+        self.connection_mut().registration().pass = Some(line.params.get_or_empty(0).to_owned());
     }
 
     /// Handles `WEBIRC <password> <gateway> <host> <address> [<options>]`, with which a gateway passes on the
     /// client's real address.
     ///
     /// The password is ignored, because gateways are trusted by their IP address.
-    pub(crate) fn name_client(&mut self, line: &Line<'_>) {
+    pub(crate) fn handle_webirc(&mut self, line: &Line<'_>) {
         let client_info = &mut self.connection_mut().client_info;
-        let address = line.params.filled(3).and_then(|text| text.parse::<IpAddr>().ok());
+        let address = line.params.non_empty(3).and_then(|text| text.parse::<IpAddr>().ok());
         let problem = match address {
             _ if !client_info.is_gateway => CloseReason::UntrustedGateway(client_info.host.clone()),
             None => CloseReason::InvalidWebIrc,
             Some(address) => {
                 client_info.is_gateway = false;
-                client_info.host = name::host_of(address);
+                client_info.host = name::format_host(address);
                 // The connection is secure only if both hops are: client to gateway, and gateway to server.
-                let options = line.params.text(4);
+                let options = line.params.get_or_empty(4);
                 client_info.secure &=
                     options.split(' ').any(|option| option.split('=').next() == Some("secure"));
-                self.worker.outbox.named_clients.push((self.id, address));
+                self.worker.outbox.webirc_clients.push((self.id, address));
                 return;
             }
         };
@@ -122,7 +122,7 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn set_user(&mut self, line: &Line<'_>) {
-        let (Some(username), Some(real_name)) = (line.params.filled(0), line.params.at(3)) else {
+        let (Some(username), Some(real_name)) = (line.params.non_empty(0), line.params.at(3)) else {
             self.need_more_params("USER");
             return;
         };
@@ -130,18 +130,18 @@ impl<Who> Request<'_, Who> {
         // client what is wrong with its real name.
         let real_name: String = real_name.chars().filter(|char| !char.is_control()).collect();
         let registration = self.connection_mut().registration();
-        registration.username = Some(name::username(username, USERNAME_LENGTH));
-        registration.real_name = name::cut(&real_name, REAL_NAME_LENGTH).to_owned();
+        registration.username = Some(name::sanitize_username(username, MAX_USERNAME_BYTES));
+        registration.real_name = name::truncate(&real_name, MAX_REAL_NAME_BYTES).to_owned();
     }
 
     /// Handles `AWAY` during registration (`draft/pre-away`). An away message is stored, and is applied and
     /// acknowledged as the session's first command.
-    pub(crate) fn set_away(&mut self, line: &Line<'_>) {
-        let text = line.params.filled(0);
+    pub(crate) fn handle_pre_away(&mut self, line: &Line<'_>) {
+        let text = line.params.non_empty(0);
         self.connection_mut().registration().away = text.map(str::to_owned);
         match text {
-            None => self.numeric(numeric::RPL_UNAWAY, &[]),
-            Some("*") => self.numeric(numeric::RPL_NOWAWAY, &[]),
+            None => self.send_numeric(numeric::RPL_UNAWAY, &[]),
+            Some("*") => self.send_numeric(numeric::RPL_NOWAWAY, &[]),
             Some(_) => {}
         }
     }
@@ -150,12 +150,12 @@ impl<Who> Request<'_, Who> {
     ///
     /// `RESUME +` adds msgids to the previous line. If such a line is rejected, the earlier lines are
     /// discarded too.
-    pub(crate) fn set_resume(&mut self, line: &Line<'_>) {
+    pub(crate) fn handle_resume(&mut self, line: &Line<'_>) {
         if !self.connection().has(Capability::Resume) {
             self.fail("RESUME", "NEED_CAPABILITY", &[], "Request the capability chatroom.dev/resume first");
             return;
         }
-        let (Some(token), Some(list)) = (line.params.filled(0), line.params.filled(1)) else {
+        let (Some(token), Some(list)) = (line.params.non_empty(0), line.params.non_empty(1)) else {
             self.need_more_params("RESUME");
             return;
         };
@@ -170,13 +170,14 @@ impl<Who> Request<'_, Who> {
             (token, _) => Resume { token: token.to_owned(), seen: Vec::new() },
         };
         for text in list.split(',').filter(|text| *text != "*") {
-            let Some(at) = MsgId::from_str(text).ok().and_then(|msgid| self.worker.cursor_at(msgid)) else {
+            let Some(at) = MsgId::from_str(text).ok().and_then(|msgid| self.worker.cursor_from_msgid(msgid))
+            else {
                 self.fail("RESUME", "INVALID_MSGID", &[text], "This is not a msgid of this network");
                 return;
             };
             resume.seen.push(at);
         }
-        if resume.seen.len() > MAX_CURSORS {
+        if resume.seen.len() > MAX_RESUME_CURSORS {
             self.fail("RESUME", "TOO_MANY", &[], "Too many msgids: name each stream only once");
             return;
         }
@@ -191,7 +192,7 @@ impl<Who> Request<'_, Who> {
     /// 1. `ACCOUNT:PASSWORD` for an existing account.
     /// 2. The password of the account that owns the requested nick.
     /// 3. The shared guest password, if one is configured.
-    fn sign_in_by_pass(&mut self) -> bool {
+    fn start_pass_sign_in(&mut self) -> bool {
         let registration = self.connection_mut().registration();
         let (Some(pass), None) = (registration.pass.take(), &registration.signed_in) else { return false };
         let nick = registration.nick.clone().unwrap_or_default();
@@ -205,20 +206,20 @@ impl<Who> Request<'_, Who> {
                 let Some(guests) = self.worker.config.guest_account.clone() else {
                     if !self.worker.config.account_required {
                         let text = "You are not signed in: this account does not exist. Check its name, or register it";
-                        self.standard_reply("WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
+                        self.send_standard_reply("WARN", "PASS", "ACCOUNT_UNKNOWN", &[], text);
                     }
                     return false;
                 };
-                self.check_password(&guests, &pass, Purpose::Enter);
+                self.check_password(&guests, &pass, CheckPurpose::ServerPassword);
                 return true;
             }
         };
-        self.check_password(account, password, Purpose::SignIn(Via::Pass));
+        self.check_password(account, password, CheckPurpose::SignIn(AuthMethod::Pass));
         true
     }
 
-    pub(crate) fn let_in(&mut self, guests: SignedIn) {
-        self.connection_mut().registration().let_in = Some(guests);
+    pub(crate) fn admit_as_guest(&mut self, guests: SignedIn) {
+        self.connection_mut().registration().guest_sign_in = Some(guests);
     }
 }
 
@@ -237,7 +238,7 @@ impl Worker {
             self.attach(id);
         } else if registration.nick.is_some()
             && registration.username.is_some()
-            && !self.to(id).sign_in_by_pass()
+            && !self.for_connection(id).start_pass_sign_in()
         {
             self.open(id);
         }

@@ -37,11 +37,11 @@ impl Worker {
         is_own_proposal: bool,
     ) -> bool {
         let Command::Directory(command) = &proposal.command else { return false };
-        let Some(owner) = self.replicas.closing_owner(command, outcome) else { return false };
+        let Some(owner) = self.replicas.departing_nick_owner(command, outcome) else { return false };
         match command {
             command
                 if command
-                    .opens()
+                    .session_to_open()
                     .is_some_and(|open| is_own_proposal && self.is_own_request(open.request)) => {}
             DirectoryCommand::Nick { .. } | DirectoryCommand::OpenMailbox { .. } => {
                 let Some(Requester { id, pending: Some(pending) }) = requester.take() else { return false };
@@ -61,9 +61,9 @@ impl Worker {
         {
             let is_pending = match (&origin, &command) {
                 (Some(origin), _) => self.is_still_pending(*origin),
-                (None, Command::Directory(command)) => {
-                    command.opens().is_some_and(|open| self.registrations.opening.contains_key(&open.request))
-                }
+                (None, Command::Directory(command)) => command
+                    .session_to_open()
+                    .is_some_and(|open| self.registrations.opening.contains_key(&open.request)),
                 (None, _) => false,
             };
             if is_pending {
@@ -82,10 +82,10 @@ impl Worker {
 impl Replicas {
     /// Returns the user who holds the nick that `command` requests, if that user is leaving and will release
     /// the nick.
-    fn closing_owner(&self, command: &DirectoryCommand, outcome: &Outcome) -> Option<UserId> {
+    fn departing_nick_owner(&self, command: &DirectoryCommand, outcome: &Outcome) -> Option<UserId> {
         let nick = match command {
             DirectoryCommand::Nick { nick } | DirectoryCommand::OpenMailbox { account: nick, .. } => nick,
-            command => &command.opens()?.nick,
+            command => &command.session_to_open()?.nick,
         };
         match outcome {
             Outcome::Applied(event) => match &event.kind {

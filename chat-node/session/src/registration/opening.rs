@@ -3,7 +3,7 @@
 use chat_protocol::{Capability, LineWriter, Source, numeric};
 use chat_state::{
     command::{AttachSession, Command, DirectoryCommand, HostKey, OpenSession},
-    directory::{HiddenHosts, IN_BACKGROUND},
+    directory::{BACKGROUND_AWAY_MESSAGE, HiddenHosts},
     ids::{Generation, SessionId, ShardId, UserId},
     outcome::Refusal,
 };
@@ -12,12 +12,12 @@ use crate::{
     close::CloseReason,
     connection::{
         Phase,
-        rate_limit::Arrival,
+        rate_limit::JoinBurst,
         registration::{Registration, Resume},
     },
-    lines::{Body, Meta, RecipientTags, msgid},
+    lines::{Body, EventMetadata, RecipientTags, msgid},
     replicas::ChannelRef,
-    reply::refusals::NICK_OWNED,
+    reply::refusals::NICK_OWNED_MESSAGE,
     token::{self, Token},
     types::{ConnectionId, Identity},
     worker::Worker,
@@ -26,7 +26,7 @@ use crate::{
 impl Worker {
     /// Allocates an ID for a request from a client that has no session yet. The upper 16 bits hold the
     /// worker's index.
-    pub(super) fn new_open_request(&mut self) -> u64 {
+    pub(super) fn next_open_request_id(&mut self) -> u64 {
         self.registrations.last_request += 1;
         (u64::from(self.config.worker) << 48) | self.registrations.last_request
     }
@@ -38,13 +38,13 @@ impl Worker {
         }
     }
 
-    fn refusal_of_sessions(&self) -> Option<String> {
-        self.read_only.clone().or(self.lack_of_memory().map(str::to_owned))
+    fn session_rejection_reason(&self) -> Option<String> {
+        self.read_only.clone().or(self.out_of_memory_reason().map(str::to_owned))
     }
 
-    fn refuse_while_read_only(&mut self, id: ConnectionId) -> bool {
-        if let Some(reason) = self.refusal_of_sessions() {
-            self.to(id).fail("*", "READ_ONLY", &[], &reason);
+    fn reject_if_read_only(&mut self, id: ConnectionId) -> bool {
+        if let Some(reason) = self.session_rejection_reason() {
+            self.for_connection(id).fail("*", "READ_ONLY", &[], &reason);
             self.close(id, CloseReason::LogUnavailable);
             return true;
         }
@@ -53,9 +53,9 @@ impl Worker {
 
     pub(crate) fn open(&mut self, id: ConnectionId) {
         if self.connections.get_mut(id).sasl.take().is_some() {
-            self.to(id).numeric(numeric::ERR_SASLABORTED, &[]);
+            self.for_connection(id).send_numeric(numeric::ERR_SASLABORTED, &[]);
         }
-        if self.refuse_while_read_only(id) {
+        if self.reject_if_read_only(id) {
             return;
         }
         if self.connections.get(id).client_info.must_resume {
@@ -66,7 +66,7 @@ impl Worker {
         let registration = self.take_registration(id);
         // Cloned, because the sign-in stays valid if the nick is rejected.
         let signed_in = registration.signed_in.clone();
-        let is_anonymous = signed_in.is_none() && registration.let_in.is_none();
+        let is_anonymous = signed_in.is_none() && registration.guest_sign_in.is_none();
         if is_anonymous && self.config.account_required {
             self.connections.get_mut(id).phase = Phase::Registering(registration);
             let reason = if self.config.guest_account.is_some() {
@@ -74,11 +74,11 @@ impl Worker {
             } else {
                 CloseReason::AccountRequired
             };
-            self.to(id).fail("*", "ACCOUNT_REQUIRED", &[], &reason.text());
+            self.for_connection(id).fail("*", "ACCOUNT_REQUIRED", &[], &reason.text());
             self.close(id, reason);
             return;
         }
-        let request = self.new_open_request();
+        let request = self.next_open_request_id();
         let resumable = self.connections.get(id).has(Capability::Resume);
         let token = resumable.then(|| Token::new(&mut *self.random));
         let client_info = &self.connections.get(id).client_info;
@@ -97,7 +97,7 @@ impl Worker {
         let open = Box::new(open);
         let host_key = self.host_key();
         let command = if signed_in.is_some() || host_key.is_some() {
-            DirectoryCommand::OpenAs { signed_in, host_key, open }
+            DirectoryCommand::OpenWithIdentity { signed_in, host_key, open }
         } else {
             DirectoryCommand::Open(open)
         };
@@ -119,27 +119,27 @@ impl Worker {
     }
 
     pub(crate) fn attach(&mut self, id: ConnectionId) {
-        if let Some(reason) = self.refusal_of_sessions() {
+        if let Some(reason) = self.session_rejection_reason() {
             self.defer_resume(id, &reason);
             return;
         }
         let mut registration = self.take_registration(id);
         let Resume { token: shown, seen } = registration.resume.take().expect("the client asked to resume");
-        let request = self.new_open_request();
+        let request = self.next_open_request_id();
         let token = Token::new(&mut *self.random);
         let shown = token::hash(&shown);
         let attach = AttachSession {
             request,
-            shown,
-            token: token.hash(),
+            presented_token: shown,
+            new_token: token.hash(),
             secure: self.connections.get(id).client_info.secure,
         };
         self.registrations.opening.insert(request, id);
         self.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
         let directory = self.replicas.directory();
         let known = directory.session_by_token(&shown).and_then(|id| Some((directory.session(id)?.user, id)));
-        if known.is_some_and(|(user, session)| !self.admits_session(user, session)) {
-            return self.attach_refused(request);
+        if known.is_some_and(|(user, session)| !self.is_session_allowed(user, session)) {
+            return self.on_resume_rejected(request);
         }
         self.request(
             ShardId::DIRECTORY,
@@ -149,7 +149,7 @@ impl Worker {
     }
 
     pub(crate) fn defer_resume(&mut self, id: ConnectionId, reason: &str) {
-        self.to(id).fail("RESUME", "TRY_AGAIN", &[], reason);
+        self.for_connection(id).fail("RESUME", "TRY_AGAIN", &[], reason);
         self.close(id, CloseReason::ResumeDeferred);
     }
 
@@ -160,7 +160,7 @@ impl Worker {
 
     /// Removes a pending request to open or resume a session. Returns the connection that made the request,
     /// if it is still waiting.
-    pub(crate) fn take_opening(&mut self, request: u64) -> Option<ConnectionId> {
+    pub(crate) fn take_waiting_connection(&mut self, request: u64) -> Option<ConnectionId> {
         let id = self.registrations.opening.remove(&request)?;
         match &self.connections.find(id)?.phase {
             Phase::Opening { request: own, .. } | Phase::Attaching { request: own, .. }
@@ -175,9 +175,14 @@ impl Worker {
     /// Completes a client's registration once its new session is committed, and sends the welcome messages.
     ///
     /// Returns the client's connection, or `None` if the client has already disconnected.
-    pub(crate) fn opened(&mut self, request: u64, user: UserId, session: SessionId) -> Option<ConnectionId> {
+    pub(crate) fn on_session_opened(
+        &mut self,
+        request: u64,
+        user: UserId,
+        session: SessionId,
+    ) -> Option<ConnectionId> {
         let identity = Identity { user, session, generation: Generation(1) };
-        let Some(id) = self.take_opening(request) else {
+        let Some(id) = self.take_waiting_connection(request) else {
             // The client disconnected before it received a resume token, so the session cannot be resumed.
             self.request_close(identity, "Connection closed");
             return None;
@@ -185,25 +190,27 @@ impl Worker {
         let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
         self.connections.bind(id, identity);
         let connection = self.connections.get_mut(id);
-        connection.arrival = Arrival::begin();
-        connection.is_new = true;
+        connection.join_burst = JoinBurst::full();
+        connection.is_new_session = true;
         self.outbox.opened.push(id);
-        self.to(id).welcome();
+        self.for_connection(id).welcome();
         if let Phase::Opening { token, registration, .. } = phase {
             if let Some(token) = token {
                 self.send_resume_token(id, &token);
             }
-            if let Some(signed_in) = registration.signed_in.or(registration.let_in) {
-                self.to(id).remember_sign_in(&signed_in);
+            if let Some(signed_in) = registration.signed_in.or(registration.guest_sign_in) {
+                self.for_connection(id).issue_token_after_sign_in(&signed_in);
             }
-            if registration.away.as_deref() == Some(IN_BACKGROUND) {
-                self.to(id).of(identity).set_away_quietly(Some(IN_BACKGROUND));
+            if registration.away.as_deref() == Some(BACKGROUND_AWAY_MESSAGE) {
+                self.for_connection(id)
+                    .with_identity(identity)
+                    .set_away_quietly(Some(BACKGROUND_AWAY_MESSAGE));
             } else if let Some(text) = registration.away {
                 let (connection, line) = (self.connections.get_mut(id), format!("AWAY :{text}"));
                 connection.input_bytes += line.len();
                 connection.input.push_front(line.into_bytes().into());
             } else if self.replicas.directory().user(user).is_some_and(|found| found.away.is_some()) {
-                self.to(id).of(identity).set_away_quietly(None);
+                self.for_connection(id).with_identity(identity).set_away_quietly(None);
             }
         }
         self.runnable.push(id);
@@ -212,30 +219,30 @@ impl Worker {
 
     /// Completes the registration of an additional session for an existing user, and sends the user's
     /// channels to the client.
-    pub(crate) fn joined_user(
+    pub(crate) fn on_session_added(
         &mut self,
         request: u64,
         user: UserId,
         session: SessionId,
         absent_since_ms: Option<u64>,
     ) {
-        let Some(id) = self.opened(request, user, session) else { return };
+        let Some(id) = self.on_session_opened(request, user, session) else { return };
         for channel in self.replicas.joined_channels(user) {
             self.connections.subscribe(id, channel.id);
-            self.show_own_join(id, user, &channel);
-            self.to(id).send_topic_and_names(&channel);
+            self.send_own_join(id, user, &channel);
+            self.for_connection(id).send_topic_and_names(&channel);
         }
         if let Some(since_ms) =
             absent_since_ms.filter(|_| !self.connections.get(id).has(Capability::ChatHistory))
         {
-            self.to(id).play_back(user, user, since_ms);
+            self.for_connection(id).replay_missed_messages(user, user, since_ms);
         }
     }
 
     /// Sends the client a `JOIN` for a channel that its user has already joined in another session.
     ///
     /// The line carries the current log position, from which the client can later resume.
-    fn show_own_join(&mut self, id: ConnectionId, user: UserId, channel: &ChannelRef) {
+    fn send_own_join(&mut self, id: ConnectionId, user: UserId, channel: &ChannelRef) {
         let Some(found) = self.replicas.directory().user(user) else { return };
         let (shard, directory) = (channel.id.shard, ShardId::DIRECTORY);
         let at = |shard| {
@@ -243,7 +250,8 @@ impl Worker {
             msgid(shard, self.replicas.lineage_at(shard, position), position)
         };
         let account = self.replicas.directory().account_of(user).map(|account| &*account.name);
-        let meta = Meta { time_ms: self.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
+        let meta =
+            EventMetadata { time_ms: self.now.unix_ms, msgid: at(shard), account, is_bot: found.modes.bot };
         let (name, real_name) = (&*channel.name, &*found.real_name);
         let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
         let mut line = Vec::new();
@@ -253,8 +261,8 @@ impl Worker {
 
     /// Handles a rejected request to open a session. Depending on the reason, asks the client for another
     /// nick or closes the connection.
-    pub(crate) fn open_refused(&mut self, request: u64, refusal: &Refusal) {
-        let Some(id) = self.take_opening(request) else { return };
+    pub(crate) fn on_open_rejected(&mut self, request: u64, refusal: &Refusal) {
+        let Some(id) = self.take_waiting_connection(request) else { return };
         let now = self.now;
         let connection = self.connections.get_mut(id);
         let Phase::Opening { mut registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
@@ -268,27 +276,31 @@ impl Worker {
         }
         connection.phase = Phase::Registering(registration);
         if self.replicas.directory().account(&nick).is_some() {
-            connection.refused_nick.get_or_insert_with(|| nick.as_str().into());
+            connection.rejected_nick.get_or_insert_with(|| nick.as_str().into());
         }
         match refusal {
-            Refusal::NickInUse => self.to(id).numeric(numeric::ERR_NICKNAMEINUSE, &[&nick]),
+            Refusal::NickInUse => self.for_connection(id).send_numeric(numeric::ERR_NICKNAMEINUSE, &[&nick]),
             Refusal::NickOwned => {
-                self.to(id).numeric_text(numeric::ERR_NICKNAMEINUSE, &[&nick], NICK_OWNED);
+                self.for_connection(id).send_numeric_with_text(
+                    numeric::ERR_NICKNAMEINUSE,
+                    &[&nick],
+                    NICK_OWNED_MESSAGE,
+                );
             }
             Refusal::SignInOutdated | Refusal::AccountExists => self.close(id, CloseReason::AccountChanged),
             Refusal::BannedFromServer { reason } => {
-                self.to(id).numeric_text(numeric::ERR_YOUREBANNEDCREEP, &[], reason);
+                self.for_connection(id).send_numeric_with_text(numeric::ERR_YOUREBANNEDCREEP, &[], reason);
                 self.close(id, CloseReason::Banned(reason.to_string()));
             }
             Refusal::ListFull => self.close(id, CloseReason::TooManySessions),
-            _ => self.to(id).numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
+            _ => self.for_connection(id).send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[&nick]),
         }
         self.runnable.push(id);
     }
 
     /// Sends the client the token with which it can resume its session after a disconnect.
     pub(crate) fn send_resume_token(&mut self, id: ConnectionId, token: &Token) {
-        self.to(id).reply(|server, out| {
+        self.for_connection(id).reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "RESUME")
                 .param("TOKEN")

@@ -2,63 +2,69 @@
 
 use chat_protocol::{isupport::Isupport, mode::Rank, numeric, wire_sizes};
 use chat_state::{
-    command::{ChannelFlag, MemberPrefix, Preference},
+    command::{ChannelFlag, MemberRank, Preference},
     settings::Limits,
 };
 
 use crate::{
-    limits::{MAX_HISTORY, MAX_MODES, MAX_MONITORED, MAX_TARGETS, REAL_NAME_LENGTH, USERNAME_LENGTH},
+    limits::{
+        MAX_HISTORY_MESSAGES, MAX_MODES, MAX_MONITORED_NICKS, MAX_REAL_NAME_BYTES, MAX_TARGETS,
+        MAX_USERNAME_BYTES,
+    },
     replicas::Replicas,
     request::Request,
 };
 
 /// The `TARGMAX` value advertised for commands without a target limit. It exceeds the number of targets that
 /// fit in a line.
-const UNLIMITED_TARGETS: usize = wire_sizes::BODY_TEXT_BYTES / 2;
+const UNLIMITED_TARGETS: usize = wire_sizes::MAX_BODY_TEXT_BYTES / 2;
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn welcome(&mut self) {
         let (network, server) = (self.worker.config.network.clone(), self.worker.config.server_name.clone());
         let (version, created) = (self.worker.config.version.clone(), self.worker.config.created.clone());
-        let identity = self.connection().attached();
+        let identity = self.connection().attached_identity();
         let prefix =
             identity.and_then(|identity| self.worker.replicas.prefix_of(identity)).unwrap_or_default();
         let text = format!("Welcome to the {network} network, {prefix}");
-        self.numeric_text(numeric::RPL_WELCOME, &[], &text);
+        self.send_numeric_with_text(numeric::RPL_WELCOME, &[], &text);
         let text = format!("Your host is {server}, running version {version}");
-        self.numeric_text(numeric::RPL_YOURHOST, &[], &text);
-        self.numeric_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-        let (user_modes, modes, with_parameter) = if self.worker.replicas.has_rich_messages() {
+        self.send_numeric_with_text(numeric::RPL_YOURHOST, &[], &text);
+        self.send_numeric_with_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
+        let (user_modes, modes, with_parameter) = if self.worker.replicas.supports_rich_messages() {
             ("BioR", "abCefhIiklMmnoqRstv", "abefhIkloqv")
-        } else if self.worker.replicas.has_ranks() {
+        } else if self.worker.replicas.supports_extended_modes() {
             ("Bio", "abCefhIiklmnoqRstv", "abefhIkloqv")
         } else {
             ("Bio", "beIiklmnostv", "beIklov")
         };
-        self.numeric_words(numeric::RPL_MYINFO, &[&server, &version, user_modes, modes, with_parameter]);
+        self.send_numeric_without_text(
+            numeric::RPL_MYINFO,
+            &[&server, &version, user_modes, modes, with_parameter],
+        );
         self.isupport();
         self.lusers();
         self.send_channels_of_account();
-        self.greet_with_preferences();
+        self.send_initial_preferences();
         self.motd();
     }
 
     pub(crate) fn isupport(&mut self) {
-        let (flags, ranks) = if self.worker.replicas.has_rich_messages() {
+        let (flags, ranks) = if self.worker.replicas.supports_rich_messages() {
             ("fl,CMRimnst", Rank::ALL)
-        } else if self.worker.replicas.has_ranks() {
+        } else if self.worker.replicas.supports_extended_modes() {
             ("fl,CRimnst", Rank::ALL)
         } else {
             ("l,imnst", &[Rank::Op, Rank::Voice][..])
         };
         let limits = &self.worker.replicas.directory().settings().limits;
-        let tokens = isupport(&self.worker.config.network, limits, flags, ranks);
+        let tokens = isupport_tokens(&self.worker.config.network, limits, flags, ranks);
         let tokens = if self.worker.offers_accounts() {
             tokens.token("EXTBAN", "~,aq").token("ACCOUNTEXTBAN", "a")
         } else {
             tokens
         };
-        let tokens = if self.worker.replicas.has_rich_messages() {
+        let tokens = if self.worker.replicas.supports_rich_messages() {
             tokens.token("ACCEPT", Preference::MAX_ACCEPTED).token("SILENCE", Preference::MAX_SILENCED)
         } else {
             tokens
@@ -79,41 +85,45 @@ impl<Who> Request<'_, Who> {
             .sum();
         let visible = users.saturating_sub(invisible);
         let text = format!("There are {visible} users and {invisible} invisible on 1 servers");
-        self.numeric_text(numeric::RPL_LUSERCLIENT, &[], &text);
+        self.send_numeric_with_text(numeric::RPL_LUSERCLIENT, &[], &text);
         let operators = self.worker.replicas.directory().server_operator_count();
         if operators > 0 {
-            self.numeric(numeric::RPL_LUSEROP, &[&operators.to_string()]);
+            self.send_numeric(numeric::RPL_LUSEROP, &[&operators.to_string()]);
         }
         if channels > 0 {
-            self.numeric(numeric::RPL_LUSERCHANNELS, &[&channels.to_string()]);
+            self.send_numeric(numeric::RPL_LUSERCHANNELS, &[&channels.to_string()]);
         }
-        self.numeric_text(numeric::RPL_LUSERME, &[], &format!("I have {users} clients and 0 servers"));
+        self.send_numeric_with_text(
+            numeric::RPL_LUSERME,
+            &[],
+            &format!("I have {users} clients and 0 servers"),
+        );
         let (count, most) = (users.to_string(), self.worker.max_users.max(users).to_string());
         let text = format!("Current local users {count}, max {most}");
-        self.numeric_text(numeric::RPL_LOCALUSERS, &[&count, &most], &text);
+        self.send_numeric_with_text(numeric::RPL_LOCALUSERS, &[&count, &most], &text);
         let text = format!("Current global users {count}, max {most}");
-        self.numeric_text(numeric::RPL_GLOBALUSERS, &[&count, &most], &text);
+        self.send_numeric_with_text(numeric::RPL_GLOBALUSERS, &[&count, &most], &text);
     }
 
     pub(crate) fn motd(&mut self) {
         let settings = std::sync::Arc::clone(self.worker.replicas.directory().settings());
         if settings.motd.trim().is_empty() {
-            self.numeric(numeric::ERR_NOMOTD, &[]);
+            self.send_numeric(numeric::ERR_NOMOTD, &[]);
             return;
         }
         let server = self.worker.config.server_name.clone();
-        self.numeric_text(numeric::RPL_MOTDSTART, &[], &format!("- {server} Message of the day -"));
+        self.send_numeric_with_text(numeric::RPL_MOTDSTART, &[], &format!("- {server} Message of the day -"));
         for line in settings.motd.lines() {
-            self.numeric_text(numeric::RPL_MOTD, &[], &format!("- {line}"));
+            self.send_numeric_with_text(numeric::RPL_MOTD, &[], &format!("- {line}"));
         }
-        self.numeric(numeric::RPL_ENDOFMOTD, &[]);
+        self.send_numeric(numeric::RPL_ENDOFMOTD, &[]);
     }
 }
 
 impl Replicas {
     /// Returns whether all nodes support the membership prefixes and channel modes added in feature level 3.
-    fn has_ranks(&self) -> bool {
-        self.level() >= ChannelFlag::NoCtcp.since().max(MemberPrefix::Founder.since())
+    fn supports_extended_modes(&self) -> bool {
+        self.level() >= ChannelFlag::NoCtcp.min_feature_level().max(MemberRank::Founder.min_feature_level())
     }
 }
 
@@ -121,7 +131,7 @@ impl Replicas {
 ///
 /// `modes_c_and_d` is the last two groups of `CHANMODES`: modes that take a parameter only when set, and
 /// modes without a parameter.
-fn isupport(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank]) -> Isupport {
+fn isupport_tokens(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank]) -> Isupport {
     let letters: String = ranks.iter().map(|rank| rank.letter()).collect();
     let symbols: String = ranks.iter().map(|rank| rank.prefix()).collect();
     Isupport::new()
@@ -132,7 +142,7 @@ fn isupport(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank])
         .token("CHANMODES", format!("beI,k,{modes_c_and_d}"))
         .token("CHANNELLEN", limits.channel_length)
         .token("CHANTYPES", "#")
-        .token("CHATHISTORY", MAX_HISTORY)
+        .token("CHATHISTORY", MAX_HISTORY_MESSAGES)
         .token("ELIST", "CMNTU")
         .token("EXCEPTS", "e")
         .token("INVEX", "I")
@@ -140,9 +150,9 @@ fn isupport(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank])
         .token("KICKLEN", limits.kick_length)
         .token("MAXLIST", format!("beI:{}", limits.list_entries))
         .token("MODES", MAX_MODES)
-        .token("MONITOR", MAX_MONITORED)
+        .token("MONITOR", MAX_MONITORED_NICKS)
         .token("MSGREFTYPES", "msgid,timestamp")
-        .token("NAMELEN", REAL_NAME_LENGTH)
+        .token("NAMELEN", MAX_REAL_NAME_BYTES)
         .token("NETWORK", network)
         .token("NICKLEN", limits.nick_length)
         .token("PREFIX", format!("({letters}){symbols}"))
@@ -154,7 +164,7 @@ fn isupport(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank])
             ),
         )
         .token("TOPICLEN", limits.topic_length)
-        .token("USERLEN", USERNAME_LENGTH)
+        .token("USERLEN", MAX_USERNAME_BYTES)
         .flag("UTF8ONLY")
         .flag("WHOX")
         .flag("SAFELIST")

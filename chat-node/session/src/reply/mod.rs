@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Placeholder used in numeric replies for a client that has no nick yet.
-const NOBODY: &str = "*";
+const NICK_PLACEHOLDER: &str = "*";
 
 impl<Who> Request<'_, Who> {
     /// Sends the lines that `write` produces to this request's connection.
@@ -29,11 +29,11 @@ impl<Who> Request<'_, Who> {
         }
         let connection = self.worker.connections.get_mut(self.id);
         if let Some(label) = self.label {
-            if let Some(collected) = connection.labels.collecting(label) {
+            if let Some(collected) = connection.labels.reply_buffer(label) {
                 collected.extend_from_slice(&lines);
                 return;
             }
-            if let Some(tag) = connection.labels.tag(label) {
+            if let Some(tag) = connection.labels.tag_for_reply(label) {
                 let mut tagged = Vec::with_capacity(lines.len() + 32);
                 write_tagged(&tag, &lines, &mut tagged);
                 lines = tagged;
@@ -43,12 +43,12 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Sends a numeric reply with its standard text.
-    pub(crate) fn numeric(&mut self, numeric: Numeric, params: &[&str]) {
-        self.numeric_text(numeric, params, numeric.text());
+    pub(crate) fn send_numeric(&mut self, numeric: Numeric, params: &[&str]) {
+        self.send_numeric_with_text(numeric, params, numeric.text());
     }
 
     /// Sends a numeric reply with `text` as its trailing parameter, instead of the standard text.
-    pub(crate) fn numeric_text(&mut self, numeric: Numeric, params: &[&str], text: &str) {
+    pub(crate) fn send_numeric_with_text(&mut self, numeric: Numeric, params: &[&str], text: &str) {
         let client = self.client_name();
         self.reply(|server, out| {
             LineWriter::begin(out)
@@ -59,7 +59,7 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Sends a numeric reply that has only `params`, and no trailing text.
-    pub(crate) fn numeric_words(&mut self, numeric: Numeric, params: &[&str]) {
+    pub(crate) fn send_numeric_without_text(&mut self, numeric: Numeric, params: &[&str]) {
         let client = self.client_name();
         self.reply(|server, out| {
             LineWriter::begin(out).numeric(server, numeric, &client).params(params.iter().copied()).finish();
@@ -68,7 +68,7 @@ impl<Who> Request<'_, Who> {
 
     /// Sends an IRCv3 standard reply (FAIL, WARN or NOTE). Falls back to a NOTICE if the client lacks
     /// support.
-    pub(crate) fn standard_reply(
+    pub(crate) fn send_standard_reply(
         &mut self,
         kind: &'static str,
         command: &str,
@@ -80,7 +80,7 @@ impl<Who> Request<'_, Who> {
         // The UTF8ONLY specification defines `INVALID_UTF8` for all clients, regardless of capabilities.
         let understood = connection.has(Capability::StandardReplies)
             || code == "INVALID_UTF8"
-            || defines_replies(command).is_some_and(|capability| connection.has(capability));
+            || capability_defining_replies(command).is_some_and(|capability| connection.has(capability));
         let client = self.client_name();
         self.reply(|server, out| {
             let line = LineWriter::begin(out);
@@ -104,7 +104,7 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn fail(&mut self, command: &str, code: &str, context: &[&str], text: &str) {
-        self.standard_reply("FAIL", command, code, context, text);
+        self.send_standard_reply("FAIL", command, code, context, text);
     }
 }
 
@@ -116,13 +116,13 @@ impl Worker {
 
     /// Returns the client's nick for use in numeric replies, or `*` if it has none yet.
     pub(crate) fn client_name(&self, id: ConnectionId) -> String {
-        self.replicas.nick_of(self.connections.get(id)).unwrap_or(NOBODY).to_owned()
+        self.replicas.nick_of(self.connections.get(id)).unwrap_or(NICK_PLACEHOLDER).to_owned()
     }
 }
 
 impl Replicas {
     fn nick_of<'a>(&'a self, connection: &'a Connection) -> Option<&'a str> {
-        match connection.attached() {
+        match connection.attached_identity() {
             Some(identity) => self.directory().user(identity.user).map(|user| &*user.nick),
             None => connection.wanted_nick(),
         }
@@ -132,7 +132,7 @@ impl Replicas {
 /// Returns the capability whose specification defines standard replies for `command`.
 ///
 /// Clients with that capability expect those replies even if they did not request `standard-replies`.
-fn defines_replies(command: &str) -> Option<Capability> {
+fn capability_defining_replies(command: &str) -> Option<Capability> {
     match command {
         "BATCH" => Some(Capability::Multiline),
         "CHATHISTORY" => Some(Capability::ChatHistory),

@@ -10,7 +10,7 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::pending::{Asker, PendingKind, Requester, TokenConfirmation},
+    connection::pending::{PendingKind, ReplyTarget, Requester, TokenConfirmation},
     lines::msgid,
     request::Request,
     types::Identity,
@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// Error text for an attempt to use a nick that is registered to another account.
-pub(crate) const NICK_OWNED: &str = "This nick belongs to an account: sign in to it, or choose another one";
+pub(crate) const NICK_OWNED_MESSAGE: &str =
+    "This nick belongs to an account: sign in to it, or choose another one";
 
 impl<Who> Request<'_, Who> {
     fn reply_rule_refusal(&mut self, kind: &PendingKind, refusal: &Refusal) {
@@ -30,59 +31,63 @@ impl<Who> Request<'_, Who> {
             | Refusal::NotOperator
                 if let PendingKind::Redact { target, msgid } = kind =>
             {
-                self.refuse_redaction([target, msgid], refusal);
+                self.reject_redaction([target, msgid], refusal);
             }
             Refusal::ListFull if let PendingKind::Preference { verb, .. } = kind => {
-                self.too_many_preferences(verb, &subject);
+                self.send_list_full_error(verb, &subject);
             }
-            Refusal::NickInUse => self.numeric(numeric::ERR_NICKNAMEINUSE, &[&subject]),
+            Refusal::NickInUse => self.send_numeric(numeric::ERR_NICKNAMEINUSE, &[&subject]),
             Refusal::NickOwned => {
-                self.numeric_text(numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED);
+                self.send_numeric_with_text(numeric::ERR_NICKNAMEINUSE, &[&subject], NICK_OWNED_MESSAGE);
             }
-            Refusal::InvalidNick => self.numeric(numeric::ERR_ERRONEUSNICKNAME, &[&subject]),
+            Refusal::InvalidNick => self.send_numeric(numeric::ERR_ERRONEUSNICKNAME, &[&subject]),
             Refusal::NoSuchChannel if matches!(kind, PendingKind::Message { .. }) => {
-                self.cannot_send(kind);
+                self.send_cannot_send_error(kind);
             }
-            Refusal::NoSuchChannel => self.numeric(numeric::ERR_NOSUCHCHANNEL, &[&subject]),
+            Refusal::NoSuchChannel => self.send_numeric(numeric::ERR_NOSUCHCHANNEL, &[&subject]),
             Refusal::NoSuchNick => match kind {
                 PendingKind::Message { verb: "NOTICE", .. } => {}
-                _ => self.numeric(numeric::ERR_NOSUCHNICK, &[kind.nick().unwrap_or(&subject)]),
+                _ => self.send_numeric(numeric::ERR_NOSUCHNICK, &[kind.target_nick().unwrap_or(&subject)]),
             },
-            Refusal::CannotSend => self.cannot_send(kind),
-            Refusal::NoCtcp | Refusal::TooFast(_) | Refusal::NeedsAccount if kind.command() == "NOTICE" => {}
+            Refusal::CannotSend => self.send_cannot_send_error(kind),
+            Refusal::NoCtcp | Refusal::TooFast(_) | Refusal::NeedsAccount
+                if kind.command_name() == "NOTICE" => {}
             Refusal::TooFast(limit) => {
                 let FloodLimit { messages, seconds } = limit;
                 let text = format!("You may write {messages} messages in {seconds} seconds here (+f)");
-                self.numeric_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
+                self.send_numeric_with_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], &text);
             }
             Refusal::NeedsAccount if matches!(kind, PendingKind::Message { .. }) => {
                 let text = "Only people with an account may write here (+M): sign in, or register your nick";
-                self.numeric_text(numeric::ERR_NEEDREGGEDNICK, &[&subject], text);
+                self.send_numeric_with_text(numeric::ERR_NEEDREGGEDNICK, &[&subject], text);
             }
-            Refusal::NeedsAccount => self.numeric(numeric::ERR_NEEDREGGEDNICK, &[&subject]),
+            Refusal::NeedsAccount => self.send_numeric(numeric::ERR_NEEDREGGEDNICK, &[&subject]),
             Refusal::NoCtcp => {
                 let text = "This channel does not allow CTCP requests (+C)";
-                self.numeric_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], text);
+                self.send_numeric_with_text(numeric::ERR_CANNOTSENDTOCHAN, &[&subject], text);
             }
-            Refusal::TooManyChannels => self.numeric(numeric::ERR_TOOMANYCHANNELS, &[&subject]),
+            Refusal::TooManyChannels => self.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[&subject]),
             Refusal::UserNotInChannel => {
-                self.numeric(numeric::ERR_USERNOTINCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+                self.send_numeric(
+                    numeric::ERR_USERNOTINCHANNEL,
+                    &[kind.target_nick().unwrap_or("*"), &subject],
+                );
             }
-            Refusal::NotOnChannel => self.numeric(numeric::ERR_NOTONCHANNEL, &[&subject]),
+            Refusal::NotOnChannel => self.send_numeric(numeric::ERR_NOTONCHANNEL, &[&subject]),
             Refusal::UserOnChannel => {
-                self.numeric(numeric::ERR_USERONCHANNEL, &[kind.nick().unwrap_or("*"), &subject]);
+                self.send_numeric(numeric::ERR_USERONCHANNEL, &[kind.target_nick().unwrap_or("*"), &subject]);
             }
-            Refusal::ChannelFull => self.numeric(numeric::ERR_CHANNELISFULL, &[&subject]),
-            Refusal::InviteOnly => self.numeric(numeric::ERR_INVITEONLYCHAN, &[&subject]),
-            Refusal::Banned => self.numeric(numeric::ERR_BANNEDFROMCHAN, &[&subject]),
-            Refusal::BadKey => self.numeric(numeric::ERR_BADCHANNELKEY, &[&subject]),
-            Refusal::ListFull => self.numeric(numeric::ERR_BANLISTFULL, &[&subject, "*"]),
+            Refusal::ChannelFull => self.send_numeric(numeric::ERR_CHANNELISFULL, &[&subject]),
+            Refusal::InviteOnly => self.send_numeric(numeric::ERR_INVITEONLYCHAN, &[&subject]),
+            Refusal::Banned => self.send_numeric(numeric::ERR_BANNEDFROMCHAN, &[&subject]),
+            Refusal::BadKey => self.send_numeric(numeric::ERR_BADCHANNELKEY, &[&subject]),
+            Refusal::ListFull => self.send_numeric(numeric::ERR_BANLISTFULL, &[&subject, "*"]),
             Refusal::HigherRank => {
                 let text = "They have a higher rank than you";
-                self.numeric_text(numeric::ERR_CHANOPRIVSNEEDED, &[&subject], text);
+                self.send_numeric_with_text(numeric::ERR_CHANOPRIVSNEEDED, &[&subject], text);
             }
-            Refusal::NotOperator => self.numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&subject]),
-            Refusal::BadChannelName => self.numeric(numeric::ERR_BADCHANMASK, &[&subject]),
+            Refusal::NotOperator => self.send_numeric(numeric::ERR_CHANOPRIVSNEEDED, &[&subject]),
+            Refusal::BadChannelName => self.send_numeric(numeric::ERR_BADCHANMASK, &[&subject]),
             Refusal::NoChange if let PendingKind::MarkRead { target } = kind => {
                 if let Some(Identity { user, .. }) = self.connection().identity() {
                     self.send_read_marker(user, target);
@@ -91,7 +96,7 @@ impl<Who> Request<'_, Who> {
             Refusal::NoChange | Refusal::AlreadyJoined => {}
             Refusal::Malformed => {
                 tracing::error!(?kind, "the state machine rejected a malformed proposal from this chat node");
-                self.numeric(numeric::ERR_UNKNOWNERROR, &[kind.command()]);
+                self.send_numeric(numeric::ERR_UNKNOWNERROR, &[kind.command_name()]);
             }
             // These concern sessions that do not exist yet, or are handled by the caller.
             Refusal::InvalidToken
@@ -114,10 +119,10 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    fn cannot_send(&mut self, kind: &PendingKind) {
-        if kind.command() != "NOTICE" {
+    fn send_cannot_send_error(&mut self, kind: &PendingKind) {
+        if kind.command_name() != "NOTICE" {
             let target = kind.subject().to_owned();
-            self.numeric(numeric::ERR_CANNOTSENDTOCHAN, &[&target]);
+            self.send_numeric(numeric::ERR_CANNOTSENDTOCHAN, &[&target]);
         }
     }
 
@@ -129,7 +134,7 @@ impl<Who> Request<'_, Who> {
                 let at =
                     msgid(shard, self.worker.replicas.lineage_at(shard, *position), *position).to_string();
                 let text = "This message was already stored";
-                self.standard_reply("NOTE", verb, "DUPLICATE", &[&number, &at], text);
+                self.send_standard_reply("NOTE", verb, "DUPLICATE", &[&number, &at], text);
             }
             Refusal::DuplicateWindow => {
                 let text = "This id is too old to tell whether the message was stored; use higher ids";
@@ -143,13 +148,13 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Sends `FAIL UNKNOWN_RESULT`, which tells the client that its command may or may not have taken effect.
-    fn unknown_result(&mut self, kind: &PendingKind) {
+    fn send_unknown_result(&mut self, kind: &PendingKind) {
         let number = match kind {
             PendingKind::Message { id: Some(number), .. } => number.to_string(),
             _ => "*".to_owned(),
         };
         let text = "It is unknown whether this took effect; it is safe to send it again with the same id";
-        self.fail(kind.command(), "UNKNOWN_RESULT", &[&number], text);
+        self.fail(kind.command_name(), "UNKNOWN_RESULT", &[&number], text);
     }
 }
 
@@ -158,7 +163,7 @@ impl Worker {
     pub(crate) fn reply_refusal(&mut self, requester: &Requester, shard: ShardId, refusal: &Refusal) {
         let Some(pending) = &requester.pending else { return };
         let (id, kind) = (requester.id, &pending.kind);
-        let mut request = self.answer(requester.asker());
+        let mut request = self.reply_to(requester.reply_target());
         match refusal {
             Refusal::Duplicate { .. } | Refusal::DuplicateWindow | Refusal::IdReused => {
                 request.reply_message_id_refusal(shard, kind, refusal);
@@ -166,11 +171,11 @@ impl Worker {
             Refusal::StaleSession | Refusal::UnknownUser => self.close(id, CloseReason::SessionGone),
             _ if matches!(kind, PendingKind::RememberDevice(_) | PendingKind::OpenMailbox) => {}
             Refusal::Gap { .. } | Refusal::UnknownNode if *kind == PendingKind::ConfirmToken => {
-                request.connection_mut().token_confirmation = Some(TokenConfirmation::Refused);
+                request.connection_mut().token_confirmation = Some(TokenConfirmation::Rejected);
             }
-            Refusal::Gap { .. } | Refusal::UnknownNode => request.unknown_result(kind),
+            Refusal::Gap { .. } | Refusal::UnknownNode => request.send_unknown_result(kind),
             // The token was already invalid, so the sign-out counts as successful.
-            Refusal::NoChange if *kind == PendingKind::SignOut => request.devices_changed(kind),
+            Refusal::NoChange if *kind == PendingKind::SignOut => request.reply_device_change(kind),
             refusal if request.reply_account_refusal(kind, refusal) => {}
             _ => request.reply_rule_refusal(kind, refusal),
         }
@@ -191,12 +196,14 @@ impl Worker {
                 return;
             }
             (Some(origin), _) => return self.fail_session_request(origin, reject_reason),
-            (None, Command::Directory(DirectoryCommand::Attach(attach))) => self.take_opening(attach.request),
+            (None, Command::Directory(DirectoryCommand::Attach(attach))) => {
+                self.take_waiting_connection(attach.request)
+            }
             (None, Command::Directory(DirectoryCommand::RegisterBeforeOpen { request, .. })) => {
-                return self.early_account_done(*request, Err(None));
+                return self.finish_early_registration(*request, Err(None));
             }
             (None, Command::Directory(command)) => {
-                command.opens().and_then(|open| self.take_opening(open.request))
+                command.session_to_open().and_then(|open| self.take_waiting_connection(open.request))
             }
             // Background jobs are retried by their owner.
             _ => None,
@@ -206,7 +213,7 @@ impl Worker {
         if matches!(command, Command::Directory(DirectoryCommand::Attach(_))) {
             self.defer_resume(id, reason);
         } else {
-            self.to(id).fail("*", "READ_ONLY", &[], reason);
+            self.for_connection(id).fail("*", "READ_ONLY", &[], reason);
             self.close(id, CloseReason::LogUnavailable);
         }
     }
@@ -216,11 +223,11 @@ impl Worker {
         let connection = self.connections.get_mut(id);
         let at = connection.pending.iter().position(|pending| pending.request == origin.request);
         let Some(pending) = at.and_then(|at| connection.pending.remove(at)) else { return };
-        let asker = Asker { id, label: pending.label };
+        let asker = ReplyTarget { id, label: pending.label };
         match &pending.kind {
             PendingKind::Quit => self.close(id, CloseReason::Quit),
             PendingKind::ConfirmToken => {
-                self.connections.get_mut(id).token_confirmation = Some(TokenConfirmation::Refused);
+                self.connections.get_mut(id).token_confirmation = Some(TokenConfirmation::Rejected);
             }
             // No error is needed: the client signs in with its password again next time.
             PendingKind::RememberDevice(_) => {}
@@ -231,9 +238,9 @@ impl Worker {
                         _ => Vec::new(),
                     };
                     let context: Vec<&str> = context.iter().map(String::as_str).collect();
-                    self.answer(asker).fail(kind.command(), "READ_ONLY", &context, reason);
+                    self.reply_to(asker).fail(kind.command_name(), "READ_ONLY", &context, reason);
                 }
-                None => self.answer(asker).unknown_result(kind),
+                None => self.reply_to(asker).send_unknown_result(kind),
             },
         }
         self.complete_request(Requester { id, pending: Some(pending) });
@@ -242,7 +249,7 @@ impl Worker {
 
 impl PendingKind {
     /// Returns the name of the IRC command that this pending request belongs to.
-    fn command(&self) -> &'static str {
+    fn command_name(&self) -> &'static str {
         match self {
             Self::Message { verb, .. } | Self::Preference { verb, .. } => verb,
             Self::Redact { .. } => "REDACT",
@@ -307,7 +314,7 @@ impl PendingKind {
     }
 
     /// Returns the target nick of a KICK or INVITE, or `None` for other commands.
-    fn nick(&self) -> Option<&str> {
+    fn target_nick(&self) -> Option<&str> {
         match self {
             Self::Kick { nick, .. } | Self::Invite { nick, .. } => Some(nick),
             _ => None,

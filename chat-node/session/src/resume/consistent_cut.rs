@@ -53,7 +53,7 @@ pub fn find_consistent_cut(
     let end = directory.position();
     for shard in &channels {
         let directory_seen =
-            shard.producers().open().map(|(_, producer)| producer.directory_seen).max().unwrap_or_default();
+            shard.producers().active().map(|(_, producer)| producer.directory_seen).max().unwrap_or_default();
         if directory_seen > end {
             return Err(InconsistentSnapshot { shard: shard.shard(), directory_seen, end });
         }
@@ -65,7 +65,7 @@ pub fn find_consistent_cut(
 mod tests {
     use chat_state::{
         command::{Command, CommonCommand, DirectoryCommand},
-        entry::{Proposal, Stamp},
+        entry::{ProducerStamp, Proposal},
         ids::{FeatureLevel, Incarnation, Lineage, MemberId},
     };
 
@@ -78,10 +78,10 @@ mod tests {
     }
 
     /// Returns a log entry that adds one event to the directory shard.
-    fn register(index: u64) -> (ShardId, Entry) {
+    fn directory_entry(index: u64) -> (ShardId, Entry) {
         let command =
             DirectoryCommand::RegisterNode { member: MemberId(7), nonce: index, level: FeatureLevel(1) };
-        let producer = Stamp { incarnation: Incarnation(0), sequence: 0 };
+        let producer = ProducerStamp { incarnation: Incarnation(0), sequence: 0 };
         let proposal = Proposal {
             producer,
             origin: None,
@@ -92,9 +92,9 @@ mod tests {
     }
 
     /// Returns a channel shard entry that depends on the directory shard's events up to `directory_position`.
-    fn after(directory_position: u64, index: u64) -> (ShardId, Entry) {
+    fn channel_entry(directory_position: u64, index: u64) -> (ShardId, Entry) {
         let command = Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1)));
-        let producer = Stamp { incarnation: Incarnation(1), sequence: index };
+        let producer = ProducerStamp { incarnation: Incarnation(1), sequence: index };
         (
             SHARD,
             entry(
@@ -109,25 +109,35 @@ mod tests {
         )
     }
 
-    fn ends(shard: ChannelShard, entries: Vec<(ShardId, Entry)>) -> Result<Vec<Index>, InconsistentSnapshot> {
+    fn find_cut(
+        shard: ChannelShard,
+        entries: Vec<(ShardId, Entry)>,
+    ) -> Result<Vec<Index>, InconsistentSnapshot> {
         find_consistent_cut(Directory::new(Lineage(0)), vec![shard], entries)
     }
 
     #[test]
     fn entries_after_a_lost_directory_entry_are_cut() {
         let shard = || ChannelShard::new(SHARD, 1, Lineage(0));
-        let entries = vec![after(1, 1), after(2, 2), after(3, 3), after(2, 4), register(1), register(2)];
-        assert_eq!(ends(shard(), entries.clone()), Ok(vec![Index(2), Index(2)]));
-        let whole = entries.into_iter().chain([register(3)]).collect();
-        assert_eq!(ends(shard(), whole), Ok(vec![Index(3), Index(4)]));
+        let entries = vec![
+            channel_entry(1, 1),
+            channel_entry(2, 2),
+            channel_entry(3, 3),
+            channel_entry(2, 4),
+            directory_entry(1),
+            directory_entry(2),
+        ];
+        assert_eq!(find_cut(shard(), entries.clone()), Ok(vec![Index(2), Index(2)]));
+        let whole = entries.into_iter().chain([directory_entry(3)]).collect();
+        assert_eq!(find_cut(shard(), whole), Ok(vec![Index(3), Index(4)]));
     }
 
     #[test]
     fn a_snapshot_ahead_of_the_directory_is_refused() {
         let mut shard = ChannelShard::new(SHARD, 1, Lineage(0));
-        shard.apply(&after(3, 1).1, |_, _| {});
+        shard.apply(&channel_entry(3, 1).1, |_, _| {});
         let inconsistent =
             InconsistentSnapshot { shard: SHARD, directory_seen: Position(3), end: Position(1) };
-        assert_eq!(ends(shard, vec![register(1)]), Err(inconsistent));
+        assert_eq!(find_cut(shard, vec![directory_entry(1)]), Err(inconsistent));
     }
 }

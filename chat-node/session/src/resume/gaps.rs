@@ -20,12 +20,12 @@ use crate::{
 
 /// Maps each shard that lost events which the client had received to the last position on which client and
 /// server agree.
-pub(crate) type LostStreams = BTreeMap<ShardId, Position>;
+pub(crate) type DivergencePoints = BTreeMap<ShardId, Position>;
 
 impl Worker {
     /// Converts a msgid into a log position to resume from. Returns `None` if the msgid refers to a shard
     /// that does not exist.
-    pub(crate) fn cursor_at(&self, msgid: MsgId) -> Option<ResumeCursor> {
+    pub(crate) fn cursor_from_msgid(&self, msgid: MsgId) -> Option<ResumeCursor> {
         let shard = ShardId(u16::try_from(msgid.stream.shard).ok().filter(|n| *n <= self.config.shards)?);
         Some(ResumeCursor {
             shard,
@@ -83,14 +83,14 @@ impl Worker {
         for gap in gaps {
             let (target, shard, oldest) = match gap {
                 Gap::Channel { channel, name, oldest } => {
-                    to_resync.extend(self.replicas.joined(user, *channel));
+                    to_resync.extend(self.replicas.channel_if_member(user, *channel));
                     (name.to_string(), channel.shard, oldest)
                 }
                 // The gap is in the client's own direct messages.
                 Gap::Direct { shard, oldest } => (self.client_name(id), *shard, oldest),
             };
             let oldest = msgid(shard, self.replicas.lineage_at(shard, *oldest), *oldest).to_string();
-            self.to(id).reply(|server, out| {
+            self.for_connection(id).reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "RESUME")
                     .param("GAP")
@@ -105,11 +105,11 @@ impl Worker {
     /// Sends the client a channel's current state: a `JOIN`, the modes, the topic and the member list.
     pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, channel: &ChannelRef) {
         let Some(prefix) = self.replicas.prefix_of(identity) else { return };
-        self.to(id).reply(|_, out| {
+        self.for_connection(id).reply(|_, out| {
             LineWriter::begin(out).command(Source::User(&prefix), "JOIN").param(&channel.name).finish();
         });
-        self.to(id).of(identity).channel_modes(channel);
-        self.to(id).send_topic_and_names(channel);
+        self.for_connection(id).with_identity(identity).send_channel_modes(channel);
+        self.for_connection(id).send_topic_and_names(channel);
     }
 }
 
@@ -138,8 +138,8 @@ impl Replicas {
     pub(crate) fn resume_positions(
         &self,
         seen: &[ResumeCursor],
-    ) -> (BTreeMap<ShardId, Position>, LostStreams) {
-        let (mut resume_positions, mut lost) = (BTreeMap::new(), LostStreams::new());
+    ) -> (BTreeMap<ShardId, Position>, DivergencePoints) {
+        let (mut resume_positions, mut lost) = (BTreeMap::new(), DivergencePoints::new());
         for shard in seen.iter().map(|seen| seen.shard).collect::<BTreeSet<_>>() {
             let (mut known, mut unknown) = (None, None);
             for seen in seen.iter().filter(|seen| seen.shard == shard) {
@@ -181,7 +181,7 @@ impl Replicas {
         &self,
         user: UserId,
         seen: &BTreeMap<ShardId, Position>,
-        lost: &LostStreams,
+        lost: &DivergencePoints,
         gaps: &mut Vec<Gap>,
     ) {
         let beyond = seen.iter().filter(|(shard, at)| self.position(**shard) < **at);
@@ -203,7 +203,7 @@ impl Replicas {
             if !shard.is_directory() {
                 for channel in self.shard(shard).channels_of(user) {
                     if let Some(ChannelRef { name, .. }) =
-                        self.shard(shard).channel(channel).map(ChannelRef::of)
+                        self.shard(shard).channel(channel).map(ChannelRef::new)
                     {
                         add(Gap::Channel { channel, name, oldest });
                     }
@@ -228,7 +228,7 @@ impl Replicas {
             return;
         }
         let all = gaps(user, self.directory(), self.channels(), &BTreeMap::new());
-        if missed_own_rename(&all) {
+        if may_have_missed_own_rename(&all) {
             self.add_all_channels(user, to_resync);
             return;
         }
@@ -252,21 +252,21 @@ impl Replicas {
         to_resync: &mut Vec<ChannelRef>,
     ) {
         for channel in channels {
-            let known = self.joined(user, channel);
+            let known = self.channel_if_member(user, channel);
             to_resync.extend(known.filter(|known| to_resync.iter().all(|other| other.id != known.id)));
         }
     }
 
     /// Returns a reference to the channel if `user` is a member of it.
-    fn joined(&self, user: UserId, channel: ChannelId) -> Option<ChannelRef> {
+    fn channel_if_member(&self, user: UserId, channel: ChannelId) -> Option<ChannelRef> {
         let channel = self.shard(channel.shard).channel(channel)?;
-        channel.member(user).map(|_| ChannelRef::of(channel))
+        channel.member(user).map(|_| ChannelRef::new(channel))
     }
 }
 
 /// Returns whether the gaps may hide a change of the user's own nick.
 ///
 /// The client would then not recognize its own lines in the replay, so all its channels must be resent.
-pub(crate) fn missed_own_rename(gaps: &[Gap]) -> bool {
+pub(crate) fn may_have_missed_own_rename(gaps: &[Gap]) -> bool {
     gaps.iter().any(|gap| matches!(gap, Gap::Direct { shard: ShardId::DIRECTORY, .. }))
 }

@@ -8,8 +8,8 @@
 
 pub(crate) mod consistent_cut;
 pub(crate) mod gaps;
-mod leaving;
 mod relocation;
+mod relocation_state;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -21,37 +21,37 @@ use chat_state::{
     event::{Event, EventKind},
     ids::{ChannelId, Generation, SessionId, ShardId, UserId},
     nick_history::NickHistory,
-    replay::{Replayed, replay},
+    replay::{ReplayedEvent, replay},
 };
 
 use crate::{
     close::CloseReason,
     connection::{Phase, pending::TokenConfirmation},
-    lines::{Body, RecipientTags, historical_body, label::LabelTag, status},
-    resume::{gaps::missed_own_rename, leaving::Relocation},
+    lines::{Body, RecipientTags, historical_body, label::LabelTag, statusmsg_prefix},
+    resume::{gaps::may_have_missed_own_rename, relocation_state::Relocation},
     types::{ConnectionId, Identity, Now},
     worker::Worker,
 };
 
 /// Maximum time that a resume waits for this node to catch up with the events that the client received from
 /// other nodes.
-const CATCH_UP_MS: u64 = 10_000;
+const CATCH_UP_TIMEOUT_MS: u64 = 10_000;
 
 /// Maximum expected clock skew between the timestamps of two shards, whose leaders may run on different
 /// hosts.
-const CLOCKS_DIFFER_MS: u64 = 30_000;
+const MAX_CLOCK_SKEW_MS: u64 = 30_000;
 
 /// Reference tag of the batch that contains the replayed events.
-const BATCH: &str = "resume";
+const REPLAY_BATCH_TAG: &str = "resume";
 
 /// Per-worker state for resuming sessions and for moving clients to other nodes.
 #[derive(Default)]
-pub(crate) struct Resumes {
+pub(crate) struct ResumeState {
     /// Whether the log is stored only on this node. If so, a resuming client can never be ahead of this
     /// worker.
     has_local_log: bool,
     /// State of the most recently resumed session, captured just before its `Attach` command was applied.
-    before_attach: BeforeAttach,
+    before_attach: PreAttachState,
     /// Resuming connections that are waiting for this worker to catch up with the events that their clients
     /// have already received.
     catching_up: VecDeque<ConnectionId>,
@@ -60,20 +60,21 @@ pub(crate) struct Resumes {
 
 /// The state that a session had just before it was resumed on a new connection.
 #[derive(Clone, Copy, Debug, Default)]
-struct BeforeAttach {
+struct PreAttachState {
     /// Whether the client never confirmed its previous resume, and so may have missed part of that replay.
     is_unconfirmed: bool,
     /// Whether the session had no connection.
     is_detached: bool,
 }
 
-impl Resumes {
+impl ResumeState {
     /// Saves the current state of the session that `command` is about to resume. Does nothing for commands
     /// other than `Attach`.
-    pub(crate) fn before_apply(&mut self, command: &Command, directory: &Directory) {
+    pub(crate) fn capture_pre_attach_state(&mut self, command: &Command, directory: &Directory) {
         let Command::Directory(DirectoryCommand::Attach(attach)) = command else { return };
-        let session = directory.session_by_token(&attach.shown).and_then(|id| directory.session(id));
-        self.before_attach = session.map_or_else(BeforeAttach::default, |session| BeforeAttach {
+        let session =
+            directory.session_by_token(&attach.presented_token).and_then(|id| directory.session(id));
+        self.before_attach = session.map_or_else(PreAttachState::default, |session| PreAttachState {
             is_unconfirmed: session.previous_token.is_some(),
             is_detached: session.is_detached(),
         });
@@ -97,8 +98,8 @@ impl Worker {
 
     /// Tells the client that its resume token is invalid. The client may then register as a new user on the
     /// same connection.
-    pub(crate) fn attach_refused(&mut self, request: u64) {
-        let Some(id) = self.take_opening(request) else { return };
+    pub(crate) fn on_resume_rejected(&mut self, request: u64) {
+        let Some(id) = self.take_waiting_connection(request) else { return };
         let connection = self.connections.get_mut(id);
         let Phase::Attaching { registration, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
         else {
@@ -106,25 +107,28 @@ impl Worker {
         };
         connection.phase = Phase::Registering(registration);
         let text = "This session no longer exists: register with NICK and USER";
-        self.to(id).fail("RESUME", "INVALID_TOKEN", &[], text);
+        self.for_connection(id).fail("RESUME", "INVALID_TOKEN", &[], text);
         self.runnable.push(id);
     }
 
     /// Closes this worker's connection for `session` if it is older than `generation`, which means that the
     /// session was resumed elsewhere.
-    pub(crate) fn replaced(&mut self, session: SessionId, generation: Generation) {
+    pub(crate) fn close_superseded_connection(&mut self, session: SessionId, generation: Generation) {
         let Some(id) = self.connections.of_session(session) else { return };
-        let older =
-            self.connections.get(id).attached().is_none_or(|identity| identity.generation < generation);
+        let older = self
+            .connections
+            .get(id)
+            .attached_identity()
+            .is_none_or(|identity| identity.generation < generation);
         if older {
             self.unbind(id);
-            self.finish(id, CloseReason::ResumedElsewhere);
+            self.finish_closing(id, CloseReason::ResumedElsewhere);
         }
     }
 
     /// Handles a committed resume by attaching the session to the waiting connection, and queues the
     /// connection for the replay of missed events.
-    pub(crate) fn attached(
+    pub(crate) fn on_session_attached(
         &mut self,
         request: u64,
         user: UserId,
@@ -132,11 +136,11 @@ impl Worker {
         generation: Generation,
     ) {
         let identity = Identity { user, session, generation };
-        let Some(id) = self.take_opening(request) else {
+        let Some(id) = self.take_waiting_connection(request) else {
             self.detach_orphan(identity);
             return;
         };
-        let BeforeAttach { is_unconfirmed: unconfirmed, is_detached } = self.resumes.before_attach;
+        let PreAttachState { is_unconfirmed: unconfirmed, is_detached } = self.resumes.before_attach;
         let (since, attached_at) = (self.now, self.replicas.directory().position());
         let connection = self.connections.get_mut(id);
         let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
@@ -146,7 +150,7 @@ impl Worker {
         self.propose_noops(&seen, attached_at);
         let connection = self.connections.get_mut(id);
         connection.phase = Phase::CatchingUp { identity, token, seen, since, attached_at, unconfirmed };
-        connection.is_returning = is_detached;
+        connection.is_resume_unconfirmed = is_detached;
         self.resumes.catching_up.push_back(id);
     }
 
@@ -169,7 +173,7 @@ impl Worker {
             let (identity, since) = (*identity, *since);
             let present = self.replicas.directory().session(identity.session);
             if present.is_none_or(|session| session.generation != identity.generation) {
-                self.finish(id, CloseReason::ResumedElsewhere);
+                self.finish_closing(id, CloseReason::ResumedElsewhere);
                 continue;
             }
             let behind = seen.iter().any(|seen| self.is_behind(seen, *attached_at));
@@ -180,15 +184,20 @@ impl Worker {
                 if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::TurnIsEndless) {
                     may_continue = true;
                 }
-            } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_MS {
+            } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_TIMEOUT_MS {
                 self.detach(id, "Node is too far behind");
-                self.to(id).fail("RESUME", "TRY_AGAIN", &[], "This node is too far behind, please try again");
-                self.finish(id, CloseReason::ResumeDeferred);
+                self.for_connection(id).fail(
+                    "RESUME",
+                    "TRY_AGAIN",
+                    &[],
+                    "This node is too far behind, please try again",
+                );
+                self.finish_closing(id, CloseReason::ResumeDeferred);
             } else {
                 self.resumes.catching_up.push_back(id);
             }
         }
-        self.run_waiting();
+        self.run_ready_connections();
         !may_continue && !self.resumes.catching_up.is_empty()
     }
 
@@ -196,7 +205,7 @@ impl Worker {
         let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
         let Phase::CatchingUp { token, seen, unconfirmed, .. } = phase else { return };
         self.connections.bind(id, identity);
-        if self.connections.get(id).left_because.is_some() {
+        if self.connections.get(id).disconnect_reason.is_some() {
             // The client has disconnected. Its remaining commands still run, but it needs no replay.
             self.runnable.push(id);
             return;
@@ -205,7 +214,7 @@ impl Worker {
             self.connections.subscribe(id, channel);
         }
         let nick = self.client_name(id);
-        self.to(id).reply(|server, out| {
+        self.for_connection(id).reply(|server, out| {
             LineWriter::begin(out)
                 .command(Source::Server(server), "RESUME")
                 .param("SUCCESS")
@@ -221,17 +230,17 @@ impl Worker {
         let mut missed = replay(identity.user, self.replicas.directory(), self.replicas.channels(), &seen);
         missed
             .events
-            .retain(|missed| seen.contains_key(&missed.shard) || self.is_since_opened(identity, missed));
-        self.counters.events_read += missed.read as u64;
+            .retain(|missed| seen.contains_key(&missed.shard) || self.may_postdate_session(identity, missed));
+        self.counters.events_read += missed.events_read as u64;
         self.replicas.add_diverged_gaps(identity.user, &seen, &lost, &mut missed.gaps);
         let mut to_resync = self.send_gaps(id, identity.user, &missed.gaps);
         if unconfirmed {
             self.replicas.add_unconfirmed_channels(identity.user, &diverged_shards, &mut to_resync);
         }
-        if missed_own_rename(&missed.gaps) {
+        if may_have_missed_own_rename(&missed.gaps) {
             self.replicas.add_all_channels(identity.user, &mut to_resync);
         }
-        self.batch(id, true);
+        self.send_replay_batch_marker(id, true);
         let starts_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
         let nick_history = NickHistory::since(
             self.replicas.directory(),
@@ -245,20 +254,20 @@ impl Worker {
             }
             self.replay_event(id, identity, replayed, &nick_history);
         }
-        self.batch(id, false);
+        self.send_replay_batch_marker(id, false);
         self.announce_missed_erasures(id, identity.user, &seen);
         for user in missed.pending_quits {
-            self.connections.watch_quit(user, [id]);
+            self.connections.add_quit_watchers(user, [id]);
         }
         for channel in to_resync {
             self.resync_channel(id, identity, &channel);
         }
         if self.connections.get(id).has(Capability::ReadMarker) {
             for channel in self.replicas.joined_channels(identity.user) {
-                self.to(id).send_read_marker(identity.user, &channel.name);
+                self.for_connection(id).send_read_marker(identity.user, &channel.name);
             }
         }
-        self.to(id).send_preferences();
+        self.for_connection(id).send_preferences();
         // The PING is the last line of the resume: a client that answers it has received
         // everything, and no longer needs the previous token.
         self.connections.get_mut(id).token_confirmation = Some(TokenConfirmation::AwaitsPong);
@@ -269,8 +278,8 @@ impl Worker {
     /// Returns whether an event may have happened after the session was opened.
     ///
     /// This keeps a user's additional session from being sent messages that predate it.
-    fn is_since_opened(&self, identity: Identity, missed: &Replayed) -> bool {
-        let Replayed { shard, event, .. } = missed;
+    fn may_postdate_session(&self, identity: Identity, missed: &ReplayedEvent) -> bool {
+        let ReplayedEvent { shard, event, .. } = missed;
         let opened_at_ms =
             self.replicas.directory().session(identity.session).map_or(0, |session| session.opened_at_ms);
         // Check the log order first, because clocks may be wrong.
@@ -281,16 +290,16 @@ impl Worker {
                 reached.is_some_and(|reached| reached.0 >= identity.session.0)
             }
         };
-        follows || event.time_ms >= opened_at_ms.saturating_sub(CLOCKS_DIFFER_MS)
+        follows || event.time_ms >= opened_at_ms.saturating_sub(MAX_CLOCK_SKEW_MS)
     }
 
-    fn batch(&mut self, id: ConnectionId, open: bool) {
-        self.to(id).reply(|server, out| {
+    fn send_replay_batch_marker(&mut self, id: ConnectionId, open: bool) {
+        self.for_connection(id).reply(|server, out| {
             let line = LineWriter::begin(out).command(Source::Server(server), "BATCH");
             if open {
-                line.param(&format!("+{BATCH}")).param(Capability::Resume.name()).finish();
+                line.param(&format!("+{REPLAY_BATCH_TAG}")).param(Capability::Resume.name()).finish();
             } else {
-                line.param(&format!("-{BATCH}")).finish();
+                line.param(&format!("-{REPLAY_BATCH_TAG}")).finish();
             }
         });
     }
@@ -299,17 +308,17 @@ impl Worker {
         &mut self,
         id: ConnectionId,
         identity: Identity,
-        replayed: &Replayed,
+        replayed: &ReplayedEvent,
         nick_history: &NickHistory,
     ) {
-        let Replayed { shard, event, directory_at } = replayed;
+        let ReplayedEvent { shard, event, directory_at } = replayed;
         let shard = *shard;
-        if !self.is_for(id, identity, event) {
+        if !self.should_replay_to(id, identity, event) {
             return;
         }
         let target = match &event.kind {
-            EventKind::Message { target: Target::Channel { at_least, .. }, name, .. } => {
-                format!("{}{name}", status(*at_least))
+            EventKind::Message { target: Target::Channel { min_rank: at_least, .. }, name, .. } => {
+                format!("{}{name}", statusmsg_prefix(*at_least))
             }
             EventKind::Message { message, .. } => message.to_nick.clone(),
             _ => String::new(),
@@ -341,7 +350,7 @@ impl Worker {
 
     /// Returns whether the event should be replayed to this client, given its capabilities and its role in
     /// the event.
-    fn is_for(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
+    fn should_replay_to(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
         let connection = self.connections.get(id);
         match &event.kind {
             EventKind::Invited { target, .. } => {
@@ -388,12 +397,12 @@ impl Worker {
         body: &Body<'_>,
         own_message: Option<u64>,
     ) {
-        let meta = self.replicas.meta(shard, event);
+        let meta = self.replicas.event_meta(shard, event);
         let connection = self.connections.get(id);
         if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
             return;
         }
-        let tag = LabelTag { key: "batch", value: BATCH.to_owned() };
+        let tag = LabelTag { key: "batch", value: REPLAY_BATCH_TAG.to_owned() };
         let mut line = Vec::new();
         body.write(
             meta,
@@ -428,11 +437,11 @@ impl Worker {
     /// Detaches the session from a connection that is closing. The session then either remains resumable for
     /// a limited time or is closed.
     pub(crate) fn detach(&mut self, id: ConnectionId, reason: &str) {
-        if let Some(identity) = self.connections.get(id).attached() {
+        if let Some(identity) = self.connections.get(id).attached_identity() {
             let quitting = self.is_quitting(id);
             self.unbind(id);
             let connection = self.connections.get(id);
-            if !quitting && connection.is_new && connection.has_unread {
+            if !quitting && connection.is_new_session && connection.has_unread_output {
                 // The client may never have received its resume token. A detached session would only block
                 // its nick.
                 self.request_close(identity, reason);
@@ -444,7 +453,7 @@ impl Worker {
                     session,
                     generation,
                     reason,
-                    connection.is_drained || connection.is_returning,
+                    connection.is_drained || connection.is_resume_unconfirmed,
                 );
             }
         }
@@ -463,8 +472,9 @@ impl Worker {
         reason: String,
         must_keep: bool,
     ) {
-        let command = if must_keep && self.replicas.directory().level() >= DirectoryCommand::SEND_AWAY_SINCE {
-            DirectoryCommand::SendAway { session, generation, reason }
+        let command = if must_keep && self.replicas.directory().level() >= DirectoryCommand::RELOCATION_SINCE
+        {
+            DirectoryCommand::DetachForRelocation { session, generation, reason }
         } else {
             DirectoryCommand::Detach { session, generation, reason }
         };
@@ -496,7 +506,7 @@ impl Worker {
 
     /// Unsubscribes the connection from all messages to its session, its user and its channels.
     pub(crate) fn unbind(&mut self, id: ConnectionId) {
-        let Some(identity) = self.connections.get(id).attached() else { return };
+        let Some(identity) = self.connections.get(id).attached_identity() else { return };
         let channels = self.replicas.channels_of(identity.user);
         self.connections.unbind(id, identity, channels);
     }

@@ -8,7 +8,7 @@ use chat_protocol::{Capability, LineWriter, Source};
 use crate::{
     close::CloseReason,
     connection::Connection,
-    resume::leaving::{Pace, Surplus},
+    resume::relocation_state::{DrainRateLimiter, RebalanceQueue},
     types::{ConnectionId, Now},
     worker::Worker,
 };
@@ -19,28 +19,28 @@ const MAX_RECONNECT_JITTER_S: u32 = 5;
 /// Reconnect rate per worker that other nodes can absorb without jitter.
 ///
 /// The maximum jitter is the drain rate divided by this value, in seconds.
-const RECONNECTS_PER_SECOND: u32 = 200;
+const JITTER_FREE_RECONNECTS_PER_SECOND: u32 = 200;
 
 impl Worker {
     /// Starts draining the worker: rejects new connections, and closes existing connections at a rate of
     /// `per_second`.
     pub fn drain(&mut self, per_second: u32, now: Now) {
         self.now = now;
-        self.resumes.relocation.surplus = None;
-        self.resumes.relocation.drain = Some(Pace::new(per_second, now));
+        self.resumes.relocation.rebalance = None;
+        self.resumes.relocation.drain = Some(DrainRateLimiter::new(per_second, now));
         self.drain_clients(now);
     }
 
     /// Marks the whole room as shutting down. The next drain then tells clients that there is no other node
     /// to reconnect to.
-    pub fn hibernate(&mut self) {
-        self.resumes.relocation.hibernates = true;
+    pub fn set_hibernating(&mut self) {
+        self.resumes.relocation.is_hibernating = true;
     }
 
     /// Cancels a rebalance started by [`Self::move_clients`]. Used during a surge of new connections, which
     /// moved clients would add to.
-    pub fn keep_clients(&mut self) {
-        self.resumes.relocation.surplus = None;
+    pub fn cancel_rebalance(&mut self) {
+        self.resumes.relocation.rebalance = None;
     }
 
     /// Advances a drain or rebalance by disconnecting as many clients as the rate limit allows.
@@ -48,29 +48,29 @@ impl Worker {
     /// Each tick scans a part of the connections. `movable` is the number of movable clients in this part,
     /// and `is_scan_complete` is set for the last part.
     pub(crate) fn tick_relocation(&mut self, movable: usize, is_scan_complete: bool, now: Now) {
-        self.resumes.relocation.count(movable, is_scan_complete);
+        self.resumes.relocation.count_movable(movable, is_scan_complete);
         self.drain_clients(now);
-        self.move_surplus(now);
+        self.advance_rebalance(now);
     }
 
     fn drain_clients(&mut self, now: Now) {
         let Some(pace) = &self.resumes.relocation.drain else { return };
-        let budget = pace.due(now);
-        let jitter = (pace.per_second / RECONNECTS_PER_SECOND).min(MAX_RECONNECT_JITTER_S);
+        let budget = pace.available(now);
+        let jitter = (pace.per_second / JITTER_FREE_RECONNECTS_PER_SECOND).min(MAX_RECONNECT_JITTER_S);
         let leaving: Vec<ConnectionId> =
-            self.connections_that(Connection::may_be_sent_away).map(|(id, _)| id).take(budget).collect();
+            self.connections_matching(Connection::can_be_drained).map(|(id, _)| id).take(budget).collect();
         for id in leaving {
             if let Some(pace) = &mut self.resumes.relocation.drain {
-                pace.done += 1;
+                pace.disconnected += 1;
             }
-            if self.resumes.relocation.hibernates {
+            if self.resumes.relocation.is_hibernating {
                 self.connections.get_mut(id).is_drained = true;
                 self.close(id, CloseReason::Hibernating);
                 continue;
             }
             let mut byte = [0];
             self.random.fill(&mut byte);
-            self.send_away(id, u32::from(byte[0]) % (jitter + 1), CloseReason::NodeStopping);
+            self.close_for_reconnect(id, u32::from(byte[0]) % (jitter + 1), CloseReason::NodeStopping);
         }
     }
 
@@ -85,21 +85,21 @@ impl Worker {
         if self.resumes.is_draining() {
             return;
         }
-        let mut left: Vec<_> = self.connections_that(Connection::can_move).collect();
+        let mut left: Vec<_> = self.connections_matching(Connection::can_move).collect();
         left.sort_by_key(|(_, connected_ms)| Reverse(*connected_ms));
         let left = left.split_off(keep.min(left.len()));
-        self.resumes.relocation.surplus =
-            Some(Surplus { per_second, left: left.into_iter().rev().collect() });
-        self.move_surplus(now);
+        self.resumes.relocation.rebalance =
+            Some(RebalanceQueue { per_second, remaining: left.into_iter().rev().collect() });
+        self.advance_rebalance(now);
     }
 
-    fn move_surplus(&mut self, now: Now) {
-        let Some(Surplus { per_second, .. }) = &self.resumes.relocation.surplus else { return };
-        self.resumes.relocation.allowance.refill(*per_second, now);
-        while let Some((id, connected_ms)) = self.resumes.relocation.next_to_leave() {
+    fn advance_rebalance(&mut self, now: Now) {
+        let Some(RebalanceQueue { per_second, .. }) = &self.resumes.relocation.rebalance else { return };
+        self.resumes.relocation.rate_limiter.refill(*per_second, now);
+        while let Some((id, connected_ms)) = self.resumes.relocation.pop_next_to_move() {
             let connection = self.connections.find(id);
             if connection.is_some_and(|found| found.connected_ms == connected_ms && found.can_move()) {
-                self.send_away(id, 0, CloseReason::Rebalanced);
+                self.close_for_reconnect(id, 0, CloseReason::Rebalanced);
             }
         }
     }
@@ -107,15 +107,15 @@ impl Worker {
     /// Returns the number of clients that can move to another node without losing messages. The count is
     /// about a second old.
     pub fn movable_clients(&self) -> usize {
-        self.resumes.relocation.movable
+        self.resumes.relocation.movable_clients
     }
 
     /// Returns the ID and the connect time in milliseconds of each connection that matches `predicate`.
-    fn connections_that(
+    fn connections_matching(
         &self,
         predicate: impl Fn(&Connection) -> bool,
     ) -> impl Iterator<Item = (ConnectionId, u64)> {
-        let all = self.connections.every(0, 1);
+        let all = self.connections.iter_strided(0, 1);
         all.filter(move |(_, connection)| predicate(connection))
             .map(|(id, connection)| (id, connection.connected_ms))
     }
@@ -124,11 +124,11 @@ impl Worker {
     ///
     /// A client that can resume its session is first told to reconnect after `delay_secs`. The server imposes
     /// no other delay on its return.
-    fn send_away(&mut self, id: ConnectionId, delay_secs: u32, reason: CloseReason) {
+    fn close_for_reconnect(&mut self, id: ConnectionId, delay_secs: u32, reason: CloseReason) {
         self.connections.get_mut(id).is_drained = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
             let host = self.config.reconnect_to.clone();
-            self.to(id).reply(|server, out| {
+            self.for_connection(id).reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "RECONNECT")
                     .param(&host)

@@ -3,7 +3,7 @@
 
 use chat_protocol::{Folded, LineWriter, Source, casemap, numeric};
 use chat_state::{
-    command::{Command, DirectoryCommand, PasswordKeys, Proof, SignedIn},
+    command::{Command, DirectoryCommand, PasswordKeys, SignInProof, SignedIn},
     directory::{Account, Accounts},
     ids::ShardId,
     outcome::Refusal,
@@ -13,8 +13,8 @@ use crate::{
     close::CloseReason,
     connection::{
         Phase,
-        credential_check::{CredentialCheck, Purpose, Via},
-        pending::{Asker, PendingKind, Requester},
+        credential_check::{AuthMethod, CheckPurpose, CredentialCheck},
+        pending::{PendingKind, ReplyTarget, Requester},
     },
     request::Request,
     service::Service,
@@ -35,30 +35,30 @@ pub(crate) const PASSWORD_LENGTH: std::ops::RangeInclusive<usize> = 8..=300;
 
 /// Returns the sign-in record for a client that has authenticated as `account`. The record is tied to the
 /// account's current password.
-pub(crate) fn signed_in_to(account: &Account) -> SignedIn {
-    SignedIn { account: account.name.to_string(), proof: Proof::PasswordSetAt(account.password_set_at) }
+pub(crate) fn password_sign_in(account: &Account) -> SignedIn {
+    SignedIn { account: account.name.to_string(), proof: SignInProof::PasswordSetAt(account.password_set_at) }
 }
 
 impl<Who> Request<'_, Who> {
     /// Starts verifying `password` against the stored hash of `account`.
     ///
     /// An unknown account gives the same result as a wrong password, and takes the same time.
-    pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: Purpose) {
+    pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: CheckPurpose) {
         let host = &self.connection().client_info.host;
         if !self.worker.sign_ins.limits.allow(host, account, self.worker.now.monotonic_ms) {
-            return self.refuse_password(&purpose, CloseReason::TooManyWrongPasswords);
+            return self.reject_password(&purpose, CloseReason::TooManyWrongPasswords);
         }
         let known =
             self.worker.replicas.directory().account(account).and_then(|account| account.password.as_ref());
         let (salt, iterations) = match known {
             Some(password) => (password.salt, password.iterations),
-            None => (self.worker.sign_ins.made_up_salt(account), self.worker.config.password_iterations),
+            None => (self.worker.sign_ins.fake_salt(account), self.worker.config.password_iterations),
         };
         self.hash_password(account, password, (salt, iterations), purpose);
     }
 
     /// Starts hashing a new password with a random salt.
-    pub(crate) fn hash_new_password(&mut self, password: &str, purpose: Purpose) {
+    pub(crate) fn hash_new_password(&mut self, password: &str, purpose: CheckPurpose) {
         let mut salt = [0; 16];
         self.worker.random.fill(&mut salt);
         self.hash_password("", password, (salt, self.worker.config.password_iterations), purpose);
@@ -69,9 +69,9 @@ impl<Who> Request<'_, Who> {
         account: &str,
         password: &str,
         (salt, iterations): ([u8; 16], u32),
-        purpose: Purpose,
+        purpose: CheckPurpose,
     ) {
-        let number = self.begin_check(account, purpose);
+        let number = self.start_credential_check(account, purpose);
         let password = password.to_owned();
         self.worker.outbox.password_jobs.push(PasswordJob {
             connection: self.id,
@@ -84,11 +84,11 @@ impl<Who> Request<'_, Who> {
 
     /// Starts an asynchronous credential check, and returns its ID. The connection's input is paused until
     /// [`Worker::take_credential_check`] is called with that ID.
-    pub(crate) fn begin_check(&mut self, account: &str, purpose: Purpose) -> u64 {
-        self.worker.sign_ins.last_check += 1;
-        let (number, label, account) = (self.worker.sign_ins.last_check, self.label, account.to_owned());
+    pub(crate) fn start_credential_check(&mut self, account: &str, purpose: CheckPurpose) -> u64 {
+        self.worker.sign_ins.last_check_id += 1;
+        let (number, label, account) = (self.worker.sign_ins.last_check_id, self.label, account.to_owned());
         self.connection_mut().credential_check =
-            Some(Box::new(CredentialCheck { number, purpose, account, label, pending: 0 }));
+            Some(Box::new(CredentialCheck { number, purpose, account, label, pending_count: 0 }));
         number
     }
 
@@ -102,72 +102,78 @@ impl<Who> Request<'_, Who> {
     ///
     /// During connection registration, the sign-in is only stored until the session is opened. Otherwise it
     /// is proposed to the log.
-    pub(crate) fn signed_in(&mut self, signed_in: SignedIn, via: Via) {
+    pub(crate) fn complete_sign_in(&mut self, signed_in: SignedIn, via: AuthMethod) {
         // Users who shared an account would also share its direct messages.
         if self.worker.is_guest_account(&signed_in.account) {
             if let Phase::Registering(_) = self.connection().phase {
-                self.let_in(signed_in.clone());
+                self.admit_as_guest(signed_in.clone());
                 return self.reply_signed_in(&signed_in.account, &via);
             }
             let text = "Everybody has the password of this account, so nobody can sign in to it";
-            return self.reply_not_signed_in(&Purpose::SignIn(via), text);
+            return self.reply_not_signed_in(&CheckPurpose::SignIn(via), text);
         }
-        let has_token = matches!(signed_in.proof, Proof::Identity(_) | Proof::Attested(_));
+        let has_token = matches!(signed_in.proof, SignInProof::Identity(_) | SignInProof::Attested(_));
         let account = self.worker.replicas.directory().account(&signed_in.account);
-        if !has_token && account.is_some_and(|account| !self.worker.admits(account)) {
-            return self.refuse_password(&Purpose::SignIn(via), CloseReason::ProviderRequired);
+        if !has_token && account.is_some_and(|account| !self.worker.may_sign_in_without_token(account)) {
+            return self.reject_password(&CheckPurpose::SignIn(via), CloseReason::ProviderRequired);
         }
         if let Phase::Registering(registration) = &mut self.connection_mut().phase {
             let account = signed_in.account.clone();
             registration.signed_in = Some(signed_in);
             return self.reply_signed_in(&account, &via);
         }
-        self.propose_account(DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
+        self.propose_account_command(DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
     }
 
-    pub(crate) fn propose_account(&mut self, command: DirectoryCommand, kind: PendingKind) {
+    pub(crate) fn propose_account_command(&mut self, command: DirectoryCommand, kind: PendingKind) {
         if let Some(identity) = self.connection().identity() {
-            self.of(identity).propose(ShardId::DIRECTORY, Command::Directory(command), kind);
+            self.with_identity(identity).propose(ShardId::DIRECTORY, Command::Directory(command), kind);
         }
     }
 
     /// Sends `RPL_LOGGEDIN`, followed by the success reply of the sign-in method that the client used.
-    pub(crate) fn reply_signed_in(&mut self, account: &str, via: &Via) {
+    pub(crate) fn reply_signed_in(&mut self, account: &str, via: &AuthMethod) {
         let identity = self.connection().identity();
         let prefix = identity.and_then(|identity| self.worker.replicas.prefix_of(identity));
         let prefix = prefix.unwrap_or_else(|| format!("{}!*@*", self.client_name()).into());
         let text = format!("You are now logged in as {account}");
-        self.numeric_text(numeric::RPL_LOGGEDIN, &[&prefix, account], &text);
+        self.send_numeric_with_text(numeric::RPL_LOGGEDIN, &[&prefix, account], &text);
         match via {
-            Via::Sasl => self.numeric(numeric::RPL_SASLSUCCESS, &[]),
-            Via::Pass => {}
-            Via::Command => self.reply(|server, out| {
+            AuthMethod::Sasl => self.send_numeric(numeric::RPL_SASLSUCCESS, &[]),
+            AuthMethod::Pass => {}
+            AuthMethod::RegisterCommand => self.reply(|server, out| {
                 LineWriter::begin(out)
                     .command(Source::Server(server), "REGISTER")
                     .param("SUCCESS")
                     .param(account)
                     .trailing("The account is registered, and you are signed in");
             }),
-            Via::NickServ { .. } => self.notice_from_service(&format!("You are signed in as {account}.")),
+            AuthMethod::NickServ { .. } => {
+                self.send_nickserv_notice(&format!("You are signed in as {account}."))
+            }
         }
     }
 
     /// Tells the client that its password was rejected. If the password came from `PASS`, also closes the
     /// connection, because the client cannot retry.
-    fn refuse_password(&mut self, purpose: &Purpose, reason: CloseReason) {
+    fn reject_password(&mut self, purpose: &CheckPurpose, reason: CloseReason) {
         self.reply_not_signed_in(purpose, &reason.text());
-        if matches!(purpose, Purpose::SignIn(Via::Pass) | Purpose::Enter) {
+        if matches!(purpose, CheckPurpose::SignIn(AuthMethod::Pass) | CheckPurpose::ServerPassword) {
             self.worker.close(self.id, reason);
         }
     }
 
-    fn reply_not_signed_in(&mut self, purpose: &Purpose, text: &str) {
+    fn reply_not_signed_in(&mut self, purpose: &CheckPurpose, text: &str) {
         match purpose {
-            Purpose::SignIn(Via::Sasl) => self.numeric_text(numeric::ERR_SASLFAIL, &[], text),
-            Purpose::SignIn(Via::Pass) | Purpose::Enter | Purpose::ServerOperator => {
-                self.numeric_text(numeric::ERR_PASSWDMISMATCH, &[], text);
+            CheckPurpose::SignIn(AuthMethod::Sasl) => {
+                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text)
             }
-            _ => self.notice_from_service(&format!("{text}.")),
+            CheckPurpose::SignIn(AuthMethod::Pass)
+            | CheckPurpose::ServerPassword
+            | CheckPurpose::ServerOperator => {
+                self.send_numeric_with_text(numeric::ERR_PASSWDMISMATCH, &[], text);
+            }
+            _ => self.send_nickserv_notice(&format!("{text}.")),
         }
     }
 
@@ -198,18 +204,20 @@ impl<Who> Request<'_, Who> {
                 NO_SPACE_FOR_ACCOUNTS
             }
             Refusal::NotServerOperator => {
-                self.numeric(numeric::ERR_NOPRIVILEGES, &[]);
+                self.send_numeric(numeric::ERR_NOPRIVILEGES, &[]);
                 return true;
             }
             _ => return false,
         };
         match kind {
-            PendingKind::SignIn(Via::Sasl) => self.numeric_text(numeric::ERR_SASLFAIL, &[], text),
-            PendingKind::Register(Via::Command) => {
+            PendingKind::SignIn(AuthMethod::Sasl) => {
+                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text)
+            }
+            PendingKind::Register(AuthMethod::RegisterCommand) => {
                 let account = self.client_name();
                 self.fail("REGISTER", code, &[&account], text);
             }
-            _ => self.notice_from_service(&format!("{text}.")),
+            _ => self.send_nickserv_notice(&format!("{text}.")),
         }
         true
     }
@@ -222,33 +230,35 @@ impl<Who> Request<'_, Who> {
         });
     }
 
-    fn use_password(&mut self, check: &CredentialCheck, keys: PasswordKeys) {
+    fn handle_hashed_password(&mut self, check: &CredentialCheck, keys: PasswordKeys) {
         match check.purpose.clone() {
-            Purpose::Register(_) if self.worker.is_registering(self.id) => self.request_early_account(keys),
-            Purpose::Register(via) => {
+            CheckPurpose::Register(_) if self.worker.is_registering(self.id) => {
+                self.propose_account_before_connect(keys)
+            }
+            CheckPurpose::Register(via) => {
                 let command = DirectoryCommand::RegisterAccount { password: keys };
-                self.propose_account(command, PendingKind::Register(via));
+                self.propose_account_command(command, PendingKind::Register(via));
             }
-            Purpose::SetPassword => {
+            CheckPurpose::SetPassword => {
                 let command = DirectoryCommand::SetPassword { password: keys };
-                self.propose_account(command, PendingKind::SetPassword { of: None });
+                self.propose_account_command(command, PendingKind::SetPassword { of: None });
             }
-            Purpose::ResetPassword(account) => {
+            CheckPurpose::ResetPassword(account) => {
                 let kind = PendingKind::SetPassword { of: Some(account.clone()) };
                 let command = DirectoryCommand::ModerateAccount { account, password: Some(keys) };
-                self.propose_account(command, kind);
+                self.propose_account_command(command, kind);
             }
             purpose => {
                 let account = self.worker.replicas.directory().account(&check.account);
                 let verified =
-                    account.filter(|account| account.password.as_ref() == Some(&keys)).map(signed_in_to);
+                    account.filter(|account| account.password.as_ref() == Some(&keys)).map(password_sign_in);
                 match (verified, purpose) {
-                    (Some(signed_in), Purpose::SignIn(via)) => self.signed_in(signed_in, via),
-                    (Some(guests), Purpose::Enter) => self.let_in(guests),
+                    (Some(signed_in), CheckPurpose::SignIn(via)) => self.complete_sign_in(signed_in, via),
+                    (Some(guests), CheckPurpose::ServerPassword) => self.admit_as_guest(guests),
                     (Some(signed_in), _) => self.become_server_operator(&signed_in.account),
                     (None, purpose) => {
                         self.record_wrong_password(&check.account);
-                        self.refuse_password(&purpose, CloseReason::WrongPassword);
+                        self.reject_password(&purpose, CloseReason::WrongPassword);
                     }
                 }
             }
@@ -256,7 +266,7 @@ impl<Who> Request<'_, Who> {
     }
 
     /// Sends the client a `NOTICE` from `NickServ`.
-    pub(crate) fn notice_from_service(&mut self, text: &str) {
+    pub(crate) fn send_nickserv_notice(&mut self, text: &str) {
         self.notice_from(Service::NickServ, text);
     }
 }
@@ -269,28 +279,32 @@ impl Worker {
 
     /// Removes and returns the connection's pending credential check. Returns `None` if `check_id` does not
     /// match or the connection has closed.
-    pub(crate) fn take_check(&mut self, id: ConnectionId, check_id: u64) -> Option<CredentialCheck> {
+    pub(crate) fn take_credential_check(
+        &mut self,
+        id: ConnectionId,
+        check_id: u64,
+    ) -> Option<CredentialCheck> {
         let connection = self.connections.find_mut(id)?;
         let mut check = *connection.credential_check.take_if(|check| check.number == check_id)?;
         if connection.is_closed() {
             return None;
         }
-        check.pending = connection.pending.len();
+        check.pending_count = connection.pending.len();
         Some(check)
     }
 
     /// Completes a credential check, and immediately processes the input that was paused for it. Also
     /// continues a pending registration.
-    pub(crate) fn finish_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
-        self.end_check(id, check);
-        self.run_waiting();
+    pub(crate) fn finish_check_and_run_input(&mut self, id: ConnectionId, check: &CredentialCheck) {
+        self.finish_credential_check(id, check);
+        self.run_ready_connections();
     }
 
     /// Completes a credential check, and schedules the paused input to be processed later. This is safe to
     /// call while a log entry is being applied.
-    pub(crate) fn end_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
+    pub(crate) fn finish_credential_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
         if let Some(label) = check.label
-            && self.connections.get(id).pending.len() == check.pending
+            && self.connections.get(id).pending.len() == check.pending_count
         {
             self.complete_label(id, label);
         }
@@ -299,47 +313,51 @@ impl Worker {
     }
 
     /// Handles the result of a password hashing job, and continues the command that was waiting for it.
-    pub fn password_hashed(&mut self, hashed: HashedPassword, now: Now) {
+    pub fn on_password_hashed(&mut self, hashed: HashedPassword, now: Now) {
         self.now = now;
         let HashedPassword { connection: id, number, keys } = hashed;
-        let Some(check) = self.take_check(id, number) else { return };
-        self.answer(Asker { id, label: check.label }).use_password(&check, keys);
-        self.finish_check(id, &check);
+        let Some(check) = self.take_credential_check(id, number) else { return };
+        self.reply_to(ReplyTarget { id, label: check.label }).handle_hashed_password(&check, keys);
+        self.finish_check_and_run_input(id, &check);
     }
 
     pub(crate) fn is_guest_account(&self, account: &str) -> bool {
-        self.config.guest_account.as_ref().is_some_and(|guests| casemap::same(guests, account))
+        self.config.guest_account.as_ref().is_some_and(|guests| casemap::eq_ignore_case(guests, account))
     }
 
     /// Handles a committed sign-in or account registration. Replies to the client, and sends it the account's
     /// channels and preferences.
-    pub(crate) fn account_changed(&mut self, requester: &Requester, account: &str) {
+    pub(crate) fn on_sign_in_committed(&mut self, requester: &Requester, account: &str) {
         let id = requester.id;
         let Some(PendingKind::SignIn(via) | PendingKind::Register(via)) =
             requester.pending.as_ref().map(|pending| &pending.kind)
         else {
             return;
         };
-        self.answer(requester.asker()).reply_signed_in(account, via);
-        self.answer(requester.asker()).send_channels_of_account();
-        self.to(id).greet_with_preferences();
+        self.reply_to(requester.reply_target()).reply_signed_in(account, via);
+        self.reply_to(requester.reply_target()).send_channels_of_account();
+        self.for_connection(id).send_initial_preferences();
         if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
             for channel in self.replicas.joined_channels(user) {
-                self.claim_rank(user, &channel);
+                self.grant_entitled_rank(user, &channel);
             }
         }
-        if let (Via::NickServ { then_nick: Some(nick) }, Some(identity)) =
+        if let (AuthMethod::NickServ { then_nick: Some(nick) }, Some(identity)) =
             (via, self.connections.get(id).identity())
         {
             let nick = nick.clone();
             let command = Command::Directory(DirectoryCommand::Nick { nick: nick.clone() });
-            self.to(id).of(identity).propose(ShardId::DIRECTORY, command, PendingKind::Nick { nick });
+            self.for_connection(id).with_identity(identity).propose(
+                ShardId::DIRECTORY,
+                command,
+                PendingKind::Nick { nick },
+            );
         }
     }
 
     /// Returns whether the configuration lists `account` as a server or channel operator. Other users may not
     /// register such a name.
-    pub(crate) fn is_reserved(&self, account: &str) -> bool {
+    pub(crate) fn is_reserved_account_name(&self, account: &str) -> bool {
         let is_same = |name: &String| Folded::new(name) == Folded::new(account);
         let config = &self.config;
         config.server_operators.iter().any(is_same)

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use chat_protocol::{Capability, LineWriter, Source, casemap, wire_sizes};
 use chat_state::{
-    command::{ChannelCommand, Command, Entrant, NamedAccount},
+    command::{ChannelCommand, Command, JoiningAccount, NamedAccount},
     ids::{AccountNumber, ShardId, UserId},
 };
 
@@ -15,7 +15,8 @@ impl<Who> Request<'_, Who> {
     /// Sends the list of the account's channels to a client that has just signed in, if the client has the
     /// `chatroom.dev/channels` capability.
     pub(crate) fn send_channels_of_account(&mut self) {
-        let user = self.connection().attached().filter(|_| self.connection().has(Capability::Channels));
+        let user =
+            self.connection().attached_identity().filter(|_| self.connection().has(Capability::Channels));
         let replicas = &self.worker.replicas;
         let Some(account) = user.and_then(|identity| replicas.directory().named_account_of(identity.user))
         else {
@@ -29,7 +30,7 @@ impl<Who> Request<'_, Who> {
         let joined = users.flat_map(|user| replicas.joined_channels(user)).map(|channel| channel.name);
         let names: BTreeSet<Arc<str>> = kept.chain(joined).collect();
         let capacity =
-            wire_sizes::BODY_TEXT_BYTES - self.worker.config.server_name.len() - ": CHANNELS ".len();
+            wire_sizes::MAX_BODY_TEXT_BYTES - self.worker.config.server_name.len() - ": CHANNELS ".len();
         let mut lists: Vec<String> = Vec::new();
         for name in names {
             match lists.last_mut().filter(|list| list.len() + name.len() < capacity) {
@@ -47,38 +48,43 @@ impl<Who> Request<'_, Who> {
 
 impl Worker {
     /// Returns whether the shard's feature level supports storing messages and permissions per account.
-    pub(crate) fn knows_people(&self, shard: ShardId) -> bool {
+    pub(crate) fn shard_tracks_accounts(&self, shard: ShardId) -> bool {
         self.replicas.shard(shard).level() >= AccountNumber::SINCE
     }
 
     /// Returns the user's account, for use in a command to `shard`. Returns `None` if the user is not signed
     /// in or the shard does not track accounts yet.
-    pub(crate) fn account_in(&self, shard: ShardId, user: UserId) -> Option<NamedAccount> {
-        self.replicas.directory().named_account_of(user).filter(|_| self.knows_people(shard))
+    pub(crate) fn account_for_shard(&self, shard: ShardId, user: UserId) -> Option<NamedAccount> {
+        self.replicas.directory().named_account_of(user).filter(|_| self.shard_tracks_accounts(shard))
     }
 
     /// Tells `shard` the account of a user who joined its channels before signing in.
     ///
     /// A node's proposals to a shard are applied in order, so the shard knows the account when it applies the
     /// next command.
-    pub(crate) fn introduce(&mut self, shard: ShardId, user: UserId) {
-        let Some(NamedAccount { number: account, .. }) = self.account_in(shard, user) else { return };
+    pub(crate) fn announce_account_to_shard(&mut self, shard: ShardId, user: UserId) {
+        let Some(NamedAccount { number: account, .. }) = self.account_for_shard(shard, user) else { return };
         let found = self.replicas.shard(shard);
         if found.known_account_of(user) != Some(account) && found.channels_of(user).next().is_some() {
-            self.request(shard, None, Command::Channel(ChannelCommand::Introduce { user, account }));
+            self.request(shard, None, Command::Channel(ChannelCommand::LinkAccount { user, account }));
         }
     }
 
     /// Removes `channel` from the saved channel list of the user's account. Used when the user is not
     /// currently in the channel.
-    pub(crate) fn unlist(&mut self, user: UserId, channel: &str) {
+    pub(crate) fn remove_from_account_channels(&mut self, user: UserId, channel: &str) {
         let shard = self.replicas.shard_of(channel);
-        let Some(NamedAccount { number: account, .. }) = self.account_in(shard, user) else { return };
-        if self.replicas.shard(shard).channels_of_account(account).any(|name| casemap::same(name, channel)) {
+        let Some(NamedAccount { number: account, .. }) = self.account_for_shard(shard, user) else { return };
+        if self
+            .replicas
+            .shard(shard)
+            .channels_of_account(account)
+            .any(|name| casemap::eq_ignore_case(name, channel))
+        {
             self.request(
                 shard,
                 None,
-                Command::Channel(ChannelCommand::Unlist { account, name: channel.to_owned() }),
+                Command::Channel(ChannelCommand::PartAccount { account, name: channel.to_owned() }),
             );
         }
     }
@@ -87,16 +93,16 @@ impl Worker {
     /// an account.
     ///
     /// First tells the channel's shard about all users who are signed in to the same account.
-    pub(crate) fn entrant(&mut self, user: UserId, channel: &str) -> Option<Entrant> {
+    pub(crate) fn prepare_account_join(&mut self, user: UserId, channel: &str) -> Option<JoiningAccount> {
         let shard = self.replicas.shard_of(channel);
-        let account = self.account_in(shard, user)?;
+        let account = self.account_for_shard(shard, user)?;
         for user in self.replicas.directory().users_of_account(&account.name) {
-            self.introduce(shard, user);
+            self.announce_account_to_shard(shard, user);
         }
-        Some(Entrant {
+        Some(JoiningAccount {
             account: account.number,
             rank: self.replicas.channel(channel).and_then(|known| self.rank_of_account(user, &known)),
-            inherited: self.replicas.directory().inherited_period(&account),
+            previous_owner_period: self.replicas.directory().previous_owners_period(&account),
         })
     }
 }

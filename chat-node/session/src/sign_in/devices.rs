@@ -4,21 +4,21 @@
 
 use chat_protocol::{Capability, Line, LineWriter, Source, numeric};
 use chat_state::{
-    command::{DirectoryCommand, Proof, SignedIn},
+    command::{DirectoryCommand, SignInProof, SignedIn},
     ids::SessionId,
 };
 
 use crate::{
     close::CloseReason,
-    connection::{credential_check::Via, pending::PendingKind},
+    connection::{credential_check::AuthMethod, pending::PendingKind},
     request::Request,
-    sign_in::accounts::signed_in_to,
+    sign_in::accounts::password_sign_in,
     token::{self, Token},
     worker::Worker,
 };
 
 /// Name of the SASL mechanism for signing in with a stored device token.
-pub(crate) const MECHANISM: &str = "CHATROOM-TOKEN";
+pub(crate) const SASL_MECHANISM: &str = "CHATROOM-TOKEN";
 
 /// Maximum number of devices that can stay signed in to one account.
 const MAX_DEVICES: u16 = 20;
@@ -29,12 +29,12 @@ impl Request<'_> {
     /// Handles `SIGNOUT <token>`, which revokes one device token, and `SIGNOUT *`, which signs out all
     /// devices and sessions of the account.
     pub(crate) fn sign_out(&mut self, line: &Line<'_>) {
-        match line.params.text(0) {
+        match line.params.get_or_empty(0) {
             "*" => self.sign_out_everywhere(),
             text if self.may_sign_out() => {
-                let account = token::account(text).to_owned();
+                let account = token::account_name(text).to_owned();
                 let command = DirectoryCommand::ForgetDevice { account, token: token::hash(text) };
-                self.propose_account(command, PendingKind::SignOut);
+                self.propose_account_command(command, PendingKind::SignOut);
             }
             _ => {}
         }
@@ -44,17 +44,17 @@ impl Request<'_> {
         if self.worker.replicas.directory().account_of(self.identity.user).is_none() {
             self.fail("SIGNOUT", "ACCOUNT_REQUIRED", &[], "You are not signed in");
         } else if self.may_sign_out() {
-            self.propose_account(DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
+            self.propose_account_command(DirectoryCommand::SignOutEverywhere, PendingKind::SignOut);
         }
     }
 
     fn may_sign_out(&mut self) -> bool {
-        if !self.worker.knows_devices() {
+        if !self.worker.supports_device_tokens() {
             let text = "This is possible once every node of this network runs the new version";
             self.fail("SIGNOUT", "TEMPORARILY_UNAVAILABLE", &[], text);
             return false;
         }
-        self.may_write("SIGNOUT")
+        self.check_writable("SIGNOUT")
     }
 }
 
@@ -63,15 +63,15 @@ impl<Who> Request<'_, Who> {
     ///
     /// No token is issued if the client signed in with a device token, because the sign-in would then never
     /// expire.
-    pub(crate) fn remember_sign_in(&mut self, signed_in: &SignedIn) {
+    pub(crate) fn issue_token_after_sign_in(&mut self, signed_in: &SignedIn) {
         let account = self.worker.replicas.directory().account(&signed_in.account);
         let earns_token = match signed_in.proof {
-            Proof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
-            Proof::Identity(_) | Proof::Attested(_) => true,
-            Proof::Device(_) => false,
+            SignInProof::PasswordSetAt(at) => account.is_some_and(|account| account.password_set_at == at),
+            SignInProof::Identity(_) | SignInProof::Attested(_) => true,
+            SignInProof::Device(_) => false,
         };
         if earns_token {
-            self.remember_device(&signed_in.account);
+            self.issue_device_token(&signed_in.account);
         }
     }
 
@@ -79,22 +79,24 @@ impl<Who> Request<'_, Who> {
     /// `chatroom.dev/sign-in` capability.
     ///
     /// The caller must have authenticated the client against the account's current credentials.
-    pub(crate) fn remember_device(&mut self, account: &str) {
+    pub(crate) fn issue_device_token(&mut self, account: &str) {
         let is_wanted = self.connection().has(Capability::SignIn) && self.worker.config.stay_signed_in_ms > 0;
         let Some(signed_in) =
-            self.worker.replicas.directory().account(account).filter(|_| is_wanted).map(signed_in_to)
+            self.worker.replicas.directory().account(account).filter(|_| is_wanted).map(password_sign_in)
         else {
             return;
         };
-        let token = Token::of_account(&signed_in.account, &mut *self.worker.random);
+        let token = Token::for_account(&signed_in.account, &mut *self.worker.random);
         let most = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
-        let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), most };
+        let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), max_devices: most };
         // Use a new request without a label, because this is not a reply to a command of the client.
-        self.worker.to(self.id).propose_account(command, PendingKind::RememberDevice(token));
+        self.worker
+            .for_connection(self.id)
+            .propose_account_command(command, PendingKind::RememberDevice(token));
     }
 
     /// Sends `SIGNIN TOKEN` or `SIGNOUT SUCCESS` once a device token has been stored or revoked.
-    pub(crate) fn devices_changed(&mut self, kind: &PendingKind) {
+    pub(crate) fn reply_device_change(&mut self, kind: &PendingKind) {
         self.reply(|server, out| {
             let line = LineWriter::begin(out);
             match kind {
@@ -111,26 +113,30 @@ impl<Who> Request<'_, Who> {
 
     pub(crate) fn sign_in_by_token(&mut self, text: &str) {
         let (directory, token) = (self.worker.replicas.directory(), token::hash(text));
-        let account = directory.account(token::account(text)).filter(|account| {
+        let account = directory.account(token::account_name(text)).filter(|account| {
             let age_ms = directory.device_age_ms(&account.name, &token, self.worker.now.unix_ms);
             age_ms.is_some_and(|age_ms| age_ms < self.worker.config.stay_signed_in_ms)
         });
         let Some(account) = account else {
-            return self.numeric_text(numeric::ERR_SASLFAIL, &[], "Your sign-in has ended: sign in again");
+            return self.send_numeric_with_text(
+                numeric::ERR_SASLFAIL,
+                &[],
+                "Your sign-in has ended: sign in again",
+            );
         };
-        let signed_in = SignedIn { account: account.name.to_string(), proof: Proof::Device(token) };
+        let signed_in = SignedIn { account: account.name.to_string(), proof: SignInProof::Device(token) };
         if self.worker.is_guest_account(&signed_in.account) && self.worker.is_registering(self.id) {
-            self.let_in(signed_in);
-            self.numeric(numeric::RPL_SASLSUCCESS, &[]);
+            self.admit_as_guest(signed_in);
+            self.send_numeric(numeric::RPL_SASLSUCCESS, &[]);
         } else {
-            self.signed_in(signed_in, Via::Sasl);
+            self.complete_sign_in(signed_in, AuthMethod::Sasl);
         }
     }
 }
 
 impl Worker {
     /// Returns whether every node supports device tokens and mailboxes for offline users.
-    pub(crate) fn knows_devices(&self) -> bool {
+    pub(crate) fn supports_device_tokens(&self) -> bool {
         self.replicas.directory().level() >= DirectoryCommand::DEVICES_SINCE
     }
 
@@ -139,18 +145,18 @@ impl Worker {
         let directory = self.replicas.directory();
         let users = directory.users_of_account(account);
         let ids = users.iter().flat_map(|user| self.connections.of_user(*user));
-        let sessions = ids.filter_map(|id| Some(self.connections.get(*id).attached()?.session));
+        let sessions = ids.filter_map(|id| Some(self.connections.get(*id).attached_identity()?.session));
         let ended: Vec<SessionId> =
             sessions.filter(|session| directory.session(*session).is_none()).collect();
-        self.signed_out(&ended, reason);
+        self.close_signed_out_sessions(&ended, reason);
     }
 
     /// Closes this worker's connections for sessions that have been signed out.
-    pub(crate) fn signed_out(&mut self, sessions: &[SessionId], reason: &CloseReason) {
+    pub(crate) fn close_signed_out_sessions(&mut self, sessions: &[SessionId], reason: &CloseReason) {
         for session in sessions {
             if let Some(id) = self.connections.of_session(*session) {
                 self.unbind(id);
-                self.finish(id, reason.clone());
+                self.finish_closing(id, reason.clone());
             }
         }
     }

@@ -2,22 +2,22 @@
 
 use chat_protocol::casemap;
 use chat_state::{
-    command::{AttestedPerson, Command, DirectoryCommand, NameSource, Proof, ProviderCommand, SignedIn},
+    command::{AttestedUser, Command, DirectoryCommand, NameSource, ProviderCommand, SignInProof, SignedIn},
     directory::AccountKind,
     ids::ShardId,
 };
 
 use crate::{
     connection::{
-        credential_check::{Purpose, Step, Via},
-        pending::Asker,
+        credential_check::{AuthMethod, CheckPurpose, SaslStep},
+        pending::ReplyTarget,
     },
     request::Request,
     service::Service,
     types::Now,
     worker::{
         Worker,
-        token_job::{Person, TokenJob, VerifiedToken},
+        token_job::{ProviderUser, TokenJob, VerifiedToken},
     },
 };
 
@@ -28,7 +28,7 @@ const NOT_ADMITTED: &str = "This network does not admit you: it demands a verifi
 ///
 /// The message is a GS2 header such as `n,,`, followed by `key=value` pairs separated by `\x01`. The header
 /// is ignored, because the token itself identifies the user.
-fn token_in(message: &str) -> Option<&str> {
+fn parse_bearer_token(message: &str) -> Option<&str> {
     let (_, pairs) = message.split_once('\x01')?;
     let value = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?;
     let (scheme, token) = value.split_once(' ')?;
@@ -39,16 +39,17 @@ impl<Who> Request<'_, Who> {
     /// Starts verifying the bearer token in an OAUTHBEARER message. If there is no token, replies with an
     /// error that points to the identity provider.
     pub(crate) fn verify_token(&mut self, message: &str) {
-        let Some(token) = token_in(message).map(str::to_owned) else {
+        let Some(token) = parse_bearer_token(message).map(str::to_owned) else {
             return self.reject_token("A token of the identity provider is needed");
         };
-        let number = self.begin_check("", Purpose::SignIn(Via::Sasl));
+        let number = self.start_credential_check("", CheckPurpose::SignIn(AuthMethod::Sasl));
         self.worker.outbox.token_jobs.push(TokenJob { connection: self.id, number, token });
     }
 
-    fn account_of_person(&mut self, person: Person) -> Result<SignedIn, String> {
-        let Person { subject, identities, former_identities, account: wanted, attestation } = person;
-        let (directory, is_recorded) = (self.worker.replicas.directory(), self.worker.knows_attestations());
+    fn resolve_provider_account(&mut self, person: ProviderUser) -> Result<SignedIn, String> {
+        let ProviderUser { subject, identities, former_identities, account: wanted, attestation } = person;
+        let (directory, is_recorded) =
+            (self.worker.replicas.directory(), self.worker.supports_attestations());
         let known = (identities.iter().chain(&former_identities)).find_map(|identity| {
             Some((*identity, directory.account_of_identity(identity)?.name.to_string()))
         });
@@ -72,14 +73,15 @@ impl<Who> Request<'_, Who> {
                 (name, NameSource::Link)
             }
             // The source of the name matters only for a new account.
-            (_, Some(own)) => (own, NameSource::Address),
+            (_, Some(own)) => (own, NameSource::EmailAddress),
             (wanted, None) => {
                 let (name, source) = wanted?;
-                self.check_new_account(&name, &subject)?;
+                self.check_account_name_available(&name, &subject)?;
                 // Without attestations, nothing would later distinguish this account from one whose name is
                 // trusted to grant rights.
-                let is_unproven = source == NameSource::Address && !rules.is_no_stranger(&attestation.facts);
-                if is_unproven && !is_recorded && self.worker.is_reserved(&name) {
+                let is_unproven =
+                    source == NameSource::EmailAddress && !rules.matches_restrictive_rule(&attestation.facts);
+                if is_unproven && !is_recorded && self.worker.is_reserved_account_name(&name) {
                     return Err(format!(
                         "The name {name} is reserved for an operator: an administrator must add a rule (accounts.oidc.allow)"
                     ));
@@ -87,17 +89,21 @@ impl<Who> Request<'_, Who> {
                 (name, source)
             }
         };
-        if Service::named(&account).is_some() {
+        if Service::from_target(&account).is_some() {
             return Err(format!("{account} cannot be the name of an account"));
         }
-        let person = AttestedPerson { identity, aliases: identities, name_source, attestation };
-        let proof = if is_recorded { Proof::Attested(Box::new(person)) } else { Proof::Identity(identity) };
+        let person = AttestedUser { identity, aliases: identities, name_source, attestation };
+        let proof = if is_recorded {
+            SignInProof::Attested(Box::new(person))
+        } else {
+            SignInProof::Identity(identity)
+        };
         Ok(SignedIn { account, proof })
     }
 
     /// Checks that a first-time user of the identity provider may take the account name `account`. The error
     /// is a message for the client.
-    fn check_new_account(&self, account: &str, subject: &str) -> Result<(), String> {
+    fn check_account_name_available(&self, account: &str, subject: &str) -> Result<(), String> {
         let directory = self.worker.replicas.directory();
         let Some(present) = directory.account(account) else { return Ok(()) };
         if present.kind == AccountKind::Identified {
@@ -112,7 +118,7 @@ impl<Who> Request<'_, Who> {
             return Err(format!("The account {account} belongs to somebody else: ask an administrator"));
         }
         let own = self.connection().identity().and_then(|identity| directory.account_of(identity.user));
-        if own.is_some_and(|own| casemap::same(&own.name, account)) {
+        if own.is_some_and(|own| casemap::eq_ignore_case(&own.name, account)) {
             return Ok(());
         }
         Err(format!(
@@ -128,23 +134,23 @@ impl<Who> Request<'_, Who> {
         let error = format!(
             r#"{{"status":"invalid_token","scope":"openid profile","openid-configuration":"{configuration}"}}"#
         );
-        self.challenge(Step::TokenRejected(text.to_owned()), &error);
+        self.send_sasl_challenge(SaslStep::TokenRejected(text.to_owned()), &error);
     }
 }
 
 impl Worker {
     /// Handles the result of verifying an identity provider's token, by signing the client in or rejecting
     /// the token.
-    pub fn token_verified(&mut self, verified: VerifiedToken, now: Now) {
+    pub fn on_token_verified(&mut self, verified: VerifiedToken, now: Now) {
         self.now = now;
         let VerifiedToken { connection: id, number, result } = verified;
-        let Some(check) = self.take_check(id, number) else { return };
-        let mut request = self.answer(Asker { id, label: check.label });
-        match result.and_then(|person| request.account_of_person(person)) {
-            Ok(signed_in) => request.signed_in(signed_in, Via::Sasl),
+        let Some(check) = self.take_credential_check(id, number) else { return };
+        let mut request = self.reply_to(ReplyTarget { id, label: check.label });
+        match result.and_then(|person| request.resolve_provider_account(person)) {
+            Ok(signed_in) => request.complete_sign_in(signed_in, AuthMethod::Sasl),
             Err(text) => request.reject_token(&text),
         }
-        self.finish_check(id, &check);
+        self.finish_check_and_run_input(id, &check);
     }
 }
 
@@ -159,10 +165,10 @@ mod tests {
             "n,,\x01auth=bearer abc\x01\x01",
             "y,,\x01auth=Bearer  abc\x01\x01",
         ] {
-            assert_eq!(token_in(message), Some("abc"), "{message:?}");
+            assert_eq!(parse_bearer_token(message), Some("abc"), "{message:?}");
         }
         for message in ["n,,\x01\x01", "n,,\x01auth=\x01\x01", "n,,\x01auth=Basic abc\x01\x01", "", "abc"] {
-            assert_eq!(token_in(message), None, "{message:?}");
+            assert_eq!(parse_bearer_token(message), None, "{message:?}");
         }
     }
 }

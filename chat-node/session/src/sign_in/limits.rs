@@ -6,18 +6,18 @@ use std::collections::HashMap;
 /// Length of the rate limit window. A counter resets this long after its first attempt.
 const WINDOW_MS: u64 = 300_000;
 /// Number of counters at which expired counters are removed.
-const MAX_COUNTERS: usize = 10_000;
+const COUNTER_CLEANUP_THRESHOLD: usize = 10_000;
 
 /// Per-worker rate limiter for failed sign-ins and account registrations.
 #[derive(Debug, Default)]
 pub(super) struct SignInLimits {
-    failures: HashMap<Counted, Failures>,
+    counters: HashMap<CounterKey, WindowCounter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Counted {
+enum CounterKey {
     /// Failed sign-ins from one address to one account.
-    Pair(String, String),
+    AddressAndAccount(String, String),
     /// Failed sign-ins from one address, to any account.
     Address(String),
     /// Failed sign-ins to one account, from any address.
@@ -27,22 +27,22 @@ enum Counted {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Failures {
+struct WindowCounter {
     count: u32,
     since_ms: u64,
 }
 
-impl Counted {
-    fn all(host: &str, account: &str) -> [Self; 3] {
+impl CounterKey {
+    fn for_sign_in(host: &str, account: &str) -> [Self; 3] {
         let (host, account) = (host.to_owned(), account.to_ascii_lowercase());
-        [Self::Pair(host.clone(), account.clone()), Self::Address(host), Self::Account(account)]
+        [Self::AddressAndAccount(host.clone(), account.clone()), Self::Address(host), Self::Account(account)]
     }
 
     /// Returns the maximum number of attempts per window. The limits allow for several users sharing one
     /// address.
-    fn most(&self) -> u32 {
+    fn max_attempts(&self) -> u32 {
         match self {
-            Self::Pair(..) => 10,
+            Self::AddressAndAccount(..) => 10,
             Self::Registrations(_) => 30,
             Self::Address(_) | Self::Account(_) => 100,
         }
@@ -51,12 +51,12 @@ impl Counted {
 
 impl SignInLimits {
     pub(super) fn allow(&self, host: &str, account: &str, now_ms: u64) -> bool {
-        Counted::all(host, account).iter().all(|counted| self.is_allowed(counted, now_ms))
+        CounterKey::for_sign_in(host, account).iter().all(|counted| self.is_allowed(counted, now_ms))
     }
 
-    fn is_allowed(&self, counted: &Counted, now_ms: u64) -> bool {
-        let before = self.failures.get(counted);
-        before.is_none_or(|before| !before.is_current(now_ms) || before.count < counted.most())
+    fn is_allowed(&self, counted: &CounterKey, now_ms: u64) -> bool {
+        let before = self.counters.get(counted);
+        before.is_none_or(|before| !before.is_current(now_ms) || before.count < counted.max_attempts())
     }
 
     /// Records a failed sign-in from `host` to `account`.
@@ -64,46 +64,46 @@ impl SignInLimits {
     /// `is_shared` marks the shared guest account. Its per-account counter is skipped, so that a few clients
     /// cannot lock out all guests.
     pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
-        if self.failures.len() >= MAX_COUNTERS {
-            self.failures.retain(|_, failures| failures.is_current(now_ms));
+        if self.counters.len() >= COUNTER_CLEANUP_THRESHOLD {
+            self.counters.retain(|_, failures| failures.is_current(now_ms));
         }
-        for counted in Counted::all(host, account) {
-            if !(is_shared && matches!(counted, Counted::Account(_))) {
-                self.count(counted, now_ms);
+        for counted in CounterKey::for_sign_in(host, account) {
+            if !(is_shared && matches!(counted, CounterKey::Account(_))) {
+                self.increment(counted, now_ms);
             }
         }
     }
 
-    fn count(&mut self, counted: Counted, now_ms: u64) {
-        let failures = self.failures.entry(counted).or_insert(Failures { count: 0, since_ms: now_ms });
+    fn increment(&mut self, counted: CounterKey, now_ms: u64) {
+        let failures = self.counters.entry(counted).or_insert(WindowCounter { count: 0, since_ms: now_ms });
         if !failures.is_current(now_ms) {
-            *failures = Failures { count: 0, since_ms: now_ms };
+            *failures = WindowCounter { count: 0, since_ms: now_ms };
         }
         failures.count += 1;
     }
 
     /// Returns whether `host` may register another account, and counts the registration if so.
     pub(super) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
-        let counted = Counted::Registrations(host.to_owned());
+        let counted = CounterKey::Registrations(host.to_owned());
         let is_allowed = self.is_allowed(&counted, now_ms);
         if is_allowed {
-            self.count(counted, now_ms);
+            self.increment(counted, now_ms);
         }
         is_allowed
     }
 
     /// Clears the failed sign-ins recorded for `account`. Called when its password changes, which makes
     /// earlier guesses irrelevant.
-    pub(super) fn forget(&mut self, account: &str) {
+    pub(super) fn clear_account_failures(&mut self, account: &str) {
         let account = account.to_ascii_lowercase();
-        self.failures.retain(|counted, _| match counted {
-            Counted::Pair(_, name) | Counted::Account(name) => *name != account,
-            Counted::Address(_) | Counted::Registrations(_) => true,
+        self.counters.retain(|counted, _| match counted {
+            CounterKey::AddressAndAccount(_, name) | CounterKey::Account(name) => *name != account,
+            CounterKey::Address(_) | CounterKey::Registrations(_) => true,
         });
     }
 }
 
-impl Failures {
+impl WindowCounter {
     fn is_current(self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.since_ms) < WINDOW_MS
     }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ten_wrong_passwords_are_enough_for_five_minutes() {
+    fn ten_wrong_passwords_block_sign_in_for_five_minutes() {
         let mut limits = SignInLimits::default();
         for _ in 0..10 {
             assert!(limits.allow("192.0.2.1", "ann", 0));
@@ -124,7 +124,7 @@ mod tests {
         assert!(limits.allow("192.0.2.1", "bob", 0), "others behind the same address may sign in");
         assert!(limits.allow("192.0.2.2", "ann", 0), "nobody can lock the owner out from one address");
         assert!(limits.allow("192.0.2.1", "ann", 300_000));
-        limits.forget("ANN");
+        limits.clear_account_failures("ANN");
         assert!(limits.allow("192.0.2.1", "ann", 0), "a new password resets the limits");
     }
 

@@ -18,22 +18,22 @@ mod rights;
 pub(crate) mod rules;
 pub(crate) mod sasl;
 
-use crate::{sign_in::limits::SignInLimits, types::Random, worker::passwords::derived_salt};
+use crate::{sign_in::limits::SignInLimits, types::Random, worker::passwords::derive_salt};
 
 /// Per-worker state for sign-in attempts.
-pub(crate) struct SignIns {
+pub(crate) struct SignInState {
     limits: SignInLimits,
     /// Random secret from which fake salts are derived for accounts that do not exist.
     salt_secret: [u8; 32],
     /// ID of the most recently started password or token check.
-    last_check: u64,
+    last_check_id: u64,
 }
 
-impl SignIns {
+impl SignInState {
     pub(crate) fn new(random: &mut dyn Random) -> Self {
         let mut salt_secret = [0; 32];
         random.fill(&mut salt_secret);
-        Self { limits: SignInLimits::default(), salt_secret, last_check: 0 }
+        Self { limits: SignInLimits::default(), salt_secret, last_check_id: 0 }
     }
 
     /// Returns whether `host` may register another account under the rate limit, and counts the registration
@@ -44,12 +44,12 @@ impl SignIns {
 
     /// Clears the failed sign-in attempts recorded for `account`. Called when its password changes.
     pub(crate) fn forget_failures(&mut self, account: &str) {
-        self.limits.forget(account);
+        self.limits.clear_account_failures(account);
     }
 
     /// Returns a fake salt for an account that does not exist. The salt is stable for each name, so it does
     /// not reveal that the account is missing.
-    fn made_up_salt(&self, account: &str) -> [u8; 16] {
-        derived_salt(&[&self.salt_secret[..], account.to_ascii_lowercase().as_bytes()].concat())
+    fn fake_salt(&self, account: &str) -> [u8; 16] {
+        derive_salt(&[&self.salt_secret[..], account.to_ascii_lowercase().as_bytes()].concat())
     }
 }

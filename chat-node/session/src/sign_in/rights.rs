@@ -18,7 +18,7 @@ use crate::{sign_in::rules::Rule, worker::Worker};
 impl Worker {
     /// Returns whether every node supports attestations, the stored claims from a user's latest identity
     /// provider token.
-    pub(crate) fn knows_attestations(&self) -> bool {
+    pub(crate) fn supports_attestations(&self) -> bool {
         self.replicas.directory().level() >= Attestation::SINCE
     }
 
@@ -27,13 +27,13 @@ impl Worker {
     ///
     /// Users must not register accounts in that case, because such an account would keep working after the
     /// rule stopped matching.
-    pub(crate) fn is_closed_by_rules(&self) -> bool {
+    pub(crate) fn is_restricted_by_rules(&self) -> bool {
         self.config.account_required && !self.config.sign_in_rules.allow.is_empty()
     }
 
     /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
     /// missing or have expired.
-    fn facts_of(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
+    fn unexpired_facts(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
         let directory = self.replicas.directory();
         let attested = directory.attested(&account.name)?;
         let age_ms = directory.attestation_age_ms(attested, self.now.unix_ms);
@@ -42,59 +42,74 @@ impl Worker {
 
     /// Returns whether the account's owner may sign in without presenting a new token from the identity
     /// provider.
-    pub(crate) fn admits(&self, account: &Account) -> bool {
+    pub(crate) fn may_sign_in_without_token(&self, account: &Account) -> bool {
         let rules = &self.config.sign_in_rules;
         rules.allow.is_empty()
             || account.kind != AccountKind::Identified
-            || self.facts_of(account).is_some_and(|facts| rules.admits(facts))
+            || self.unexpired_facts(account).is_some_and(|facts| rules.admits(facts))
     }
 
     /// Returns whether the sign-in rules still allow this session to stay connected or be resumed.
-    pub(crate) fn admits_session(&self, user: UserId, session: SessionId) -> bool {
+    pub(crate) fn is_session_allowed(&self, user: UserId, session: SessionId) -> bool {
         // Without attestations, there is no record of which sessions met the rules.
-        if self.config.identity_provider.is_none() || !self.knows_attestations() {
+        if self.config.identity_provider.is_none() || !self.supports_attestations() {
             return true;
         }
         let directory = self.replicas.directory();
         match directory.account_of(user) {
-            Some(account) => self.admits(account) && !directory.is_of_former_owner(&account.name, session),
-            None => !self.is_closed_by_rules() || self.config.guest_account.is_some(),
+            Some(account) => {
+                self.may_sign_in_without_token(account)
+                    && !directory.is_session_of_former_owner(&account.name, session)
+            }
+            None => !self.is_restricted_by_rules() || self.config.guest_account.is_some(),
         }
     }
 
     /// Returns whether the account is named after an email address that an untrusted user could have chosen.
-    pub(crate) fn has_unproven_name(&self, account: &Account) -> bool {
+    pub(crate) fn has_untrusted_name(&self, account: &Account) -> bool {
         let attested = self.replicas.directory().attested(&account.name);
         attested.is_some_and(|attested| attested.is_named_by_address)
-            && !self.facts_of(account).is_some_and(|facts| self.config.sign_in_rules.is_no_stranger(facts))
+            && !self
+                .unexpired_facts(account)
+                .is_some_and(|facts| self.config.sign_in_rules.matches_restrictive_rule(facts))
     }
 
     pub(crate) fn may_be_server_operator(&self, account: &Account) -> bool {
-        self.is_among(account, &self.config.server_operators, &self.config.sign_in_rules.server_operators)
+        self.matches_names_or_rules(
+            account,
+            &self.config.server_operators,
+            &self.config.sign_in_rules.server_operators,
+        )
     }
 
     /// Returns whether the configuration makes `account` an operator of `channel`.
-    pub(crate) fn is_declared_operator(&self, account: &Account, channel: &str) -> bool {
+    pub(crate) fn is_configured_channel_operator(&self, account: &Account, channel: &str) -> bool {
         let channel = Folded::new(channel);
         let names = self.config.channel_operators.get(channel.as_str());
         let rules = self.config.sign_in_rules.channel_operators.get(channel.as_str());
-        self.is_among(account, names.map_or(&[], Vec::as_slice), rules.map_or(&[], Vec::as_slice))
+        self.matches_names_or_rules(
+            account,
+            names.map_or(&[], Vec::as_slice),
+            rules.map_or(&[], Vec::as_slice),
+        )
     }
 
-    fn is_among(&self, account: &Account, names: &[String], rules: &[Rule]) -> bool {
+    fn matches_names_or_rules(&self, account: &Account, names: &[String], rules: &[Rule]) -> bool {
         let is_named = || {
-            names.iter().any(|name| casemap::same(name, &account.name)) && !self.has_unproven_name(account)
+            names.iter().any(|name| casemap::eq_ignore_case(name, &account.name))
+                && !self.has_untrusted_name(account)
         };
-        let meets_rule =
-            || self.facts_of(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)));
+        let meets_rule = || {
+            self.unexpired_facts(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
+        };
         // Without attestations, the rules were already enforced at sign-in.
-        let is_admitted = !self.knows_attestations() || self.admits(account);
+        let is_admitted = !self.supports_attestations() || self.may_sign_in_without_token(account);
         account.can_have_rights() && is_admitted && (is_named() || meets_rule())
     }
 
     /// Returns whether the user is a server operator through an account that no longer qualifies for that
     /// role.
-    pub(crate) fn is_lapsed_operator(&self, user: UserId) -> bool {
+    pub(crate) fn has_revoked_operator_rights(&self, user: UserId) -> bool {
         let directory = self.replicas.directory();
         directory.provider_operators().get(&user).is_some_and(|name| {
             !directory.account(name).is_some_and(|account| self.may_be_server_operator(account))

@@ -7,13 +7,13 @@ use chat_protocol::Folded;
 use chat_state::command::Fact;
 use contract::{
     config::NodeConfig,
-    sign_in_rules::{DEFAULT_RECHECK_AFTER, SignInRule, plain_domain},
+    sign_in_rules::{DEFAULT_RECHECK_AFTER, SignInRule, normalize_domain},
 };
 use sha2::{Digest, Sha256};
 
 /// An attribute of a user that an identity token asserts, or that a sign-in rule requires.
 #[derive(Clone, Copy, Debug)]
-pub enum Statement<'a> {
+pub enum UserAttribute<'a> {
     VerifiedEmail,
     Email(&'a str),
     /// The domain of the user's email address, or a wildcard for a parent domain, such as `*.example.org`.
@@ -24,18 +24,19 @@ pub enum Statement<'a> {
     },
 }
 
-impl Statement<'_> {
+impl UserAttribute<'_> {
     /// Hashes this attribute into the [`Fact`] that is stored in the log.
     ///
     /// The hashed text is a stored format and must never change. Only ASCII letters are lowercased, because
     /// Unicode case folding would make look-alike names equal.
-    pub fn fact(self) -> Fact {
+    pub fn to_fact(self) -> Fact {
         let text = match self {
             Self::VerifiedEmail => "verified".to_owned(),
             Self::Email(email) => format!("email {}", email.to_ascii_lowercase()),
             Self::Domain(domain) => format!("domain {}", domain.to_ascii_lowercase()),
             Self::Claim { name, value } => {
-                let value = if has_no_case(name, value) { &value.to_ascii_lowercase() } else { value };
+                let value =
+                    if is_case_insensitive(name, value) { &value.to_ascii_lowercase() } else { value };
                 format!("claim {} {name} {value}", name.len())
             }
         };
@@ -47,7 +48,7 @@ impl Statement<'_> {
 ///
 /// This holds for Google's hosted domain (`hd`), booleans and UUIDs. Other values are case-sensitive, because
 /// two group names may differ only in case.
-fn has_no_case(claim: &str, value: &str) -> bool {
+fn is_case_insensitive(claim: &str, value: &str) -> bool {
     let is_uuid = value.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && value.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
     claim == "hd" || is_uuid || ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word))
@@ -62,27 +63,30 @@ pub(super) struct Rule {
 }
 
 impl Rule {
-    fn all_of(rules: &[SignInRule]) -> Vec<Self> {
-        rules.iter().map(Self::of).collect()
+    fn compile_all(rules: &[SignInRule]) -> Vec<Self> {
+        rules.iter().map(Self::compile).collect()
     }
 
-    fn of(rule: &SignInRule) -> Self {
+    fn compile(rule: &SignInRule) -> Self {
         let mut conditions: Vec<BTreeSet<Fact>> = Vec::new();
         if rule.requires_verified_email() {
-            conditions.push([Statement::VerifiedEmail.fact()].into());
+            conditions.push([UserAttribute::VerifiedEmail.to_fact()].into());
         }
         if let Some(domains) = &rule.domains {
-            conditions
-                .push(domains.iter().map(|text| Statement::Domain(&plain_domain(text)).fact()).collect());
+            conditions.push(
+                domains.iter().map(|text| UserAttribute::Domain(&normalize_domain(text)).to_fact()).collect(),
+            );
         }
         if let Some(emails) = &rule.emails {
-            conditions.push(emails.iter().map(|email| Statement::Email(email.trim()).fact()).collect());
+            conditions
+                .push(emails.iter().map(|email| UserAttribute::Email(email.trim()).to_fact()).collect());
         }
         for (name, values) in rule.claims.iter().flatten() {
-            let fact = |value: &String| Statement::Claim { name: name.trim(), value: value.trim() }.fact();
+            let fact =
+                |value: &String| UserAttribute::Claim { name: name.trim(), value: value.trim() }.to_fact();
             conditions.push(values.iter().map(fact).collect());
         }
-        Self { conditions, excludes_strangers: rule.excludes_strangers() }
+        Self { conditions, excludes_strangers: rule.is_restrictive() }
     }
 
     pub(super) fn is_met_by(&self, facts: &BTreeSet<Fact>) -> bool {
@@ -105,14 +109,17 @@ pub struct SignInRules {
 }
 
 impl SignInRules {
-    pub fn of(config: &NodeConfig) -> Self {
+    pub fn from_config(config: &NodeConfig) -> Self {
         let Some(provider) = &config.accounts.oidc else { return Self::default() };
         Self {
-            allow: Rule::all_of(provider.allow.as_deref().unwrap_or_default()),
-            server_operators: Rule::all_of(&config.accounts.operator_rules),
+            allow: Rule::compile_all(provider.allow.as_deref().unwrap_or_default()),
+            server_operators: Rule::compile_all(&config.accounts.operator_rules),
             channel_operators: (config.chat.channels.iter())
                 .map(|channel| {
-                    (Folded::new(&channel.name).as_str().to_owned(), Rule::all_of(&channel.operator_rules))
+                    (
+                        Folded::new(&channel.name).as_str().to_owned(),
+                        Rule::compile_all(&channel.operator_rules),
+                    )
                 })
                 .collect(),
             recheck_after_ms: provider.recheck_after.unwrap_or(DEFAULT_RECHECK_AFTER).as_millis(),
@@ -126,12 +133,12 @@ impl SignInRules {
 
     /// Returns whether the hashed claims match an allow rule that is limited to specific domains, addresses
     /// or claims. A rule that requires only a verified email address does not count.
-    pub(super) fn is_no_stranger(&self, facts: &BTreeSet<Fact>) -> bool {
+    pub(super) fn matches_restrictive_rule(&self, facts: &BTreeSet<Fact>) -> bool {
         self.allow.iter().any(|rule| rule.excludes_strangers && rule.is_met_by(facts))
     }
 
     /// Returns all hashed claims that any rule refers to.
-    pub fn facts(&self) -> BTreeSet<Fact> {
+    pub fn referenced_facts(&self) -> BTreeSet<Fact> {
         let rules =
             self.allow.iter().chain(&self.server_operators).chain(self.channel_operators.values().flatten());
         rules.flat_map(|rule| &rule.conditions).flatten().copied().collect()

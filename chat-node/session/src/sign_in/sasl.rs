@@ -5,26 +5,26 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
 
 use crate::{
-    connection::credential_check::{Exchange, Purpose, Scram, Step, Via},
+    connection::credential_check::{AuthMethod, CheckPurpose, SaslExchange, SaslStep, Scram},
     request::Request,
-    sign_in::{accounts::signed_in_to, devices},
+    sign_in::{accounts::password_sign_in, devices},
     worker::passwords::verify_proof,
 };
 
 /// Maximum payload of one `AUTHENTICATE` line, in bytes. A payload of exactly this size is continued on the
 /// next line.
-const CHUNK: usize = 400;
+const MAX_CHUNK_BYTES: usize = 400;
 /// Maximum size of a Base64-encoded SASL message, in bytes.
-const MAX_MESSAGE: usize = 4 * CHUNK;
+const MAX_MESSAGE_BYTES: usize = 4 * MAX_CHUNK_BYTES;
 /// Maximum size of a Base64-encoded OAUTHBEARER message, in bytes. The limit is higher because a token may
 /// list all of a user's groups.
-const MAX_TOKEN_MESSAGE: usize = 40 * CHUNK;
+const MAX_BEARER_MESSAGE_BYTES: usize = 40 * MAX_CHUNK_BYTES;
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn authenticate(&mut self, line: &Line<'_>) {
-        let text = line.params.text(0);
+        let text = line.params.get_or_empty(0);
         if !self.worker.offers_accounts() {
-            self.numeric(numeric::ERR_SASLFAIL, &[]);
+            self.send_numeric(numeric::ERR_SASLFAIL, &[]);
             return;
         }
         let Some(mut exchange) = self.connection_mut().sasl.take() else {
@@ -32,23 +32,24 @@ impl<Who> Request<'_, Who> {
             return;
         };
         if text == "*" {
-            self.numeric(numeric::ERR_SASLABORTED, &[]);
+            self.send_numeric(numeric::ERR_SASLABORTED, &[]);
             return;
         }
         if text != "+" {
             exchange.received.push_str(text);
         }
-        let limit = if let Step::Bearer = exchange.next { MAX_TOKEN_MESSAGE } else { MAX_MESSAGE };
-        if text.len() > CHUNK || exchange.received.len() > limit {
-            self.numeric(numeric::ERR_SASLTOOLONG, &[]);
-        } else if text.len() == CHUNK {
+        let limit =
+            if let SaslStep::Bearer = exchange.next { MAX_BEARER_MESSAGE_BYTES } else { MAX_MESSAGE_BYTES };
+        if text.len() > MAX_CHUNK_BYTES || exchange.received.len() > limit {
+            self.send_numeric(numeric::ERR_SASLTOOLONG, &[]);
+        } else if text.len() == MAX_CHUNK_BYTES {
             self.connection_mut().sasl = Some(exchange);
         } else {
             let message =
                 STANDARD.decode(&exchange.received).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             let outcome = message.and_then(|message| self.continue_exchange(exchange.next, &message));
             if outcome.is_none() {
-                self.numeric(numeric::ERR_SASLFAIL, &[]);
+                self.send_numeric(numeric::ERR_SASLFAIL, &[]);
             }
         }
     }
@@ -57,7 +58,7 @@ impl<Who> Request<'_, Who> {
     pub(crate) fn sasl_mechanisms(&self) -> String {
         let certificate = self.connection().client_info.certificate;
         let all = [
-            (devices::MECHANISM, self.connection().has(Capability::SignIn)),
+            (devices::SASL_MECHANISM, self.connection().has(Capability::SignIn)),
             ("EXTERNAL", certificate.is_some()),
             ("OAUTHBEARER", self.worker.config.identity_provider.is_some()),
             ("PLAIN", true),
@@ -73,27 +74,28 @@ impl<Who> Request<'_, Who> {
         let mechanism = mechanism.to_ascii_uppercase();
         let is_offered = mechanisms.split(',').any(|offered| offered == mechanism);
         let next = match &*mechanism {
-            "EXTERNAL" if is_offered => Step::External,
-            "OAUTHBEARER" if is_offered => Step::Bearer,
-            devices::MECHANISM if is_offered => Step::Device,
-            "PLAIN" => Step::Plain,
-            "SCRAM-SHA-256" => Step::ScramFirst,
-            "*" => return self.numeric(numeric::ERR_SASLABORTED, &[]),
+            "EXTERNAL" if is_offered => SaslStep::External,
+            "OAUTHBEARER" if is_offered => SaslStep::Bearer,
+            devices::SASL_MECHANISM if is_offered => SaslStep::Device,
+            "PLAIN" => SaslStep::Plain,
+            "SCRAM-SHA-256" => SaslStep::ScramFirst,
+            "*" => return self.send_numeric(numeric::ERR_SASLABORTED, &[]),
             _ => {
-                self.numeric(numeric::RPL_SASLMECHS, &[&mechanisms]);
-                return self.numeric(numeric::ERR_SASLFAIL, &[]);
+                self.send_numeric(numeric::RPL_SASLMECHS, &[&mechanisms]);
+                return self.send_numeric(numeric::ERR_SASLFAIL, &[]);
             }
         };
-        self.challenge(next, "");
+        self.send_sasl_challenge(next, "");
     }
 
     /// Sends a SASL challenge, and records `next` as the step that handles the client's response.
-    pub(crate) fn challenge(&mut self, next: Step, message: &str) {
-        self.connection_mut().sasl = Some(Box::new(Exchange { next, received: String::new() }));
+    pub(crate) fn send_sasl_challenge(&mut self, next: SaslStep, message: &str) {
+        self.connection_mut().sasl = Some(Box::new(SaslExchange { next, received: String::new() }));
         let text = STANDARD.encode(message);
         // The last chunk must be shorter than the maximum, so it may be empty.
-        for start in (0..=text.len()).step_by(CHUNK) {
-            let chunk = if start == text.len() { "+" } else { &text[start..text.len().min(start + CHUNK)] };
+        for start in (0..=text.len()).step_by(MAX_CHUNK_BYTES) {
+            let chunk =
+                if start == text.len() { "+" } else { &text[start..text.len().min(start + MAX_CHUNK_BYTES)] };
             self.reply(|_, out| {
                 LineWriter::begin(out).bare_command("AUTHENTICATE").param(chunk).finish();
             });
@@ -102,34 +104,34 @@ impl<Who> Request<'_, Who> {
 
     /// Handles a complete SASL response from the client. Returns `None` if the response is malformed or
     /// authentication fails.
-    fn continue_exchange(&mut self, next: Step, message: &str) -> Option<()> {
+    fn continue_exchange(&mut self, next: SaslStep, message: &str) -> Option<()> {
         match next {
             // The message is an optional authorization identity, which must match the account.
-            Step::External => {
+            SaslStep::External => {
                 let certificate = self.connection().client_info.certificate?;
                 let account = self.worker.replicas.directory().account_of_certificate(&certificate)?;
-                if !message.is_empty() && !casemap::same(message, &account.name) {
+                if !message.is_empty() && !casemap::eq_ignore_case(message, &account.name) {
                     return None;
                 }
-                let signed_in = signed_in_to(account);
-                self.signed_in(signed_in, Via::Sasl);
+                let signed_in = password_sign_in(account);
+                self.complete_sign_in(signed_in, AuthMethod::Sasl);
             }
-            Step::Device => self.sign_in_by_token(message),
-            Step::Bearer => self.verify_token(message),
-            Step::TokenRejected(text) => self.numeric_text(numeric::ERR_SASLFAIL, &[], &text),
-            Step::Plain => {
+            SaslStep::Device => self.sign_in_by_token(message),
+            SaslStep::Bearer => self.verify_token(message),
+            SaslStep::TokenRejected(text) => self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], &text),
+            SaslStep::Plain => {
                 let mut parts = message.split('\0');
                 let (authzid, account, password) = (parts.next()?, parts.next()?, parts.next()?);
                 if parts.next().is_some() {
                     return None;
                 }
-                if self.may_act_as(authzid, account) {
-                    self.check_password(account, password, Purpose::SignIn(Via::Sasl));
+                if self.check_authzid(authzid, account) {
+                    self.check_password(account, password, CheckPurpose::SignIn(AuthMethod::Sasl));
                 }
             }
-            Step::ScramFirst => self.scram_first(message)?,
-            Step::ScramFinal(scram) => self.scram_final(*scram, message)?,
-            Step::ScramEnd(signed_in) => self.signed_in(signed_in, Via::Sasl),
+            SaslStep::ScramFirst => self.scram_first(message)?,
+            SaslStep::ScramFinal(scram) => self.scram_final(*scram, message)?,
+            SaslStep::ScramEnd(signed_in) => self.complete_sign_in(signed_in, AuthMethod::Sasl),
         }
         Some(())
     }
@@ -138,13 +140,13 @@ impl<Who> Request<'_, Who> {
     /// some clients send.
     ///
     /// Otherwise sends `ERR_SASLFAIL` and returns `false`.
-    fn may_act_as(&mut self, authzid: &str, account: &str) -> bool {
+    fn check_authzid(&mut self, authzid: &str, account: &str) -> bool {
         let is_own = authzid.is_empty()
-            || casemap::same(authzid, account)
-            || casemap::same(authzid, &self.client_name());
+            || casemap::eq_ignore_case(authzid, account)
+            || casemap::eq_ignore_case(authzid, &self.client_name());
         if !is_own {
             let text = "Nobody can sign in for somebody else: leave the authorization identity empty";
-            self.numeric_text(numeric::ERR_SASLFAIL, &[], text);
+            self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text);
         }
         is_own
     }
@@ -158,7 +160,7 @@ impl<Who> Request<'_, Who> {
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
         let account = name.replace("=2C", ",").replace("=3D", "=");
-        if !self.may_act_as(authzid.strip_prefix("a=").unwrap_or(authzid), &account) {
+        if !self.check_authzid(authzid.strip_prefix("a=").unwrap_or(authzid), &account) {
             return Some(());
         }
         let host = &self.connection().client_info.host;
@@ -169,14 +171,15 @@ impl<Who> Request<'_, Who> {
         self.worker.random.fill(&mut random);
         let nonce = format!("{nonce}{}", STANDARD.encode(random));
         let known = self.worker.replicas.directory().account(&account);
-        let known = known.and_then(|account| Some((account.password.clone()?, signed_in_to(account))));
+        let known = known.and_then(|account| Some((account.password.clone()?, password_sign_in(account))));
         let (salt, iterations) = match &known {
             Some((keys, _)) => (keys.salt, keys.iterations),
-            None => (self.worker.sign_ins.made_up_salt(&account), self.worker.config.password_iterations),
+            None => (self.worker.sign_ins.fake_salt(&account), self.worker.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
-        let scram = Scram { account, binding, messages: format!("{bare},{answer}"), nonce, known };
-        self.challenge(Step::ScramFinal(Box::new(scram)), &answer);
+        let scram =
+            Scram { account, binding, messages: format!("{bare},{answer}"), nonce, credentials: known };
+        self.send_sasl_challenge(SaslStep::ScramFinal(Box::new(scram)), &answer);
         Some(())
     }
 
@@ -186,12 +189,14 @@ impl<Who> Request<'_, Who> {
         let is_same_exchange = binding == scram.binding && rest.split(',').next() == Some(&scram.nonce);
         let proof = STANDARD.decode(proof).ok()?;
         let messages = format!("{},{without_proof}", scram.messages);
-        let signature = scram.known.as_ref().and_then(|(keys, _)| verify_proof(keys, &messages, &proof));
-        let (Some(signature), Some((_, signed_in)), true) = (signature, scram.known, is_same_exchange) else {
+        let signature =
+            scram.credentials.as_ref().and_then(|(keys, _)| verify_proof(keys, &messages, &proof));
+        let (Some(signature), Some((_, signed_in)), true) = (signature, scram.credentials, is_same_exchange)
+        else {
             self.record_wrong_password(&scram.account);
             return None;
         };
-        self.challenge(Step::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
+        self.send_sasl_challenge(SaslStep::ScramEnd(signed_in), &format!("v={}", STANDARD.encode(signature)));
         Some(())
     }
 }

@@ -9,7 +9,7 @@ use chat_state::{
     channels::ChannelShard,
     ids::{Lineage, Position, PositionStatus, ShardId},
 };
-use contract::status::OUT_OF_MEMORY;
+use contract::status::OUT_OF_MEMORY_REASON;
 
 use crate::worker::Worker;
 
@@ -41,13 +41,13 @@ pub(crate) struct Backlog {
 impl Worker {
     /// Sets the maximum size of a shard's tail (messages held only in memory). At this size, new messages are
     /// delayed.
-    pub fn limit_tails(&mut self, bytes: u64) {
+    pub fn set_max_tail_bytes(&mut self, bytes: u64) {
         self.backlog.limit_bytes = Some(bytes);
     }
 
     /// Frees a shard's in-memory messages up to `through`, after a durable snapshot has stored them in
     /// history segments.
-    pub fn history_stored(&mut self, shard: ShardId, lineage: Lineage, through: Position) {
+    pub fn on_history_stored(&mut self, shard: ShardId, lineage: Lineage, through: Position) {
         // A snapshot from a diverged lineage of the log does not contain this replica's messages.
         if matches!(self.replicas.position_status(shard, lineage, through), PositionStatus::Current(_)) {
             self.replicas.drop_stored_messages(shard, through);
@@ -65,8 +65,8 @@ impl Worker {
     /// Closes the connections with the most unsent output, until the remaining output totals at most
     /// `budget_bytes`.
     pub fn disconnect_slowest_readers(&mut self, mut budget_bytes: usize) {
-        let open = self.connections.every(0, 1).filter(|(_, connection)| !connection.is_closed());
-        let unsent = open.map(|(id, connection)| (connection.waiting_output(), id));
+        let open = self.connections.iter_strided(0, 1).filter(|(_, connection)| !connection.is_closed());
+        let unsent = open.map(|(id, connection)| (connection.unsent_bytes(), id));
         let mut unsent: Vec<_> = unsent.filter(|(bytes, _)| *bytes > 0).collect();
         unsent.sort_unstable_by_key(|(bytes, _)| *bytes);
         for (bytes, id) in unsent {
@@ -79,26 +79,26 @@ impl Worker {
     }
 
     /// Returns the error message if any shard is rejecting messages because of overload.
-    pub fn overload(&self) -> Option<&'static str> {
-        self.backlog.waiting_since_ms.keys().find_map(|shard| self.overload_of(*shard))
+    pub fn overload_reason(&self) -> Option<&'static str> {
+        self.backlog.waiting_since_ms.keys().find_map(|shard| self.shard_overload_reason(*shard))
     }
 
     /// Returns the error message if `shard` is rejecting messages because its backlog has lasted too long.
-    pub(crate) fn overload_of(&self, shard: ShardId) -> Option<&'static str> {
+    pub(crate) fn shard_overload_reason(&self, shard: ShardId) -> Option<&'static str> {
         let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
         (self.now.monotonic_ms >= since_ms + MAX_WAIT_MS)
-            .then(|| self.lack_of_memory().unwrap_or(CANNOT_STORE))
+            .then(|| self.out_of_memory_reason().unwrap_or(CANNOT_STORE))
     }
 
-    pub(crate) fn lack_of_memory(&self) -> Option<&'static str> {
-        (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY)
+    pub(crate) fn out_of_memory_reason(&self) -> Option<&'static str> {
+        (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY_REASON)
     }
 
     /// Returns whether new messages to `shard` must be delayed, because memory is exhausted or a snapshot is
     /// overdue.
     pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
-        let is_full = |limit| self.replicas.shard(shard).new_tail_bytes() >= limit;
-        self.lack_of_memory().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
+        let is_full = |limit| self.replicas.shard(shard).tail_bytes_since_upgrade() >= limit;
+        self.out_of_memory_reason().is_some() || self.backlog.limit_bytes.is_some_and(is_full)
     }
 
     /// Updates the timers that track how long each shard has had a backlog.

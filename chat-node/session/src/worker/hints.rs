@@ -15,7 +15,7 @@ use crate::{replicas::Replicas, worker::Worker};
 
 /// Maximum number of recipients whose nodes are looked up. More recipients span nearly all nodes, so the
 /// lookup would not pay off.
-const MAX_READERS: usize = 16;
+const MAX_HINTED_RECIPIENTS: usize = 16;
 
 impl Worker {
     /// Returns the nodes to wake for `requests`: this node, and every node known to serve a recipient.
@@ -27,7 +27,7 @@ impl Worker {
             return hint;
         }
         for request in requests {
-            let is_known = self.replicas.add_readers(request, &mut hint).is_some();
+            let is_known = self.replicas.add_recipient_nodes(request, &mut hint).is_some();
             if !is_known || !matches!(&hint, Hint::Nodes(named) if named.len() < nodes) {
                 return Hint::All;
             }
@@ -39,18 +39,18 @@ impl Worker {
 impl Replicas {
     /// Adds the nodes that serve the request's recipients to `hint`. Returns `None` if all nodes must be
     /// woken.
-    fn add_readers(&self, request: &Request, hint: &mut Hint) -> Option<()> {
+    fn add_recipient_nodes(&self, request: &Request, hint: &mut Hint) -> Option<()> {
         let sender = request.origin?.user;
         match &request.command {
             Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
                 let members = &self.shard(channel.shard).channel(*channel)?.members;
-                self.add_users(members.keys().copied(), hint)
+                self.add_user_nodes(members.keys().copied(), hint)
             }
             Command::Channel(ChannelCommand::Message { target: Target::User { user }, .. }) => {
-                self.add_person(sender, hint)?;
-                self.add_person(*user, hint)
+                self.add_account_nodes(sender, hint)?;
+                self.add_account_nodes(*user, hint)
             }
-            Command::Directory(DirectoryCommand::MarkRead { .. }) => self.add_person(sender, hint),
+            Command::Directory(DirectoryCommand::MarkRead { .. }) => self.add_account_nodes(sender, hint),
             _ => None,
         }
     }
@@ -59,15 +59,15 @@ impl Replicas {
     ///
     /// All users of an account can request its direct messages and read markers. Returns `None` if there are
     /// too many users.
-    fn add_person(&self, user: UserId, hint: &mut Hint) -> Option<()> {
+    fn add_account_nodes(&self, user: UserId, hint: &mut Hint) -> Option<()> {
         if let Some(account) = self.directory().account_of(user) {
-            self.add_users(self.directory().users_of_account(&account.name).into_iter(), hint)?;
+            self.add_user_nodes(self.directory().users_of_account(&account.name).into_iter(), hint)?;
         }
-        self.add_users([user].into_iter(), hint)
+        self.add_user_nodes([user].into_iter(), hint)
     }
 
-    fn add_users(&self, users: impl ExactSizeIterator<Item = UserId>, hint: &mut Hint) -> Option<()> {
-        if users.len() > MAX_READERS {
+    fn add_user_nodes(&self, users: impl ExactSizeIterator<Item = UserId>, hint: &mut Hint) -> Option<()> {
+        if users.len() > MAX_HINTED_RECIPIENTS {
             return None;
         }
         let directory = self.directory();

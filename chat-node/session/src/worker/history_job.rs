@@ -5,7 +5,7 @@ use chat_state::channels::history::{Matches, Query, Record, Search};
 use crate::types::ConnectionId;
 
 /// The messages that a history query returned, or an error message.
-pub(crate) type Found = Result<Vec<Record>, String>;
+pub(crate) type QueryResult = Result<Vec<Record>, String>;
 
 #[derive(Debug)]
 pub struct HistoryJob {
@@ -16,19 +16,19 @@ pub struct HistoryJob {
 
 /// The result of a [`HistoryJob`]. Pass it to [`Worker::history_read`](crate::Worker::history_read).
 #[derive(Debug)]
-pub struct ReadHistory {
+pub struct HistoryJobResult {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
-    pub(crate) found: Vec<Found>,
+    pub(crate) results: Vec<QueryResult>,
 }
 
 impl HistoryJob {
     /// Runs the queries, calling `read` for each one that cannot be served from memory. Errors from `read`
     /// are shown to the client.
-    pub fn run(self, mut read: impl FnMut(&Query) -> Result<Vec<Record>, String>) -> ReadHistory {
+    pub fn run(self, mut read: impl FnMut(&Query) -> Result<Vec<Record>, String>) -> HistoryJobResult {
         let found =
-            self.queries.iter().map(|query| query.answer_from_memory().map_or_else(|| read(query), Ok));
-        ReadHistory { connection: self.connection, number: self.number, found: found.collect() }
+            self.queries.iter().map(|query| query.execute_in_memory().map_or_else(|| read(query), Ok));
+        HistoryJobResult { connection: self.connection, number: self.number, results: found.collect() }
     }
 }
 
@@ -41,7 +41,7 @@ pub struct SearchJob {
 
 /// The result of a [`SearchJob`]. Pass it to [`Worker::searched`](crate::Worker::searched).
 #[derive(Debug)]
-pub struct Searched {
+pub struct SearchJobResult {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) matches: Result<Matches, String>,
@@ -49,7 +49,7 @@ pub struct Searched {
 
 impl SearchJob {
     /// Runs the search by calling `execute`. An error from `execute` is shown to the client.
-    pub fn run(self, execute: impl FnOnce(&Search) -> Result<Matches, String>) -> Searched {
-        Searched { connection: self.connection, number: self.number, matches: execute(&self.search) }
+    pub fn run(self, execute: impl FnOnce(&Search) -> Result<Matches, String>) -> SearchJobResult {
+        SearchJobResult { connection: self.connection, number: self.number, matches: execute(&self.search) }
     }
 }

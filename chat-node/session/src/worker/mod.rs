@@ -6,17 +6,17 @@
 //! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs` and `backlog.rs` form the
 //!   interface to the I/O layer.
 
-pub(crate) mod allowance;
+pub(crate) mod accept_queue;
 pub(crate) mod backlog;
 mod hints;
 pub(crate) mod history_job;
 pub(crate) mod monitors;
-pub(crate) mod newcomers;
 pub(crate) mod outbox;
 pub(crate) mod passwords;
-pub(crate) mod recent;
+pub(crate) mod presence_budget;
 pub(crate) mod reorder_buffer;
 pub(crate) mod token_job;
+pub(crate) mod user_activity;
 
 use std::{collections::BTreeSet, mem, net::IpAddr, sync::Arc};
 
@@ -33,12 +33,13 @@ use crate::{
     connection::{Connection, Phase, output::SharedLines, rate_limit::TokenBucket, table::Connections},
     registration::Registrations,
     replicas::Replicas,
-    resume::Resumes,
-    sign_in::SignIns,
+    resume::ResumeState,
+    sign_in::SignInState,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
-        allowance::Allowance, backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
-        recent::Recent, reorder_buffer::ReorderBuffer, token_job::TokenJob,
+        backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
+        presence_budget::PresenceBudget, reorder_buffer::ReorderBuffer, token_job::TokenJob,
+        user_activity::UserActivity,
     },
 };
 
@@ -67,15 +68,15 @@ pub struct Worker {
 
     pub(crate) connections: Connections,
     pub(crate) shared_lines: SharedLines,
-    pub(crate) allowance: Allowance,
+    pub(crate) presence_budget: PresenceBudget,
     pub(crate) registrations: Registrations,
-    pub(crate) resumes: Resumes,
-    pub(crate) sign_ins: SignIns,
+    pub(crate) resumes: ResumeState,
+    pub(crate) sign_ins: SignInState,
     /// The users with mode `+i` (invisible), counted by LUSERS.
     pub(crate) invisible: BTreeSet<UserId>,
     /// The highest number of users since the node started, reported by LUSERS.
     pub(crate) max_users: usize,
-    pub(crate) recent: Recent,
+    pub(crate) user_activity: UserActivity,
 
     pub(crate) outbox: Outbox,
     /// Connections whose next queued line is ready to run.
@@ -101,7 +102,7 @@ impl Worker {
         directory: Directory,
         channels: Vec<ChannelShard>,
     ) -> Self {
-        let sign_ins = SignIns::new(&mut *random);
+        let sign_ins = SignInState::new(&mut *random);
         assert_eq!(channels.len(), usize::from(config.shards), "one replica per channel shard");
         let invisible =
             directory.users().filter(|(_, user)| user.modes.invisible).map(|(id, _)| id).collect();
@@ -109,7 +110,7 @@ impl Worker {
             config,
             random,
             now: Now::default(),
-            recent: Recent::new(&directory),
+            user_activity: UserActivity::new(&directory),
             replicas: Replicas::new(directory, channels),
             reorder_buffer: ReorderBuffer::default(),
             incarnation: None,
@@ -117,9 +118,9 @@ impl Worker {
             stop_reason: None,
             connections: Connections::default(),
             shared_lines: SharedLines::default(),
-            allowance: Allowance::default(),
+            presence_budget: PresenceBudget::default(),
             registrations: Registrations::default(),
-            resumes: Resumes::default(),
+            resumes: ResumeState::default(),
             sign_ins,
             invisible,
             max_users: 0,
@@ -161,24 +162,24 @@ impl Worker {
     pub fn disconnect(&mut self, id: ConnectionId, reason: &str, now: Now) -> bool {
         self.now = now;
         let connection = self.connections.get_mut(id);
-        if !connection.has_commands() || connection.is_closed() {
-            self.withdraw(id);
+        if !connection.has_unfinished_commands() || connection.is_closed() {
+            self.cancel_session_request(id);
             self.detach(id, reason);
             return true;
         }
         connection.has_hung_up = true;
-        connection.left_because.get_or_insert_with(|| reason.to_owned());
+        connection.disconnect_reason.get_or_insert_with(|| reason.to_owned());
         false
     }
 
     /// Records that the client has closed its sending side. Some of its lines may still be unread.
-    pub fn hung_up(&mut self, id: ConnectionId) {
+    pub fn mark_hung_up(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_hung_up = true;
     }
 
     /// Records that the client is closing its connection and will not read any further output.
-    pub fn left_unread(&mut self, id: ConnectionId) {
-        self.connections.get_mut(id).has_unread = true;
+    pub fn mark_output_unread(&mut self, id: ConnectionId) {
+        self.connections.get_mut(id).has_unread_output = true;
     }
 
     /// Returns the connections that opened a new session since the last call.
@@ -188,7 +189,7 @@ impl Worker {
 
     /// Cancels a disconnected client's request to open or resume a session, unless it was already passed to
     /// the log.
-    fn withdraw(&mut self, id: ConnectionId) {
+    fn cancel_session_request(&mut self, id: ConnectionId) {
         #[cfg(feature = "mutations")]
         if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::GoneAreServed) {
             return;
@@ -200,42 +201,44 @@ impl Worker {
         };
         let asks = |(_, asked): &(ShardId, Request)| match &asked.command {
             Command::Directory(DirectoryCommand::Attach(attach)) => attach.request == request,
-            Command::Directory(command) => command.opens().is_some_and(|open| open.request == request),
+            Command::Directory(command) => {
+                command.session_to_open().is_some_and(|open| open.request == request)
+            }
             _ => false,
         };
         if let Some(at) = self.outbox.requests.iter().rposition(asks) {
             self.outbox.requests.remove(at);
-            self.registrations.withdraw(request);
+            self.registrations.cancel_request(request);
             self.counters.left_early += 1;
         }
     }
 
     /// Handles a committed log entry. Each shard's entries must arrive in order and without gaps.
-    pub fn committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
+    pub fn on_committed(&mut self, shard: ShardId, entry: &Arc<Entry>, now: Now) {
         self.now = now;
         self.reorder_buffer.push(shard, Arc::clone(entry));
         loop {
             let next = self.reorder_buffer.pop(|shard| self.replicas.position(shard));
             let Some((shard, entry)) = next else { break };
-            self.deliver(shard, &entry);
+            self.deliver_entry(shard, &entry);
         }
-        self.run_waiting();
+        self.run_ready_connections();
     }
 
     /// Handles a request that the log rejected. The request had no effect and never will.
-    pub fn refused(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
+    pub fn on_request_rejected(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
         self.now = now;
         self.counters.refused += 1;
         self.fail_request(origin, command, Some(reason));
-        self.run_waiting();
+        self.run_ready_connections();
     }
 
     /// Handles a request whose outcome is unknown. The log may not learn for a long time whether it was
     /// committed.
-    pub fn in_doubt(&mut self, origin: Option<Origin>, command: &Command, now: Now) {
+    pub fn on_request_in_doubt(&mut self, origin: Option<Origin>, command: &Command, now: Now) {
         self.now = now;
         self.fail_request(origin, command, None);
-        self.run_waiting();
+        self.run_ready_connections();
     }
 
     /// Sets the reason why the log currently rejects requests, or `None` if it accepts them.
@@ -248,12 +251,12 @@ impl Worker {
         mem::take(&mut self.outbox.requests)
     }
 
-    /// Returns the queued identity provider tokens to verify. Pass the results to [`Self::token_verified`].
+    /// Returns the queued identity provider tokens to verify. Pass the results to [`Self::on_token_verified`].
     pub fn take_token_jobs(&mut self) -> Vec<TokenJob> {
         mem::take(&mut self.outbox.token_jobs)
     }
 
-    /// Returns the queued passwords to hash on another thread. Pass the results to [`Self::password_hashed`].
+    /// Returns the queued passwords to hash on another thread. Pass the results to [`Self::on_password_hashed`].
     pub fn take_password_jobs(&mut self) -> Vec<PasswordJob> {
         mem::take(&mut self.outbox.password_jobs)
     }
@@ -272,7 +275,8 @@ impl Worker {
     /// Returns the bytes that are ready to be written to the connection's socket, already framed.
     pub fn output(&self, id: ConnectionId) -> &[u8] {
         let connection = self.connections.get(id);
-        let end = connection.readings.first().map_or(connection.output.len(), |reading| reading.at);
+        let end =
+            connection.history_reads.first().map_or(connection.output.len(), |reading| reading.output_offset);
         &connection.output.bytes(&self.shared_lines)[..end]
     }
 
@@ -280,7 +284,7 @@ impl Worker {
     pub fn consume(&mut self, id: ConnectionId, written: usize) {
         let connection = self.connections.get_mut(id);
         connection.output.consume(written, &mut self.shared_lines);
-        connection.readings.iter_mut().for_each(|reading| reading.at -= written);
+        connection.history_reads.iter_mut().for_each(|reading| reading.output_offset -= written);
     }
 
     /// Returns the connections that must be closed.
@@ -294,8 +298,8 @@ impl Worker {
     /// Returns the connections for which a gateway has sent the real client address with WEBIRC.
     ///
     /// The caller counts the connections of each address, and rejects those over the limit.
-    pub fn take_named_clients(&mut self) -> Vec<(ConnectionId, IpAddr)> {
-        mem::take(&mut self.outbox.named_clients)
+    pub fn take_webirc_clients(&mut self) -> Vec<(ConnectionId, IpAddr)> {
+        mem::take(&mut self.outbox.webirc_clients)
     }
 
     /// Records the fingerprint of the client certificate, after the TLS handshake has proved that the client
@@ -305,13 +309,13 @@ impl Worker {
     }
 
     /// Rejects a client that is still registering, and closes its connection with `reason`.
-    pub fn refuse(&mut self, id: ConnectionId, reason: &str, now: Now) {
+    pub fn reject_client(&mut self, id: ConnectionId, reason: &str, now: Now) {
         self.now = now;
         self.close(id, CloseReason::NotAdmitted(reason.to_owned()));
     }
 
     /// Removes a connection after its socket was closed. The ID may then be reused.
-    pub fn forget(&mut self, id: ConnectionId) {
+    pub fn remove_connection(&mut self, id: ConnectionId) {
         if self.connections.find(id).is_some() {
             self.detach(id, "Connection closed");
             self.monitors.clear(id);
@@ -369,7 +373,7 @@ impl Worker {
         self.stop_reason
     }
 
-    pub(crate) fn registered(&mut self, member: MemberId, nonce: u64, incarnation: Incarnation) {
+    pub(crate) fn on_node_registered(&mut self, member: MemberId, nonce: u64, incarnation: Incarnation) {
         tracing::debug!(member = member.0, incarnation = incarnation.0, "a node registered");
         if nonce == self.nonce {
             self.incarnation = Some(incarnation);
@@ -393,11 +397,11 @@ impl Worker {
         write: impl FnOnce(&Replicas, Framing, &mut Vec<u8>),
     ) {
         let connection = self.connections.get_mut(id);
-        if connection.has_ended {
+        if connection.is_output_closed {
             return;
         }
         let framing = connection.framing();
-        write(&self.replicas, framing, connection.output.own(&mut self.shared_lines));
+        write(&self.replicas, framing, connection.output.make_owned(&mut self.shared_lines));
         self.mark_dirty(id);
     }
 
@@ -407,7 +411,7 @@ impl Worker {
         if connection.mark_dirty(self.now) {
             self.outbox.dirty.push(id);
         }
-        if connection.is_too_slow(self.config.limits.max_waiting_output) {
+        if connection.exceeds_send_queue(self.config.limits.max_waiting_output) {
             self.close_slow_reader(id);
         }
     }
@@ -433,19 +437,19 @@ impl Worker {
             return;
         }
         self.detach(id, &reason.text());
-        self.finish(id, reason);
+        self.finish_closing(id, reason);
     }
 
     /// Sends ERROR and queues the connection for closing by the I/O layer. Its session must already be
     /// detached or closed.
-    pub(crate) fn finish(&mut self, id: ConnectionId, reason: CloseReason) {
+    pub(crate) fn finish_closing(&mut self, id: ConnectionId, reason: CloseReason) {
         let connection = self.connections.get_mut(id);
         connection.phase = Phase::Closed;
-        connection.readings.clear();
-        self.to(id).reply(|_, out| {
+        connection.history_reads.clear();
+        self.for_connection(id).reply(|_, out| {
             out.extend_from_slice(format!("ERROR :Closing link: {}\r\n", reason.text()).as_bytes());
         });
-        self.connections.get_mut(id).has_ended = true;
+        self.connections.get_mut(id).is_output_closed = true;
         self.outbox.closing.push((id, reason));
     }
 }

@@ -10,20 +10,20 @@ use crate::types::ConnectionId;
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
     /// The nicks that each connection monitors. Maps the case-folded nick to the client's spelling.
-    of: HashMap<ConnectionId, BTreeMap<String, String>>,
+    nicks_by_connection: HashMap<ConnectionId, BTreeMap<String, String>>,
     pub(crate) watchers: HashMap<String, Vec<ConnectionId>>,
 }
 
 impl Monitors {
     pub(crate) fn add(&mut self, id: ConnectionId, nick: &str) {
         let folded = Folded::new(nick).as_str().to_owned();
-        if self.of.entry(id).or_default().insert(folded.clone(), nick.to_owned()).is_none() {
+        if self.nicks_by_connection.entry(id).or_default().insert(folded.clone(), nick.to_owned()).is_none() {
             self.watchers.entry(folded).or_default().push(id);
         }
     }
 
     pub(crate) fn remove(&mut self, id: ConnectionId, folded: &str) {
-        if let Some(list) = self.of.get_mut(&id) {
+        if let Some(list) = self.nicks_by_connection.get_mut(&id) {
             list.remove(folded);
         }
         if let Some(watchers) = self.watchers.get_mut(folded) {
@@ -35,12 +35,12 @@ impl Monitors {
     }
 
     pub(crate) fn clear(&mut self, id: ConnectionId) {
-        for folded in self.of.remove(&id).unwrap_or_default().into_keys() {
+        for folded in self.nicks_by_connection.remove(&id).unwrap_or_default().into_keys() {
             self.remove(id, &folded);
         }
     }
 
     pub(crate) fn list(&self, id: ConnectionId) -> Vec<String> {
-        self.of.get(&id).into_iter().flat_map(BTreeMap::values).cloned().collect()
+        self.nicks_by_connection.get(&id).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Outbox {
     /// Paused connections whose sockets may be read again.
     pub(crate) resumed: Vec<ConnectionId>,
     /// Connections for which a gateway has sent the real client address with WEBIRC.
-    pub(crate) named_clients: Vec<(ConnectionId, IpAddr)>,
+    pub(crate) webirc_clients: Vec<(ConnectionId, IpAddr)>,
     pub(crate) password_jobs: Vec<PasswordJob>,
     pub(crate) token_jobs: Vec<TokenJob>,
 }

@@ -17,7 +17,7 @@ pub struct PasswordJob {
     pub(crate) iterations: u32,
 }
 
-/// The result of a [`PasswordJob`]. Pass it to [`Worker::password_hashed`](crate::Worker::password_hashed).
+/// The result of a [`PasswordJob`]. Pass it to [`Worker::on_password_hashed`](crate::Worker::password_hashed).
 #[derive(Debug)]
 pub struct HashedPassword {
     pub(crate) connection: ConnectionId,
@@ -27,7 +27,7 @@ pub struct HashedPassword {
 
 impl PasswordJob {
     pub fn run(self) -> HashedPassword {
-        let keys = password_keys(&self.password, self.salt, self.iterations);
+        let keys = derive_password_keys(&self.password, self.salt, self.iterations);
         HashedPassword { connection: self.connection, number: self.number, keys }
     }
 }
@@ -42,7 +42,7 @@ impl fmt::Debug for PasswordJob {
 ///
 /// The password is first normalized with SASLprep (RFC 4013), since clients may encode the same characters
 /// differently. A password that SASLprep rejects is used unchanged.
-pub fn password_keys(password: &str, salt: [u8; 16], iterations: u32) -> PasswordKeys {
+pub fn derive_password_keys(password: &str, salt: [u8; 16], iterations: u32) -> PasswordKeys {
     let password = stringprep::saslprep(password).unwrap_or_else(|_| password.into());
     let mut salted = [0; 32];
     let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
@@ -77,7 +77,7 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
 }
 
 /// Derives a deterministic salt from `text`: the first 16 bytes of its SHA-256 hash.
-pub fn derived_salt(text: &[u8]) -> [u8; 16] {
+pub fn derive_salt(text: &[u8]) -> [u8; 16] {
     let [salt @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] = sha256(text);
     salt
 }
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn passwords_are_unicode_normalized() {
-        let hash = |password: &str| password_keys(password, [1; 16], 1).stored_key;
+        let hash = |password: &str| derive_password_keys(password, [1; 16], 1).stored_key;
         assert_eq!(
             hash("Gr\u{fc}\u{df}e"),
             hash("Gru\u{308}\u{df}e"),
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn matches_the_rfc_7677_example() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap().try_into().unwrap();
-        let keys = password_keys("pencil", salt, 4096);
+        let keys = derive_password_keys("pencil", salt, 4096);
         let messages = "n=user,r=rOprNGfwEbeRWgbNEkqO,\
             r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,\
             c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";

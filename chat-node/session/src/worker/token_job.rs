@@ -16,7 +16,7 @@ pub struct TokenJob {
 
 /// A user who was authenticated by the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Person {
+pub struct ProviderUser {
     /// The token's `sub` claim, used for logging.
     pub subject: String,
     /// The user's hashed identities. Never empty.
@@ -31,13 +31,13 @@ pub struct Person {
     pub attestation: Attestation,
 }
 
-/// The result of a [`TokenJob`]. Pass it to [`super::Worker::token_verified`].
+/// The result of a [`TokenJob`]. Pass it to [`super::Worker::on_token_verified`].
 #[derive(Debug)]
 pub struct VerifiedToken {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     /// The authenticated user, or an error message that tells the client why the token was rejected.
-    pub(crate) result: Result<Person, String>,
+    pub(crate) result: Result<ProviderUser, String>,
 }
 
 impl TokenJob {
@@ -45,7 +45,7 @@ impl TokenJob {
         &self.token
     }
 
-    pub fn finish(self, result: Result<Person, String>) -> VerifiedToken {
+    pub fn finish(self, result: Result<ProviderUser, String>) -> VerifiedToken {
         VerifiedToken { connection: self.connection, number: self.number, result }
     }
 }

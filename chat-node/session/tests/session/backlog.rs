@@ -32,9 +32,12 @@ impl Sender {
     }
 
     fn join(mut room: Room, nick: &str) -> Self {
-        room.worker.limit_tails(TAIL_LIMIT_BYTES);
+        room.worker.set_max_tail_bytes(TAIL_LIMIT_BYTES);
         let connection = room.connect("client.example", Framing::Tcp, false);
-        let (nick, join) = (format!("NICK {nick}"), format!("JOIN {},{}", channel(FIRST), channel(SECOND)));
+        let (nick, join) = (
+            format!("NICK {nick}"),
+            format!("JOIN {},{}", channel_in_shard(FIRST), channel_in_shard(SECOND)),
+        );
         for line in ["CAP REQ :echo-message", &nick, "USER test 0 * :Test", "CAP END", &join] {
             room.send(connection, line.as_bytes());
         }
@@ -44,7 +47,7 @@ impl Sender {
 
     /// Sends a message, and returns the immediate reply.
     fn send(&mut self, shard: ShardId) -> String {
-        self.room.send(self.connection, format!("PRIVMSG {} :hello", channel(shard)).as_bytes());
+        self.room.send(self.connection, format!("PRIVMSG {} :hello", channel_in_shard(shard)).as_bytes());
         self.wait(0)
     }
 
@@ -55,7 +58,7 @@ impl Sender {
     }
 }
 
-fn channel(shard: ShardId) -> String {
+fn channel_in_shard(shard: ShardId) -> String {
     (0..).map(|n| format!("#c{n}")).find(|name| channel_shard(name, SHARDS) == shard).unwrap()
 }
 
@@ -65,7 +68,7 @@ fn a_message_is_rejected_after_five_seconds_without_a_snapshot() {
     assert!(sender.send(FIRST).contains(":hello"));
     assert_eq!(sender.send(FIRST) + &sender.wait(4_900), "");
     assert!(sender.wait(300).contains("cannot store history fast enough"));
-    assert!(sender.room.worker.overload().is_some());
+    assert!(sender.room.worker.overload_reason().is_some());
 }
 
 #[test]
@@ -86,7 +89,7 @@ fn a_slow_start_does_not_shorten_the_wait() {
     sender.send(FIRST);
     let mut room = sender.room;
     room.replay_log();
-    room.worker.limit_tails(TAIL_LIMIT_BYTES);
+    room.worker.set_max_tail_bytes(TAIL_LIMIT_BYTES);
     room.pause_logs(true, true);
     room.advance_time(10_000);
     room.pause_logs(true, false);

@@ -14,7 +14,7 @@ fn clients_of_every_release_send_exactly_once_and_resume() {
                 file.expect("readable").file_name().into_string().expect("transcripts have plain names");
             if name.starts_with("exactly-once") || name.starts_with("resume") {
                 let text = fs::read_to_string(directory.join(&name)).expect("transcripts are UTF-8");
-                release.write(&format!("transcripts/{name}"), &text);
+                release.record_sample(&format!("transcripts/{name}"), &text);
             }
         }
         let transcripts = release.samples("transcripts");

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use chat_session::Statement;
+use chat_session::UserAttribute;
 use chat_state::command::Fact;
-use contract::sign_in_rules::{VERIFICATION_CLAIMS, domain_of};
+use contract::sign_in_rules::{EMAIL_VERIFIED_CLAIMS, email_domain};
 use serde_json::{Map, Value};
 
 /// The claims of a verified ID token, merged with any claims from the UserInfo endpoint.
@@ -15,7 +15,7 @@ pub(super) struct Claims {
 
 impl Claims {
     pub(super) fn get(&self, name: &str) -> Option<&Value> {
-        find(&self.all, name)
+        find_claim(&self.all, name)
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -38,7 +38,7 @@ impl Claims {
     /// Returns whether the provider has verified the user's email address, or `None` if no claim says so
     /// either way.
     pub(super) fn is_email_verified(&self) -> Option<bool> {
-        let value = VERIFICATION_CLAIMS.iter().find_map(|name| self.values(name).next())?;
+        let value = EMAIL_VERIFIED_CLAIMS.iter().find_map(|name| self.values(name).next())?;
         Some(value.eq_ignore_ascii_case("true") || value == "1")
     }
 
@@ -52,7 +52,7 @@ impl Claims {
         let token_email = self.text("email").map(str::to_owned);
         if token_email.as_deref() != user_info.get("email").and_then(Value::as_str) {
             let without_address = if token_email.is_some() { &mut user_info } else { &mut self.all };
-            without_address.retain(|name, _| !VERIFICATION_CLAIMS.contains(&name.as_str()));
+            without_address.retain(|name, _| !EMAIL_VERIFIED_CLAIMS.contains(&name.as_str()));
         }
         user_info.extend(std::mem::take(&mut self.all).into_iter().filter(|(_, value)| !value.is_null()));
         self.all = user_info;
@@ -66,14 +66,20 @@ impl Claims {
     /// claims that the rules refer to.
     pub(super) fn facts(&self, names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
         let (mut facts, mut others) = (BTreeSet::new(), Vec::new());
-        if let Some((email, domain)) = self.text("email").and_then(|email| Some((email, domain_of(email)?))) {
-            facts.extend([Statement::Email(email).fact(), Statement::Domain(domain).fact()]);
-            facts.extend((self.is_email_verified() == Some(true)).then(|| Statement::VerifiedEmail.fact()));
+        if let Some((email, domain)) =
+            self.text("email").and_then(|email| Some((email, email_domain(email)?)))
+        {
+            facts.extend([UserAttribute::Email(email).to_fact(), UserAttribute::Domain(domain).to_fact()]);
+            facts.extend(
+                (self.is_email_verified() == Some(true)).then(|| UserAttribute::VerifiedEmail.to_fact()),
+            );
             let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
-            others.extend(wildcard_domains.map(|pattern| Statement::Domain(&pattern).fact()));
+            others.extend(wildcard_domains.map(|pattern| UserAttribute::Domain(&pattern).to_fact()));
         }
         for name in names {
-            others.extend(self.values(name).map(|value| Statement::Claim { name, value: &value }.fact()));
+            others.extend(
+                self.values(name).map(|value| UserAttribute::Claim { name, value: &value }.to_fact()),
+            );
         }
         facts.extend(others.into_iter().filter(|fact| wanted.contains(fact)));
         facts
@@ -84,8 +90,8 @@ impl Claims {
 ///
 /// A path segment may itself contain dots, as in `https://example.org/roles` and
 /// `resource_access.chat.example.org.roles`.
-fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    let nested = |(at, _): (usize, &str)| find(claims.get(&name[..at])?.as_object()?, &name[at + 1..]);
+fn find_claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    let nested = |(at, _): (usize, &str)| find_claim(claims.get(&name[..at])?.as_object()?, &name[at + 1..]);
     claims.get(name).filter(|value| !value.is_null()).or_else(|| name.match_indices('.').find_map(nested))
 }
 
@@ -100,10 +106,10 @@ mod tests {
         Claims { subject: "1".into(), all: all.as_object().unwrap().clone() }
     }
 
-    fn meets(rule: &str, claims: &Claims) -> bool {
+    fn matches_rule(rule: &str, claims: &Claims) -> bool {
         let text =
             format!("accounts: {{oidc: {{issuer: 'https://a.example', clientId: c, allow: [{rule}]}}}}");
-        let policy = Policy::of(&serde_yaml::from_str(&text).unwrap()).unwrap();
+        let policy = Policy::from_config(&serde_yaml::from_str(&text).unwrap()).unwrap();
         policy.rules.admits(&policy.facts(claims))
     }
 
@@ -128,7 +134,7 @@ mod tests {
             ("{emails: [ann@kiosk.org]}", "ann+x@kiosk.org", false),
         ] {
             let person = claims(&json!({"email": email, "email_verified": true}));
-            assert_eq!(meets(rule, &person), expected, "{rule} {email}");
+            assert_eq!(matches_rule(rule, &person), expected, "{rule} {email}");
         }
         for (mut said, expected) in [
             (json!({"email_verified": "true"}), true),
@@ -138,8 +144,8 @@ mod tests {
             (json!({}), false),
         ] {
             said["email"] = json!("ann@kiosk.org");
-            assert_eq!(meets(exact, &claims(&said)), expected, "{said}");
-            assert!(meets("{domains: [kiosk.org], requireVerifiedEmail: false}", &claims(&said)));
+            assert_eq!(matches_rule(exact, &claims(&said)), expected, "{said}");
+            assert!(matches_rule("{domains: [kiosk.org], requireVerifiedEmail: false}", &claims(&said)));
         }
     }
 
@@ -171,7 +177,11 @@ mod tests {
             ("resource_access.chat.example.org.roles: [mod]", true),
             ("'https://example.org/roles': [editor]", true),
         ] {
-            assert_eq!(meets(&format!("{{claims: {{{conditions}}}}}"), &person), expected, "{conditions}");
+            assert_eq!(
+                matches_rule(&format!("{{claims: {{{conditions}}}}}"), &person),
+                expected,
+                "{conditions}"
+            );
         }
     }
 
@@ -186,7 +196,7 @@ mod tests {
         ] {
             let mut person = claims(&token);
             person.add_user_info(claims(&user_info).all).unwrap();
-            assert_eq!(meets("{domains: [example.org]}", &person), expected, "{token} {user_info}");
+            assert_eq!(matches_rule("{domains: [example.org]}", &person), expected, "{token} {user_info}");
         }
     }
 }

@@ -17,9 +17,9 @@ use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
 /// Timeout for one request, including redirects and reading the response body.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response body.
-const MAX_BYTES: usize = 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 const MAX_REDIRECTS: usize = 10;
 /// Environment variables that configure an HTTP proxy, in order of precedence. The scheme of the provider's
 /// URL does not affect the choice.
@@ -54,7 +54,7 @@ impl Client {
         let tls = match &config.ca_file {
             Some(file) => {
                 let pem = fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-                let given = chat_trust::certificates_in(&pem);
+                let given = chat_trust::parse_pem_certificates(&pem);
                 if Trust::Only(&given).roots().is_empty() {
                     return Err(format!("{} has no certificate (PEM)", file.display()));
                 }
@@ -65,20 +65,23 @@ impl Client {
         Ok(Self {
             tls: tls.with_no_client_auth(),
             is_https_only: config.issuer.starts_with("https://"),
-            proxy: proxy(|name| env::var(name).ok()),
-            timeout: TIMEOUT,
+            proxy: proxy_from_env(|name| env::var(name).ok()),
+            timeout: REQUEST_TIMEOUT,
         })
     }
 
     /// Sends a GET request to `url` and deserializes the JSON response.
     pub(super) fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, String> {
-        document(url, &self.send(url, Policy::limited(MAX_REDIRECTS), |client| client.get(url))?)
+        parse_json_response(url, &self.send(url, Policy::limited(MAX_REDIRECTS), |client| client.get(url))?)
     }
 
     /// Sends a GET request with a bearer token and deserializes the JSON response. Redirects are not
     /// followed, so that the token cannot leak.
     pub(super) fn get_with_token<T: DeserializeOwned>(&self, url: &str, token: &str) -> Result<T, String> {
-        document(url, &self.send(url, Policy::none(), |client| client.get(url).bearer_auth(token))?)
+        parse_json_response(
+            url,
+            &self.send(url, Policy::none(), |client| client.get(url).bearer_auth(token))?,
+        )
     }
 
     /// Posts a URL-encoded form and deserializes the JSON response. The HTTP status is ignored, because the
@@ -125,18 +128,21 @@ impl Client {
             let mut body = Vec::new();
             while let Some(chunk) = response.chunk().await? {
                 body.extend_from_slice(&chunk);
-                if body.len() > MAX_BYTES {
-                    return Err(format!("the response is larger than {MAX_BYTES} bytes").into());
+                if body.len() > MAX_RESPONSE_BYTES {
+                    return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes").into());
                 }
             }
             Ok((response.status(), body))
         });
         runtime.shutdown_background();
-        result.map_err(|error| format!("{url}: {}", explain(&*error)))
+        result.map_err(|error| format!("{url}: {}", describe_error(&*error)))
     }
 }
 
-fn document<T: DeserializeOwned>(url: &str, (status, body): &(StatusCode, Vec<u8>)) -> Result<T, String> {
+fn parse_json_response<T: DeserializeOwned>(
+    url: &str,
+    (status, body): &(StatusCode, Vec<u8>),
+) -> Result<T, String> {
     if !status.is_success() {
         return Err(format!("{url}: {status}"));
     }
@@ -144,10 +150,10 @@ fn document<T: DeserializeOwned>(url: &str, (status, body): &(StatusCode, Vec<u8
 }
 
 /// Returns the HTTP proxy configured by environment variables, if any, with the exceptions from `NO_PROXY`.
-fn proxy(variable: impl Fn(&str) -> Option<String>) -> Option<ProxyWithExceptions> {
-    let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
+fn proxy_from_env(get_env: impl Fn(&str) -> Option<String>) -> Option<ProxyWithExceptions> {
+    let urls = PROXY_VARIABLES.into_iter().filter_map(&get_env);
     let proxy = urls.filter(|url| !url.starts_with("socks")).find_map(|url| Proxy::all(url).ok())?;
-    let exceptions = variable("NO_PROXY").or_else(|| variable("no_proxy")).unwrap_or_default();
+    let exceptions = get_env("NO_PROXY").or_else(|| get_env("no_proxy")).unwrap_or_default();
     Some(ProxyWithExceptions { proxy: proxy.no_proxy(NoProxy::from_string(&exceptions)), exceptions })
 }
 
@@ -164,7 +170,7 @@ fn wildcard_matches(pattern: &str, host: &str) -> bool {
 
 /// Returns the root cause of an error, which reqwest's message omits. Adds a hint if the server's CA is not
 /// trusted.
-fn explain(error: &dyn Error) -> String {
+fn describe_error(error: &dyn Error) -> String {
     let cause = iter::successors(Some(error), |cause| (*cause).source()).last().unwrap_or(error).to_string();
     if cause.contains("UnknownIssuer") {
         return format!("{cause}. Set accounts.oidc.caFile to the CA that signed the provider's certificate");
@@ -189,7 +195,7 @@ mod tests {
 
     /// Starts a test server and returns its URL. Some paths have canned responses. Other requests are echoed
     /// as a JSON string.
-    fn server() -> String {
+    fn start_server() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         thread::spawn(move || {
@@ -203,7 +209,7 @@ mod tests {
                 let (head, body) = match path {
                     "/moved" => ("307 Temporary Redirect\r\nLocation: /echo", String::new()),
                     "/loop" => ("302 Found\r\nLocation: /loop", String::new()),
-                    "/large" => ("200 OK", format!("{:?}", "x".repeat(MAX_BYTES))),
+                    "/large" => ("200 OK", format!("{:?}", "x".repeat(MAX_RESPONSE_BYTES))),
                     "/endless" => ("200 OK", String::new()),
                     "/refused" => ("400 Bad Request", r#""no""#.to_owned()),
                     _ => ("200 OK", format!("{request:?}")),
@@ -219,7 +225,7 @@ mod tests {
 
     #[test]
     fn redirects_size_and_time_are_bounded() {
-        let url = server();
+        let url = start_server();
         let get = |client: Client, path| client.get::<String>(&format!("{url}{path}"));
         assert!(get(client(), "/moved").unwrap().starts_with("GET /echo "));
         for (client, path, expected) in [
@@ -236,7 +242,7 @@ mod tests {
     /// Calls the client from a blocking task of a Tokio runtime, as the web listener does.
     #[tokio::test]
     async fn a_form_with_a_secret_is_not_redirected() {
-        let url = server();
+        let url = start_server();
         let post = move |path| {
             client().post_form::<String>(&format!("{url}{path}"), "code=1".into(), Some("Basic YTpi".into()))
         };
@@ -254,14 +260,14 @@ mod tests {
 
     #[test]
     fn every_proxy_variable_applies_unless_the_host_is_an_exception() {
-        let (provider, proxy_url) = (server(), server());
+        let (provider, proxy_url) = (start_server(), start_server());
         for name in PROXY_VARIABLES {
             // Only a request to a proxy has an absolute URL as its target.
             let proxied = ["", "*.example.org,10.*,10."].map(|exceptions| (exceptions, provider.as_str()));
             let direct = ["a.example, 127.0.0.1", "127.0.0.0/8", "127.*", "127.0.", "*.0.1", "*"];
             for (exceptions, target) in proxied.into_iter().chain(direct.map(|exceptions| (exceptions, ""))) {
                 let environment = [(name, proxy_url.as_str()), ("NO_PROXY", exceptions)];
-                let proxy = proxy(|wanted| {
+                let proxy = proxy_from_env(|wanted| {
                     environment.iter().find(|(name, _)| *name == wanted).map(|(_, value)| (*value).to_owned())
                 });
                 let request: String = Client { proxy, ..client() }.get(&format!("{provider}/echo")).unwrap();

@@ -7,7 +7,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{from_value, json};
 
 use super::{
-    policy::{Policy, account_name},
+    policy::{Policy, username_to_nick},
     signatures, token,
 };
 
@@ -28,7 +28,7 @@ pub fn identity_token(input: &[u8]) {
     let policy = from_value(json!({"accounts": {"oidc": oidc}}))
         .ok()
         .as_ref()
-        .and_then(Policy::of)
+        .and_then(Policy::from_config)
         .expect("a provider");
     let verify = |text: &str| token::key_id(text).and_then(|_| token::verify(text, &keys, &policy.config));
 
@@ -41,7 +41,10 @@ pub fn identity_token(input: &[u8]) {
     let signature = URL_SAFE_NO_PAD.encode(key.sign(message.as_bytes()));
     let Ok(claims) = verify(&format!("{message}.{signature}")) else { return };
     assert!(claims.text("sub").is_some_and(|subject| !subject.is_empty()), "the token is for nobody");
-    assert!(!policy.person(&claims).identities.is_empty(), "a person has no identity");
-    let account = claims.text("preferred_username").and_then(|name| account_name(name, NICK_LENGTH));
-    assert!(account.is_none_or(|account| name::is_nick(&account, NICK_LENGTH)), "an account is not a nick");
+    assert!(!policy.map_to_user(&claims).identities.is_empty(), "a person has no identity");
+    let account = claims.text("preferred_username").and_then(|name| username_to_nick(name, NICK_LENGTH));
+    assert!(
+        account.is_none_or(|account| name::is_valid_nick(&account, NICK_LENGTH)),
+        "an account is not a nick"
+    );
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use chat_protocol::name;
-use chat_session::{Person, SignInRules};
+use chat_session::{ProviderUser, SignInRules};
 use chat_state::command::{Attestation, Fact, IdentityHash, NameSource};
 use contract::config::{self, NodeConfig};
 use serde_json::Value;
@@ -17,29 +17,29 @@ use sha2::{Digest, Sha256};
 use super::claims::Claims;
 
 /// Prefix of Microsoft Entra issuer URLs. Entra's `sub` claim differs for each client ID.
-const ENTRA: &str = "https://login.microsoftonline.com/";
+const ENTRA_ISSUER_PREFIX: &str = "https://login.microsoftonline.com/";
 
 pub(super) struct Policy {
     pub(super) config: config::IdentityProvider,
     pub(super) rules: SignInRules,
     nick_length: usize,
     /// Names of the claims that the sign-in rules refer to.
-    claims: BTreeSet<String>,
+    rule_claims: BTreeSet<String>,
     /// Hashes of the claim values that the sign-in rules check for.
-    facts: BTreeSet<Fact>,
+    rule_facts: BTreeSet<Fact>,
     reads_email: bool,
 }
 
 impl Policy {
-    pub(super) fn of(node: &NodeConfig) -> Option<Self> {
-        let (config, rules) = (node.accounts.oidc.clone()?, SignInRules::of(node));
+    pub(super) fn from_config(node: &NodeConfig) -> Option<Self> {
+        let (config, rules) = (node.accounts.oidc.clone()?, SignInRules::from_config(node));
         let all = || node.sign_in_rules().map(|(_, rule)| rule);
         let claims = all().flat_map(|rule| &rule.claims).flat_map(BTreeMap::keys);
         Some(Self {
             config,
             nick_length: node.chat.limits.nick_length.into(),
-            claims: claims.map(|name| name.trim().to_owned()).collect(),
-            facts: rules.facts(),
+            rule_claims: claims.map(|name| name.trim().to_owned()).collect(),
+            rule_facts: rules.referenced_facts(),
             reads_email: all().any(|rule| {
                 rule.domains.is_some() || rule.emails.is_some() || rule.requires_verified_email()
             }),
@@ -59,8 +59,8 @@ impl Policy {
     }
 
     /// Returns the names of the claims that the configuration uses but that are absent from `claims`.
-    pub(super) fn missing<'a>(&'a self, claims: &Claims) -> Vec<&'a str> {
-        let named = iter::once(&self.config.username_claim).chain(&self.claims).map(String::as_str);
+    pub(super) fn missing_claims<'a>(&'a self, claims: &Claims) -> Vec<&'a str> {
+        let named = iter::once(&self.config.username_claim).chain(&self.rule_claims).map(String::as_str);
         let read = named.chain(self.id_claim()).chain(self.reads_email.then_some("email"));
         let lacks_verification = self.reads_email && claims.is_email_verified().is_none();
         let missing = read.filter(|name| claims.get(name).is_none());
@@ -68,10 +68,10 @@ impl Policy {
     }
 
     pub(super) fn facts(&self, claims: &Claims) -> BTreeSet<Fact> {
-        claims.facts(&self.claims, &self.facts)
+        claims.facts(&self.rule_claims, &self.rule_facts)
     }
 
-    pub(super) fn person(&self, claims: &Claims) -> Person {
+    pub(super) fn map_to_user(&self, claims: &Claims) -> ProviderUser {
         let id = self.id_claim().and_then(|claim| Some((claim, claims.text(claim)?)));
         let identities_at = |issuer: &str| {
             // No issuer starts with a line feed, so a crafted subject cannot collide with an ID-claim
@@ -88,26 +88,28 @@ impl Policy {
         let issued_at_s = claims.get("iat").and_then(Value::as_f64).map_or(now_s, |at| now_s.min(at as u64));
         let facts = self.facts(claims);
         if !self.rules.admits(&facts) {
-            self.log_refusal(claims);
+            self.log_rejection(claims);
         }
-        Person {
+        ProviderUser {
             subject: claims.subject.clone(),
             identities: identities_at(&self.config.issuer).collect(),
             former_identities: (self.config.previous_issuers.iter())
                 .flat_map(|issuer| identities_at(issuer.trim()))
                 .collect(),
-            account: link
-                .map_or_else(|| self.account(claims), |(name, _)| Ok((name.clone(), NameSource::Link))),
+            account: link.map_or_else(
+                || self.derive_account_name(claims),
+                |(name, _)| Ok((name.clone(), NameSource::Link)),
+            ),
             attestation: Attestation { facts, issued_at_s },
         }
     }
 
     fn id_claim(&self) -> Option<&str> {
-        let default = self.config.issuer.starts_with(ENTRA).then_some("oid");
+        let default = self.config.issuer.starts_with(ENTRA_ISSUER_PREFIX).then_some("oid");
         self.config.id_claim.as_deref().map(str::trim).or(default)
     }
 
-    fn account(&self, claims: &Claims) -> Result<(String, NameSource), String> {
+    fn derive_account_name(&self, claims: &Claims) -> Result<(String, NameSource), String> {
         let claim = &self.config.username_claim;
         // Fall back to the email address only if allow rules are set. Without rules, the missing claim may be
         // all that keeps outsiders out of the room.
@@ -118,18 +120,18 @@ impl Policy {
                 "The token does not have the claim {claim}: an administrator can set another usernameClaim"
             )
         })?;
-        let account = account_name(username, self.nick_length)
+        let account = username_to_nick(username, self.nick_length)
             .ok_or_else(|| format!("{} cannot be the name of an account", username.escape_debug()))?;
-        Ok((account, if username.contains('@') { NameSource::Address } else { NameSource::Username }))
+        Ok((account, if username.contains('@') { NameSource::EmailAddress } else { NameSource::Username }))
     }
 
-    fn log_refusal(&self, claims: &Claims) {
+    fn log_rejection(&self, claims: &Claims) {
         let has_overage = claims.get("_claim_names.groups").is_some();
         tracing::info!(
             subject = claims.subject,
             email = claims.text("email"),
             email_verified = claims.is_email_verified(),
-            missing_claims = self.missing(claims).join(", "),
+            missing_claims = self.missing_claims(claims).join(", "),
             hint = has_overage
                 .then_some("the user has too many groups to fit in a token: use roles in the rule"),
             "rejected a sign-in that matches no rule in accounts.oidc.allow"
@@ -140,10 +142,12 @@ impl Policy {
 /// Converts a provider's username to a valid nick, such as `ann-smith` for `ann.smith@example.org`.
 ///
 /// Returns `None` if the part before the `@` has no ASCII letter or digit.
-pub(super) fn account_name(username: &str, nick_length: usize) -> Option<String> {
+pub(super) fn username_to_nick(username: &str, nick_length: usize) -> Option<String> {
     let local = username.split('@').next().unwrap_or_default();
-    let mut nick: String =
-        local.chars().map(|char| if name::is_nick(&format!("a{char}"), 2) { char } else { '-' }).collect();
+    let mut nick: String = local
+        .chars()
+        .map(|char| if name::is_valid_nick(&format!("a{char}"), 2) { char } else { '-' })
+        .collect();
     if nick.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
         nick.insert(0, '_');
     }
@@ -153,7 +157,7 @@ pub(super) fn account_name(username: &str, nick_length: usize) -> Option<String>
 
 #[cfg(test)]
 mod tests {
-    use super::account_name;
+    use super::username_to_nick;
 
     #[test]
     fn usernames_are_converted_to_valid_nicks() {
@@ -165,10 +169,10 @@ mod tests {
             ("jürgen", "j-rgen"),
             ("a-very-long-name-that-goes-on", "a-very-long-name-tha"),
         ] {
-            assert_eq!(account_name(username, 20).as_deref(), Some(nick), "{username}");
+            assert_eq!(username_to_nick(username, 20).as_deref(), Some(nick), "{username}");
         }
         for username in ["", "@example.org", "…"] {
-            assert_eq!(account_name(username, 20), None, "{username}");
+            assert_eq!(username_to_nick(username, 20), None, "{username}");
         }
     }
 }

@@ -6,21 +6,21 @@ use serde::Deserialize;
 
 use super::client::Client;
 
-pub(super) struct Provider {
+pub(super) struct ProviderMetadata {
     pub(super) keys: JwkSet,
     /// URL of the OAuth authorization endpoint, where users sign in with a browser.
     pub(super) authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
     pub(super) userinfo_endpoint: Option<String>,
     /// Client authentication methods that the token endpoint supports.
-    authentication: Vec<String>,
+    auth_methods: Vec<String>,
     pub(super) client: Client,
 }
 
 /// The fields that the node uses from the provider's discovery document (OpenID Connect Discovery 1.0,
 /// section 3).
 #[derive(Deserialize)]
-struct Configuration {
+struct DiscoveryDocument {
     issuer: String,
     jwks_uri: String,
     authorization_endpoint: Option<String>,
@@ -32,14 +32,14 @@ struct Configuration {
 
 /// The response of the provider's JWKS endpoint. A provider without public keys may return `{}`.
 #[derive(Deserialize)]
-struct Keys {
+struct JwksResponse {
     keys: Option<Vec<Jwk>>,
 }
 
-impl Provider {
+impl ProviderMetadata {
     pub(super) fn fetch(config: &config::IdentityProvider) -> Result<Self, String> {
         let client = Client::new(config)?;
-        let configuration: Configuration = client.get(&config.configuration_url())?;
+        let configuration: DiscoveryDocument = client.get(&config.discovery_url())?;
         if configuration.issuer != config.issuer {
             return Err(format!(
                 "its discovery document has the issuer {}: set accounts.oidc.issuer to that value. If users have \
@@ -47,21 +47,21 @@ impl Provider {
                 configuration.issuer
             ));
         }
-        let Keys { keys } = client.get(&configuration.jwks_uri)?;
+        let JwksResponse { keys } = client.get(&configuration.jwks_uri)?;
         Ok(Self {
             keys: JwkSet { keys: keys.unwrap_or_default() },
             userinfo_endpoint: configuration.userinfo_endpoint,
             authorization_endpoint: configuration.authorization_endpoint,
             token_endpoint: configuration.token_endpoint,
-            authentication: configuration.token_endpoint_auth_methods_supported,
+            auth_methods: configuration.token_endpoint_auth_methods_supported,
             client,
         })
     }
 
     /// Returns whether to send the client secret with HTTP Basic authentication (the default) rather than in
     /// the form body.
-    pub(super) fn takes_secret_in_header(&self) -> bool {
-        let supports = |method: &str| self.authentication.iter().any(|supported| supported == method);
+    pub(super) fn uses_basic_auth(&self) -> bool {
+        let supports = |method: &str| self.auth_methods.iter().any(|supported| supported == method);
         supports("client_secret_basic") || !supports("client_secret_post")
     }
 }

@@ -17,7 +17,7 @@ use hyper::{
 use serde::Deserialize;
 use tokio::{sync::Semaphore, time::timeout};
 
-use super::{IdentityProvider, NO_ANSWER, provider::Provider, user_info};
+use super::{IdentityProvider, PROVIDER_UNAVAILABLE_MESSAGE, provider::ProviderMetadata, user_info};
 use crate::listeners::http::{self, Body};
 
 /// URL path of the sign-in endpoint.
@@ -27,29 +27,40 @@ const MAX_BODY_BYTES: usize = 16 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Microsoft Entra's error code when a server redeems an authorization code that was issued to a single-page
 /// application.
-const ENTRA_WANTS_BROWSER: &str = "AADSTS9002327";
-const NOT_SINGLE_PAGE: &str =
+const ENTRA_SPA_ERROR_CODE: &str = "AADSTS9002327";
+const ENTRA_SPA_HINT: &str =
     "an administrator must register the redirect URI for the platform \"Web\", and set a client secret. ";
 /// Limits concurrent requests to the identity provider, since unauthenticated clients can trigger them.
-static EXCHANGES: Semaphore = Semaphore::const_new(16);
+static PROVIDER_REQUEST_PERMITS: Semaphore = Semaphore::const_new(16);
 
 /// Handles a sign-in request. `GET` redirects to the identity provider, and `POST` exchanges an authorization
 /// code for a token.
-pub(crate) async fn answer(request: Request<Incoming>, provider: &Arc<IdentityProvider>) -> Response<Body> {
+pub(crate) async fn handle_request(
+    request: Request<Incoming>,
+    provider: &Arc<IdentityProvider>,
+) -> Response<Body> {
     let (head, body) = request.into_parts();
     let text = match head.method {
         Method::GET => head.uri.query().unwrap_or_default().as_bytes().to_vec(),
         Method::POST => match timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await {
             Ok(Ok(body)) => body.to_bytes().to_vec(),
             Ok(Err(_)) => {
-                return http::last_text(StatusCode::PAYLOAD_TOO_LARGE, "The request is too large.\n");
+                return http::closing_text_response(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "The request is too large.\n",
+                );
             }
-            Err(_) => return http::last_text(StatusCode::REQUEST_TIMEOUT, "The request took too long.\n"),
+            Err(_) => {
+                return http::closing_text_response(
+                    StatusCode::REQUEST_TIMEOUT,
+                    "The request took too long.\n",
+                );
+            }
         },
         _ => return http::method_not_allowed("GET, POST"),
     };
-    let Ok(_permit) = EXCHANGES.try_acquire() else {
-        return http::text(
+    let Ok(_permit) = PROVIDER_REQUEST_PERMITS.try_acquire() else {
+        return http::text_response(
             StatusCode::SERVICE_UNAVAILABLE,
             "Too many sign-ins are in progress, please try again.\n",
         );
@@ -59,27 +70,30 @@ pub(crate) async fn answer(request: Request<Incoming>, provider: &Arc<IdentityPr
         if is_redirect {
             provider.authorization_url(&text).map(redirect)
         } else {
-            provider.exchange(&text).map(token)
+            provider.exchange_code(&text).map(token_response)
         }
     });
     match task.await {
         Ok(Ok(response)) => response,
-        Ok(Err(problem)) => http::text(StatusCode::BAD_GATEWAY, format!("{problem}\n")),
-        Err(_) => http::text(StatusCode::INTERNAL_SERVER_ERROR, "The sign-in failed.\n"),
+        Ok(Err(problem)) => http::text_response(StatusCode::BAD_GATEWAY, format!("{problem}\n")),
+        Err(_) => http::text_response(StatusCode::INTERNAL_SERVER_ERROR, "The sign-in failed.\n"),
     }
 }
 
 fn redirect(url: String) -> Response<Body> {
     let Ok(url) = HeaderValue::try_from(url) else {
-        return http::text(StatusCode::BAD_GATEWAY, "The identity provider has an invalid address.\n");
+        return http::text_response(
+            StatusCode::BAD_GATEWAY,
+            "The identity provider has an invalid address.\n",
+        );
     };
-    let mut response = http::text(StatusCode::SEE_OTHER, "");
+    let mut response = http::text_response(StatusCode::SEE_OTHER, "");
     response.headers_mut().insert(LOCATION, url);
     response
 }
 
-fn token(token: String) -> Response<Body> {
-    let mut response = Response::new(http::full(token));
+fn token_response(token: String) -> Response<Body> {
+    let mut response = Response::new(http::full_body(token));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/jwt"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
@@ -87,7 +101,7 @@ fn token(token: String) -> Response<Body> {
 
 /// A success or error response from the provider's token endpoint (RFC 6749, sections 5.1 and 5.2).
 #[derive(Deserialize)]
-struct Answer {
+struct TokenResponse {
     id_token: Option<String>,
     access_token: Option<String>,
     error: Option<String>,
@@ -103,10 +117,10 @@ impl IdentityProvider {
 
     /// Builds the provider's authorization URL from the web client's query parameters.
     fn authorization_url(&self, query: &[u8]) -> Result<String, String> {
-        let provider = self.known(None).ok_or(NO_ANSWER)?;
+        let provider = self.metadata(None).ok_or(PROVIDER_UNAVAILABLE_MESSAGE)?;
         let endpoint = provider.authorization_endpoint.as_deref();
         let endpoint = endpoint.ok_or("The identity provider does not support browser sign-in.")?;
-        let mut query = parameters(query, &["redirect_uri", "state", "code_challenge"]);
+        let mut query = filter_parameters(query, &["redirect_uri", "state", "code_challenge"]);
         query
             .append_pair("client_id", &self.config.client_id)
             .append_pair("response_type", "code")
@@ -118,21 +132,21 @@ impl IdentityProvider {
 
     /// Exchanges an authorization code for an ID token. Appends the access token if claims must be fetched
     /// from the UserInfo endpoint.
-    fn exchange(&self, form: &[u8]) -> Result<String, String> {
-        let provider = self.known(None).ok_or(NO_ANSWER)?;
+    fn exchange_code(&self, form: &[u8]) -> Result<String, String> {
+        let provider = self.metadata(None).ok_or(PROVIDER_UNAVAILABLE_MESSAGE)?;
         let endpoint =
             provider.token_endpoint.as_deref().ok_or("The identity provider has no token endpoint.")?;
-        let mut form = parameters(form, &["redirect_uri", "code", "code_verifier"]);
+        let mut form = filter_parameters(form, &["redirect_uri", "code", "code_verifier"]);
         form.append_pair("grant_type", "authorization_code");
-        let response = self.ask(&provider, endpoint, form).map_err(|error| {
+        let response = self.request_token(&provider, endpoint, form).map_err(|error| {
             tracing::warn!(
                 issuer = self.config.issuer,
                 error,
                 "cannot exchange an authorization code for a token"
             );
-            NO_ANSWER
+            PROVIDER_UNAVAILABLE_MESSAGE
         })?;
-        let Answer { id_token, access_token, error, error_description } = response;
+        let TokenResponse { id_token, access_token, error, error_description } = response;
         let id_token = id_token.ok_or_else(|| {
             let (error, description) = (error.unwrap_or_default(), error_description.unwrap_or_default());
             tracing::warn!(
@@ -141,31 +155,31 @@ impl IdentityProvider {
                 description,
                 "the identity provider rejected a sign-in"
             );
-            let hint = if description.contains(ENTRA_WANTS_BROWSER) { NOT_SINGLE_PAGE } else { "" };
+            let hint = if description.contains(ENTRA_SPA_ERROR_CODE) { ENTRA_SPA_HINT } else { "" };
             format!("The identity provider rejected the sign-in: {hint}{error} {description}")
         })?;
         // Ignore verification errors here. The node that receives the token from the client reports them.
         let claims = super::token::key_id(&id_token).ok().and_then(|key_id| {
-            super::token::verify(&id_token, &self.known(key_id.as_deref())?.keys, &self.config).ok()
+            super::token::verify(&id_token, &self.metadata(key_id.as_deref())?.keys, &self.config).ok()
         });
-        let lacks_claims = claims.is_some_and(|claims| !self.policy().missing(&claims).is_empty());
+        let lacks_claims = claims.is_some_and(|claims| !self.policy().missing_claims(&claims).is_empty());
         Ok(match access_token.filter(|_| lacks_claims && provider.userinfo_endpoint.is_some()) {
-            Some(access_token) => user_info::join(id_token, &access_token),
+            Some(access_token) => user_info::join_tokens(id_token, &access_token),
             None => id_token,
         })
     }
 
-    fn ask(
+    fn request_token(
         &self,
-        provider: &Provider,
+        provider: &ProviderMetadata,
         endpoint: &str,
         mut form: Serializer<'_, String>,
-    ) -> Result<Answer, String> {
+    ) -> Result<TokenResponse, String> {
         let mut authorization = None;
         if let Some(file) = &self.config.client_secret_file {
             let secret = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
             let secret = secret.trim_end_matches(['\r', '\n']);
-            if provider.takes_secret_in_header() {
+            if provider.uses_basic_auth() {
                 let [id, secret] = [&*self.config.client_id, secret]
                     .map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
                 authorization = Some(format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))));
@@ -184,7 +198,7 @@ impl IdentityProvider {
 
 /// Copies only the parameters listed in `names` from a URL-encoded string, so that the web client cannot set
 /// any others.
-fn parameters<'a>(text: &[u8], names: &[&str]) -> Serializer<'a, String> {
+fn filter_parameters<'a>(text: &[u8], names: &[&str]) -> Serializer<'a, String> {
     let mut chosen = Serializer::new(String::new());
     chosen.extend_pairs(form_urlencoded::parse(text).filter(|(name, _)| names.contains(&&**name)));
     chosen

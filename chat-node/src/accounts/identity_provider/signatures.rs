@@ -39,7 +39,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), Error> {
         let rsa = |parameters: &'static RsaParameters| match self.key.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
-                RsaPublicKeyComponents { n: without_zeros(n), e: without_zeros(e) }
+                RsaPublicKeyComponents { n: strip_leading_zeros(n), e: strip_leading_zeros(e) }
                     .verify(parameters, message, signature)
                     .map_err(|_| Error::new())
             }
@@ -66,6 +66,6 @@ impl Verifier<Vec<u8>> for RingVerifier {
 
 /// Strips leading zero bytes from a big-endian integer. Some providers include them in RSA keys, but `ring`
 /// rejects them.
-fn without_zeros(number: &[u8]) -> &[u8] {
+fn strip_leading_zeros(number: &[u8]) -> &[u8] {
     &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }

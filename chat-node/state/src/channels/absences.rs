@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{ChannelShard, Member},
-    command::MemberPrefix,
+    command::MemberRank,
     ids::{AccountNumber, ChannelId, FeatureLevel, UserId},
     names::folded,
 };
 
 /// Maximum number of saved ranks in a shard, and also of retained empty channels. Beyond this limit, the
 /// entries that expire first are dropped.
-const MAX_REMEMBERED: usize = 1024;
+const MAX_ABSENCE_ENTRIES: usize = 1024;
 
 /// The quit reason of a user who sent QUIT. The user's own message may follow after a colon.
 pub const QUIT: &str = "Quit";
@@ -29,24 +29,24 @@ pub const KILLED: &str = "Killed";
 pub(crate) struct Absences {
     /// The saved ranks of disconnected members, keyed by expiry time in milliseconds, channel and
     /// [`member_key`].
-    ranks: BTreeMap<(u64, ChannelId, String), MemberPrefix>,
+    ranks: BTreeMap<(u64, ChannelId, String), MemberRank>,
     /// The empty channels that are temporarily retained, ordered by expiry time in milliseconds.
-    empty: BTreeSet<(u64, ChannelId)>,
+    empty_channels: BTreeSet<(u64, ChannelId)>,
     /// The saved ranks that have yet to be restored to members who rejoined.
-    due: BTreeMap<(ChannelId, UserId), MemberPrefix>,
+    ranks_to_restore: BTreeMap<(ChannelId, UserId), MemberRank>,
 }
 
 impl Absences {
     /// The lowest feature level at which the state may contain absences.
     pub(crate) const SINCE: FeatureLevel = FeatureLevel(3);
 
-    fn is_kept(&self, channel: ChannelId) -> bool {
-        self.empty.iter().any(|(_, kept)| *kept == channel)
+    fn retains_channel(&self, channel: ChannelId) -> bool {
+        self.empty_channels.iter().any(|(_, kept)| *kept == channel)
     }
 
     /// Removes all entries for a deleted channel.
-    pub(super) fn forget_channel(&mut self, channel: ChannelId) {
-        self.empty.retain(|(_, kept)| *kept != channel);
+    pub(super) fn remove_channel(&mut self, channel: ChannelId) {
+        self.empty_channels.retain(|(_, kept)| *kept != channel);
         self.ranks.retain(|(_, of, _), _| *of != channel);
     }
 }
@@ -55,28 +55,28 @@ impl Absences {
 ///
 /// The key includes the account because the client may have been signed out, and only the same account may
 /// get the rank back.
-fn key(prefix: &str, account: Option<AccountNumber>) -> String {
+fn member_key(prefix: &str, account: Option<AccountNumber>) -> String {
     folded(prefix) + &account.map(|account| format!(" {account}")).unwrap_or_default()
 }
 
 /// Returns whether the quit reason indicates QUIT or KILL rather than a lost connection.
-fn left_for_good(reason: &str) -> bool {
+fn is_deliberate_quit(reason: &str) -> bool {
     reason.split(':').next() == Some(QUIT) || reason.starts_with(KILLED)
 }
 
 impl ChannelShard {
     /// Returns the rank that a rejoined member had before losing the connection, if that rank has not been
     /// restored yet.
-    pub fn rank_due(&self, channel: ChannelId, user: UserId) -> Option<MemberPrefix> {
-        self.absences.due.get(&(channel, user)).copied()
+    pub fn rank_to_restore(&self, channel: ChannelId, user: UserId) -> Option<MemberRank> {
+        self.absences.ranks_to_restore.get(&(channel, user)).copied()
     }
 
     /// Saves the rank of a member who lost the connection, and retains the channel if it is about to become
     /// empty.
     ///
     /// Must be called before the member is removed. Does nothing if `reason` indicates QUIT or KILL.
-    pub(super) fn remember_absent(&mut self, channel: ChannelId, user: UserId, prefix: &str, reason: &str) {
-        if self.level() < Absences::SINCE || left_for_good(reason) {
+    pub(super) fn record_absence(&mut self, channel: ChannelId, user: UserId, prefix: &str, reason: &str) {
+        if self.level() < Absences::SINCE || is_deliberate_quit(reason) {
             return;
         }
         let until_ms = self.age_ms().saturating_add(self.settings().resume_window_ms);
@@ -84,49 +84,51 @@ impl ChannelShard {
         // A rank that depends on the identity provider is not saved. It is granted again if the account is
         // still entitled to it.
         let rank =
-            found.member(user).filter(|member| !member.has_lent_rank()).and_then(Member::highest_prefix);
-        let is_last = found.members.len() == 1 && found.declared.is_none();
+            found.member(user).filter(|member| !member.has_provider_rank()).and_then(Member::highest_prefix);
+        let is_last = found.members.len() == 1 && found.declared_topic.is_none();
         if let Some(rank) = rank {
-            self.absences.ranks.insert((until_ms, channel, key(prefix, self.known_account_of(user))), rank);
-            if self.absences.ranks.len() > MAX_REMEMBERED {
+            self.absences
+                .ranks
+                .insert((until_ms, channel, member_key(prefix, self.known_account_of(user))), rank);
+            if self.absences.ranks.len() > MAX_ABSENCE_ENTRIES {
                 self.absences.ranks.pop_first();
             }
         }
         if is_last {
-            self.absences.empty.insert((until_ms, channel));
-            if self.absences.empty.len() > MAX_REMEMBERED {
-                self.end_first_kept();
+            self.absences.empty_channels.insert((until_ms, channel));
+            if self.absences.empty_channels.len() > MAX_ABSENCE_ENTRIES {
+                self.release_oldest_empty_channel();
             }
         }
     }
 
     /// Returns whether an empty channel is temporarily retained because its last member lost the connection.
-    pub(super) fn is_kept(&self, channel: ChannelId) -> bool {
-        self.absences.is_kept(channel)
+    pub(super) fn is_retained_for_absent_member(&self, channel: ChannelId) -> bool {
+        self.absences.retains_channel(channel)
     }
 
     /// Ends the absence of a user who has joined a channel. If a rank was saved for the user, marks that rank
     /// to be restored.
-    pub(super) fn welcome_back(
+    pub(super) fn end_absence(
         &mut self,
         channel: ChannelId,
         user: UserId,
         prefix: &str,
         account: Option<AccountNumber>,
     ) {
-        self.absences.empty.retain(|(_, kept)| *kept != channel);
-        let keys = [key(prefix, None), key(prefix, account)];
+        self.absences.empty_channels.retain(|(_, kept)| *kept != channel);
+        let keys = [member_key(prefix, None), member_key(prefix, account)];
         let is_same = |key: &&(u64, ChannelId, String)| key.1 == channel && keys.contains(&key.2);
         if let Some(key) = self.absences.ranks.keys().rev().find(is_same).cloned()
             && let Some(rank) = self.absences.ranks.remove(&key)
         {
-            self.absences.due.insert((channel, user), rank);
+            self.absences.ranks_to_restore.insert((channel, user), rank);
         }
     }
 
     /// Clears the rank that was to be restored to a member. Called when the member receives a rank or leaves.
-    pub(super) fn settle_due(&mut self, channel: ChannelId, user: UserId) {
-        self.absences.due.remove(&(channel, user));
+    pub(super) fn clear_rank_to_restore(&mut self, channel: ChannelId, user: UserId) {
+        self.absences.ranks_to_restore.remove(&(channel, user));
     }
 
     /// Removes the saved ranks and retained empty channels that have expired.
@@ -135,14 +137,14 @@ impl ChannelShard {
         while self.absences.ranks.first_key_value().is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms) {
             self.absences.ranks.pop_first();
         }
-        while self.absences.empty.first().is_some_and(|(until_ms, _)| *until_ms <= now_ms) {
-            self.end_first_kept();
+        while self.absences.empty_channels.first().is_some_and(|(until_ms, _)| *until_ms <= now_ms) {
+            self.release_oldest_empty_channel();
         }
     }
 
-    fn end_first_kept(&mut self) {
-        if let Some((_, channel)) = self.absences.empty.pop_first() {
-            self.end_if_empty(channel);
+    fn release_oldest_empty_channel(&mut self) {
+        if let Some((_, channel)) = self.absences.empty_channels.pop_first() {
+            self.remove_channel_if_unused(channel);
         }
     }
 }
@@ -152,12 +154,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_goodbye_is_told_from_a_lost_connection() {
+    fn quit_and_kill_are_distinguished_from_a_lost_connection() {
         for reason in ["Quit", "Quit: see you", "Killed (ann (spam))"] {
-            assert!(left_for_good(reason), "{reason}");
+            assert!(is_deliberate_quit(reason), "{reason}");
         }
         for reason in ["Ping timeout", "Quitting time", "This node is being stopped, please reconnect"] {
-            assert!(!left_for_good(reason), "{reason}");
+            assert!(!is_deliberate_quit(reason), "{reason}");
         }
     }
 }

@@ -3,16 +3,18 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_protocol::mask::account_in;
+use chat_protocol::mask::account_pattern;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{
         Authority, Channel, ChannelShard, ListEntry,
-        channel::{MAX_INVITATIONS, Person},
-        standings::Passes,
+        account_channels::JoinExemptions,
+        channel::{MAX_INVITATIONS, MaskSubject},
     },
-    command::{ChannelFlag, EndedAccount, Entrant, Invitee, ListKind, MemberPrefix, ModeChange, Period},
+    command::{
+        ChannelFlag, DeletedAccount, Invitee, JoiningAccount, ListKind, MemberRank, ModeChange, Period,
+    },
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId},
     names::folded,
@@ -21,36 +23,36 @@ use crate::{
 
 /// Maximum number of invitations per channel. Invitations of accounts do not expire, so a new invitation is
 /// rejected at this limit instead of evicting an old one.
-const MAX_LASTING_INVITATIONS: usize = 10_000;
+const MAX_TOTAL_INVITATIONS: usize = 10_000;
 
-pub(super) type Doors = BTreeMap<ChannelId, Arc<Door>>;
+pub(super) type AdmissionStates = BTreeMap<ChannelId, Arc<AdmissionState>>;
 
 /// A channel's invitations, and the log positions at which its `+i`, `+k` and ban modes were set.
 ///
 /// The position of `+i` or `+k` is 0 if the mode was set at a feature level that did not record it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Door {
+pub(super) struct AdmissionState {
     pub(super) invite_only_at: Position,
     pub(super) key_at: Position,
     /// The position at which each ban was set, keyed by case-folded mask.
-    bans_at: BTreeMap<String, Position>,
+    ban_positions: BTreeMap<String, Position>,
     /// The invited accounts and guests, each with the position of the invitation.
     invitations: BTreeMap<PersonId, (Position, Invitee)>,
 }
 
 impl ChannelShard {
-    pub(super) fn door(&self, channel: ChannelId) -> Option<&Door> {
-        self.doors.get(&channel).map(|admission| &**admission)
+    pub(super) fn admission_state(&self, channel: ChannelId) -> Option<&AdmissionState> {
+        self.admission_states.get(&channel).map(|admission| &**admission)
     }
 
-    fn door_mut(&mut self, channel: ChannelId) -> &mut Door {
-        Arc::make_mut(self.doors.entry(channel).or_default())
+    fn admission_state_mut(&mut self, channel: ChannelId) -> &mut AdmissionState {
+        Arc::make_mut(self.admission_states.entry(channel).or_default())
     }
 
-    pub(super) fn move_invitations_to_doors(&mut self) {
-        let with_invitations = self.channels().filter(|channel| !channel.invited.is_empty());
+    pub(super) fn migrate_legacy_invitations(&mut self) {
+        let with_invitations = self.channels().filter(|channel| !channel.legacy_invitations.is_empty());
         for channel in with_invitations.map(|channel| channel.id).collect::<Vec<_>>() {
-            for user in std::mem::take(&mut self.channel_mut(channel).invited) {
+            for user in std::mem::take(&mut self.channel_mut(channel).legacy_invitations) {
                 let _ = self.add_invitation(channel, user, Invitee { prefix: "".into(), account: None });
             }
         }
@@ -63,13 +65,13 @@ impl ChannelShard {
         user: UserId,
         account: Option<AccountNumber>,
     ) -> Option<Position> {
-        let invitations = &self.door(channel)?.invitations;
+        let invitations = &self.admission_state(channel)?.invitations;
         let people = [PersonId::Guest(user)].into_iter().chain(account.map(PersonId::Account));
         people.filter_map(|person| Some(invitations.get(&person)?.0)).max()
     }
 
     pub fn is_invited(&self, channel: &Channel, user: UserId, account: Option<AccountNumber>) -> bool {
-        channel.invited.contains(&user) || self.invited_at(channel.id, user, account).is_some()
+        channel.legacy_invitations.contains(&user) || self.invited_at(channel.id, user, account).is_some()
     }
 
     /// Returns which of `+i` and `+k` a joining user is exempt from.
@@ -77,44 +79,44 @@ impl ChannelShard {
     /// An exemption comes from a guest's invitation, the correct key, or an earlier membership of the
     /// account. Mask lists, ranks and account invitations do not count here. They are checked at every join,
     /// so that removing an entry revokes the access.
-    pub(super) fn passes(
+    pub(super) fn join_exemptions(
         &self,
         channel: &Channel,
         user: UserId,
         key: Option<&str>,
-        entrant: Option<Entrant>,
-    ) -> Passes {
+        entrant: Option<JoiningAccount>,
+    ) -> JoinExemptions {
         let account = entrant.map(|entrant| entrant.account);
-        let earlier = account.map(|account| self.passes_of(account, channel.id)).unwrap_or_default();
-        Passes {
+        let earlier = account.map(|account| self.account_exemptions(account, channel.id)).unwrap_or_default();
+        JoinExemptions {
             invite_only: earlier.invite_only || self.invited_at(channel.id, user, None).is_some(),
             key: earlier.key || channel.key.as_deref() == key,
         }
     }
 
     /// Checks that a non-member may join the channel, given its bans, modes and member limit.
-    pub(super) fn admit(
+    pub(super) fn check_admission(
         &self,
         channel: &Channel,
-        (user, person): (UserId, &Person<'_>),
-        exemptions: Passes,
-        entrant: Option<Entrant>,
+        (user, person): (UserId, &MaskSubject<'_>),
+        exemptions: JoinExemptions,
+        entrant: Option<JoiningAccount>,
     ) -> Result<(), Refusal> {
         let rank = entrant.and_then(|entrant| entrant.rank);
-        if rank >= Some(MemberPrefix::Operator) {
+        if rank >= Some(MemberRank::Operator) {
             return Ok(());
         }
-        let inherited = entrant.and_then(|entrant| entrant.inherited);
+        let inherited = entrant.and_then(|entrant| entrant.previous_owner_period);
         let is_listed = |kind| {
             channel.list(kind).iter().any(|entry| {
                 let is_inherited = person.account.is_some_and(|name| is_for_account(entry, name, inherited));
-                person.is(&entry.mask) && !is_inherited
+                person.matches(&entry.mask) && !is_inherited
             })
         };
         let invited_at = self.invited_at(channel.id, user, entrant.map(|entrant| entrant.account));
         let applies = |ban: &ListEntry| {
-            let set_at = || self.door(channel.id)?.bans_at.get(&folded(&ban.mask)).copied();
-            person.is(&ban.mask) && (invited_at.is_none() || set_at() > invited_at)
+            let set_at = || self.admission_state(channel.id)?.ban_positions.get(&folded(&ban.mask)).copied();
+            person.matches(&ban.mask) && (invited_at.is_none() || set_at() > invited_at)
         };
         if channel.bans.iter().any(applies) && !is_listed(ListKind::Exception) {
             return Err(Refusal::Banned);
@@ -142,12 +144,12 @@ impl ChannelShard {
         invitee: Invitee,
     ) -> Result<(), Refusal> {
         let account = invitee.account.as_ref().map(|account| account.number);
-        if account.is_some_and(|account| self.knows_end_of(account)) {
+        if account.is_some_and(|account| self.is_account_deleted(account)) {
             return Err(Refusal::NoSuchNick);
         }
-        let (person, at) = (PersonId::of(user, account), self.state.common.next_position());
-        let invitations = &mut self.door_mut(channel).invitations;
-        if invitations.len() >= MAX_LASTING_INVITATIONS && !invitations.contains_key(&person) {
+        let (person, at) = (PersonId::new(user, account), self.state.common.next_position());
+        let invitations = &mut self.admission_state_mut(channel).invitations;
+        if invitations.len() >= MAX_TOTAL_INVITATIONS && !invitations.contains_key(&person) {
             return Err(Refusal::ListFull);
         }
         invitations.insert(person, (at, invitee));
@@ -158,32 +160,33 @@ impl ChannelShard {
         Ok(())
     }
 
-    pub(super) fn end_invitation(&mut self, channel: ChannelId, person: PersonId) {
-        if self.door(channel).is_some_and(|admission| admission.invitations.contains_key(&person)) {
-            self.door_mut(channel).invitations.remove(&person);
+    pub(super) fn remove_invitation(&mut self, channel: ChannelId, person: PersonId) {
+        if self.admission_state(channel).is_some_and(|admission| admission.invitations.contains_key(&person))
+        {
+            self.admission_state_mut(channel).invitations.remove(&person);
         }
     }
 
     /// Updates the channel's admission state for changes to `+i`, `+k` and bans. Must be called before the
     /// event for `changes` is recorded.
-    pub(super) fn follow_modes(&mut self, channel: ChannelId, changes: &[ModeChange]) {
+    pub(super) fn track_mode_changes(&mut self, channel: ChannelId, changes: &[ModeChange]) {
         let at = self.state.common.next_position();
         for change in changes {
             match change {
                 ModeChange::Flag { flag: ChannelFlag::InviteOnly, set: true } => {
-                    self.door_mut(channel).invite_only_at = at;
-                    self.let_members_pass(channel, Passes { invite_only: true, key: false });
+                    self.admission_state_mut(channel).invite_only_at = at;
+                    self.exempt_current_members(channel, JoinExemptions { invite_only: true, key: false });
                 }
                 ModeChange::Key { key: Some(_) } => {
-                    self.door_mut(channel).key_at = at;
-                    self.let_members_pass(channel, Passes { invite_only: false, key: true });
+                    self.admission_state_mut(channel).key_at = at;
+                    self.exempt_current_members(channel, JoinExemptions { invite_only: false, key: true });
                 }
                 ModeChange::List { list: ListKind::Ban, mask, set: true } => {
-                    self.door_mut(channel).bans_at.insert(folded(mask), at);
-                    self.cancel_invitations(channel, mask);
+                    self.admission_state_mut(channel).ban_positions.insert(folded(mask), at);
+                    self.cancel_banned_invitations(channel, mask);
                 }
                 ModeChange::List { list: ListKind::Ban, mask, set: false } => {
-                    self.door_mut(channel).bans_at.remove(&folded(mask));
+                    self.admission_state_mut(channel).ban_positions.remove(&folded(mask));
                 }
                 _ => {}
             }
@@ -194,50 +197,52 @@ impl ChannelShard {
     ///
     /// Matching uses the name at the time of the invitation. A user who was renamed since then is checked
     /// against the ban when joining.
-    fn cancel_invitations(&mut self, channel: ChannelId, mask: &str) {
-        let (Some(found), Some(admission)) = (self.channel(channel), self.door(channel)) else { return };
+    fn cancel_banned_invitations(&mut self, channel: ChannelId, mask: &str) {
+        let (Some(found), Some(admission)) = (self.channel(channel), self.admission_state(channel)) else {
+            return;
+        };
         let is_banned = |Invitee { prefix, account }: &Invitee| {
             let account = account.as_ref().map(|account| &*account.name);
-            let person = Person::new(prefix, None, account, self.level());
-            person.is(mask) && !found.matches(ListKind::Exception, &person)
+            let person = MaskSubject::new(prefix, None, account, self.level());
+            person.matches(mask) && !found.list_matches(ListKind::Exception, &person)
         };
         let banned = admission.invitations.iter().filter(|(_, (_, invitee))| is_banned(invitee));
         for person in banned.map(|(person, _)| *person).collect::<Vec<_>>() {
-            self.end_invitation(channel, person);
+            self.remove_invitation(channel, person);
         }
     }
 
     /// Returns whether the account has an invitation to the channel or has the channel in its channel list. A
     /// KICK revokes both, even if the account is not currently in the channel.
-    pub fn may_return(&self, account: AccountNumber, channel: ChannelId) -> bool {
-        self.has_standing(account, channel)
+    pub fn has_revocable_access(&self, account: AccountNumber, channel: ChannelId) -> bool {
+        self.has_account_channel(account, channel)
             || self
-                .door(channel)
+                .admission_state(channel)
                 .is_some_and(|admission| admission.invitations.contains_key(&PersonId::Account(account)))
     }
 
     /// Applies a KICK to an account that is not currently in the channel. Removes the account's invitation,
     /// and removes the channel from the account's channel list.
-    pub(super) fn dismiss(
+    pub(super) fn kick_absent_account(
         &mut self,
         user: UserId,
         channel: ChannelId,
         account: AccountNumber,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        self.known_channel(channel)?.as_rank(user, MemberPrefix::HalfOperator, authority)?;
-        self.end_standing(account, channel);
-        self.end_invitation(channel, PersonId::Account(account));
+        self.require_channel(channel)?.require_rank(user, MemberRank::HalfOperator, authority)?;
+        self.remove_account_channel(account, channel);
+        self.remove_invitation(channel, PersonId::Account(account));
         Ok(EventKind::RegistrationChanged { channel })
     }
 
     /// Revokes all channel access of a deleted account, so that the next owner of its name does not inherit
     /// any.
-    pub(super) fn end_rights(&mut self, account: AccountNumber, ended: &EndedAccount) {
-        self.standings.remove(&account);
-        let names_account = |entry: &ListEntry| is_for_account(entry, &ended.name, Some(ended.had_name));
+    pub(super) fn revoke_account_access(&mut self, account: AccountNumber, ended: &DeletedAccount) {
+        self.account_channels.remove(&account);
+        let names_account = |entry: &ListEntry| is_for_account(entry, &ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
-            self.end_invitation(channel, PersonId::Account(account));
+            self.remove_invitation(channel, PersonId::Account(account));
             for kind in [ListKind::Exception, ListKind::Invitation] {
                 if self.channel(channel).is_some_and(|found| found.list(kind).iter().any(names_account)) {
                     self.channel_mut(channel).list_mut(kind).retain(|entry| !names_account(entry));
@@ -250,5 +255,5 @@ impl ChannelShard {
 /// Returns whether the list entry is an account mask for exactly `name` and was added during `period`.
 fn is_for_account(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
     period.is_some_and(|period| period.contains(entry.at_ms))
-        && account_in(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))
+        && account_pattern(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))
 }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use crate::{
-    channels::{Authority, ChannelShard, CopyCursor, MAX_LEAD_MS, copies::Original},
+    channels::{Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS, copies::OriginalMessage},
     command::{ChannelCommand, Command, CommonCommand, Target},
-    deletions::Subject,
+    deletions::DeletionTarget,
     entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, Position, UserId},
@@ -21,14 +21,14 @@ pub(super) type Effect = (Option<UserId>, EventKind);
 ///
 /// Snapshots contain the replay buffer, and expired text must be deleted within a day, regardless of the
 /// resume window.
-const REPLAYED_PAST_MAX_AGE_MS: u64 = 12 * 3_600_000;
+const MAX_REPLAY_AFTER_EXPIRY_MS: u64 = 12 * 3_600_000;
 
 impl ChannelShard {
     /// Starts applying a log entry, for callers that inspect the state between its proposals.
     ///
     /// Call [`Self::apply_one`] for each proposal in order, and then [`Self::end`].
     pub fn begin(&mut self, entry: &Entry) {
-        self.state.common.begin(entry);
+        self.state.common.begin_entry(entry);
         self.expire_history();
         self.expire_absences();
     }
@@ -40,9 +40,9 @@ impl ChannelShard {
 
     /// Applies the next proposal of the current entry.
     pub fn apply_one(&mut self, proposal: &Proposal) -> Outcome {
-        if let Some(begun) = self.state.common.apply_lineage(proposal) {
+        if let Some(begun) = self.state.common.apply_begin_lineage(proposal) {
             return match begun {
-                Ok(kind) => Outcome::Applied(self.record(proposal.directory_position, None, kind)),
+                Ok(kind) => Outcome::Applied(self.record_event(proposal.directory_position, None, kind)),
                 Err(outcome) => outcome,
             };
         }
@@ -56,42 +56,52 @@ impl ChannelShard {
         // pruning.
         self.prune_forgotten();
         match outcome {
-            Ok((actor, kind)) => Outcome::Applied(self.record(proposal.directory_position, actor, kind)),
+            Ok((actor, kind)) => {
+                Outcome::Applied(self.record_event(proposal.directory_position, actor, kind))
+            }
             Err(refusal) => Outcome::Refused(refusal),
         }
     }
 
     fn execute(&mut self, proposal: &Proposal) -> Result<Effect, Refusal> {
-        if proposal.command.since() > self.level() {
+        if proposal.command.min_feature_level() > self.level() {
             return Err(Refusal::Malformed);
         }
         match &proposal.command {
-            Command::Common(command) => self.common(command).map(|kind| (None, kind)),
-            Command::Channel(ChannelCommand::Erase { users }) => self.erase(users).map(|kind| (None, kind)),
-            Command::Channel(ChannelCommand::ForgetSignedIn { user, closing, prefix, reason }) => {
-                self.keep_conversations(*user);
+            Command::Common(command) => self.execute_common_command(command).map(|kind| (None, kind)),
+            Command::Channel(ChannelCommand::Erase { users }) => {
+                self.erase_messages_of(users).map(|kind| (None, kind))
+            }
+            Command::Channel(ChannelCommand::ForgetSignedInUser { user, closing, prefix, reason }) => {
+                self.retain_direct_conversations(*user);
                 let kind = self.forget(*user, *closing, prefix, reason)?;
                 Ok((Some(*user), kind))
             }
-            Command::Channel(ChannelCommand::ForgetAs { account, user, closing, prefix, reason }) => {
-                self.hand_over(*user, *account);
+            Command::Channel(ChannelCommand::ForgetUserOfAccount {
+                account,
+                user,
+                closing,
+                prefix,
+                reason,
+            }) => {
+                self.transfer_to_account(*user, *account);
                 let kind = self.forget(*user, *closing, prefix, reason)?;
                 Ok((Some(*user), kind))
             }
-            Command::Channel(ChannelCommand::Introduce { user, account }) => {
-                self.introduce(*user, *account).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::LinkAccount { user, account }) => {
+                self.link_user_to_account(*user, *account).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::Unlist { account, name }) => {
-                self.unlist(*account, name).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::PartAccount { account, name }) => {
+                self.remove_account_channel_by_name(*account, name).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::EndAccount { account, ended }) => {
-                self.end_account(*account, ended).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::RemoveAccount { account, ended }) => {
+                self.delete_account(*account, ended).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::Forget { user, closing, prefix, reason }) => {
+            Command::Channel(ChannelCommand::ForgetUser { user, closing, prefix, reason }) => {
                 let kind = self.forget(*user, *closing, prefix, reason)?;
                 Ok((Some(*user), kind))
             }
-            Command::Channel(ChannelCommand::Copy {
+            Command::Channel(ChannelCommand::CopyDirectMessage {
                 source,
                 lineage,
                 position,
@@ -101,7 +111,7 @@ impl ChannelShard {
                 message,
             }) => {
                 let cursor = CopyCursor { lineage: *lineage, position: *position };
-                let original = Original {
+                let original = OriginalMessage {
                     source: *source,
                     cursor,
                     sender: *sender,
@@ -111,23 +121,23 @@ impl ChannelShard {
                 };
                 self.apply_copy(&original).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::Grant { channel, user, nick, rank, by }) => {
-                self.grant(*channel, (*user, nick), *rank, by).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::GrantRank { channel, user, nick, rank, by }) => {
+                self.grant_rank(*channel, (*user, nick), *rank, by).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::LendRank { channel, user, nick, set, by }) => {
-                self.lend_rank(*channel, (*user, nick), *set, by).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::SetProviderRank { channel, user, nick, set, by }) => {
+                self.set_provider_rank(*channel, (*user, nick), *set, by).map(|kind| (None, kind))
             }
             Command::Channel(ChannelCommand::SetModes { channel, flags, key, flood, by }) => {
                 self.set_modes(*channel, flags, key.as_ref(), *flood, by).map(|kind| (None, kind))
             }
-            Command::Channel(ChannelCommand::Abandon { channel }) => {
-                self.end_registration(*channel).map(|kind| (None, kind))
+            Command::Channel(ChannelCommand::UnregisterOrphaned { channel }) => {
+                self.remove_registration(*channel).map(|kind| (None, kind))
             }
             Command::Channel(ChannelCommand::ShedHistory { through, until_ms }) => {
                 self.shed_history(*through, *until_ms).map(|kind| (None, kind))
             }
             Command::Channel(command) => {
-                let origin = self.admit_session(proposal)?;
+                let origin = self.validate_session(proposal)?;
                 let kind = self.execute_user_command(origin, proposal.directory_position, command)?;
                 Ok((Some(origin.user), kind))
             }
@@ -149,7 +159,7 @@ impl ChannelShard {
             command => (command, Authority::Member),
         };
         match command {
-            ChannelCommand::Join { .. } | ChannelCommand::JoinAs { .. } => {
+            ChannelCommand::Join { .. } | ChannelCommand::JoinWithIdentity { .. } => {
                 self.join((user, directory_position), command, None, authority)
             }
             ChannelCommand::JoinAsAccount { entrant, join } => {
@@ -159,25 +169,27 @@ impl ChannelShard {
                 self.part(user, *channel, reason.as_deref(), prefix)
             }
             ChannelCommand::Message { target, message } => {
-                self.message(origin, directory_position, target, message)
+                self.apply_message(origin, directory_position, target, message)
             }
             ChannelCommand::Redact { .. } => self.redact(origin, command, authority),
             ChannelCommand::Topic { channel, topic, prefix } => {
-                self.topic(user, *channel, topic, prefix, authority)
+                self.apply_topic(user, *channel, topic, prefix, authority)
             }
             ChannelCommand::Kick { channel, target, target_nick, reason, prefix } => {
                 self.kick(user, *channel, (*target, target_nick), reason, prefix, authority)
             }
             ChannelCommand::Mode { channel, changes, prefix } => {
-                self.mode(user, *channel, changes, prefix, authority)
+                self.apply_mode(user, *channel, changes, prefix, authority)
             }
             ChannelCommand::Invite { .. } => {
                 self.invite((user, directory_position), command, None, authority)
             }
-            ChannelCommand::InviteAs { invitee, invite } => {
+            ChannelCommand::InviteWithIdentity { invitee, invite } => {
                 self.invite((user, directory_position), invite, Some(invitee), authority)
             }
-            ChannelCommand::Dismiss { channel, account } => self.dismiss(user, *channel, *account, authority),
+            ChannelCommand::KickAccount { channel, account } => {
+                self.kick_absent_account(user, *channel, *account, authority)
+            }
             ChannelCommand::Register { channel, founder } => {
                 self.register(user, *channel, founder, directory_position, authority)
             }
@@ -186,36 +198,36 @@ impl ChannelShard {
             }
             ChannelCommand::Unregister { channel, by } => self.unregister(*channel, by, authority),
             ChannelCommand::SetModes { .. }
-            | ChannelCommand::Abandon { .. }
+            | ChannelCommand::UnregisterOrphaned { .. }
             | ChannelCommand::Erase { .. }
             | ChannelCommand::ShedHistory { .. }
-            | ChannelCommand::Forget { .. }
-            | ChannelCommand::ForgetSignedIn { .. }
-            | ChannelCommand::ForgetAs { .. }
-            | ChannelCommand::Introduce { .. }
-            | ChannelCommand::EndAccount { .. }
-            | ChannelCommand::Unlist { .. }
-            | ChannelCommand::Copy { .. }
-            | ChannelCommand::Grant { .. }
-            | ChannelCommand::LendRank { .. }
+            | ChannelCommand::ForgetUser { .. }
+            | ChannelCommand::ForgetSignedInUser { .. }
+            | ChannelCommand::ForgetUserOfAccount { .. }
+            | ChannelCommand::LinkAccount { .. }
+            | ChannelCommand::RemoveAccount { .. }
+            | ChannelCommand::PartAccount { .. }
+            | ChannelCommand::CopyDirectMessage { .. }
+            | ChannelCommand::GrantRank { .. }
+            | ChannelCommand::SetProviderRank { .. }
             | ChannelCommand::AsServerOperator(_) => Err(Refusal::Malformed),
         }
     }
 
     /// Executes a command that every kind of shard supports, such as a change of the settings.
-    fn common(&mut self, command: &CommonCommand) -> Result<EventKind, Refusal> {
+    fn execute_common_command(&mut self, command: &CommonCommand) -> Result<EventKind, Refusal> {
         match command {
             CommonCommand::Settings(settings) => {
                 self.state.common.apply_settings(settings, self.history.is_empty())?;
                 self.enforce_history_limits();
-                Ok(self.declare())
+                Ok(self.sync_declared_channels())
             }
             CommonCommand::RaiseLevel(level) => {
                 let knew_accounts = self.level() >= AccountNumber::SINCE;
                 let raised = self.state.common.raise_level(*level)?;
                 if !knew_accounts && *level >= AccountNumber::SINCE {
-                    self.begin_knowing_accounts();
-                    self.summarize_history();
+                    self.migrate_to_account_numbers();
+                    self.migrate_legacy_history();
                 }
                 Ok(raised)
             }
@@ -231,43 +243,48 @@ impl ChannelShard {
                 Ok(changed)
             }
             CommonCommand::Delete(deletion) => match deletion.subject {
-                Subject::Channel(channel) => self.delete_undeclared(channel, deletion),
-                Subject::History => {
-                    let released = self.state.common.release_history_limits(deletion)?;
+                DeletionTarget::Channel(channel) => self.delete_undeclared(channel, deletion),
+                DeletionTarget::History => {
+                    let released = self.state.common.apply_lower_history_limits(deletion)?;
                     self.enforce_history_limits();
                     self.expire_history();
-                    self.note_freed_history();
+                    self.mark_history_space_freed();
                     Ok(released)
                 }
-                Subject::Account(_) => Err(Refusal::Malformed),
+                DeletionTarget::Account(_) => Err(Refusal::Malformed),
             },
-            CommonCommand::Sweep => Err(self.state.common.sweep()),
+            CommonCommand::ForceSnapshot => Err(self.state.common.record_sweep()),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget),
-            // Handled by `apply_lineage`.
+            // Handled by `apply_begin_lineage`.
             CommonCommand::BeginLineage(_) => Err(Refusal::Malformed),
         }
     }
 
-    fn record(&mut self, directory_position: Position, actor: Option<UserId>, kind: EventKind) -> Arc<Event> {
+    fn record_event(
+        &mut self,
+        directory_position: Position,
+        actor: Option<UserId>,
+        kind: EventKind,
+    ) -> Arc<Event> {
         if let EventKind::ModeChanged { channel, changes, .. } = &kind
             && self.level() >= AccountNumber::SINCE
         {
-            self.follow_modes(*channel, changes);
+            self.track_mode_changes(*channel, changes);
         }
-        let time_ms = self.time_of(actor, &kind);
-        let event = self.state.common.number(time_ms, directory_position, actor, kind);
+        let time_ms = self.next_event_time_ms(actor, &kind);
+        let event = self.state.common.create_event(time_ms, directory_position, actor, kind);
         self.replay_buffer.push(Arc::clone(&event));
-        self.keep_message(&event);
+        self.store_message(&event);
         event
     }
 
     /// Evicts the events that exceed the limits of the replay buffer, and records which channels and users
     /// were affected.
     fn evict_expired(&mut self) {
-        let mut limits = ReplayLimits::of(&self.state.common, self.state.shards);
+        let mut limits = ReplayLimits::for_shard(&self.state.common, self.state.shards);
         if self.level() >= AccountNumber::SINCE {
-            limits.lead_ms = MAX_LEAD_MS;
-            let longest_ms = self.history_limits().max_age_ms.saturating_add(REPLAYED_PAST_MAX_AGE_MS);
+            limits.max_lead_ms = MAX_TIMESTAMP_LEAD_MS;
+            let longest_ms = self.history_limits().max_age_ms.saturating_add(MAX_REPLAY_AFTER_EXPIRY_MS);
             limits.window_ms = limits.window_ms.min(longest_ms);
         }
         while let Some(event) = self.replay_buffer.pop_expired(limits) {
@@ -290,12 +307,12 @@ impl ChannelShard {
                 self.record_evicted_in_channel(*channel, at);
             }
             EventKind::Parted { channel, .. } => {
-                self.state.departed.remove(&at);
+                self.state.departed_members.remove(&at);
                 self.record_evicted_in_channel(*channel, at);
                 self.record_evicted_for_user(event.actor, at);
             }
             EventKind::Kicked { channel, target, .. } | EventKind::Invited { channel, target, .. } => {
-                self.state.departed.remove(&at);
+                self.state.departed_members.remove(&at);
                 self.record_evicted_in_channel(*channel, at);
                 self.record_evicted_for_user(Some(*target), at);
             }

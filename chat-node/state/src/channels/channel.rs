@@ -6,11 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use chat_protocol::mask::{QUIET, names};
+use chat_protocol::mask::{QUIET_PREFIX, matches_user};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    command::{ChannelFlag, ListKind, MemberPrefix},
+    command::{ChannelFlag, ListKind, MemberRank},
     ids::{ChannelId, FeatureLevel, Position, UserId},
     names::glob,
     outcome::Refusal,
@@ -20,42 +20,42 @@ use crate::{
 /// are dropped first. At feature levels without account invitations, the limit covers all invitations.
 pub(crate) const MAX_INVITATIONS: usize = 256;
 
-/// The lowest feature level that supports network masks and [`QUIET`] bans.
+/// The lowest feature level that supports network masks and [`QUIET_PREFIX`] bans.
 const EXTENDED_MASKS_SINCE: FeatureLevel = FeatureLevel(3);
 
 /// The attributes of a user that ban, exception and invitation masks are matched against.
 #[derive(Debug)]
-pub(super) struct Person<'a> {
+pub(super) struct MaskSubject<'a> {
     /// The user's `nick!user@host`, as other users see it.
     pub(super) prefix: &'a str,
     /// The user's real address, if the visible host is cloaked.
     address: Option<&'a str>,
     /// The user's `nick!user@host` with the real address as the host. Computed lazily, because only channels
     /// with masks need it.
-    hidden_prefix: OnceCell<Option<String>>,
+    uncloaked_prefix: OnceCell<Option<String>>,
     pub(super) account: Option<&'a str>,
     pub(super) level: FeatureLevel,
 }
 
-impl<'a> Person<'a> {
+impl<'a> MaskSubject<'a> {
     pub(super) fn new(
         prefix: &'a str,
         address: Option<&'a str>,
         account: Option<&'a str>,
         level: FeatureLevel,
     ) -> Self {
-        Self { prefix, address, hidden_prefix: OnceCell::new(), account, level }
+        Self { prefix, address, uncloaked_prefix: OnceCell::new(), account, level }
     }
 
-    pub(super) fn is(&self, mask: &str) -> bool {
+    pub(super) fn matches(&self, mask: &str) -> bool {
         // Lower feature levels support only plain wildcard masks.
         if self.level < EXTENDED_MASKS_SINCE {
             return glob(mask, self.prefix);
         }
         let with_address = || Some(format!("{}@{}", self.prefix.rsplit_once('@')?.0, self.address?));
         let prefixes =
-            [self.prefix].into_iter().chain(self.hidden_prefix.get_or_init(with_address).as_deref());
-        names(mask, prefixes, self.account)
+            [self.prefix].into_iter().chain(self.uncloaked_prefix.get_or_init(with_address).as_deref());
+        matches_user(mask, prefixes, self.account)
     }
 }
 
@@ -84,10 +84,10 @@ pub struct Channel {
     pub invitations: Vec<ListEntry>,
     /// Users who were invited by an operator and have not joined yet. Used only below feature level 5. Later
     /// levels track invitations in `admission.rs`.
-    pub(crate) invited: BTreeSet<UserId>,
+    pub(crate) legacy_invitations: BTreeSet<UserId>,
     /// The topic from the room's settings, or `None` if the settings do not declare this channel. A declared
     /// channel exists even without members.
-    pub declared: Option<String>,
+    pub declared_topic: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,21 +115,21 @@ pub struct Member {
     pub joined_directory_position: Position,
 }
 
-/// The ranks of a channel member, as a bit set indexed by [`MemberPrefix`].
+/// The ranks of a channel member, as a bit set indexed by [`MemberRank`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranks(u8);
 
 impl Ranks {
     /// Flag that is set if the identity provider controls the member's operator rank. The flag stays set
     /// while the rank is revoked. Used from feature level 5 on.
-    const LENT: u8 = 1 << 7;
+    const PROVIDER_CONTROLLED: u8 = 1 << 7;
 
-    pub(super) fn lend(&mut self, is_operator: bool) {
-        self.set(MemberPrefix::Operator, is_operator);
-        self.0 |= Self::LENT;
+    pub(super) fn set_operator_from_provider(&mut self, is_operator: bool) {
+        self.set(MemberRank::Operator, is_operator);
+        self.0 |= Self::PROVIDER_CONTROLLED;
     }
 
-    pub(crate) fn only(rank: Option<MemberPrefix>) -> Self {
+    pub(crate) fn only(rank: Option<MemberRank>) -> Self {
         let mut ranks = Self::default();
         if let Some(rank) = rank {
             ranks.set(rank, true);
@@ -137,11 +137,11 @@ impl Ranks {
         ranks
     }
 
-    fn contains(self, rank: MemberPrefix) -> bool {
+    fn contains(self, rank: MemberRank) -> bool {
         self.0 & (1 << rank as u8) != 0
     }
 
-    fn set(&mut self, rank: MemberPrefix, set: bool) {
+    fn set(&mut self, rank: MemberRank, set: bool) {
         let bit = 1 << rank as u8;
         self.0 = if set { self.0 | bit } else { self.0 & !bit };
     }
@@ -153,8 +153,8 @@ impl Ranks {
 impl Serialize for Ranks {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut others = *self;
-        others.set(MemberPrefix::Operator, false);
-        (others.0, self.contains(MemberPrefix::Operator)).serialize(serializer)
+        others.set(MemberRank::Operator, false);
+        (others.0, self.contains(MemberRank::Operator)).serialize(serializer)
     }
 }
 
@@ -162,41 +162,41 @@ impl<'de> Deserialize<'de> for Ranks {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (others, is_operator) = <(u8, bool)>::deserialize(deserializer)?;
         let mut ranks = Self(others);
-        ranks.set(MemberPrefix::Operator, is_operator);
+        ranks.set(MemberRank::Operator, is_operator);
         Ok(ranks)
     }
 }
 
 impl Member {
-    pub fn has(&self, prefix: MemberPrefix) -> bool {
+    pub fn has(&self, prefix: MemberRank) -> bool {
         self.ranks.contains(prefix)
     }
 
-    pub(crate) fn set(&mut self, prefix: MemberPrefix, set: bool) {
+    pub(crate) fn set(&mut self, prefix: MemberRank, set: bool) {
         self.ranks.set(prefix, set);
-        if prefix == MemberPrefix::Operator {
-            self.ranks.0 &= !Ranks::LENT;
+        if prefix == MemberRank::Operator {
+            self.ranks.0 &= !Ranks::PROVIDER_CONTROLLED;
         }
     }
 
     /// Returns whether the identity provider controls the member's operator rank.
-    pub fn has_lent_rank(&self) -> bool {
-        self.ranks.0 & Ranks::LENT != 0
+    pub fn has_provider_rank(&self) -> bool {
+        self.ranks.0 & Ranks::PROVIDER_CONTROLLED != 0
     }
 
-    pub fn highest_prefix(&self) -> Option<MemberPrefix> {
+    pub fn highest_prefix(&self) -> Option<MemberRank> {
         self.prefixes().next()
     }
 
     /// Returns the member's ranks from highest to lowest, as the `multi-prefix` capability requires.
-    pub fn prefixes(&self) -> impl Iterator<Item = MemberPrefix> + use<> {
+    pub fn prefixes(&self) -> impl Iterator<Item = MemberRank> + use<> {
         let member = *self;
-        MemberPrefix::ALL.into_iter().filter(move |prefix| member.has(*prefix))
+        MemberRank::ALL.into_iter().filter(move |prefix| member.has(*prefix))
     }
 
     /// Returns whether the member has the rank `at_least` or a higher rank. Always `true` if `at_least` is
     /// `None`.
-    pub fn is_at_least(&self, at_least: Option<MemberPrefix>) -> bool {
+    pub fn is_at_least(&self, at_least: Option<MemberRank>) -> bool {
         at_least.is_none() || self.highest_prefix() >= at_least
     }
 }
@@ -215,8 +215,8 @@ impl Channel {
             bans: Vec::new(),
             exceptions: Vec::new(),
             invitations: Vec::new(),
-            invited: BTreeSet::new(),
-            declared: None,
+            legacy_invitations: BTreeSet::new(),
+            declared_topic: None,
         }
     }
 
@@ -229,7 +229,7 @@ impl Channel {
     }
 
     /// Returns whether `user` is a member with `rank` or a higher rank.
-    pub fn is_at_least(&self, user: UserId, rank: MemberPrefix) -> bool {
+    pub fn is_at_least(&self, user: UserId, rank: MemberRank) -> bool {
         self.member(user).is_some_and(|member| member.is_at_least(Some(rank)))
     }
 
@@ -250,34 +250,35 @@ impl Channel {
     }
 
     /// Returns whether any mask in the given list matches the user.
-    pub(super) fn matches(&self, kind: ListKind, person: &Person<'_>) -> bool {
-        self.list(kind).iter().any(|entry| person.is(&entry.mask))
+    pub(super) fn list_matches(&self, kind: ListKind, person: &MaskSubject<'_>) -> bool {
+        self.list(kind).iter().any(|entry| person.matches(&entry.mask))
     }
 
     /// Returns whether the user matches a ban and no ban exception.
-    fn is_banned(&self, person: &Person<'_>) -> bool {
-        self.matches(ListKind::Ban, person) && !self.matches(ListKind::Exception, person)
+    fn is_banned(&self, person: &MaskSubject<'_>) -> bool {
+        self.list_matches(ListKind::Ban, person) && !self.list_matches(ListKind::Exception, person)
     }
 
     /// Returns whether the user matches a quiet ban and no ban exception. A quiet ban only prevents speaking.
-    fn is_quiet(&self, person: &Person<'_>) -> bool {
-        let mut masks = self.bans.iter().filter_map(|ban| ban.mask.strip_prefix(QUIET));
+    fn is_quieted(&self, person: &MaskSubject<'_>) -> bool {
+        let mut masks = self.bans.iter().filter_map(|ban| ban.mask.strip_prefix(QUIET_PREFIX));
         person.level >= EXTENDED_MASKS_SINCE
-            && masks.any(|mask| person.is(mask))
-            && !self.matches(ListKind::Exception, person)
+            && masks.any(|mask| person.matches(mask))
+            && !self.list_matches(ListKind::Exception, person)
     }
 
     /// Checks that the user may send messages to this channel.
     ///
     /// With `+n`, only members may send. With `+m` or a matching ban, only members with voice or a higher
     /// rank may send.
-    pub(super) fn can_speak(&self, user: UserId, person: &Person<'_>) -> Result<(), Refusal> {
+    pub(super) fn check_can_speak(&self, user: UserId, person: &MaskSubject<'_>) -> Result<(), Refusal> {
         let member = self.member(user);
         if member.is_none() && self.has(ChannelFlag::NoExternal) {
             return Err(Refusal::CannotSend);
         }
         let has_rank = member.is_some_and(|member| member.highest_prefix().is_some());
-        if !has_rank && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quiet(person))
+        if !has_rank
+            && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quieted(person))
         {
             return Err(Refusal::CannotSend);
         }
@@ -291,17 +292,17 @@ impl Channel {
     /// `admission.rs`.
     ///
     /// An invitation from an operator overrides `+i` and bans, but not `+k` or `+l` (RFC 2811, section 4.3).
-    pub(super) fn can_join(
+    pub(super) fn check_legacy_admission(
         &self,
         user: UserId,
-        person: &Person<'_>,
+        person: &MaskSubject<'_>,
         key: Option<&str>,
     ) -> Result<(), Refusal> {
-        let invited = self.invited.contains(&user);
+        let invited = self.legacy_invitations.contains(&user);
         if !invited && self.is_banned(person) {
             return Err(Refusal::Banned);
         }
-        if !invited && self.has(ChannelFlag::InviteOnly) && !self.matches(ListKind::Invitation, person) {
+        if !invited && self.has(ChannelFlag::InviteOnly) && !self.list_matches(ListKind::Invitation, person) {
             return Err(Refusal::InviteOnly);
         }
         if !invited && self.has(ChannelFlag::AccountsOnly) && person.account.is_none() {
@@ -318,44 +319,44 @@ impl Channel {
     }
 
     /// Returns the user's membership, or an error if the user is not in the channel.
-    pub(crate) fn as_member(&self, user: UserId) -> Result<&Member, Refusal> {
+    pub(crate) fn require_member(&self, user: UserId) -> Result<&Member, Refusal> {
         self.member(user).ok_or(Refusal::NotOnChannel)
     }
 
-    pub(crate) fn as_operator(&self, user: UserId, authority: Authority) -> Result<(), Refusal> {
-        self.as_rank(user, MemberPrefix::Operator, authority)
+    pub(crate) fn require_operator(&self, user: UserId, authority: Authority) -> Result<(), Refusal> {
+        self.require_rank(user, MemberRank::Operator, authority)
     }
 
     /// Checks that the user has at least `rank` in this channel, or is acting as a server operator.
-    pub(crate) fn as_rank(
+    pub(crate) fn require_rank(
         &self,
         user: UserId,
-        rank: MemberPrefix,
+        rank: MemberRank,
         authority: Authority,
     ) -> Result<(), Refusal> {
-        if authority == Authority::ServerOperator || self.as_member(user)?.is_at_least(Some(rank)) {
+        if authority == Authority::ServerOperator || self.require_member(user)?.is_at_least(Some(rank)) {
             Ok(())
         } else {
             Err(Refusal::NotOperator)
         }
     }
 
-    pub(super) fn rank(&self, user: UserId) -> Option<MemberPrefix> {
+    pub(super) fn rank(&self, user: UserId) -> Option<MemberRank> {
         self.member(user).and_then(Member::highest_prefix)
     }
 
     /// Returns whether a member with rank `actor_rank` may kick or demote `target`.
-    pub(super) fn can_remove(&self, actor_rank: Option<MemberPrefix>, target: UserId) -> bool {
+    pub(super) fn can_remove(&self, actor_rank: Option<MemberRank>, target: UserId) -> bool {
         actor_rank.is_some_and(|actor_rank| actor_rank.can_remove(self.rank(target)))
     }
 
     /// Checks that the user may set the topic. Any member may, unless `+t` restricts it to half-operators and
     /// higher ranks.
-    pub(crate) fn can_set_topic(&self, user: UserId, authority: Authority) -> Result<(), Refusal> {
+    pub(crate) fn check_can_set_topic(&self, user: UserId, authority: Authority) -> Result<(), Refusal> {
         if authority == Authority::ServerOperator {
             return Ok(());
         }
-        let operator = self.as_member(user)?.is_at_least(Some(MemberPrefix::HalfOperator));
+        let operator = self.require_member(user)?.is_at_least(Some(MemberRank::HalfOperator));
         if self.has(ChannelFlag::OpTopic) && !operator { Err(Refusal::NotOperator) } else { Ok(()) }
     }
 
@@ -366,13 +367,13 @@ impl Channel {
     }
 
     pub(crate) fn invite(&mut self, user: UserId) {
-        self.invited.insert(user);
-        if self.invited.len() > MAX_INVITATIONS {
-            self.invited.pop_first();
+        self.legacy_invitations.insert(user);
+        if self.legacy_invitations.len() > MAX_INVITATIONS {
+            self.legacy_invitations.pop_first();
         }
     }
 
-    pub(crate) fn ends_when_empty(&self) -> bool {
-        self.members.is_empty() && self.declared.is_none()
+    pub(crate) fn is_empty_and_undeclared(&self) -> bool {
+        self.members.is_empty() && self.declared_topic.is_none()
     }
 }

@@ -26,7 +26,7 @@ pub struct CopyCursor {
 }
 
 /// A direct message to be copied, as it is stored in its source shard.
-pub(super) struct Original<'a> {
+pub(super) struct OriginalMessage<'a> {
     pub(super) source: ShardId,
     pub(super) cursor: CopyCursor,
     pub(super) sender: UserId,
@@ -37,13 +37,13 @@ pub(super) struct Original<'a> {
 
 impl ChannelShard {
     /// Returns the cursor of the latest direct message that was copied from shard `source` to this shard.
-    pub fn copied(&self, source: ShardId) -> CopyCursor {
-        self.state.copied.get(&source).copied().unwrap_or_default()
+    pub fn copy_cursor(&self, source: ShardId) -> CopyCursor {
+        self.state.copy_cursors.get(&source).copied().unwrap_or_default()
     }
 
     /// Returns the shards that need, or previously needed, copies of this shard's direct messages.
     pub fn copy_targets(&self) -> impl Iterator<Item = ShardId> + '_ {
-        self.derived.last_pending_copy.keys().copied()
+        self.indexes.last_pending_copy.keys().copied()
     }
 
     /// Returns the commands that copy this shard's outstanding direct messages to shard `dest`, oldest first.
@@ -55,19 +55,19 @@ impl ChannelShard {
         dest: ShardId,
         after: CopyCursor,
     ) -> impl Iterator<Item = ChannelCommand> + '_ {
-        let after = self.position_of(after);
+        let after = self.resolve_copy_cursor(after);
         // This is called often, and usually there is nothing to copy.
-        let any = self.derived.last_pending_copy.get(&dest).is_some_and(|last| *last > after);
+        let any = self.indexes.last_pending_copy.get(&dest).is_some_and(|last| *last > after);
         any.then(|| self.find_pending_copies(dest, after))
             .into_iter()
             .flatten()
-            .filter_map(|event| self.copy_of(event))
+            .filter_map(|event| self.copy_command(event))
     }
 
     fn find_pending_copies(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
         let mut due: Vec<&Arc<Event>> = match self.replay_buffer.since(after) {
-            Ok(events) => events.filter(|event| self.is_kept_for(dest, event)).collect(),
-            Err(_) => self.direct_originals(dest, after),
+            Ok(events) => events.filter(|event| self.needs_copy_to(dest, event)).collect(),
+            Err(_) => self.find_pending_copies_in_history(dest, after),
         };
         due.sort_by_key(|event| event.position);
         due
@@ -78,7 +78,7 @@ impl ChannelShard {
     pub(super) fn record_pending_copy(&mut self, sender: UserId, at: Position) {
         let dest = home_shard(sender, self.state.shards);
         if dest != self.shard() {
-            self.derived.last_pending_copy.insert(dest, at);
+            self.indexes.last_pending_copy.insert(dest, at);
         }
     }
 
@@ -86,7 +86,7 @@ impl ChannelShard {
     ///
     /// The cursor may point at entries that were lost when a new lineage of the log started. In that case,
     /// returns the position at which the cursor's lineage ended.
-    pub fn position_of(&self, cursor: CopyCursor) -> Position {
+    pub fn resolve_copy_cursor(&self, cursor: CopyCursor) -> Position {
         let ended = self
             .state
             .common
@@ -97,7 +97,7 @@ impl ChannelShard {
         cursor.position.min(ended)
     }
 
-    fn is_kept_for(&self, dest: ShardId, event: &Event) -> bool {
+    fn needs_copy_to(&self, dest: ShardId, event: &Event) -> bool {
         let EventKind::Message { target: Target::User { user }, number, .. } = &event.kind else {
             return false;
         };
@@ -114,8 +114,8 @@ impl ChannelShard {
 
     /// Returns the direct messages after position `after` that must be copied to shard `dest`. Reads the
     /// history, for positions that are no longer in the replay buffer.
-    fn direct_originals(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
-        let History::Early(legacy) = &self.history else { return Vec::new() };
+    fn find_pending_copies_in_history(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
+        let History::Legacy(legacy) = &self.history else { return Vec::new() };
         legacy
             .conversations
             .iter()
@@ -127,11 +127,11 @@ impl ChannelShard {
             .collect()
     }
 
-    fn copy_of(&self, event: &Event) -> Option<ChannelCommand> {
+    fn copy_command(&self, event: &Event) -> Option<ChannelCommand> {
         let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
             return None;
         };
-        Some(ChannelCommand::Copy {
+        Some(ChannelCommand::CopyDirectMessage {
             source: self.shard(),
             lineage: self.lineage_at(event.position),
             position: event.position,
@@ -144,26 +144,26 @@ impl ChannelShard {
 
     /// Stores a copy of a direct message from another shard. Each message is copied once and in position
     /// order, regardless of which node proposes the copy.
-    pub(super) fn apply_copy(&mut self, original: &Original<'_>) -> Result<EventKind, Refusal> {
-        let Original { source, cursor, sender, recipient, .. } = *original;
+    pub(super) fn apply_copy(&mut self, original: &OriginalMessage<'_>) -> Result<EventKind, Refusal> {
+        let OriginalMessage { source, cursor, sender, recipient, .. } = *original;
         if source == self.shard() || home_shard(sender, self.state.shards) != self.shard() {
             return Err(Refusal::Malformed);
         }
-        if cursor <= self.copied(source) || self.level() >= SEGMENTS_SINCE {
+        if cursor <= self.copy_cursor(source) || self.level() >= SEGMENTS_SINCE {
             return Err(Refusal::NoChange);
         }
-        self.state.copied.insert(source, cursor);
+        self.state.copy_cursors.insert(source, cursor);
         // If the sender has left the room, the copy is not stored, but the cursor still advances.
-        if self.keeps_messages_of(sender) {
-            self.keep_copy(original, recipient);
+        if self.stores_direct_messages_of(sender) {
+            self.store_copy(original, recipient);
         }
         Ok(EventKind::Copied { source, position: cursor.position })
     }
 
-    fn keep_copy(&mut self, original: &Original<'_>, recipient: UserId) {
+    fn store_copy(&mut self, original: &OriginalMessage<'_>, recipient: UserId) {
         let at = self.state.common.next_position();
         let key = ConversationKey::direct(original.sender, recipient);
-        let home = self.at_home(original.sender, recipient);
+        let home = self.local_conversation_owners(original.sender, recipient);
         let number = self.history.last_number(key) + 1;
         let kind = EventKind::Message {
             target: Target::User { user: recipient },

@@ -10,23 +10,23 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{
         Channel, ChannelShard,
-        history::{ConversationKey, Part},
+        history::{ConversationKey, ConversationPart},
     },
     deletions::{Deadline, Deletion},
     event::EventKind,
     ids::{ChannelId, Position, UserId, channel_shard},
-    names::{cut, folded, is_channel},
+    names::{folded, is_valid_channel, truncate},
     outcome::Refusal,
 };
 
-pub(super) type UndeclaredChannels = BTreeMap<ChannelId, Undeclared>;
+pub(super) type UndeclaredChannels = BTreeMap<ChannelId, UndeclaredChannel>;
 
 /// A channel that was removed from the room's settings and is awaiting deletion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Undeclared {
+pub(super) struct UndeclaredChannel {
     deadline: Deadline,
     /// The position of the settings event that removed the channel.
-    at: Position,
+    removed_at: Position,
     /// The sequence number of the channel's latest message when the channel was removed from the settings.
     last_number: u64,
     /// The topic that the settings last declared. If the channel is declared again with the same topic, a
@@ -36,14 +36,14 @@ pub(super) struct Undeclared {
 
 impl ChannelShard {
     /// Creates, updates and retires declared channels to match the current settings.
-    pub(super) fn declare(&mut self) -> EventKind {
+    pub(super) fn sync_declared_channels(&mut self) -> EventKind {
         let settings = Arc::clone(&self.state.common.settings);
         let limits = settings.limits;
         let mut wanted: BTreeMap<String, (&str, &str)> = BTreeMap::new();
         for channel in &settings.channels {
             let name = folded(&channel.name);
             let ours = channel_shard(&name, self.state.shards) == self.shard();
-            if ours && is_channel(&channel.name, usize::from(limits.channel_length)) {
+            if ours && is_valid_channel(&channel.name, usize::from(limits.channel_length)) {
                 wanted.entry(name).or_insert((&channel.name, &channel.topic));
             }
         }
@@ -51,14 +51,14 @@ impl ChannelShard {
         let mut topics = Vec::new();
         let mut created = 0;
         for (folded, (name, topic)) in wanted {
-            let id = self.derived.names.get(&folded).copied().unwrap_or_else(|| {
+            let id = self.indexes.channels_by_name.get(&folded).copied().unwrap_or_else(|| {
                 created += 1;
-                self.create(name, folded, created)
+                self.create_channel(name, folded, created)
             });
             if let Some(undeclared) = self.undeclared.remove(&id) {
-                self.channel_mut(id).declared = Some(undeclared.topic);
+                self.channel_mut(id).declared_topic = Some(undeclared.topic);
             }
-            let topic = cut(topic, limits.topic_length);
+            let topic = truncate(topic, limits.topic_length);
             let at_ms = self.state.common.time_ms;
             if self.channel_mut(id).declare_topic(topic, at_ms) {
                 topics.push((id, topic.to_owned()));
@@ -70,23 +70,26 @@ impl ChannelShard {
     fn undeclare_all_but(&mut self, wanted: &BTreeMap<String, (&str, &str)>) {
         let gone: Vec<ChannelId> = self
             .channels()
-            .filter(|channel| channel.declared.is_some() && !wanted.contains_key(&folded(&channel.name)))
+            .filter(|channel| {
+                channel.declared_topic.is_some() && !wanted.contains_key(&folded(&channel.name))
+            })
             .map(|channel| channel.id)
             .collect();
         for channel in gone {
-            let deadline = self.state.common.new_deadline().filter(|_| self.was_used(channel));
-            let topic = self.channel_mut(channel).declared.take().unwrap_or_default();
+            let deadline = self.state.common.new_deadline().filter(|_| self.has_members_or_content(channel));
+            let topic = self.channel_mut(channel).declared_topic.take().unwrap_or_default();
             let at = self.state.common.next_position();
             let last_number = self.history.last_number(ConversationKey::Channel(channel));
             if let Some(deadline) = deadline {
-                self.undeclared.insert(channel, Undeclared { deadline, at, last_number, topic });
+                self.undeclared
+                    .insert(channel, UndeclaredChannel { deadline, removed_at: at, last_number, topic });
             }
-            self.end_if_empty(channel);
+            self.remove_channel_if_unused(channel);
         }
     }
 
     /// Returns whether a channel has members, history, mask list entries, or a topic set by a user.
-    fn was_used(&self, id: ChannelId) -> bool {
+    fn has_members_or_content(&self, id: ChannelId) -> bool {
         let is_used = |channel: &Channel| {
             !channel.members.is_empty()
                 || channel.topic.as_ref().is_some_and(|topic| !topic.by.is_empty())
@@ -105,19 +108,22 @@ impl ChannelShard {
 
     /// Returns the position before which the channel's messages are scheduled for deletion, or `None` if no
     /// deletion is pending.
-    fn pending_before(&self, channel: ChannelId) -> Option<Position> {
-        self.undeclared.get(&channel).filter(|_| self.registration(channel).is_none()).map(|found| found.at)
+    fn pending_deletion_before(&self, channel: ChannelId) -> Option<Position> {
+        self.undeclared
+            .get(&channel)
+            .filter(|_| self.registration(channel).is_none())
+            .map(|found| found.removed_at)
     }
 
     /// Returns whether a channel is empty and exists only because its deletion is still pending.
     pub fn is_dormant(&self, channel: &Channel) -> bool {
-        channel.members.is_empty() && self.pending_before(channel.id).is_some()
+        channel.members.is_empty() && self.pending_deletion_before(channel.id).is_some()
     }
 
     /// Returns the part of the channel's history that `user` may read, or `None` if the user is not a member.
-    pub fn history_for(&self, channel: ChannelId, user: UserId) -> Option<Part<'_>> {
+    pub fn history_for(&self, channel: ChannelId, user: UserId) -> Option<ConversationPart<'_>> {
         let joined = self.channel(channel)?.member(user)?.joined;
-        let since = self.pending_before(channel).filter(|at| joined > *at);
+        let since = self.pending_deletion_before(channel).filter(|at| joined > *at);
         Some(self.history(channel).since(since.unwrap_or_default()))
     }
 
@@ -130,11 +136,11 @@ impl ChannelShard {
     ) -> Result<EventKind, Refusal> {
         let deadline = self.undeclared.get(&channel).map(|found| found.deadline);
         self.state.common.check_deletion(deletion, deadline)?;
-        let is_pending = self.pending_before(channel).is_some();
+        let is_pending = self.pending_deletion_before(channel).is_some();
         if let Some(undeclared) = self.undeclared.remove(&channel).filter(|_| is_pending) {
             self.delete_history(channel, undeclared.last_number);
         }
-        self.end_if_empty(channel);
+        self.remove_channel_if_unused(channel);
         Ok(EventKind::DeletionsChanged)
     }
 
@@ -151,11 +157,11 @@ impl Channel {
     /// The topic is set when the channel is first declared with a non-empty topic, and whenever the declared
     /// text changes. In between, operators may set a different topic.
     fn declare_topic(&mut self, topic: &str, at_ms: u64) -> bool {
-        let first = self.declared.is_none();
-        if self.declared.as_deref() == Some(topic) {
+        let first = self.declared_topic.is_none();
+        if self.declared_topic.as_deref() == Some(topic) {
             return false;
         }
-        self.declared = Some(topic.to_owned());
+        self.declared_topic = Some(topic.to_owned());
         if first && topic.is_empty() {
             return false;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chat_protocol::multiline::pieces;
+use chat_protocol::multiline::split_pieces;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -12,39 +12,39 @@ use crate::{
 };
 
 /// Number of per-user counters in a channel at which expired counters are removed.
-const MAX_COUNTERS: usize = 256;
+const COUNTER_CLEANUP_THRESHOLD: usize = 256;
 
 /// The message rate limits of all channels in a shard. Stored from feature level [`FloodLimit::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct FloodLimits(BTreeMap<ChannelId, Limited>);
+pub(super) struct FloodLimits(BTreeMap<ChannelId, ChannelLimiter>);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Limited {
+struct ChannelLimiter {
     limit: FloodLimit,
-    written: BTreeMap<UserId, Written>,
+    counters: BTreeMap<UserId, MessageCounter>,
 }
 
 /// The number of messages that a member has sent in the time window that started at `since_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-struct Written {
+struct MessageCounter {
     since_ms: u64,
     messages: u16,
 }
 
 impl FloodLimits {
-    pub(super) fn of(&self, channel: ChannelId) -> Option<FloodLimit> {
+    pub(super) fn get(&self, channel: ChannelId) -> Option<FloodLimit> {
         self.0.get(&channel).map(|limited| limited.limit)
     }
 
     pub(super) fn set(&mut self, channel: ChannelId, limit: Option<FloodLimit>) -> Result<(), Refusal> {
-        if self.of(channel) == limit {
+        if self.get(channel) == limit {
             return Err(Refusal::NoChange);
         }
         match limit {
             Some(FloodLimit { messages: 0, .. } | FloodLimit { seconds: 0, .. }) => {
                 return Err(Refusal::Malformed);
             }
-            Some(limit) => self.0.insert(channel, Limited { limit, written: BTreeMap::new() }),
+            Some(limit) => self.0.insert(channel, ChannelLimiter { limit, counters: BTreeMap::new() }),
             None => self.0.remove(&channel),
         };
         Ok(())
@@ -52,27 +52,29 @@ impl FloodLimits {
 
     /// Counts a message against the sender's rate limit, or rejects it if the limit was already reached. Each
     /// line of a multiline message counts as one message.
-    pub(super) fn count(
+    pub(super) fn check_and_count(
         &mut self,
         channel: ChannelId,
         user: UserId,
         message: &Message,
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        let Some(Limited { limit, written }) = self.0.get_mut(&channel) else { return Ok(()) };
+        let Some(ChannelLimiter { limit, counters: written }) = self.0.get_mut(&channel) else {
+            return Ok(());
+        };
         let window_ms = u64::from(limit.seconds) * 1000;
-        let has_expired = |counter: &Written| now_ms >= counter.since_ms.saturating_add(window_ms);
-        if written.len() >= MAX_COUNTERS && !written.contains_key(&user) {
+        let has_expired = |counter: &MessageCounter| now_ms >= counter.since_ms.saturating_add(window_ms);
+        if written.len() >= COUNTER_CLEANUP_THRESHOLD && !written.contains_key(&user) {
             written.retain(|_, counter| !has_expired(counter));
         }
-        let counter = written.entry(user).or_insert(Written { since_ms: now_ms, messages: 0 });
+        let counter = written.entry(user).or_insert(MessageCounter { since_ms: now_ms, messages: 0 });
         if has_expired(counter) {
-            *counter = Written { since_ms: now_ms, messages: 0 };
+            *counter = MessageCounter { since_ms: now_ms, messages: 0 };
         }
         if counter.messages >= limit.messages {
             return Err(Refusal::TooFast(*limit));
         }
-        let lines = if message.is_multiline() { pieces(&message.text, usize::MAX).count() } else { 1 };
+        let lines = if message.is_multiline() { split_pieces(&message.text, usize::MAX).count() } else { 1 };
         counter.messages = counter.messages.saturating_add(u16::try_from(lines).unwrap_or(u16::MAX));
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::{
 pub const MAX_FORGOTTEN_USERS: usize = 1024;
 /// Number of records of departed users that may accumulate beyond [`MAX_FORGOTTEN_USERS`] because an idle
 /// node blocks pruning. At this number, the idle node must submit a proposal.
-const MAX_FORGOTTEN_WAITING: usize = 256;
+const MAX_PRUNING_BACKLOG: usize = 256;
 
 /// The record of a user who has left the room and was removed from this shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,11 @@ impl State {
     ///
     /// An unknown user is therefore rejected if `directory_position` is older than the pruned records. If
     /// that user does exist, the node may retry. A current participant of this shard is not affected.
-    pub(super) fn refuse_forgotten(&self, user: UserId, directory_position: Position) -> Result<(), Refusal> {
+    pub(super) fn reject_forgotten_user(
+        &self,
+        user: UserId,
+        directory_position: Position,
+    ) -> Result<(), Refusal> {
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::ForgottenRejoins) {
             return Ok(());
@@ -65,7 +69,7 @@ impl ChannelShard {
     ///
     /// Returns `None` if the user was not removed, or if the record was pruned. After pruning, any later
     /// position can be used instead.
-    pub fn forgotten(&self, user: UserId) -> Option<&Forgotten> {
+    pub fn forgotten_user(&self, user: UserId) -> Option<&Forgotten> {
         self.state.forgotten.get(&user)
     }
 
@@ -81,27 +85,29 @@ impl ChannelShard {
         }
         let channels: Vec<_> = self.channels_of(user).collect();
         for channel in &channels {
-            self.remember_absent(*channel, user, prefix, reason);
-            self.leave(*channel, user);
+            self.record_absence(*channel, user, prefix, reason);
+            self.remove_member(*channel, user);
         }
         if !self.forgotten_with_account.contains(&user) {
-            for key in self.derived.directs.get(&PersonId::Guest(user)).cloned().unwrap_or_default() {
+            for key in
+                self.indexes.direct_conversations.get(&PersonId::Guest(user)).cloned().unwrap_or_default()
+            {
                 self.leave_conversation(user, key);
             }
         }
-        self.forget_person(user, prefix);
+        self.unlink_departed_user(user, prefix);
         self.state.participants.remove(&user);
         self.identities.remove(&user);
         self.state.last_evicted_for_user.remove(&user);
         let at = self.state.common.next_position();
         self.state.forgotten.insert(user, Forgotten { closing, at, channels: channels.clone() });
-        self.derived.by_closing.insert((closing, user));
+        self.indexes.forgotten_by_closing.insert((closing, user));
         Ok(EventKind::Forgotten { user, channels })
     }
 
     /// Marks the user's direct conversations to be retained. Must be called before the user is removed from
     /// the shard.
-    pub(super) fn keep_conversations(&mut self, user: UserId) {
+    pub(super) fn retain_direct_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
             self.forgotten_with_account.insert(user);
         }
@@ -109,17 +115,17 @@ impl ChannelShard {
 
     /// Returns whether the shard stores this user's direct messages. It does while the user is in the room,
     /// and afterwards if the user was signed in to an account.
-    pub(super) fn keeps_messages_of(&self, user: UserId) -> bool {
+    pub(super) fn stores_direct_messages_of(&self, user: UserId) -> bool {
         !self.state.forgotten.contains_key(&user) || self.forgotten_with_account.contains(&user)
     }
 
     /// Returns which of the two users read their direct conversation from this shard. A user qualifies if
     /// this is the user's home shard and the user's direct messages are still stored.
-    pub(super) fn at_home(&self, one: UserId, other: UserId) -> BTreeSet<UserId> {
+    pub(super) fn local_conversation_owners(&self, one: UserId, other: UserId) -> BTreeSet<UserId> {
         [one, other]
             .into_iter()
             .filter(|user| home_shard(*user, self.state.shards) == self.shard())
-            .filter(|user| self.keeps_messages_of(*user))
+            .filter(|user| self.stores_direct_messages_of(*user))
             .collect()
     }
 
@@ -130,7 +136,7 @@ impl ChannelShard {
         owners.remove(&user);
         // Accounts sort after guests, so only the second ID of the key needs to be checked.
         if owners.is_empty() && !matches!(key, ConversationKey::Between(_, PersonId::Account(_))) {
-            self.end_history(key);
+            self.remove_conversation(key);
         }
     }
 
@@ -139,8 +145,8 @@ impl ChannelShard {
     /// A proposal reports the directory position that the node has seen. Any proposal is enough, even one
     /// that changes nothing.
     pub fn needs_proposal_from(&self, node: Incarnation) -> bool {
-        let has_backlog = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_FORGOTTEN_WAITING;
-        let oldest = self.derived.by_closing.first().filter(|_| has_backlog);
+        let has_backlog = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_PRUNING_BACKLOG;
+        let oldest = self.indexes.forgotten_by_closing.first().filter(|_| has_backlog);
         oldest
             .zip(self.producers().get(node))
             .is_some_and(|((closing, _), producer)| producer.directory_seen < *closing)
@@ -154,12 +160,12 @@ impl ChannelShard {
         }
         let directory_seen = self.state.common.producers.min_directory_seen();
         while self.state.forgotten.len() > MAX_FORGOTTEN_USERS {
-            match self.derived.by_closing.first() {
+            match self.indexes.forgotten_by_closing.first() {
                 Some((closing, user)) if *closing <= directory_seen => {
                     self.state.pruned_through = self.state.pruned_through.max(*closing);
                     self.state.forgotten.remove(user);
                     self.forgotten_with_account.remove(user);
-                    self.derived.by_closing.pop_first();
+                    self.indexes.forgotten_by_closing.pop_first();
                 }
                 _ => break,
             }

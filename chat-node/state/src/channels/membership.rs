@@ -5,14 +5,14 @@ use std::sync::Arc;
 use crate::{
     channels::{
         Authority, Channel, ChannelShard, Member,
-        channel::{Person, Ranks},
+        account_channels::JoinExemptions,
+        channel::{MaskSubject, Ranks},
         history::ConversationKey,
-        standings::Passes,
     },
-    command::{ChannelCommand, ChannelFlag, Entrant, Identity, Invitee, MemberPrefix},
+    command::{ChannelCommand, ChannelFlag, Identity, Invitee, JoiningAccount, MemberRank},
     event::EventKind,
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId, channel_shard},
-    names::{cut, folded, is_channel},
+    names::{folded, is_valid_channel, truncate},
     outcome::Refusal,
 };
 
@@ -21,11 +21,11 @@ impl ChannelShard {
         &mut self,
         (user, joined_directory_position): (UserId, Position),
         command: &ChannelCommand,
-        entrant: Option<Entrant>,
+        entrant: Option<JoiningAccount>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let (command, identity) = match command {
-            ChannelCommand::JoinAs { identity, join } => (&**join, Some(identity)),
+            ChannelCommand::JoinWithIdentity { identity, join } => (&**join, Some(identity)),
             command => (command, None),
         };
         let ChannelCommand::Join { name, key, prefix, real_name } = command else {
@@ -33,52 +33,52 @@ impl ChannelShard {
         };
         let limits = self.state.common.settings.limits;
         let folded = folded(name);
-        let found = self.derived.names.get(&folded).copied();
-        if found.is_none() && !is_channel(name, usize::from(limits.channel_length)) {
+        let found = self.indexes.channels_by_name.get(&folded).copied();
+        if found.is_none() && !is_valid_channel(name, usize::from(limits.channel_length)) {
             return Err(Refusal::BadChannelName);
         }
         if channel_shard(&folded, self.state.shards) != self.shard() {
             return Err(Refusal::Malformed);
         }
-        let mut exemptions = Passes::default();
+        let mut exemptions = JoinExemptions::default();
         if let Some(channel) = found.and_then(|id| self.channel(id)) {
             if channel.member(user).is_some() {
                 return Err(Refusal::AlreadyJoined);
             }
-            let person = self.person(prefix, identity);
-            exemptions = self.passes(channel, user, key.as_deref(), entrant);
+            let person = self.mask_subject(prefix, identity);
+            exemptions = self.join_exemptions(channel, user, key.as_deref(), entrant);
             match authority {
                 Authority::ServerOperator => {}
                 Authority::Member if self.level() < AccountNumber::SINCE => {
-                    channel.can_join(user, &person, key.as_deref())?;
+                    channel.check_legacy_admission(user, &person, key.as_deref())?;
                 }
-                Authority::Member => self.admit(channel, (user, &person), exemptions, entrant)?,
+                Authority::Member => self.check_admission(channel, (user, &person), exemptions, entrant)?,
             }
         }
         if self.channels_of(user).count() >= usize::from(limits.channels_per_user) {
             return Err(Refusal::TooManyChannels);
         }
         let created = found.is_none();
-        let id = found.unwrap_or_else(|| self.create(name, folded, 0));
+        let id = found.unwrap_or_else(|| self.create_channel(name, folded, 0));
         let joined = self.state.common.next_position();
-        let rank = created.then_some(MemberPrefix::Operator);
+        let rank = created.then_some(MemberRank::Operator);
         let channel = self.channel_mut(id);
         // Only the user who creates a channel becomes its operator. The operators of a declared channel come
         // from the settings.
         channel.members.insert(user, Member { ranks: Ranks::only(rank), joined, joined_directory_position });
-        channel.invited.remove(&user);
+        channel.legacy_invitations.remove(&user);
         let name = Arc::clone(&channel.name);
-        self.welcome_back(id, user, prefix, entrant.map(|entrant| entrant.account));
+        self.end_absence(id, user, prefix, entrant.map(|entrant| entrant.account));
         if let Some(identity) = identity {
             self.identities.insert(user, identity.clone());
         }
-        self.end_invitation(id, PersonId::Guest(user));
+        self.remove_invitation(id, PersonId::Guest(user));
         if self.level() >= AccountNumber::SINCE {
-            self.note_entry(user, id, exemptions);
+            self.record_exemptions_at_join(user, id, exemptions);
         }
-        if let Some(Entrant { account, .. }) = entrant {
-            let _ = self.introduce(user, account);
-            self.keep_standing(account, id, exemptions);
+        if let Some(JoiningAccount { account, .. }) = entrant {
+            let _ = self.link_user_to_account(user, account);
+            self.add_account_channel(account, id, exemptions);
         }
         self.state.participant_mut(user).channels.insert(id, ());
         Ok(EventKind::Joined {
@@ -91,10 +91,14 @@ impl ChannelShard {
     }
 
     /// Builds the user attributes that ban, exception and invitation masks are matched against.
-    pub(super) fn person<'a>(&self, prefix: &'a str, identity: Option<&'a Identity>) -> Person<'a> {
+    pub(super) fn mask_subject<'a>(
+        &self,
+        prefix: &'a str,
+        identity: Option<&'a Identity>,
+    ) -> MaskSubject<'a> {
         let address = identity.and_then(|identity| identity.address.as_deref());
         let account = identity.and_then(|identity| identity.account.as_deref());
-        Person::new(prefix, address, account, self.level())
+        MaskSubject::new(prefix, address, account, self.level())
     }
 
     pub(super) fn part(
@@ -104,10 +108,10 @@ impl ChannelShard {
         reason: Option<&str>,
         prefix: &Arc<str>,
     ) -> Result<EventKind, Refusal> {
-        let found = self.known_channel(channel)?;
-        found.as_member(user)?;
+        let found = self.require_channel(channel)?;
+        found.require_member(user)?;
         let name = Arc::clone(&found.name);
-        self.leave_by_event(channel, user);
+        self.remove_parted_or_kicked_member(channel, user);
         let reason = reason.map(str::to_owned);
         Ok(EventKind::Parted { channel, name, prefix: Arc::clone(prefix), reason })
     }
@@ -122,8 +126,8 @@ impl ChannelShard {
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let limit = self.state.common.settings.limits.kick_length;
-        let found = self.known_channel(channel)?;
-        found.as_rank(user, MemberPrefix::HalfOperator, authority)?;
+        let found = self.require_channel(channel)?;
+        found.require_rank(user, MemberRank::HalfOperator, authority)?;
         if found.member(target).is_none() {
             return Err(Refusal::UserNotInChannel);
         }
@@ -131,15 +135,15 @@ impl ChannelShard {
             return Err(Refusal::HigherRank);
         }
         let name = Arc::clone(&found.name);
-        self.end_invitation(channel, PersonId::of(target, self.known_account_of(target)));
-        self.leave_by_event(channel, target);
+        self.remove_invitation(channel, PersonId::new(target, self.known_account_of(target)));
+        self.remove_parted_or_kicked_member(channel, target);
         Ok(EventKind::Kicked {
             channel,
             name,
             prefix: Arc::clone(prefix),
             target,
             target_nick: target_nick.to_owned(),
-            reason: cut(reason, limit).to_owned(),
+            reason: truncate(reason, limit).to_owned(),
         })
     }
 
@@ -158,10 +162,10 @@ impl ChannelShard {
             return Err(Refusal::Malformed);
         };
         let (channel, target) = (*channel, *target);
-        self.state.refuse_forgotten(target, directory_position).map_err(|_| Refusal::NoSuchNick)?;
-        let found = self.known_channel(channel)?;
+        self.state.reject_forgotten_user(target, directory_position).map_err(|_| Refusal::NoSuchNick)?;
+        let found = self.require_channel(channel)?;
         let by_operator = authority == Authority::ServerOperator
-            || found.as_member(user)?.is_at_least(Some(MemberPrefix::HalfOperator));
+            || found.require_member(user)?.is_at_least(Some(MemberRank::HalfOperator));
         if found.has(ChannelFlag::InviteOnly) && !by_operator {
             return Err(Refusal::NotOperator);
         }
@@ -186,32 +190,32 @@ impl ChannelShard {
 
     /// Removes a member because of a PART or KICK. Saves the membership state for event replay, and removes
     /// the channel from the channel list of the member's account.
-    fn leave_by_event(&mut self, channel: ChannelId, user: UserId) {
+    fn remove_parted_or_kicked_member(&mut self, channel: ChannelId, user: UserId) {
         let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
         let at = self.state.common.next_position();
-        self.state.departed.extend(member.map(|member| (at, member)));
+        self.state.departed_members.extend(member.map(|member| (at, member)));
         if let Some(account) = self.known_account_of(user) {
-            self.end_standing(account, channel);
+            self.remove_account_channel(account, channel);
         }
-        self.leave(channel, user);
+        self.remove_member(channel, user);
     }
 
     /// Removes a member from a channel, and removes the channel if it is no longer needed.
-    pub(super) fn leave(&mut self, channel: ChannelId, user: UserId) {
+    pub(super) fn remove_member(&mut self, channel: ChannelId, user: UserId) {
         self.channel_mut(channel).members.remove(&user);
         self.state.participant_mut(user).channels.remove(&channel);
-        self.people.let_in.remove(&(user, channel));
-        self.settle_due(channel, user);
-        self.end_if_empty(channel);
+        self.user_accounts.exemptions_at_join.remove(&(user, channel));
+        self.clear_rank_to_restore(channel, user);
+        self.remove_channel_if_unused(channel);
     }
 
     /// Creates a channel and returns its ID. The ID contains the position of the next event, and `nth`
     /// distinguishes channels that the same event creates.
-    pub(super) fn create(&mut self, name: &str, folded: String, nth: u16) -> ChannelId {
-        let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), nth };
+    pub(super) fn create_channel(&mut self, name: &str, folded: String, nth: u16) -> ChannelId {
+        let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), ordinal: nth };
         let channel = Channel::new(id, name, self.state.common.time_ms);
         self.state.channels.insert(id, Arc::new(channel));
-        self.derived.names.insert(folded, id);
+        self.indexes.channels_by_name.insert(folded, id);
         id
     }
 
@@ -219,22 +223,22 @@ impl ChannelShard {
     ///
     /// The channel stays if it is declared in the settings, registered, awaiting a deletion deadline, or
     /// retained for a disconnected member.
-    pub(super) fn end_if_empty(&mut self, channel: ChannelId) {
-        let is_kept = self.is_kept(channel)
+    pub(super) fn remove_channel_if_unused(&mut self, channel: ChannelId) {
+        let is_kept = self.is_retained_for_absent_member(channel)
             || self.registration(channel).is_some()
             || self.undeclared.contains_key(&channel);
-        if self.channel(channel).is_some_and(Channel::ends_when_empty) && !is_kept {
+        if self.channel(channel).is_some_and(Channel::is_empty_and_undeclared) && !is_kept {
             let ended = self.state.channels.remove(&channel).expect("the channel exists");
-            self.derived.names.remove(&folded(&ended.name));
+            self.indexes.channels_by_name.remove(&folded(&ended.name));
             self.state.last_evicted_in_channel.remove(&channel);
-            self.absences.forget_channel(channel);
-            self.doors.remove(&channel);
+            self.absences.remove_channel(channel);
+            self.admission_states.remove(&channel);
             let _ = self.flood_limits.set(channel, None);
-            self.end_history(ConversationKey::Channel(channel));
+            self.remove_conversation(ConversationKey::Channel(channel));
         }
     }
 
-    pub(super) fn known_channel(&self, channel: ChannelId) -> Result<&Channel, Refusal> {
+    pub(super) fn require_channel(&self, channel: ChannelId) -> Result<&Channel, Refusal> {
         self.channel(channel).ok_or(Refusal::NoSuchChannel)
     }
 

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use chat_protocol::wire_sizes::BODY_TEXT_BYTES;
+use chat_protocol::wire_sizes::MAX_BODY_TEXT_BYTES;
 
 use crate::{
     channels::{
         Authority, ChannelShard,
-        channel::Person,
+        channel::MaskSubject,
         history::{ConversationKey, Record, SEGMENTS_SINCE},
         sender::digest,
     },
@@ -23,10 +23,10 @@ use crate::{
 ///
 /// Clients paginate by time, so each message in a conversation is stamped at least one millisecond after the
 /// previous message. This limit stops a flood from pushing timestamps far into the future.
-pub const MAX_LEAD_MS: u64 = 60_000;
+pub const MAX_TIMESTAMP_LEAD_MS: u64 = 60_000;
 
 impl ChannelShard {
-    pub(super) fn message(
+    pub(super) fn apply_message(
         &mut self,
         origin: Origin,
         directory_position: Position,
@@ -42,15 +42,15 @@ impl ChannelShard {
             self.state.ids(origin).map_or(Ok(()), |ids| ids.check(id, digest(target, message)))?;
         }
         // The message was in flight when its author's account was deleted and erased.
-        if message.author().is_some_and(|author| self.is_erased(author.number)) {
+        if message.author().is_some_and(|author| self.is_account_erased(author.number)) {
             return Err(Refusal::CannotSend);
         }
         let (name, is_ranked) = match target {
             Target::Channel { channel, .. } => {
-                let channel = self.known_channel(*channel)?;
-                channel.can_speak(origin.user, &self.sender_of(origin.user, message))?;
+                let channel = self.require_channel(*channel)?;
+                channel.check_can_speak(origin.user, &self.sender_mask_subject(origin.user, message))?;
                 if is_statusmsg(target) {
-                    channel.as_member(origin.user)?;
+                    channel.require_member(origin.user)?;
                 }
                 if channel.has(ChannelFlag::NoCtcp) && message.is_ctcp() {
                     return Err(Refusal::NoCtcp);
@@ -63,16 +63,16 @@ impl ChannelShard {
                 (Arc::from(""), false)
             }
         };
-        let stored = truncated(message, target, &name);
+        let stored = truncate_message(message, target, &name);
         if stored.kind.is_text() && stored.text.is_empty() {
             // The prefix and the target leave no space for any text.
             return Err(Refusal::Malformed);
         }
         if let Target::Channel { channel, .. } = target
-            && message.is_lasting()
+            && message.is_persistent()
             && !is_ranked
         {
-            self.flood_limits.count(*channel, origin.user, message, self.state.common.age_ms())?;
+            self.flood_limits.check_and_count(*channel, origin.user, message, self.state.common.age_ms())?;
         }
         if let Some(id) = message.id {
             let position = self.state.common.next_position();
@@ -80,7 +80,7 @@ impl ChannelShard {
                 ids.store(id, digest(target, message), position);
             }
         }
-        let number = self.next_number(origin.user, target, message);
+        let number = self.next_message_number(origin.user, target, message);
         Ok(EventKind::Message {
             target: target.clone(),
             name,
@@ -91,8 +91,8 @@ impl ChannelShard {
     }
 
     /// Returns the attributes of a message's sender that ban masks are matched against.
-    pub(super) fn sender_of<'a>(&'a self, user: UserId, message: &'a Message) -> Person<'a> {
-        let mut person = self.person(&message.prefix, self.identities.get(&user));
+    pub(super) fn sender_mask_subject<'a>(&'a self, user: UserId, message: &'a Message) -> MaskSubject<'a> {
+        let mut person = self.mask_subject(&message.prefix, self.identities.get(&user));
         if message.attribution.is_some() {
             person.account = message.author().map(|author| &*author.name);
         }
@@ -103,13 +103,13 @@ impl ChannelShard {
         if home_shard(recipient, self.state.shards) != self.shard() {
             return Err(Refusal::Malformed);
         }
-        self.state.refuse_forgotten(recipient, directory_position).map_err(|_| Refusal::NoSuchNick)
+        self.state.reject_forgotten_user(recipient, directory_position).map_err(|_| Refusal::NoSuchNick)
     }
 
     /// Returns the sequence number that the message gets in its conversation, or 0 if the message is not
     /// stored in history.
-    pub(super) fn next_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
-        if !is_for_history(target, message) {
+    pub(super) fn next_message_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
+        if !is_stored_in_history(target, message) {
             return 0;
         }
         1 + self.history.last_number(self.conversation_of(sender, target, message))
@@ -117,26 +117,27 @@ impl ChannelShard {
 
     /// Returns the timestamp for the next event, in Unix milliseconds. A message may be stamped ahead of the
     /// log's clock, by at most [`MAX_TIMESTAMP_LEAD_MS`].
-    pub(super) fn time_of(&self, actor: Option<UserId>, kind: &EventKind) -> u64 {
+    pub(super) fn next_event_time_ms(&self, actor: Option<UserId>, kind: &EventKind) -> u64 {
         let now_ms = self.time_ms();
         let (Some(sender), EventKind::Message { target, message, number: 1.., .. }) = (actor, kind) else {
             return now_ms;
         };
         let Some(attribution) = &message.attribution else { return now_ms };
-        let newest = self.part_of(self.conversation_of(sender, target, message)).newest();
+        let newest = self.conversation_part(self.conversation_of(sender, target, message)).latest_message();
         let last_ms = newest.map_or(0, |newest| newest.time_ms);
-        let latest_ms = now_ms.saturating_add(MAX_LEAD_MS);
+        let latest_ms = now_ms.saturating_add(MAX_TIMESTAMP_LEAD_MS);
         // Ignore timestamps beyond the limit, which must have come from a wrong clock.
-        let earlier = [last_ms, attribution.follows_ms].into_iter().filter(|time_ms| *time_ms <= latest_ms);
+        let earlier =
+            [last_ms, attribution.previous_message_ms].into_iter().filter(|time_ms| *time_ms <= latest_ms);
         earlier.map(|time_ms| time_ms.saturating_add(1)).fold(now_ms, u64::max).min(latest_ms)
     }
 
     /// Adds a new message event to the history of its conversation. Ignores other events.
-    pub(super) fn keep_message(&mut self, event: &Arc<Event>) {
+    pub(super) fn store_message(&mut self, event: &Arc<Event>) {
         let EventKind::Message { target, number, message, .. } = &event.kind else { return };
         let Some(sender) = event.actor else { return };
         if self.level() >= AccountNumber::SINCE && message.author().is_none() {
-            self.people.wrote_as_guest.insert(sender);
+            self.user_accounts.wrote_as_guest.insert(sender);
         }
         if *number == 0 {
             return;
@@ -148,7 +149,7 @@ impl ChannelShard {
             ConversationKey::Channel(_) | ConversationKey::Copied(..) => Default::default(),
             ConversationKey::Direct(one, other) => {
                 self.record_pending_copy(sender, event.position);
-                self.at_home(one, other)
+                self.local_conversation_owners(one, other)
             }
             ConversationKey::Between(one, other) => {
                 [one, other].into_iter().filter_map(PersonId::guest).collect()
@@ -160,11 +161,11 @@ impl ChannelShard {
     fn conversation_of(&self, sender: UserId, target: &Target, message: &Message) -> ConversationKey {
         match target {
             Target::User { user } if self.level() < SEGMENTS_SINCE => ConversationKey::direct(sender, *user),
-            _ => ConversationKey::of(sender, target, message),
+            _ => ConversationKey::for_message(sender, target, message),
         }
     }
 
-    pub(super) fn topic(
+    pub(super) fn apply_topic(
         &mut self,
         user: UserId,
         channel: ChannelId,
@@ -180,10 +181,10 @@ impl ChannelShard {
             limit
         };
         let at_ms = self.state.common.time_ms;
-        self.known_channel(channel)?.can_set_topic(user, authority)?;
+        self.require_channel(channel)?.check_can_set_topic(user, authority)?;
         let channel_id = channel;
         let channel = self.channel_mut(channel);
-        let text = channel.set_topic(crate::names::cut(topic, limit), prefix, at_ms);
+        let text = channel.set_topic(crate::names::truncate(topic, limit), prefix, at_ms);
         Ok(EventKind::TopicChanged {
             channel: channel_id,
             name: Arc::clone(&channel.name),
@@ -197,7 +198,7 @@ impl ChannelShard {
 ///
 /// Truncation happens only here. Proposals carry the original text, so that a duplicate is recognised even
 /// after the sender or the recipient has changed nick.
-fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message> {
+fn truncate_message(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message> {
     // ":" prefix " PRIVMSG " target " :" text
     let status = usize::from(is_statusmsg(target));
     let around = 1
@@ -206,7 +207,7 @@ fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message
         + status
         + name.len().max(message.to_nick.len())
         + " :".len();
-    let text_bytes = message.text.floor_char_boundary(BODY_TEXT_BYTES.saturating_sub(around));
+    let text_bytes = message.text.floor_char_boundary(MAX_BODY_TEXT_BYTES.saturating_sub(around));
     if text_bytes == message.text.len() || message.is_multiline() {
         return Arc::clone(message);
     }
@@ -215,11 +216,11 @@ fn truncated(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message
 
 /// Returns whether the target is a STATUSMSG target, which addresses only members with a minimum rank.
 fn is_statusmsg(target: &Target) -> bool {
-    matches!(target, Target::Channel { at_least: Some(_), .. })
+    matches!(target, Target::Channel { min_rank: Some(_), .. })
 }
 
 /// Returns whether the message is stored in history. A STATUSMSG is not stored, because members below its
 /// minimum rank could then read it.
-fn is_for_history(target: &Target, message: &Message) -> bool {
-    message.is_lasting() && !is_statusmsg(target)
+fn is_stored_in_history(target: &Target, message: &Message) -> bool {
+    message.is_persistent() && !is_statusmsg(target)
 }

@@ -12,25 +12,25 @@
 //! - Messages: sending and deduplication (`messages.rs`), `redaction.rs`, and `history/mod.rs`.
 
 mod absences;
+mod account_channels;
 mod admission;
 mod apply;
 mod channel;
 mod copies;
 mod declared;
-mod early_snapshot;
 mod flood_limits;
 mod forget;
 pub mod history;
-mod lent_ranks;
+mod legacy_snapshot;
 mod membership;
 mod messages;
 mod modes;
-mod people;
+mod provider_ranks;
 mod redaction;
 mod registrations;
 mod sender;
 mod snapshot;
-mod standings;
+mod user_accounts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,24 +42,24 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::channel::Ranks;
 use self::{
     absences::Absences,
-    admission::Doors,
+    account_channels::AccountChannels,
+    admission::AdmissionStates,
     channel::Authority,
     declared::UndeclaredChannels,
     flood_limits::FloodLimits,
-    history::{ConversationKey, EarlyHistory, History, Tail},
-    people::People,
+    history::{ConversationKey, History, LegacyHistory, Tail},
     registrations::Registrations,
     sender::Participant,
-    standings::Standings,
+    user_accounts::UserAccounts,
 };
 pub use self::{
     absences::{KILLED, QUIT},
     channel::{Channel, ListEntry, Member, Topic},
     copies::CopyCursor,
     forget::{Forgotten, MAX_FORGOTTEN_USERS},
-    messages::MAX_LEAD_MS,
+    messages::MAX_TIMESTAMP_LEAD_MS,
     registrations::Registration,
-    sender::{ID_WINDOW, SESSIONS_PER_USER},
+    sender::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
     snapshot::Snapshot,
 };
 use crate::{
@@ -93,17 +93,17 @@ pub struct ChannelShard {
     undeclared: UndeclaredChannels,
     /// The mapping from users to their accounts. Stored from feature level
     /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
-    people: People,
+    user_accounts: UserAccounts,
     /// The invitations and join restrictions of each channel. Stored from feature level
     /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
-    doors: Doors,
+    admission_states: AdmissionStates,
     /// The channels that each account has joined. Stored from feature level
     /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
-    standings: Standings,
+    account_channels: AccountChannels,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
-    derived: Derived,
+    indexes: Indexes,
 }
 
 /// The core state of a channel shard, which snapshots contain at every feature level. The replay buffer and
@@ -119,10 +119,10 @@ pub(crate) struct State {
     /// The highest directory position at which a user who was pruned from `forgotten` left the room.
     pruned_through: Position,
     /// The progress of copying direct messages to this shard, for each source shard.
-    copied: BTreeMap<ShardId, CopyCursor>,
+    copy_cursors: BTreeMap<ShardId, CopyCursor>,
     /// The last membership state of users who left a channel, keyed by the position of the PART or KICK
     /// event. An entry is removed when its event is evicted from the replay buffer.
-    departed: BTreeMap<Position, Member>,
+    departed_members: BTreeMap<Position, Member>,
     /// For each channel, the position of its latest event that was evicted from the replay buffer.
     last_evicted_in_channel: BTreeMap<ChannelId, Position>,
     /// For each user, the position of the latest user-specific event, such as a direct message, that was
@@ -132,13 +132,13 @@ pub(crate) struct State {
 
 /// Lookup indexes that are rebuilt from the state when a snapshot is restored.
 #[derive(Clone, Debug, Default)]
-struct Derived {
+struct Indexes {
     /// Channel IDs by case-folded channel name.
-    names: BTreeMap<String, ChannelId>,
+    channels_by_name: BTreeMap<String, ChannelId>,
     /// The direct conversations of each account or guest.
-    directs: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
+    direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users whom the shard has removed, ordered by the directory position at which they left the room.
-    by_closing: BTreeSet<(Position, UserId)>,
+    forgotten_by_closing: BTreeSet<(Position, UserId)>,
     /// For each other shard, the position of the latest direct message that must be copied to that shard.
     last_pending_copy: BTreeMap<ShardId, Position>,
 }
@@ -155,8 +155,8 @@ impl ChannelShard {
                 participants: BTreeMap::new(),
                 forgotten: BTreeMap::new(),
                 pruned_through: Position(0),
-                copied: BTreeMap::new(),
-                departed: BTreeMap::new(),
+                copy_cursors: BTreeMap::new(),
+                departed_members: BTreeMap::new(),
                 last_evicted_in_channel: BTreeMap::new(),
                 last_evicted_for_user: BTreeMap::new(),
             },
@@ -166,13 +166,13 @@ impl ChannelShard {
             forgotten_with_account: BTreeSet::new(),
             flood_limits: FloodLimits::default(),
             undeclared: UndeclaredChannels::new(),
-            people: People::default(),
-            doors: Doors::new(),
-            standings: Standings::new(),
+            user_accounts: UserAccounts::default(),
+            admission_states: AdmissionStates::new(),
+            account_channels: AccountChannels::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
-            history: History::Early(EarlyHistory::default()),
+            history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),
-            derived: Derived::default(),
+            indexes: Indexes::default(),
         }
     }
 
@@ -190,11 +190,11 @@ impl ChannelShard {
     }
 
     pub fn flood_limit(&self, channel: ChannelId) -> Option<FloodLimit> {
-        self.flood_limits.of(channel)
+        self.flood_limits.get(channel)
     }
 
     pub fn channel_by_name(&self, folded: &str) -> Option<&Channel> {
-        self.derived.names.get(folded).and_then(|id| self.channel(*id))
+        self.indexes.channels_by_name.get(folded).and_then(|id| self.channel(*id))
     }
 
     pub fn channels(&self) -> impl Iterator<Item = &Channel> {
@@ -216,7 +216,7 @@ impl ChannelShard {
 
     /// Returns the last membership state of the user who left a channel in the event at `position`. Returns
     /// `None` once that event has been evicted from the replay buffer.
-    pub(crate) fn departed(&self, position: Position) -> Option<&Member> {
-        self.state.departed.get(&position)
+    pub(crate) fn departed_member(&self, position: Position) -> Option<&Member> {
+        self.state.departed_members.get(&position)
     }
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::{
     channels::{Authority, Channel, ChannelShard, ListEntry},
-    command::{ChannelFlag, FloodLimit, ListKind, MemberPrefix, ModeChange},
+    command::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     event::EventKind,
     ids::{ChannelId, FeatureLevel, UserId},
-    names::{Mask, is_key},
+    names::{Mask, is_valid_key},
     outcome::Refusal,
     settings::Limits,
 };
@@ -20,7 +20,7 @@ const MAX_MODE_CHANGES: usize = 64;
 struct ModeContext<'a> {
     by: &'a Arc<str>,
     user: UserId,
-    rank: Option<MemberPrefix>,
+    rank: Option<MemberRank>,
     at_ms: u64,
     limits: Limits,
     level: FeatureLevel,
@@ -31,7 +31,7 @@ impl ChannelShard {
     ///
     /// If no change takes effect, returns the error of the first rejected change, or `NoChange` if none was
     /// rejected.
-    pub(super) fn mode(
+    pub(super) fn apply_mode(
         &mut self,
         user: UserId,
         channel: ChannelId,
@@ -42,11 +42,11 @@ impl ChannelShard {
         if changes.len() > MAX_MODE_CHANGES {
             return Err(Refusal::Malformed);
         }
-        let found = self.known_channel(channel)?;
+        let found = self.require_channel(channel)?;
         // Look up the rank only once, because the command may remove the user's own rank.
         let rank = match authority {
-            Authority::ServerOperator => Some(MemberPrefix::Founder),
-            Authority::Member => found.as_member(user)?.highest_prefix(),
+            Authority::ServerOperator => Some(MemberRank::Founder),
+            Authority::Member => found.require_member(user)?.highest_prefix(),
         };
         let context = ModeContext {
             by: prefix,
@@ -59,10 +59,10 @@ impl ChannelShard {
         let mut effective = Vec::new();
         let mut refused = None;
         for change in changes {
-            let allowed = self.known_channel(channel)?.may_change(change, &context);
+            let allowed = self.require_channel(channel)?.check_mode_permission(change, &context);
             let outcome = allowed.and_then(|()| match change {
-                ModeChange::Flood { limit } => self.limit_flood(channel, *limit),
-                change => self.channel_mut(channel).change(change, &context),
+                ModeChange::Flood { limit } => self.set_flood_limit(channel, *limit),
+                change => self.channel_mut(channel).apply_mode_change(change, &context),
             });
             match outcome {
                 Ok(change) => effective.push(change),
@@ -75,13 +75,17 @@ impl ChannelShard {
         }
         Ok(EventKind::ModeChanged {
             channel,
-            name: Arc::clone(&self.known_channel(channel)?.name),
+            name: Arc::clone(&self.require_channel(channel)?.name),
             prefix: Arc::clone(prefix),
             changes: effective,
         })
     }
 
-    fn limit_flood(&mut self, channel: ChannelId, limit: Option<FloodLimit>) -> Result<ModeChange, Refusal> {
+    fn set_flood_limit(
+        &mut self,
+        channel: ChannelId,
+        limit: Option<FloodLimit>,
+    ) -> Result<ModeChange, Refusal> {
         if self.level() < FloodLimit::SINCE {
             return Err(Refusal::Malformed);
         }
@@ -98,8 +102,8 @@ impl ChannelShard {
         flood: Option<FloodLimit>,
         by: &Arc<str>,
     ) -> Result<EventKind, Refusal> {
-        self.known_channel(channel)?;
-        let limited = flood.and_then(|limit| self.limit_flood(channel, Some(limit)).ok());
+        self.require_channel(channel)?;
+        let limited = flood.and_then(|limit| self.set_flood_limit(channel, Some(limit)).ok());
         let found = self.channel_mut(channel);
         let mut changes = Vec::new();
         for flag in flags {
@@ -119,15 +123,15 @@ impl ChannelShard {
     }
 
     /// Grants a rank to a member on behalf of the server, without permission checks.
-    pub(super) fn grant(
+    pub(super) fn grant_rank(
         &mut self,
         channel: ChannelId,
         (user, nick): (UserId, &str),
-        prefix: MemberPrefix,
+        prefix: MemberRank,
         by: &Arc<str>,
     ) -> Result<EventKind, Refusal> {
-        self.known_channel(channel)?;
-        self.settle_due(channel, user);
+        self.require_channel(channel)?;
+        self.clear_rank_to_restore(channel, user);
         let found = self.channel_mut(channel);
         found.set_prefix(user, prefix, true)?;
         let change = ModeChange::Member { prefix, user, nick: nick.to_owned(), set: true };
@@ -138,21 +142,21 @@ impl ChannelShard {
 
 impl Channel {
     /// Checks that the user's rank is high enough for a mode change.
-    fn may_change(&self, change: &ModeChange, context: &ModeContext<'_>) -> Result<(), Refusal> {
+    fn check_mode_permission(&self, change: &ModeChange, context: &ModeContext<'_>) -> Result<(), Refusal> {
         let ModeContext { user, rank, level, .. } = *context;
         let needed = match change {
             ModeChange::Flag { .. }
             | ModeChange::Key { .. }
             | ModeChange::Limit { .. }
-            | ModeChange::Flood { .. } => MemberPrefix::Operator,
-            ModeChange::List { .. } => MemberPrefix::HalfOperator,
+            | ModeChange::Flood { .. } => MemberRank::Operator,
+            ModeChange::List { .. } => MemberRank::HalfOperator,
             // Members may always give up their own rank.
             ModeChange::Member { prefix, user: own, set: false, .. }
-                if *own == user && level >= MemberPrefix::Founder.since() =>
+                if *own == user && level >= MemberRank::Founder.min_feature_level() =>
             {
                 *prefix
             }
-            ModeChange::Member { prefix, .. } => prefix.given_by(),
+            ModeChange::Member { prefix, .. } => prefix.min_rank_to_grant(),
         };
         if rank < Some(needed) {
             return Err(Refusal::NotOperator);
@@ -168,15 +172,21 @@ impl Channel {
     }
 
     /// Applies one mode change, and returns the change as it took effect.
-    fn change(&mut self, change: &ModeChange, context: &ModeContext<'_>) -> Result<ModeChange, Refusal> {
+    fn apply_mode_change(
+        &mut self,
+        change: &ModeChange,
+        context: &ModeContext<'_>,
+    ) -> Result<ModeChange, Refusal> {
         match change {
-            ModeChange::Flag { flag, .. } if flag.since() > context.level => Err(Refusal::Malformed),
+            ModeChange::Flag { flag, .. } if flag.min_feature_level() > context.level => {
+                Err(Refusal::Malformed)
+            }
             ModeChange::Flag { flag, set } => {
                 let changed = if *set { self.flags.insert(*flag) } else { self.flags.remove(flag) };
                 changed.then(|| change.clone()).ok_or(Refusal::NoChange)
             }
             ModeChange::Key { key } => {
-                let good = |key: &String| is_key(key, usize::from(context.limits.key_length));
+                let good = |key: &String| is_valid_key(key, usize::from(context.limits.key_length));
                 if key.as_ref().is_some_and(|key| !good(key)) {
                     return Err(Refusal::Malformed);
                 }
@@ -194,7 +204,9 @@ impl Channel {
             ModeChange::Flood { .. } => Err(Refusal::Malformed),
             ModeChange::List { list, mask, set: true } => self.list_add(*list, mask, context),
             ModeChange::List { list, mask, set: false } => self.list_remove(*list, mask),
-            ModeChange::Member { prefix, .. } if prefix.since() > context.level => Err(Refusal::Malformed),
+            ModeChange::Member { prefix, .. } if prefix.min_feature_level() > context.level => {
+                Err(Refusal::Malformed)
+            }
             ModeChange::Member { prefix, user, set, .. } => {
                 self.set_prefix(*user, *prefix, *set)?;
                 Ok(change.clone())
@@ -208,7 +220,7 @@ impl Channel {
         mask: &str,
         context: &ModeContext<'_>,
     ) -> Result<ModeChange, Refusal> {
-        let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?;
+        let mask = Mask::normalize(mask).map_err(|_| Refusal::Malformed)?;
         // The three lists share one limit, as advertised by `MAXLIST=beI:n`.
         let total_entries = self.bans.len() + self.exceptions.len() + self.invitations.len();
         let entries = self.list_mut(list);
@@ -224,7 +236,7 @@ impl Channel {
     }
 
     fn list_remove(&mut self, list: ListKind, mask: &str) -> Result<ModeChange, Refusal> {
-        let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?;
+        let mask = Mask::normalize(mask).map_err(|_| Refusal::Malformed)?;
         let entries = self.list_mut(list);
         let index = entries
             .iter()
@@ -234,7 +246,7 @@ impl Channel {
         Ok(ModeChange::List { list, mask, set: false })
     }
 
-    fn set_prefix(&mut self, user: UserId, prefix: MemberPrefix, set: bool) -> Result<(), Refusal> {
+    fn set_prefix(&mut self, user: UserId, prefix: MemberRank, set: bool) -> Result<(), Refusal> {
         let member = self.members.get_mut(&user).ok_or(Refusal::UserNotInChannel)?;
         if member.has(prefix) == set {
             return Err(Refusal::NoChange);

@@ -10,7 +10,7 @@ use crate::{
         Authority, ChannelShard,
         history::{ConversationKey, History},
     },
-    command::{ChannelCommand, MemberPrefix, Message, MessageKind, Target},
+    command::{ChannelCommand, MemberRank, Message, MessageKind, Target},
     entry::Origin,
     event::EventKind,
     outcome::Refusal,
@@ -31,12 +31,13 @@ impl ChannelShard {
         }
         let (key, stamp) = **original;
         let (name, may_write, rate_limited_channel) = match (target, key) {
-            (Target::Channel { channel, at_least: None }, ConversationKey::Channel(of)) if *channel == of => {
-                let channel = self.known_channel(of)?;
+            (Target::Channel { channel, min_rank: None }, ConversationKey::Channel(of)) if *channel == of => {
+                let channel = self.require_channel(of)?;
                 if !is_own {
-                    channel.as_rank(user, MemberPrefix::HalfOperator, authority)?;
+                    channel.require_rank(user, MemberRank::HalfOperator, authority)?;
                 }
-                let may_speak = channel.can_speak(user, &self.sender_of(user, message)).is_ok();
+                let may_speak =
+                    channel.check_can_speak(user, &self.sender_mask_subject(user, message)).is_ok();
                 let is_operator = authority == Authority::ServerOperator;
                 let is_limited = !is_operator && channel.rank(user).is_none();
                 (Arc::clone(&channel.name), may_speak || is_operator, is_limited.then_some(of))
@@ -44,8 +45,8 @@ impl ChannelShard {
             (Target::User { .. }, ConversationKey::Between(..)) if *is_own => (Arc::from(""), true, None),
             _ => return Err(Refusal::Malformed),
         };
-        let is_erased = message.author().is_some_and(|author| self.is_erased(author.number));
-        let is_kept = self.part_of(key).keeps(&stamp);
+        let is_erased = message.author().is_some_and(|author| self.is_account_erased(author.number));
+        let is_kept = self.conversation_part(key).retains(&stamp);
         let at = self.state.common.next_position();
         match &mut self.history {
             History::Summarized(summaries) if is_kept && !is_erased => summaries.redact(key, &stamp, at),
@@ -57,14 +58,15 @@ impl ChannelShard {
         let now_ms = self.state.common.age_ms();
         let keeps_reason = may_write
             && !message.text.is_empty()
-            && rate_limited_channel
-                .is_none_or(|channel| self.flood_limits.count(channel, user, message, now_ms).is_ok());
+            && rate_limited_channel.is_none_or(|channel| {
+                self.flood_limits.check_and_count(channel, user, message, now_ms).is_ok()
+            });
         let message = if keeps_reason {
             Arc::clone(message)
         } else {
             Arc::new(Message { text: String::new(), ..Message::clone(message) })
         };
-        let number = self.next_number(user, target, &message);
+        let number = self.next_message_number(user, target, &message);
         Ok(EventKind::Message { target: target.clone(), name, message, number, session })
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{Authority, ChannelShard},
-    command::{AccountId, MemberPrefix},
+    command::{AccountId, MemberRank},
     directory::Directory,
     event::EventKind,
     ids::{ChannelId, Position, UserId},
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum number of registered channels per shard.
-const MAX_REGISTERED: usize = 10_000;
+const MAX_REGISTERED_CHANNELS: usize = 10_000;
 
 /// The registrations of a shard's channels. Stored from the feature level that introduced accounts.
 pub(crate) type Registrations = BTreeMap<ChannelId, Arc<Registration>>;
@@ -27,21 +27,21 @@ pub struct Registration {
     /// A position in the directory shard at which the founder's account was known to exist.
     founder_seen: Position,
     /// The access list: accounts other than the founder and their ranks, keyed by case-folded account name.
-    access: BTreeMap<String, (AccountId, MemberPrefix)>,
+    access: BTreeMap<String, (AccountId, MemberRank)>,
 }
 
 impl Registration {
     /// Returns the rank that the account is entitled to in this channel, if any.
-    pub fn rank_of(&self, account: &AccountId) -> Option<MemberPrefix> {
+    pub fn rank_of(&self, account: &AccountId) -> Option<MemberRank> {
         if self.founder == *account {
-            return Some(MemberPrefix::Founder);
+            return Some(MemberRank::Founder);
         }
         let (listed, rank) = self.access.get(&folded(&account.name))?;
         (listed == account).then_some(*rank)
     }
 
     /// Returns the account names and ranks in the access list, excluding the founder.
-    pub fn access(&self) -> impl ExactSizeIterator<Item = (&str, MemberPrefix)> {
+    pub fn access(&self) -> impl ExactSizeIterator<Item = (&str, MemberRank)> {
         self.access.values().map(|(account, rank)| (&*account.name, *rank))
     }
 }
@@ -61,7 +61,7 @@ impl ChannelShard {
         directory: &'a Directory,
     ) -> impl Iterator<Item = ChannelId> + 'a {
         let is_abandoned = move |found: &Registration| {
-            directory.position() >= found.founder_seen && !directory.keeps_account(&found.founder)
+            directory.position() >= found.founder_seen && !directory.is_account_retained(&found.founder)
         };
         self.registrations().filter(move |(_, found)| is_abandoned(found)).map(|(channel, _)| channel)
     }
@@ -74,12 +74,12 @@ impl ChannelShard {
         founder_seen: Position,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
-        let found = self.known_channel(channel)?;
-        found.as_operator(user, authority)?;
-        if found.declared.is_some() || self.registrations.contains_key(&channel) {
+        let found = self.require_channel(channel)?;
+        found.require_operator(user, authority)?;
+        if found.declared_topic.is_some() || self.registrations.contains_key(&channel) {
             return Err(Refusal::NoChange);
         }
-        if self.registrations.len() >= MAX_REGISTERED {
+        if self.registrations.len() >= MAX_REGISTERED_CHANNELS {
             return Err(Refusal::ListFull);
         }
         let registration = Registration {
@@ -97,7 +97,7 @@ impl ChannelShard {
         channel: ChannelId,
         by: &AccountId,
         account: &AccountId,
-        rank: Option<MemberPrefix>,
+        rank: Option<MemberRank>,
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         let max_entries = usize::from(self.settings().limits.list_entries);
@@ -124,12 +124,12 @@ impl ChannelShard {
         authority: Authority,
     ) -> Result<EventKind, Refusal> {
         self.registration(channel).ok_or(Refusal::NoChange)?.check_founder(by, authority)?;
-        self.end_registration(channel)
+        self.remove_registration(channel)
     }
 
-    pub(super) fn end_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
+    pub(super) fn remove_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
         self.registrations.remove(&channel).ok_or(Refusal::NoChange)?;
-        self.end_if_empty(channel);
+        self.remove_channel_if_unused(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }
 }

@@ -18,9 +18,9 @@ use crate::{
 
 /// Size of the deduplication window. Duplicates are detected for message IDs up to this far below a session's
 /// highest ID.
-pub const ID_WINDOW: u64 = 1024;
+pub const MESSAGE_ID_WINDOW: u64 = 1024;
 /// Maximum number of sessions that a shard tracks per user. Beyond this limit, the oldest session is dropped.
-pub const SESSIONS_PER_USER: usize = 64;
+pub const MAX_SESSIONS_PER_USER: usize = 64;
 
 /// A user who has sent a command to this shard or received a direct message in it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,13 +32,13 @@ pub(crate) struct Participant {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sender {
     pub(crate) generation: Generation,
-    ids: Ids,
+    ids: RecentMessageIds,
 }
 
 /// The recent message IDs of a session, used to detect duplicates. Covers the highest ID and the
 /// [`MESSAGE_ID_WINDOW`] IDs below it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Ids {
+pub(crate) struct RecentMessageIds {
     highest: u64,
     /// The IDs within the window, in ascending order.
     stored: VecDeque<StoredId>,
@@ -51,7 +51,7 @@ struct StoredId {
     digest: u64,
 }
 
-impl Ids {
+impl RecentMessageIds {
     /// Rejects a message ID that was already used, or that is too old to check.
     ///
     /// Stored IDs are checked before the window's lower bound. This order determines which error the client
@@ -81,7 +81,7 @@ impl Ids {
     }
 
     fn window_start(&self) -> u64 {
-        self.highest.saturating_sub(ID_WINDOW)
+        self.highest.saturating_sub(MESSAGE_ID_WINDOW)
     }
 
     fn find(&self, id: u64) -> Result<usize, usize> {
@@ -104,11 +104,11 @@ pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
         }
     };
     match target {
-        Target::Channel { channel, at_least } => {
+        Target::Channel { channel, min_rank: at_least } => {
             update(&[1, at_least.map_or(0, |prefix| 1 + prefix as u8)]);
             update(&channel.shard.0.to_le_bytes());
             update(&channel.created.0.to_le_bytes());
-            update(&channel.nth.to_le_bytes());
+            update(&channel.ordinal.to_le_bytes());
         }
         Target::User { user } => {
             update(&[2]);
@@ -132,16 +132,16 @@ impl ChannelShard {
     ///
     /// Fails if the user has left the room, or if the shard has already seen a higher generation of the
     /// session. Otherwise, records the generation so that older ones are rejected.
-    pub(super) fn admit_session(&mut self, proposal: &Proposal) -> Result<Origin, Refusal> {
+    pub(super) fn validate_session(&mut self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
-        self.state.refuse_forgotten(origin.user, proposal.directory_position)?;
+        self.state.reject_forgotten_user(origin.user, proposal.directory_position)?;
         let participant = Arc::make_mut(self.state.participants.entry(origin.user).or_default());
         match participant.sessions.get_mut(&origin.session) {
             Some(sender) => raise_generation(sender, origin.generation)?,
             None => {
-                let sender = Sender { generation: origin.generation, ids: Ids::default() };
+                let sender = Sender { generation: origin.generation, ids: RecentMessageIds::default() };
                 participant.sessions.insert(origin.session, sender);
-                if participant.sessions.len() > SESSIONS_PER_USER {
+                if participant.sessions.len() > MAX_SESSIONS_PER_USER {
                     participant.sessions.remove_first();
                 }
             }
@@ -159,11 +159,11 @@ fn raise_generation(sender: &mut Sender, generation: Generation) -> Result<(), R
 }
 
 impl State {
-    pub(super) fn ids(&self, origin: Origin) -> Option<&Ids> {
+    pub(super) fn ids(&self, origin: Origin) -> Option<&RecentMessageIds> {
         Some(&self.participants.get(&origin.user)?.sessions.get(&origin.session)?.ids)
     }
 
-    pub(super) fn ids_mut(&mut self, origin: Origin) -> Option<&mut Ids> {
+    pub(super) fn ids_mut(&mut self, origin: Origin) -> Option<&mut RecentMessageIds> {
         let participant = Arc::make_mut(self.participants.get_mut(&origin.user)?);
         Some(&mut participant.sessions.get_mut(&origin.session)?.ids)
     }
@@ -173,7 +173,7 @@ impl State {
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::DeduplicationNotInSnapshot) {
             for participant in self.participants.values_mut().map(Arc::make_mut) {
                 for sender in participant.sessions.values_mut() {
-                    sender.ids = Ids::default();
+                    sender.ids = RecentMessageIds::default();
                 }
             }
         }
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_window_is_the_highest_and_1024_below_it() {
-        let mut ids = Ids::default();
+        let mut ids = RecentMessageIds::default();
         ids.store(5, 50, Position(1));
         ids.store(1029, 60, Position(2));
         assert_eq!(
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn the_window_holds_at_most_1025_ids() {
-        let mut ids = Ids::default();
+        let mut ids = RecentMessageIds::default();
         for id in (1..=5000).rev().chain(1..=5000) {
             if ids.check(id, id).is_ok() {
                 ids.store(id, id, Position(id));
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn the_lowest_and_highest_ids_are_valid() {
-        let mut ids = Ids::default();
+        let mut ids = RecentMessageIds::default();
         ids.store(0, 1, Position(1));
         assert_eq!(ids.check(0, 1), Err(Refusal::Duplicate { position: Position(1) }));
         ids.store(u64::MAX, 1, Position(2));

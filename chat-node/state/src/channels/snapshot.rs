@@ -12,22 +12,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{
-        Absences, ChannelShard, Derived, Identities, Registrations, State,
-        admission::Doors,
+        Absences, ChannelShard, Identities, Indexes, Registrations, State,
+        account_channels::AccountChannels,
+        admission::AdmissionStates,
         declared::UndeclaredChannels,
-        early_snapshot::{Chunks, ConversationIndex},
         flood_limits::FloodLimits,
         history::{ConversationKey, History, Record, Retention, SEGMENTS_SINCE, Summaries, Tail},
-        people::People,
-        standings::Standings,
+        legacy_snapshot::{ConversationIndex, DecodedChunks},
+        user_accounts::UserAccounts,
     },
-    clock::DoubtedJump,
+    clock::UnconfirmedJump,
     deletions,
     event::Event,
     ids::{AccountNumber, Index, Position, UserId, home_shard},
     names::folded,
     replay_buffer::{ReplayBudget, ReplayBuffer},
-    snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
+    snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
 };
 
 /// A point-in-time copy of a channel shard's state.
@@ -43,9 +43,9 @@ pub struct Snapshot {
     forgotten_with_account: BTreeSet<UserId>,
     flood_limits: FloodLimits,
     undeclared: UndeclaredChannels,
-    people: People,
-    doors: Doors,
-    standings: Standings,
+    user_accounts: UserAccounts,
+    admission_states: AdmissionStates,
+    account_channels: AccountChannels,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -72,7 +72,7 @@ impl Snapshot {
     /// Encodes everything except the messages in history.
     pub fn encode_state(&self) -> Vec<u8> {
         let (mut in_history, mut index) = (HashSet::new(), Vec::new());
-        if let History::Early(legacy) = &self.history {
+        if let History::Legacy(legacy) = &self.history {
             let own = legacy.records().filter(|record| record.source == self.state.common.shard);
             in_history = own.map(|record| record.at).collect();
             index = legacy.index();
@@ -91,7 +91,7 @@ impl Snapshot {
             })
             .collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events, index);
-        let mut bytes = encode(Content::Channels, &stored, self.replay_buffer.weight());
+        let mut bytes = encode(ContentType::Channels, &stored, self.replay_buffer.estimated_bytes());
         if self.state.common.level >= Absences::SINCE {
             let added = (
                 &self.absences,
@@ -100,22 +100,25 @@ impl Snapshot {
                 &self.forgotten_with_account,
                 &self.flood_limits,
             );
-            encode_added(&mut bytes, &added);
+            encode_extension(&mut bytes, &added);
         }
-        if self.state.common.level >= DoubtedJump::SINCE {
-            encode_added(&mut bytes, &self.state.common.doubted_jump);
+        if self.state.common.level >= UnconfirmedJump::SINCE {
+            encode_extension(&mut bytes, &self.state.common.unconfirmed_jump);
         }
         if self.state.common.level >= deletions::SINCE {
-            encode_added(&mut bytes, &(self.state.common.grace, &self.undeclared));
+            encode_extension(&mut bytes, &(self.state.common.grace, &self.undeclared));
         }
         if self.state.common.level >= ReplayBudget::SINCE {
-            encode_added(&mut bytes, &self.state.common.replay_budget);
+            encode_extension(&mut bytes, &self.state.common.replay_budget);
         }
         if self.state.common.level >= AccountNumber::SINCE {
-            encode_added(&mut bytes, &(&self.people, &self.doors, &self.standings));
+            encode_extension(
+                &mut bytes,
+                &(&self.user_accounts, &self.admission_states, &self.account_channels),
+            );
         }
         if let History::Summarized(summaries) = &self.history {
-            encode_added(&mut bytes, summaries);
+            encode_extension(&mut bytes, summaries);
         }
         bytes
     }
@@ -144,15 +147,15 @@ impl Snapshot {
     /// below feature level 5.
     ///
     /// Returns each chunk with the position of its last message. Returns no chunks from feature level 5 on.
-    pub fn encode_early_history(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
-        let History::Early(legacy) = &self.history else { return Vec::new() };
+    pub fn encode_legacy_history(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
+        let History::Legacy(legacy) = &self.history else { return Vec::new() };
         legacy.encode_chunks(after, chunk_bytes)
     }
 
     /// Returns the position of the oldest message and the total size of the history in bytes. Returns `None`
     /// if the history is empty, and from feature level 5 on.
-    pub fn early_history(&self) -> Option<(Position, u64)> {
-        let History::Early(legacy) = &self.history else { return None };
+    pub fn legacy_history_extent(&self) -> Option<(Position, u64)> {
+        let History::Legacy(legacy) = &self.history else { return None };
         Some((legacy.oldest()?, legacy.records().map(Record::bytes).sum()))
     }
 }
@@ -167,13 +170,13 @@ impl ChannelShard {
             forgotten_with_account: self.forgotten_with_account.clone(),
             flood_limits: self.flood_limits.clone(),
             undeclared: self.undeclared.clone(),
-            people: self.people.clone(),
-            doors: self.doors.clone(),
-            standings: self.standings.clone(),
+            user_accounts: self.user_accounts.clone(),
+            admission_states: self.admission_states.clone(),
+            account_channels: self.account_channels.clone(),
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
-                legacy @ History::Early(_) => legacy.clone(),
+                legacy @ History::Legacy(_) => legacy.clone(),
             },
             tail: self.tail.clone(),
         }
@@ -191,34 +194,35 @@ impl ChannelShard {
     pub fn restore<'a>(state: &[u8], chunks: impl Iterator<Item = &'a [u8]>) -> Result<Self, RestoreError> {
         type Stored = (State, Position, Vec<ReplayEvent<Arc<Event>>>, Vec<ConversationIndex>);
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
-            decode_state(Content::Channels, state)?;
+            decode_state(ContentType::Channels, state)?;
         type Added = (Absences, Registrations, Identities, BTreeSet<UserId>, FloodLimits);
         let (absences, registrations, identities, forgotten_with_account, flood_limits): Added =
-            take_added(state.common.level >= Absences::SINCE, &mut added)?;
-        state.common.doubted_jump = take_added(state.common.level >= DoubtedJump::SINCE, &mut added)?;
-        let (grace, undeclared) = take_added(state.common.level >= deletions::SINCE, &mut added)?;
+            decode_extension(state.common.level >= Absences::SINCE, &mut added)?;
+        state.common.unconfirmed_jump =
+            decode_extension(state.common.level >= UnconfirmedJump::SINCE, &mut added)?;
+        let (grace, undeclared) = decode_extension(state.common.level >= deletions::SINCE, &mut added)?;
         state.common.grace = grace;
-        state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
+        state.common.replay_budget = decode_extension(state.common.level >= ReplayBudget::SINCE, &mut added)?;
         let (user_accounts, admission_states, account_channels) =
-            take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
+            decode_extension(state.common.level >= AccountNumber::SINCE, &mut added)?;
         #[cfg(feature = "mutations")]
         let state = state.without_ids();
         let shard = state.common.shard;
         if !(1..=state.shards).contains(&shard.0) {
-            return Err(RestoreError::Contradiction(
+            return Err(RestoreError::Inconsistent(
                 "its shard number is not one of the room's channel shards",
             ));
         }
         let has_segments = state.common.level >= SEGMENTS_SINCE;
-        let chunks = Chunks::decode(&state.common, chunks.take_while(|_| !has_segments))?;
+        let chunks = DecodedChunks::decode(&state.common, chunks.take_while(|_| !has_segments))?;
         let (history, tail) = if has_segments {
-            let summaries: Summaries = take_added(true, &mut added)?;
+            let summaries: Summaries = decode_extension(true, &mut added)?;
             (
-                History::Summarized(summaries.indexed(state.common.position)?),
+                History::Summarized(summaries.rebuild_indexes(state.common.position)?),
                 Tail::after(state.common.position),
             )
         } else {
-            (History::Early(chunks.history(index)?), Tail::default())
+            (History::Legacy(chunks.history(index)?), Tail::default())
         };
         let mut whole = Vec::with_capacity(events.len());
         for (offset, event) in (0_u64..).zip(events) {
@@ -227,10 +231,10 @@ impl ChannelShard {
                 ReplayEvent::InHistory => chunks.record(Position(oldest.0.wrapping_add(offset)))?.event,
             });
         }
-        let replay_buffer = ReplayBuffer::refill(oldest, whole, state.common.position)?;
-        let indexes = Derived::of(&state, &history);
-        if indexes.names.len() != state.channels.len() {
-            return Err(RestoreError::Contradiction("two channels have the same name"));
+        let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
+        let indexes = Indexes::build(&state, &history);
+        if indexes.channels_by_name.len() != state.channels.len() {
+            return Err(RestoreError::Inconsistent("two channels have the same name"));
         }
         Ok(Self {
             state,
@@ -240,27 +244,35 @@ impl ChannelShard {
             forgotten_with_account,
             flood_limits,
             undeclared,
-            people: user_accounts,
-            doors: admission_states,
-            standings: account_channels,
+            user_accounts,
+            admission_states,
+            account_channels,
             replay_buffer,
             history,
             tail,
-            derived: indexes,
+            indexes,
         })
     }
 }
 
-impl Derived {
-    fn of(state: &State, history: &History) -> Self {
+impl Indexes {
+    fn build(state: &State, history: &History) -> Self {
         let mut derived = Self {
-            names: state.channels.iter().map(|(id, channel)| (folded(&channel.name), *id)).collect(),
-            by_closing: state.forgotten.iter().map(|(user, forgotten)| (forgotten.closing, *user)).collect(),
+            channels_by_name: state
+                .channels
+                .iter()
+                .map(|(id, channel)| (folded(&channel.name), *id))
+                .collect(),
+            forgotten_by_closing: state
+                .forgotten
+                .iter()
+                .map(|(user, forgotten)| (forgotten.closing, *user))
+                .collect(),
             ..Self::default()
         };
-        history.keys().into_iter().for_each(|key| derived.index_direct(key));
-        let History::Early(legacy) = history else { return derived };
-        for (_, conversation) in legacy.conversations.iter().filter(|(key, _)| key.people().is_some()) {
+        history.keys().into_iter().for_each(|key| derived.add_direct_conversation(key));
+        let History::Legacy(legacy) = history else { return derived };
+        for (_, conversation) in legacy.conversations.iter().filter(|(key, _)| key.participants().is_some()) {
             for record in conversation.records.iter().filter(|record| record.source == state.common.shard) {
                 let dest = record.event.actor.map(|sender| home_shard(sender, state.shards));
                 let last = derived.last_pending_copy.entry(dest.unwrap_or(record.source)).or_default();

@@ -15,26 +15,26 @@ impl Directory {
     ///
     /// The account must be always-on, and the user must have the account's nick. Any other nick could be
     /// claimed by another user.
-    pub(super) fn may_be_absent(&self, user: UserId) -> bool {
+    pub(super) fn stays_without_session(&self, user: UserId) -> bool {
         let (Some(account), Some(user)) = (self.account_of(user), self.user(user)) else { return false };
         account.is_always_on && folded(&account.name) == folded(&user.nick)
     }
 
-    pub(super) fn begin_absence(&mut self, user: UserId) {
+    pub(super) fn mark_absent(&mut self, user: UserId) {
         let now_ms = self.age_ms();
         self.accounts.absent_since.insert(user, now_ms);
     }
 
     /// Marks the user as connected again. Returns the time since which it had no session, or `None` if it was
     /// not absent.
-    pub(super) fn return_from_absence(&mut self, user: UserId) -> Option<u64> {
+    pub(super) fn mark_present(&mut self, user: UserId) -> Option<u64> {
         self.accounts.absent_since.remove(&user)
     }
 
     /// Returns the users without a session that are due to be closed, for example because they timed out or
     /// their account was deleted.
-    pub fn ended_absences(&self, now_ms: u64) -> impl Iterator<Item = UserId> + '_ {
-        let now_ms = self.state.common.doubted_jump.age_ms(now_ms);
+    pub fn expired_absent_users(&self, now_ms: u64) -> impl Iterator<Item = UserId> + '_ {
+        let now_ms = self.state.common.unconfirmed_jump.corrected_time_ms(now_ms);
         let absent = self.accounts.absent_since.iter();
         let ended = absent.filter(move |(_, since_ms)| {
             **since_ms == 0 || now_ms >= since_ms.saturating_add(MAX_ABSENCE_MS)
@@ -42,8 +42,8 @@ impl Directory {
         ended.map(|(user, _)| *user)
     }
 
-    pub(super) fn end_absence(&mut self, user: UserId) -> Result<Effect, Refusal> {
-        if !self.ended_absences(self.time_ms()).any(|ended| ended == user) {
+    pub(super) fn close_absent_user(&mut self, user: UserId) -> Result<Effect, Refusal> {
+        if !self.expired_absent_users(self.time_ms()).any(|ended| ended == user) {
             return Err(Refusal::NoChange);
         }
         Ok((Some(user), self.close_user(user, "Not here any more")?))

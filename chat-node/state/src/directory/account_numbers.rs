@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{EndedAccount, NamedAccount, Period},
+    command::{DeletedAccount, NamedAccount, Period},
     directory::{Account, Directory, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, PersonId, UserId},
@@ -16,7 +16,7 @@ use crate::{
 
 /// Time window in milliseconds within which a new registration could get the same timestamp as a deleted
 /// account. See [`AccountNumbers::unique_registration_time_ms`].
-const SAME_MOMENT_MS: u64 = 1_000;
+const REGISTRATION_COLLISION_WINDOW_MS: u64 = 1_000;
 
 /// Maps account names to account numbers, which are never reused. Empty below feature level
 /// [`AccountNumber::SINCE`].
@@ -30,14 +30,14 @@ pub(super) struct AccountNumbers {
     /// released yet.
     closing: BTreeMap<UserId, AccountNumber>,
     closing_by_account: BTreeSet<(AccountNumber, UserId)>,
-    ended: BTreeMap<AccountNumber, EndedAccount>,
+    ended: BTreeMap<AccountNumber, DeletedAccount>,
     /// The latest registration time of any account that was deleted or lost its name, in Unix milliseconds.
-    latest_freed_ms: u64,
+    latest_removed_registration_ms: u64,
 }
 
 /// Identifies the messages to erase along with an account: all of the account's user IDs, and the nicks of
 /// its current users.
-pub(super) struct Erased {
+pub(super) struct ErasureTargets {
     pub(super) users: BTreeSet<UserId>,
     pub(super) nicks: Vec<String>,
 }
@@ -55,10 +55,11 @@ impl AccountNumbers {
 
     /// Removes the mapping between an account's name and its number. Returns the number, or `None` if
     /// accounts are not numbered yet.
-    pub(super) fn take(&mut self, account: &Account) -> Option<AccountNumber> {
+    pub(super) fn remove(&mut self, account: &Account) -> Option<AccountNumber> {
         let number = self.numbers.remove(&folded(&account.name))?;
         self.names.remove(&number);
-        self.latest_freed_ms = self.latest_freed_ms.max(account.registered_at_ms);
+        self.latest_removed_registration_ms =
+            self.latest_removed_registration_ms.max(account.registered_at_ms);
         Some(number)
     }
 
@@ -66,35 +67,40 @@ impl AccountNumbers {
     ///
     /// `had_name` is the period during which the account owned `name`. `erased` is set if its messages must
     /// also be erased.
-    pub(super) fn end(
+    pub(super) fn record_deletion(
         &mut self,
         number: AccountNumber,
         name: &str,
         had_name: Period,
-        erased: Option<Erased>,
+        erased: Option<ErasureTargets>,
     ) {
         let closing: Vec<UserId> = self.closing_users(number).collect();
         for user in &closing {
-            self.user_closed(*user);
+            self.remove_closing_user(*user);
         }
         let (users, nicks) = erased.map(|erased| (erased.users, erased.nicks)).unzip();
         let erased = users.map(|users| users.into_iter().chain(closing).collect());
         self.ended.insert(
             number,
-            EndedAccount { name: name.to_owned(), had_name, nicks: nicks.unwrap_or_default(), erased },
+            DeletedAccount {
+                name: name.to_owned(),
+                name_period: had_name,
+                nicks: nicks.unwrap_or_default(),
+                users_to_erase: erased,
+            },
         );
     }
 
     /// Records that a closing user was signed in to the account `name`. Returns `false` if accounts are not
     /// numbered yet.
-    pub(super) fn user_closes(&mut self, user: UserId, name: &str) -> bool {
+    pub(super) fn add_closing_user(&mut self, user: UserId, name: &str) -> bool {
         let Some(number) = self.numbers.get(name) else { return false };
         self.closing.insert(user, *number);
         self.closing_by_account.insert((*number, user));
         true
     }
 
-    pub(super) fn user_closed(&mut self, user: UserId) {
+    pub(super) fn remove_closing_user(&mut self, user: UserId) {
         if let Some(number) = self.closing.remove(&user) {
             self.closing_by_account.remove(&(number, user));
         }
@@ -110,17 +116,18 @@ impl AccountNumbers {
     /// account.
     ///
     /// Registered channels use the timestamp to distinguish successive owners of an account name.
-    pub(super) fn registration_ms(&self, now_ms: u64) -> u64 {
+    pub(super) fn unique_registration_time_ms(&self, now_ms: u64) -> u64 {
         let may_collide = self.last.0 > 0
-            && (now_ms..now_ms.saturating_add(SAME_MOMENT_MS)).contains(&self.latest_freed_ms);
-        if may_collide { self.latest_freed_ms + 1 } else { now_ms }
+            && (now_ms..now_ms.saturating_add(REGISTRATION_COLLISION_WINDOW_MS))
+                .contains(&self.latest_removed_registration_ms);
+        if may_collide { self.latest_removed_registration_ms + 1 } else { now_ms }
     }
 }
 
 impl Directory {
     /// Assigns a number to every existing account. Called once, when the feature level reaches
     /// [`AccountNumber::SINCE`].
-    pub(super) fn number_accounts(&mut self) {
+    pub(super) fn assign_account_numbers(&mut self) {
         for name in self.accounts.accounts.keys() {
             self.accounts.numbers.assign(name);
         }
@@ -135,7 +142,7 @@ impl Directory {
     /// Returns the number and name of the account that `user` is signed in to. Returns `None` for guests, and
     /// below feature level [`AccountNumber::SINCE`].
     pub fn named_account_of(&self, user: UserId) -> Option<NamedAccount> {
-        let name = self.accounts.of(user)?;
+        let name = self.accounts.account_name_of(user)?;
         let number = *self.accounts.numbers.numbers.get(name)?;
         Some(NamedAccount { number, name: self.accounts.accounts.get(name)?.name.clone() })
     }
@@ -146,7 +153,7 @@ impl Directory {
 
     /// Returns the account that a closing user was signed in to. A closing user has quit, but its nick is not
     /// released yet.
-    pub fn account_of_closing(&self, user: UserId) -> Option<AccountNumber> {
+    pub fn account_of_closing_user(&self, user: UserId) -> Option<AccountNumber> {
         self.accounts.numbers.closing.get(&user).copied()
     }
 
@@ -158,19 +165,19 @@ impl Directory {
     ///
     /// Ban and invite exceptions for the name that were added in this period do not apply to this account.
     /// Returns `None` if no channel can still have such exceptions.
-    pub fn inherited_period(&self, account: &NamedAccount) -> Option<Period> {
+    pub fn previous_owners_period(&self, account: &NamedAccount) -> Option<Period> {
         let name = folded(&account.name);
         let ended = self.accounts.numbers.ended.values().filter(|ended| ended.name == name);
         ended
-            .map(|ended| ended.had_name)
-            .chain(self.set_aside_period(&name).map(|(_, period)| period))
-            .reduce(Period::with)
+            .map(|ended| ended.name_period)
+            .chain(self.displaced_account_period(&name).map(|(_, period)| period))
+            .reduce(Period::union)
     }
 
     /// Returns the number of the account that lost the case-folded `name` and is pending deletion, and the
     /// period during which it owned the name.
-    pub(super) fn set_aside_period(&self, name: &str) -> Option<(AccountNumber, Period)> {
-        let aside = self.accounts.set_aside.get(name)?;
+    pub(super) fn displaced_account_period(&self, name: &str) -> Option<(AccountNumber, Period)> {
+        let aside = self.accounts.pending_deletions.get(name)?;
         let number = aside.number()?;
         let current_owner_is_older = self.account_number(name).is_some_and(|owner| owner < number);
         let from_ms = if current_owner_is_older { aside.account.registered_at_ms } else { 0 };
@@ -178,7 +185,7 @@ impl Directory {
     }
 
     /// Returns the deleted accounts whose deletion may not have reached all channel shards yet.
-    pub fn ended_accounts(&self) -> impl Iterator<Item = (AccountNumber, &EndedAccount)> {
+    pub fn deleted_accounts(&self) -> impl Iterator<Item = (AccountNumber, &DeletedAccount)> {
         self.accounts.numbers.ended.iter().map(|(number, ended)| (*number, ended))
     }
 

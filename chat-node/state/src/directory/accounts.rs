@@ -9,25 +9,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::{
-        AccountId, Fingerprint, HostKey, IdentityHash, NameSource, OpenSession, PasswordKeys, Period, Proof,
-        SignedIn,
+        AccountId, Fingerprint, HostKey, IdentityHash, NameSource, OpenSession, PasswordKeys, Period,
+        SignInProof, SignedIn,
     },
     directory::{
         Directory,
         absent_users::MAX_ABSENCE_MS,
-        account_numbers::{AccountNumbers, Erased},
+        account_numbers::{AccountNumbers, ErasureTargets},
         apply::Effect,
-        attestations::{Attestations, Owner},
+        attestations::{Attestations, OwnerChange},
         devices::Devices,
         former_users::FormerUsers,
         identities::Identities,
-        managed_accounts::SetAsideAccounts,
+        managed_accounts::PendingAccountDeletions,
         read_markers::ReadMarkers,
     },
     entry::Origin,
     event::EventKind,
     ids::{AccountNumber, FeatureLevel, Incarnation, Position, UserId},
-    names::{folded, is_nick},
+    names::{folded, is_valid_nick},
     outcome::Refusal,
 };
 
@@ -54,7 +54,7 @@ pub struct Accounts {
     pub(super) identities: Identities,
     /// Users whose messages must still be erased from history. Only used for accounts that were deleted
     /// before accounts had numbers.
-    to_erase: BTreeSet<UserId>,
+    users_to_erase: BTreeSet<UserId>,
     /// The sign-in tokens of each account's devices. Snapshots encode them separately, because a later
     /// feature level added them.
     #[serde(skip)]
@@ -64,7 +64,7 @@ pub struct Accounts {
     /// Accounts that are pending deletion. Snapshots encode them separately, because a later feature level
     /// added them.
     #[serde(skip)]
-    pub(super) set_aside: SetAsideAccounts,
+    pub(super) pending_deletions: PendingAccountDeletions,
     #[serde(skip)]
     pub(super) numbers: AccountNumbers,
     /// Index from case-folded account name to its signed-in users. Derived from `signed_in`.
@@ -129,7 +129,7 @@ impl Accounts {
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
     /// Returns the case-folded name of the account that `user` is signed in to.
-    pub(super) fn of(&self, user: UserId) -> Option<&str> {
+    pub(super) fn account_name_of(&self, user: UserId) -> Option<&str> {
         self.signed_in.get(&user).map(|signed_in| &*signed_in.account)
     }
 
@@ -159,9 +159,9 @@ impl Accounts {
     }
 
     /// Removes the sign-in, server operator status and other per-user state of a user that is closing.
-    pub(super) fn forget_user(&mut self, user: UserId, now_ms: u64, max_age_ms: u64) {
+    pub(super) fn remove_user(&mut self, user: UserId, now_ms: u64, max_age_ms: u64) {
         if let Some(UserSignIn { account, .. }) = self.signed_in.get(&user)
-            && !self.numbers.user_closes(user, account)
+            && !self.numbers.add_closing_user(user, account)
         {
             self.former_users.insert(account, user, now_ms, max_age_ms);
         }
@@ -169,7 +169,7 @@ impl Accounts {
         self.server_operators.remove(&user);
         self.attestations.server_operators.remove(&user);
         self.absent_since.remove(&user);
-        self.read_markers.forget_user(user);
+        self.read_markers.remove_user(user);
     }
 
     /// Signs in a mailbox, the placeholder user that receives an offline account's direct messages.
@@ -192,12 +192,12 @@ impl Accounts {
     }
 
     /// Marks a user that has no session to be closed by a background job.
-    pub(super) fn end_soon(&mut self, user: UserId) {
+    pub(super) fn schedule_close(&mut self, user: UserId) {
         self.absent_since.insert(user, 0);
     }
 
     /// Marks all users of the account `name` that have no session to be closed by a background job.
-    fn end_absences_of(&mut self, name: &str) {
+    fn schedule_close_of_absent_users(&mut self, name: &str) {
         for (user, since_ms) in &mut self.absent_since {
             if self.signed_in.get(user).is_some_and(|signed_in| signed_in.account == name) {
                 *since_ms = 0;
@@ -207,7 +207,7 @@ impl Accounts {
 
     /// Returns whether a user signed in to `account` may use `nick`, which is the case unless another account
     /// owns the nick. `account` is `None` for guests.
-    pub(super) fn allows(&self, nick: &str, account: Option<&str>) -> bool {
+    pub(super) fn may_use_nick(&self, nick: &str, account: Option<&str>) -> bool {
         let nick = folded(nick);
         !self.accounts.contains_key(&nick) || account == Some(&nick)
     }
@@ -224,21 +224,23 @@ impl Accounts {
         let name = folded(&signed_in.account);
         let account = self.accounts.get(&name);
         match &signed_in.proof {
-            Proof::PasswordSetAt(position) => account
+            SignInProof::PasswordSetAt(position) => account
                 .filter(|account| account.password_set_at == *position)
                 .map(|_| name)
                 .ok_or(Refusal::SignInOutdated),
-            Proof::Device(token) => {
+            SignInProof::Device(token) => {
                 self.devices.signed_in_at_ms(&name, token).map(|_| name).ok_or(Refusal::SignInOutdated)
             }
-            Proof::Attested(person)
+            SignInProof::Attested(person)
                 if person.name_source == NameSource::Link
                     && account.is_some_and(|account| account.kind == AccountKind::Identified) =>
             {
                 Ok(name)
             }
-            Proof::Attested(person) => self.account_for(&person.identity, name, current_account),
-            Proof::Identity(identity) => self.account_for(identity, name, current_account),
+            SignInProof::Attested(person) => {
+                self.resolve_identity_account(&person.identity, name, current_account)
+            }
+            SignInProof::Identity(identity) => self.resolve_identity_account(identity, name, current_account),
         }
     }
 
@@ -246,7 +248,7 @@ impl Accounts {
     ///
     /// If no account is linked yet, returns `name`, provided that the identity may create or claim that
     /// account.
-    fn account_for(
+    fn resolve_identity_account(
         &self,
         identity: &IdentityHash,
         name: String,
@@ -267,22 +269,22 @@ impl Accounts {
     }
 
     pub(super) fn delete(&mut self, name: &str) -> Vec<UserId> {
-        self.delete_erasing(name, None)
+        self.delete_with_erasure(name, None)
     }
 
-    fn delete_erasing(&mut self, name: &str, erased: Option<Erased>) -> Vec<UserId> {
-        match self.accounts.remove(name).and_then(|account| self.numbers.take(&account)) {
-            Some(number) => self.numbers.end(number, name, Period::ALWAYS, erased),
-            None => self.to_erase.extend(erased.into_iter().flat_map(|erased| erased.users)),
+    fn delete_with_erasure(&mut self, name: &str, erased: Option<ErasureTargets>) -> Vec<UserId> {
+        match self.accounts.remove(name).and_then(|account| self.numbers.remove(&account)) {
+            Some(number) => self.numbers.record_deletion(number, name, Period::ALWAYS, erased),
+            None => self.users_to_erase.extend(erased.into_iter().flat_map(|erased| erased.users)),
         }
-        self.read_markers.forget_account(name);
-        self.former_users.forget_account(name);
+        self.read_markers.remove_account(name);
+        self.former_users.remove_account(name);
         self.certificates.retain(|_, account| account != name);
-        self.identities.forget_account(name);
-        self.attestations.forget_account(name);
-        self.devices.forget_account(name);
+        self.identities.remove_account(name);
+        self.attestations.remove_account(name);
+        self.devices.remove_account(name);
         let users: Vec<UserId> = self.users_of(name).collect();
-        self.end_absences_of(name);
+        self.schedule_close_of_absent_users(name);
         for user in &users {
             self.remove_sign_in(*user);
         }
@@ -293,12 +295,12 @@ impl Accounts {
 impl Directory {
     /// Returns the users of this account who quit before accounts had numbers.
     pub fn former_users<'a>(&'a self, account: &str) -> impl Iterator<Item = UserId> + use<'a> {
-        self.accounts.former_users.of(&folded(account))
+        self.accounts.former_users.users_of(&folded(account))
     }
 
     /// Returns the account that `user` was signed in to when it quit. Only covers users who quit before
     /// accounts had numbers.
-    pub fn account_of_former(&self, user: UserId) -> Option<&Account> {
+    pub fn account_of_former_user(&self, user: UserId) -> Option<&Account> {
         let name = self.accounts.former_users.account_of(user)?;
         self.accounts.accounts.get(name).map(|account| &**account)
     }
@@ -318,7 +320,7 @@ impl Directory {
 
     /// Returns the account that `user` is signed in to, or `None` for a guest.
     pub fn account_of(&self, user: UserId) -> Option<&Account> {
-        self.accounts.accounts.get(self.accounts.of(user)?).map(|account| &**account)
+        self.accounts.accounts.get(self.accounts.account_name_of(user)?).map(|account| &**account)
     }
 
     /// Returns whether the user signed in after the account's last password change.
@@ -336,7 +338,7 @@ impl Directory {
         password: &PasswordKeys,
     ) -> Result<Effect, Refusal> {
         let name = self.user(user).ok_or(Refusal::UnknownUser)?.nick.clone();
-        self.refuse_other_account(user, &folded(&name))?;
+        self.reject_account_switch(user, &folded(&name))?;
         self.create_account(&name, password)?;
         Ok(self.set_account(user, folded(&name)))
     }
@@ -347,7 +349,7 @@ impl Directory {
         name: &str,
         password: &PasswordKeys,
     ) -> Result<Effect, Refusal> {
-        if !is_nick(name, usize::from(self.settings().limits.nick_length)) {
+        if !is_valid_nick(name, usize::from(self.settings().limits.nick_length)) {
             return Err(Refusal::InvalidNick);
         }
         if self.account(name).is_none() && self.user_by_nick(&folded(name)).is_some() {
@@ -368,8 +370,8 @@ impl Directory {
         Ok(())
     }
 
-    fn refuse_other_account(&self, user: UserId, account: &str) -> Result<(), Refusal> {
-        let is_other = self.accounts.of(user).is_some_and(|present| present != account);
+    fn reject_account_switch(&self, user: UserId, account: &str) -> Result<(), Refusal> {
+        let is_other = self.accounts.account_name_of(user).is_some_and(|present| present != account);
         if is_other && self.level() >= AccountNumber::SINCE { Err(Refusal::OtherAccount) } else { Ok(()) }
     }
 
@@ -378,10 +380,10 @@ impl Directory {
         Origin { user, session, .. }: Origin,
         signed_in: &SignedIn,
     ) -> Result<Effect, Refusal> {
-        let account = self.verified(signed_in, Some(user))?;
-        self.refuse_other_account(user, &account)?;
-        if self.identify(signed_in, &account) == Owner::First {
-            self.sign_out_others(&account, Some(session))?;
+        let account = self.validate_sign_in(signed_in, Some(user))?;
+        self.reject_account_switch(user, &account)?;
+        if self.link_identity(signed_in, &account) == OwnerChange::FirstLink {
+            self.sign_out_other_sessions(&account, Some(session))?;
         }
         // Emit an event even if the user is already signed in, because the client is waiting for a reply.
         Ok(self.set_account(user, account))
@@ -390,7 +392,7 @@ impl Directory {
     fn set_account(&mut self, user: UserId, account: String) -> Effect {
         let name = self.account(&account).map(|account| account.name.clone());
         let at = self.state.common.next_position();
-        self.end_mailbox_of(&account);
+        self.schedule_mailbox_close(&account);
         self.accounts.insert_sign_in(user, account, at);
         let prefix = self.prefix(user).cloned().unwrap_or_default();
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
@@ -400,29 +402,29 @@ impl Directory {
     ///
     /// If a user of the same account already has the requested nick, adds the session to that user. Otherwise
     /// creates a new user.
-    pub(super) fn open_as(
+    pub(super) fn open_with_sign_in(
         &mut self,
         node: Incarnation,
         open: &OpenSession,
         signed_in: Option<&SignedIn>,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
-        let Some(signed_in) = signed_in else { return self.open(node, open, None, host_key) };
-        let account = self.verified(signed_in, None)?;
-        if let Some(user) = self.addressee(&folded(&open.nick))
-            && self.accounts.of(user) == Some(&account)
+        let Some(signed_in) = signed_in else { return self.open_user(node, open, None, host_key) };
+        let account = self.validate_sign_in(signed_in, None)?;
+        if let Some(user) = self.message_recipient(&folded(&open.nick))
+            && self.accounts.account_name_of(user) == Some(&account)
         {
             let opened = self.open_session(node, user, open, host_key)?;
-            if self.identify(signed_in, &account) == Owner::Replaced {
+            if self.link_identity(signed_in, &account) == OwnerChange::Replaced {
                 self.accounts.renew_sign_in(user, self.state.common.next_position());
             }
-            self.end_mailbox_of(&account);
+            self.schedule_mailbox_close(&account);
             return Ok(opened);
         }
-        let (user, kind) = self.open(node, open, Some(&account), host_key)?;
+        let (user, kind) = self.open_user(node, open, Some(&account), host_key)?;
         if let EventKind::Opened { user, .. } = &kind {
-            self.identify(signed_in, &account);
-            self.end_mailbox_of(&account);
+            self.link_identity(signed_in, &account);
+            self.schedule_mailbox_close(&account);
             let at = self.state.common.next_position();
             self.accounts.insert_sign_in(*user, account, at);
         }
@@ -431,11 +433,15 @@ impl Directory {
 
     /// Checks that a sign-in is still valid, and returns the case-folded name of its account. `user` is
     /// `None` if the client has no user yet.
-    pub(super) fn verified(&self, signed_in: &SignedIn, user: Option<UserId>) -> Result<String, Refusal> {
-        let present = user.and_then(|user| self.accounts.of(user));
+    pub(super) fn validate_sign_in(
+        &self,
+        signed_in: &SignedIn,
+        user: Option<UserId>,
+    ) -> Result<String, Refusal> {
+        let present = user.and_then(|user| self.accounts.account_name_of(user));
         let name = self.accounts.validate_sign_in(signed_in, present)?;
         let limit = usize::from(self.settings().limits.nick_length);
-        if self.accounts.accounts.contains_key(&name) || is_nick(&signed_in.account, limit) {
+        if self.accounts.accounts.contains_key(&name) || is_valid_nick(&signed_in.account, limit) {
             Ok(name)
         } else {
             Err(Refusal::InvalidNick)
@@ -447,27 +453,27 @@ impl Directory {
     ///
     /// A newly linked account loses its password, because someone else may know it. Other kinds of sign-in
     /// change nothing.
-    fn identify(&mut self, signed_in: &SignedIn, account: &str) -> Owner {
+    fn link_identity(&mut self, signed_in: &SignedIn, account: &str) -> OwnerChange {
         let identity = match &signed_in.proof {
-            Proof::Identity(identity) => *identity,
-            Proof::Attested(person) => person.identity,
-            Proof::PasswordSetAt(_) | Proof::Device(_) => return Owner::Same,
+            SignInProof::Identity(identity) => *identity,
+            SignInProof::Attested(person) => person.identity,
+            SignInProof::PasswordSetAt(_) | SignInProof::Device(_) => return OwnerChange::Unchanged,
         };
         let owner = match self.account(account).map(|account| account.kind) {
-            _ if self.accounts.identities.account_of(&identity) == Some(account) => Owner::Same,
-            Some(AccountKind::Identified) => Owner::Replaced,
-            _ => Owner::First,
+            _ if self.accounts.identities.account_of(&identity) == Some(account) => OwnerChange::Unchanged,
+            Some(AccountKind::Identified) => OwnerChange::Replaced,
+            _ => OwnerChange::FirstLink,
         };
-        if owner == Owner::Replaced {
-            self.accounts.identities.forget_account(account);
+        if owner == OwnerChange::Replaced {
+            self.accounts.identities.remove_account(account);
         }
-        if owner != Owner::Same {
+        if owner != OwnerChange::Unchanged {
             self.save_account(&signed_in.account, None, AccountKind::Identified);
             self.accounts.certificates.retain(|_, of| of != account);
             self.accounts.identities.insert(identity, account.to_owned());
         }
-        if let Proof::Attested(person) = &signed_in.proof {
-            self.attest_sign_in(account, person, owner);
+        if let SignInProof::Attested(person) = &signed_in.proof {
+            self.record_provider_sign_in(account, person, owner);
         }
         owner
     }
@@ -479,19 +485,19 @@ impl Directory {
     }
 
     pub(super) fn set_password(&mut self, by: Origin, password: &PasswordKeys) -> Result<Effect, Refusal> {
-        let name = self.own_account(by.user)?;
+        let name = self.editable_account(by.user)?;
         self.change_password(&name, password, by)?;
         Ok((Some(by.user), EventKind::PasswordChanged { account: name }))
     }
 
     pub(super) fn delete_account(&mut self, user: UserId, with_messages: bool) -> Result<Effect, Refusal> {
-        let account = self.own_account(user)?;
+        let account = self.editable_account(user)?;
         let current_users = self.users_of_account(&account);
-        let erased = with_messages.then(|| Erased {
+        let erased = with_messages.then(|| ErasureTargets {
             nicks: current_users.iter().filter_map(|user| Some(self.user(*user)?.nick.clone())).collect(),
             users: self.former_users(&account).chain(current_users).collect(),
         });
-        let users = self.accounts.delete_erasing(&folded(&account), erased);
+        let users = self.accounts.delete_with_erasure(&folded(&account), erased);
         Ok((Some(user), EventKind::AccountDeleted { account, users }))
     }
 
@@ -501,20 +507,20 @@ impl Directory {
         account.is_always_on = is_on;
         let kind = EventKind::AlwaysOnChanged { account: account.name.to_string(), is_on };
         if !is_on {
-            self.accounts.end_absences_of(&name);
+            self.accounts.schedule_close_of_absent_users(&name);
         }
         Ok((Some(user), kind))
     }
 
     /// Returns the users of deleted accounts whose messages must still be erased from history.
-    pub fn to_erase(&self) -> &BTreeSet<UserId> {
-        &self.accounts.to_erase
+    pub fn users_to_erase(&self) -> &BTreeSet<UserId> {
+        &self.accounts.users_to_erase
     }
 
-    pub(super) fn erased(&mut self, users: &BTreeSet<UserId>) -> Result<Effect, Refusal> {
-        let before = self.accounts.to_erase.len();
-        self.accounts.to_erase.retain(|user| !users.contains(user));
-        if self.accounts.to_erase.len() == before {
+    pub(super) fn confirm_erasure(&mut self, users: &BTreeSet<UserId>) -> Result<Effect, Refusal> {
+        let before = self.accounts.users_to_erase.len();
+        self.accounts.users_to_erase.retain(|user| !users.contains(user));
+        if self.accounts.users_to_erase.len() == before {
             Err(Refusal::NoChange)
         } else {
             Ok((None, EventKind::Erased))
@@ -523,7 +529,7 @@ impl Directory {
 
     /// Returns the name of the account that `user` is signed in to. Fails if the user is a guest, or if only
     /// administrators may change the account.
-    pub(super) fn own_account(&self, user: UserId) -> Result<String, Refusal> {
+    pub(super) fn editable_account(&self, user: UserId) -> Result<String, Refusal> {
         let account = self.account_of(user).ok_or(Refusal::NotSignedIn)?;
         if account.is_managed() { Err(Refusal::AccountManaged) } else { Ok(account.name.to_string()) }
     }
@@ -535,9 +541,9 @@ impl Directory {
         password: Option<&PasswordKeys>,
     ) -> Result<Effect, Refusal> {
         let by = origin.user;
-        self.as_server_operator(by)?;
+        self.require_server_operator(by)?;
         if password.is_none()
-            && let Some(deleted) = self.delete_locked(name)
+            && let Some(deleted) = self.delete_locked_account(name)
         {
             return Ok((Some(by), deleted));
         }
@@ -564,7 +570,7 @@ impl Directory {
             let key = folded(name);
             self.accounts.certificates.retain(|_, of| *of != key);
         }
-        self.sign_out_others(name, Some(by.session))
+        self.sign_out_other_sessions(name, Some(by.session))
     }
 
     pub(super) fn save_account(&mut self, name: &str, password: Option<&PasswordKeys>, kind: AccountKind) {
@@ -574,7 +580,7 @@ impl Directory {
             password: password.cloned(),
             password_set_at: self.state.common.next_position(),
             registered_at_ms: existing
-                .map_or(self.accounts.numbers.registration_ms(self.time_ms()), |account| {
+                .map_or(self.accounts.numbers.unique_registration_time_ms(self.time_ms()), |account| {
                     account.registered_at_ms
                 }),
             kind,
@@ -584,7 +590,7 @@ impl Directory {
             self.accounts.numbers.assign(&folded(name));
         }
         // Revoke the device tokens, which may have been obtained with the old password.
-        self.accounts.devices.forget_account(&folded(name));
+        self.accounts.devices.remove_account(&folded(name));
         self.accounts.accounts.insert(folded(name), Arc::new(account));
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::{
     command::{Command, CommonCommand, DirectoryCommand},
-    deletions::Subject,
-    directory::{Directory, detached::Detached},
+    deletions::DeletionTarget,
+    directory::{Directory, detached::DetachedSessions},
     entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
     ids::{AccountNumber, Position, UserId},
@@ -23,12 +23,12 @@ impl Directory {
     ///
     /// Use this instead of [`Self::apply`] to inspect the state between proposals.
     pub fn begin(&mut self, entry: &Entry) {
-        self.state.common.begin(entry);
+        self.state.common.begin_entry(entry);
     }
 
     /// Finishes applying the current log entry, and evicts expired events from the replay buffer.
     pub fn end(&mut self) {
-        let limits = ReplayLimits::of(&self.state.common, 1);
+        let limits = ReplayLimits::for_shard(&self.state.common, 1);
         while let Some(event) = self.replay_buffer.pop_expired(limits) {
             self.record_evicted(&event);
         }
@@ -51,9 +51,9 @@ impl Directory {
 
     /// Applies the next proposal of the current entry.
     pub fn apply_one(&mut self, proposal: &Proposal) -> Outcome {
-        if let Some(begun) = self.state.common.apply_lineage(proposal) {
+        if let Some(begun) = self.state.common.apply_begin_lineage(proposal) {
             return match begun {
-                Ok(kind) => Outcome::Applied(self.record(proposal.directory_position, None, kind)),
+                Ok(kind) => Outcome::Applied(self.record_event(proposal.directory_position, None, kind)),
                 Err(outcome) => outcome,
             };
         }
@@ -76,23 +76,31 @@ impl Directory {
             }
         };
         match effect {
-            Ok((actor, kind)) => Outcome::Applied(self.record(proposal.directory_position, actor, kind)),
+            Ok((actor, kind)) => {
+                Outcome::Applied(self.record_event(proposal.directory_position, actor, kind))
+            }
             Err(refusal) => Outcome::Refused(refusal),
         }
     }
 
-    fn record(&mut self, directory_position: Position, actor: Option<UserId>, kind: EventKind) -> Arc<Event> {
-        let event = self.state.common.number(self.state.common.time_ms, directory_position, actor, kind);
+    fn record_event(
+        &mut self,
+        directory_position: Position,
+        actor: Option<UserId>,
+        kind: EventKind,
+    ) -> Arc<Event> {
+        let event =
+            self.state.common.create_event(self.state.common.time_ms, directory_position, actor, kind);
         self.replay_buffer.push(Arc::clone(&event));
         event
     }
 
     fn execute(&mut self, proposal: &Proposal, command: &Command) -> Result<Effect, Refusal> {
-        if command.since() > self.level() {
+        if command.min_feature_level() > self.level() {
             return Err(Refusal::Malformed);
         }
         match command {
-            Command::Common(command) => self.common(command),
+            Command::Common(command) => self.execute_common_command(command),
             Command::Channel(_) => Err(Refusal::Malformed),
             Command::Directory(command) => self.execute_directory_command(proposal, command),
         }
@@ -106,12 +114,12 @@ impl Directory {
         let node = proposal.producer.incarnation;
         match command {
             DirectoryCommand::RegisterNode { .. } => Err(Refusal::Malformed),
-            DirectoryCommand::Open(open) => self.open(node, open, None, None),
+            DirectoryCommand::Open(open) => self.open_user(node, open, None, None),
             DirectoryCommand::Attach(attach) => self.attach(node, attach),
             DirectoryCommand::Detach { session, generation, reason } => {
                 self.detach(*session, *generation, reason, true)
             }
-            DirectoryCommand::SendAway { session, generation, reason } => {
+            DirectoryCommand::DetachForRelocation { session, generation, reason } => {
                 self.detach(*session, *generation, reason, false)
             }
             DirectoryCommand::ConfirmToken { session, generation } => {
@@ -122,40 +130,42 @@ impl Directory {
             }
             DirectoryCommand::Expire { session, generation } => self.expire(*session, *generation),
             DirectoryCommand::ReleaseNick { user, forgotten } => self.release_nick(*user, forgotten),
-            DirectoryCommand::SetTolerance { revision, node_failures } => {
+            DirectoryCommand::SetFaultTolerance { revision, node_failures } => {
                 self.set_tolerance(node, *revision, *node_failures)
             }
-            DirectoryCommand::Nick { nick } => self.nick(self.requesting_user(proposal)?, nick),
+            DirectoryCommand::Nick { nick } => self.change_nick(self.requesting_user(proposal)?, nick),
             DirectoryCommand::Away { message } => {
-                let Origin { user, session, .. } = self.requester(proposal)?;
-                self.away(user, session, message.as_deref())
+                let Origin { user, session, .. } = self.validated_origin(proposal)?;
+                self.set_session_away(user, session, message.as_deref())
             }
             DirectoryCommand::RealName { real_name } => {
-                self.real_name(self.requesting_user(proposal)?, real_name)
+                self.set_real_name(self.requesting_user(proposal)?, real_name)
             }
             DirectoryCommand::UserModes { set, clear } => {
-                self.user_modes(self.requesting_user(proposal)?, *set, *clear)
+                self.set_user_modes(self.requesting_user(proposal)?, *set, *clear)
             }
-            DirectoryCommand::Reach { shards } => self.reach(self.requesting_user(proposal)?, shards),
-            DirectoryCommand::OpenAs { signed_in, host_key, open } => {
-                self.open_as(node, open, signed_in.as_ref(), host_key.as_ref())
+            DirectoryCommand::AllowShards { shards } => {
+                self.add_user_shards(self.requesting_user(proposal)?, shards)
+            }
+            DirectoryCommand::OpenWithIdentity { signed_in, host_key, open } => {
+                self.open_with_sign_in(node, open, signed_in.as_ref(), host_key.as_ref())
             }
             DirectoryCommand::RegisterAccount { password } => {
                 self.register_account(self.requesting_user(proposal)?, password)
             }
-            DirectoryCommand::SignIn(signed_in) => self.sign_in(self.requester(proposal)?, signed_in),
+            DirectoryCommand::SignIn(signed_in) => self.sign_in(self.validated_origin(proposal)?, signed_in),
             DirectoryCommand::SetPassword { password } => {
-                self.set_password(self.requester(proposal)?, password)
+                self.set_password(self.validated_origin(proposal)?, password)
             }
             DirectoryCommand::DeleteAccount { with_messages } => {
                 self.delete_account(self.requesting_user(proposal)?, *with_messages)
             }
             DirectoryCommand::Announce { text } => self.announce(self.requesting_user(proposal)?, text),
-            DirectoryCommand::Erased { users } => self.erased(users),
+            DirectoryCommand::ConfirmErasure { users } => self.confirm_erasure(users),
             DirectoryCommand::ManageAccount { account, credentials } => {
                 self.manage_account(account, credentials.as_ref())
             }
-            DirectoryCommand::ServerOperator { is_operator } => {
+            DirectoryCommand::SetServerOperator { is_operator } => {
                 self.set_server_operator(self.requesting_user(proposal)?, *is_operator)
             }
             DirectoryCommand::BanFromServer { mask, seconds, reason } => {
@@ -165,15 +175,15 @@ impl Directory {
                 self.set_always_on(self.requesting_user(proposal)?, *is_on)
             }
             DirectoryCommand::ModerateAccount { account, password } => {
-                self.moderate_account(self.requester(proposal)?, account, password.as_ref())
+                self.moderate_account(self.validated_origin(proposal)?, account, password.as_ref())
             }
             DirectoryCommand::MarkRead { target, at_ms } => {
                 self.mark_read(self.requesting_user(proposal)?, target, *at_ms)
             }
             DirectoryCommand::SetCertificate { certificate, signs_in } => {
-                self.set_certificate(self.requester(proposal)?, *certificate, *signs_in)
+                self.set_certificate(self.validated_origin(proposal)?, *certificate, *signs_in)
             }
-            DirectoryCommand::RememberDevice { signed_in, token, most } => {
+            DirectoryCommand::RememberDevice { signed_in, token, max_devices: most } => {
                 self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *most)
             }
             DirectoryCommand::ForgetDevice { account, token } => {
@@ -186,13 +196,13 @@ impl Directory {
             DirectoryCommand::RegisterBeforeOpen { request, account, password } => {
                 self.register_before_open(*request, account, password)
             }
-            DirectoryCommand::Provider(command) => self.provider_command(proposal, command),
+            DirectoryCommand::Provider(command) => self.execute_provider_command(proposal, command),
             DirectoryCommand::ForgetAccount { account } => self.forget_account(*account),
             DirectoryCommand::AnnounceAway { user } => self.announce_away(*user),
             DirectoryCommand::SetPreference { preference, is_set } => {
                 self.set_preference(self.requesting_user(proposal)?, preference, *is_set)
             }
-            DirectoryCommand::EndAbsence { user } => self.end_absence(*user),
+            DirectoryCommand::CloseAbsentUser { user } => self.close_absent_user(*user),
             DirectoryCommand::UnbanFromServer { mask } => {
                 self.unban_from_server(self.requesting_user(proposal)?, mask)
             }
@@ -203,12 +213,12 @@ impl Directory {
     }
 
     pub(super) fn requesting_user(&self, proposal: &Proposal) -> Result<UserId, Refusal> {
-        self.requester(proposal).map(|origin| origin.user)
+        self.validated_origin(proposal).map(|origin| origin.user)
     }
 
     /// Returns the user and session that made `proposal`. Fails if the session is no longer attached to the
     /// proposing node, or has been resumed since.
-    fn requester(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
+    fn validated_origin(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         let session = self.session(origin.session).ok_or(Refusal::StaleSession)?;
         if session.user != origin.user {
@@ -221,7 +231,7 @@ impl Directory {
         Ok(origin)
     }
 
-    fn common(&mut self, command: &CommonCommand) -> Result<Effect, Refusal> {
+    fn execute_common_command(&mut self, command: &CommonCommand) -> Result<Effect, Refusal> {
         let kind = match command {
             CommonCommand::Settings(settings) => {
                 let is_empty = self.accounts().next().is_none();
@@ -235,11 +245,11 @@ impl Directory {
                 let had_numbers = self.level() >= AccountNumber::SINCE;
                 let raised = self.state.common.raise_level(*level)?;
                 if !had_numbers && *level >= AccountNumber::SINCE {
-                    self.number_accounts();
-                    self.spread_away_to_sessions();
+                    self.assign_account_numbers();
+                    self.copy_away_to_sessions();
                 }
-                self.draw_data_id();
-                self.detached = Detached::of(&self.state, &self.hidden_hosts);
+                self.generate_data_id();
+                self.detached = DetachedSessions::from_state(&self.state, &self.hidden_hosts);
                 raised
             }
             CommonCommand::DropNode(incarnation) => {
@@ -252,11 +262,11 @@ impl Directory {
                 changed
             }
             CommonCommand::Delete(deletion) => match &deletion.subject {
-                Subject::Account(name) => self.delete_set_aside(name, deletion)?,
-                Subject::History => self.state.common.release_history_limits(deletion)?,
-                Subject::Channel(_) => return Err(Refusal::Malformed),
+                DeletionTarget::Account(name) => self.complete_account_deletion(name, deletion)?,
+                DeletionTarget::History => self.state.common.apply_lower_history_limits(deletion)?,
+                DeletionTarget::Channel(_) => return Err(Refusal::Malformed),
             },
-            CommonCommand::Sweep => return Err(self.state.common.sweep()),
+            CommonCommand::ForceSnapshot => return Err(self.state.common.record_sweep()),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget)?,
             // Handled by `apply_begin_lineage`.
             CommonCommand::BeginLineage(_) => return Err(Refusal::Malformed),

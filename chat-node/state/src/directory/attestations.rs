@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{Attestation, AttestedPerson, NameSource, ProviderCommand},
+    command::{Attestation, AttestedUser, NameSource, ProviderCommand},
     directory::{Directory, apply::Effect},
     entry::Proposal,
     event::EventKind,
@@ -33,7 +33,7 @@ pub struct AttestedAccount {
     pub attestation: Attestation,
     /// When a token with these claims was last presented, in Unix milliseconds, excluding unconfirmed clock
     /// jumps.
-    shown_at_ms: u64,
+    presented_at_ms: u64,
     /// Whether the account's name was derived from an email address.
     pub is_named_by_address: bool,
     /// Position in the directory shard at which administrators last linked the account to a different
@@ -43,7 +43,7 @@ pub struct AttestedAccount {
 
 impl Attestations {
     /// Removes and returns the identity provider's claims for `account`.
-    pub(super) fn forget_account(&mut self, account: &str) -> Option<Arc<AttestedAccount>> {
+    pub(super) fn remove_account(&mut self, account: &str) -> Option<Arc<AttestedAccount>> {
         self.accounts.remove(account)
     }
 
@@ -54,11 +54,11 @@ impl Attestations {
 
 /// How a sign-in through the identity provider changes the owner of an account.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Owner {
-    Same,
+pub(super) enum OwnerChange {
+    Unchanged,
     /// The account is linked to an identity for the first time. It is either new or was registered with a
     /// password.
-    First,
+    FirstLink,
     /// The account was previously linked to a different identity.
     Replaced,
 }
@@ -70,11 +70,11 @@ impl Directory {
 
     /// Returns the time in milliseconds since the account's owner last presented a token with these claims.
     pub fn attestation_age_ms(&self, attested: &AttestedAccount, now_ms: u64) -> u64 {
-        self.state.common.doubted_jump.age_ms(now_ms).saturating_sub(attested.shown_at_ms)
+        self.state.common.unconfirmed_jump.corrected_time_ms(now_ms).saturating_sub(attested.presented_at_ms)
     }
 
     /// Returns whether `session` was opened before administrators linked `account` to its current owner.
-    pub fn is_of_former_owner(&self, account: &str, session: SessionId) -> bool {
+    pub fn is_session_of_former_owner(&self, account: &str, session: SessionId) -> bool {
         self.attested(account).is_some_and(|attested| session.0 < attested.linked_at.0)
     }
 
@@ -86,26 +86,31 @@ impl Directory {
 
     /// Records the claims and alias identities from a sign-in through the identity provider. `account` is the
     /// case-folded account name.
-    pub(super) fn attest_sign_in(&mut self, account: &str, person: &AttestedPerson, owner: Owner) {
+    pub(super) fn record_provider_sign_in(
+        &mut self,
+        account: &str,
+        person: &AttestedUser,
+        owner: OwnerChange,
+    ) {
         for alias in &person.aliases {
             if self.accounts.identities.account_of(alias).is_none() {
                 self.accounts.identities.insert(*alias, account.to_owned());
             }
         }
-        if owner != Owner::Same {
-            self.accounts.attestations.forget_account(account);
+        if owner != OwnerChange::Unchanged {
+            self.accounts.attestations.remove_account(account);
         }
         let position = self.state.common.next_position();
-        let attested = self.attest(account, &person.attestation);
-        if owner == Owner::First || person.name_source == NameSource::Link {
-            attested.is_named_by_address = person.name_source == NameSource::Address;
+        let attested = self.record_attestation(account, &person.attestation);
+        if owner == OwnerChange::FirstLink || person.name_source == NameSource::Link {
+            attested.is_named_by_address = person.name_source == NameSource::EmailAddress;
         }
-        if owner == Owner::Replaced {
+        if owner == OwnerChange::Replaced {
             attested.linked_at = position;
         }
     }
 
-    fn attest(&mut self, account: &str, attestation: &Attestation) -> &mut AttestedAccount {
+    fn record_attestation(&mut self, account: &str, attestation: &Attestation) -> &mut AttestedAccount {
         let now_ms = self.age_ms();
         let attested =
             Arc::make_mut(self.accounts.attestations.accounts.entry(account.to_owned()).or_default());
@@ -113,12 +118,12 @@ impl Directory {
             attested.attestation.clone_from(attestation);
         }
         if attestation.facts.is_superset(&attested.attestation.facts) {
-            attested.shown_at_ms = now_ms;
+            attested.presented_at_ms = now_ms;
         }
         attested
     }
 
-    pub(super) fn provider_command(
+    pub(super) fn execute_provider_command(
         &mut self,
         proposal: &Proposal,
         command: &ProviderCommand,
@@ -127,19 +132,21 @@ impl Directory {
             ProviderCommand::Attest { identity, attestation } => {
                 let account =
                     self.accounts.identities.account_of(identity).ok_or(Refusal::NoChange)?.to_owned();
-                self.attest(&account, attestation);
+                self.record_attestation(&account, attestation);
                 Ok((None, EventKind::Attested))
             }
-            ProviderCommand::ServerOperator { account } => {
+            ProviderCommand::GrantServerOperator { account } => {
                 let user = self.requesting_user(proposal)?;
                 let effect = self.set_server_operator(user, true)?;
                 self.accounts.attestations.server_operators.insert(user, account.clone());
                 Ok(effect)
             }
-            ProviderCommand::EndServerOperator { user } if self.provider_operators().contains_key(user) => {
+            ProviderCommand::RevokeServerOperator { user }
+                if self.provider_operators().contains_key(user) =>
+            {
                 self.set_server_operator(*user, false)
             }
-            ProviderCommand::EndServerOperator { .. } => Err(Refusal::NoChange),
+            ProviderCommand::RevokeServerOperator { .. } => Err(Refusal::NoChange),
         }
     }
 }

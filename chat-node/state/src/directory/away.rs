@@ -9,7 +9,7 @@ use crate::{
     directory::{Directory, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, SessionId, UserId},
-    names::cut,
+    names::truncate,
     outcome::Refusal,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 /// background.
 ///
 /// Such a session neither makes its user away nor prevents the user from being away.
-pub const IN_BACKGROUND: &str = "*";
+pub const BACKGROUND_AWAY_MESSAGE: &str = "*";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AwaySessions {
@@ -30,51 +30,51 @@ pub(super) struct AwaySessions {
 impl Directory {
     /// Copies each user's away message to all of its sessions. Called once, when the feature level reaches
     /// [`AccountNumber::SINCE`].
-    pub(super) fn spread_away_to_sessions(&mut self) {
+    pub(super) fn copy_away_to_sessions(&mut self) {
         for user in self.state.users.values() {
             let Some(message) = &user.away else { continue };
             self.away.messages.extend(user.sessions.iter().map(|session| (*session, message.clone())));
         }
     }
 
-    pub(super) fn away(
+    pub(super) fn set_session_away(
         &mut self,
         user: UserId,
         session: SessionId,
         message: Option<&str>,
     ) -> Result<Effect, Refusal> {
         let limit = self.settings().limits.away_length;
-        let message = message.map(|message| cut(message, limit).to_owned());
+        let message = message.map(|message| truncate(message, limit).to_owned());
         if self.level() < AccountNumber::SINCE {
-            return self.set_away(user, message);
+            return self.set_user_away(user, message);
         }
-        let text = message.clone().filter(|message| message != IN_BACKGROUND);
+        let text = message.clone().filter(|message| message != BACKGROUND_AWAY_MESSAGE);
         match message {
             Some(message) => self.away.messages.insert(session, message),
             None => self.away.messages.remove(&session),
         };
-        let effective = self.away_due(user).map(|effective| text.unwrap_or(effective));
+        let effective = self.effective_away_message(user).map(|effective| text.unwrap_or(effective));
         if self.user(user).is_some_and(|found| found.away == effective) {
             self.away.unannounced.remove(&user);
             return Ok((Some(user), EventKind::Noted));
         }
-        self.set_away(user, effective)
+        self.set_user_away(user, effective)
     }
 
     /// Returns the away message that results from the user's sessions, or `None` if the user should not be
     /// away.
-    fn away_due(&self, user: UserId) -> Option<String> {
+    fn effective_away_message(&self, user: UserId) -> Option<String> {
         let found = self.user(user)?;
         let messages = found.sessions.iter().map(|session| self.away.messages.get(session));
         let messages: Vec<&String> = messages.collect::<Option<_>>()?;
         found
             .away
             .as_ref()
-            .or_else(|| messages.into_iter().rfind(|message| *message != IN_BACKGROUND))
+            .or_else(|| messages.into_iter().rfind(|message| *message != BACKGROUND_AWAY_MESSAGE))
             .cloned()
     }
 
-    fn set_away(&mut self, user: UserId, message: Option<String>) -> Result<Effect, Refusal> {
+    fn set_user_away(&mut self, user: UserId, message: Option<String>) -> Result<Effect, Refusal> {
         self.away.unannounced.remove(&user);
         let found = self.user_mut(user)?;
         found.away.clone_from(&message);
@@ -84,9 +84,11 @@ impl Directory {
 
     /// Removes the away status of a closed session. If that leaves the user away, queues the change to be
     /// announced.
-    pub(super) fn end_away(&mut self, user: UserId, session: SessionId) {
+    pub(super) fn remove_session_away(&mut self, user: UserId, session: SessionId) {
         self.away.messages.remove(&session);
-        if self.user(user).is_some_and(|found| found.away.is_none()) && self.away_due(user).is_some() {
+        if self.user(user).is_some_and(|found| found.away.is_none())
+            && self.effective_away_message(user).is_some()
+        {
             self.away.unannounced.insert(user, session);
         } else {
             self.away.unannounced.remove(&user);
@@ -101,8 +103,8 @@ impl Directory {
 
     pub(super) fn announce_away(&mut self, user: UserId) -> Result<Effect, Refusal> {
         self.away.unannounced.remove(&user).ok_or(Refusal::NoChange)?;
-        match self.away_due(user) {
-            Some(message) => self.set_away(user, Some(message)),
+        match self.effective_away_message(user) {
+            Some(message) => self.set_user_away(user, Some(message)),
             None => Ok((Some(user), EventKind::Noted)),
         }
     }

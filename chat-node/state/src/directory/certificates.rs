@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Maximum number of TLS client certificates per account.
-const MAX_CERTIFICATES: usize = 20;
+const MAX_CERTIFICATES_PER_ACCOUNT: usize = 20;
 
 impl Directory {
     /// Returns the account that this TLS client certificate signs in to.
@@ -30,17 +30,17 @@ impl Directory {
         certificate: Fingerprint,
         signs_in: bool,
     ) -> Result<Effect, Refusal> {
-        let account = self.own_account(user)?;
+        let account = self.editable_account(user)?;
         if signs_in {
-            if self.certificates_of(&account).count() >= MAX_CERTIFICATES {
+            if self.certificates_of(&account).count() >= MAX_CERTIFICATES_PER_ACCOUNT {
                 return Err(Refusal::ListFull);
             }
             self.accounts.certificates.insert(certificate, folded(&account));
         } else if self.accounts.certificates.get(&certificate) == Some(&folded(&account)) {
             self.accounts.certificates.remove(&certificate);
             // Revoke the device tokens, which may have been obtained with this certificate.
-            self.accounts.devices.forget_account(&folded(&account));
-            self.sign_out_others(&account, Some(session))?;
+            self.accounts.devices.remove_account(&folded(&account));
+            self.sign_out_other_sessions(&account, Some(session))?;
         } else {
             return Err(Refusal::NoChange);
         }

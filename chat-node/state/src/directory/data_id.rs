@@ -33,7 +33,7 @@ impl Directory {
     /// level is raised.
     ///
     /// The ID is a hash of the log time and the random nonces with which the nodes registered.
-    pub(super) fn draw_data_id(&mut self) {
+    pub(super) fn generate_data_id(&mut self) {
         if self.level() < DataId::SINCE || self.data_id.is_some() {
             return;
         }

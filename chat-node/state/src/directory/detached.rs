@@ -7,17 +7,17 @@ use chat_protocol::name::network_of;
 use crate::{
     directory::{HiddenHosts, State},
     ids::{FeatureLevel, SessionId},
-    settings::Bounds,
+    settings::ResourceBounds,
 };
 
 /// The feature level from which all addresses in an IPv6 /64 count as one address, as they do for the
 /// connection limit.
-const BY_NETWORK: FeatureLevel = FeatureLevel(3);
+const IPV6_GROUPING_SINCE: FeatureLevel = FeatureLevel(3);
 
 /// One address may use at most 1/64 of the free slots for detached sessions.
 ///
 /// The per-address limit thus shrinks as the slots fill up, which leaves slots for other addresses.
-const SHARE: usize = 64;
+const FREE_SLOTS_DIVISOR: usize = 64;
 
 /// The sessions that have lost their connection, with a count per client address.
 ///
@@ -25,24 +25,24 @@ const SHARE: usize = 64;
 /// is never evicted to make room: its client was promised the resume window, and one address could otherwise
 /// evict the sessions of others.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Detached {
+pub(super) struct DetachedSessions {
     level: FeatureLevel,
     /// The address that each detached session is counted against.
-    sessions: BTreeMap<SessionId, Counted>,
-    by_address: BTreeMap<Counted, usize>,
+    sessions: BTreeMap<SessionId, AddressKey>,
+    by_address: BTreeMap<AddressKey, usize>,
 }
 
 /// The key for the per-address limit: an IP address or IPv6 network, or else the user's host string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Counted {
+enum AddressKey {
     Address(IpAddr),
     Host(String),
 }
 
-impl Detached {
+impl DetachedSessions {
     /// Builds the index of detached sessions from the directory's state. The feature level determines how
     /// addresses are grouped.
-    pub(super) fn of(state: &State, hosts: &HiddenHosts) -> Self {
+    pub(super) fn from_state(state: &State, hosts: &HiddenHosts) -> Self {
         let mut detached = Self { level: state.common.level, ..Self::default() };
         for (id, session) in state.sessions.iter().filter(|(_, session)| session.is_detached()) {
             let user = state.users.get(&session.user);
@@ -51,15 +51,15 @@ impl Detached {
         detached
     }
 
-    fn counted(&self, host: &str) -> Counted {
+    fn address_key(&self, host: &str) -> AddressKey {
         match host.parse::<IpAddr>() {
-            Ok(address) if self.level >= BY_NETWORK => Counted::Address(network_of(address)),
-            Ok(_) | Err(_) => Counted::Host(host.to_owned()),
+            Ok(address) if self.level >= IPV6_GROUPING_SINCE => AddressKey::Address(network_of(address)),
+            Ok(_) | Err(_) => AddressKey::Host(host.to_owned()),
         }
     }
 
     pub(super) fn insert(&mut self, session: SessionId, host: &str) {
-        let key = self.counted(host);
+        let key = self.address_key(host);
         if self.sessions.insert(session, key.clone()).is_none() {
             *self.by_address.entry(key).or_default() += 1;
         }
@@ -84,13 +84,13 @@ impl Detached {
     }
 
     /// Returns whether the limits allow one more detached session from `host`.
-    pub(super) fn has_capacity(&self, host: &str, bounds: &Bounds) -> bool {
+    pub(super) fn has_capacity(&self, host: &str, bounds: &ResourceBounds) -> bool {
         let free_slots = (bounds.detached_sessions as usize).saturating_sub(self.len());
         if is_loopback(host) {
             return free_slots > 0;
         }
-        let limit = free_slots.div_ceil(SHARE).min(bounds.detached_per_address as usize);
-        self.by_address.get(&self.counted(host)).copied().unwrap_or_default() < limit
+        let limit = free_slots.div_ceil(FREE_SLOTS_DIVISOR).min(bounds.detached_per_address as usize);
+        self.by_address.get(&self.address_key(host)).copied().unwrap_or_default() < limit
     }
 }
 
@@ -106,14 +106,14 @@ fn is_loopback(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn bounds(detached_per_address: u32, detached_sessions: u32) -> Bounds {
-        Bounds { detached_per_address, detached_sessions, ..Bounds::default() }
+    fn bounds(detached_per_address: u32, detached_sessions: u32) -> ResourceBounds {
+        ResourceBounds { detached_per_address, detached_sessions, ..ResourceBounds::default() }
     }
 
     #[test]
     fn detached_sessions_per_address_are_limited() {
         let bounds = bounds(2, 10_000);
-        let mut detached = Detached::default();
+        let mut detached = DetachedSessions::default();
         detached.insert(SessionId(1), "192.0.2.1");
         assert!(detached.has_capacity("192.0.2.1", &bounds));
         detached.insert(SessionId(2), "192.0.2.1");
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn an_ipv6_network_of_64_bits_counts_as_one_address() {
         let bounds = bounds(1, 10_000);
-        let mut detached = Detached { level: BY_NETWORK, ..Detached::default() };
+        let mut detached = DetachedSessions { level: IPV6_GROUPING_SINCE, ..DetachedSessions::default() };
         detached.insert(SessionId(1), "2001:db8:0:1::1");
         assert!(!detached.has_capacity("2001:db8:0:1:ffff::2", &bounds));
         assert!(detached.has_capacity("2001:db8:0:2::1", &bounds));
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_few_addresses_cannot_take_all_detached_sessions() {
         let bounds = bounds(128, 1_000);
-        let mut detached = Detached::default();
+        let mut detached = DetachedSessions::default();
         let mut next = 0;
         for host in ["192.0.2.1", "192.0.2.2", "192.0.2.3"].into_iter().cycle().take(3_000) {
             if detached.has_capacity(host, &bounds) {
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn loopback_is_limited_by_the_total_alone() {
         let bounds = bounds(1, 3);
-        let mut detached = Detached::default();
+        let mut detached = DetachedSessions::default();
         for n in 1..=3 {
             assert!(detached.has_capacity("127.0.0.1", &bounds), "{n}");
             detached.insert(SessionId(n), "127.0.0.1");

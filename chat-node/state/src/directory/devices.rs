@@ -35,7 +35,7 @@ impl Devices {
     }
 
     /// Removes and returns all devices of `account`.
-    pub(super) fn forget_account(&mut self, account: &str) -> DevicesOfAccount {
+    pub(super) fn remove_account(&mut self, account: &str) -> DevicesOfAccount {
         self.0.remove(account).unwrap_or_default()
     }
 
@@ -49,7 +49,7 @@ impl Directory {
     /// the token is not valid.
     pub fn device_age_ms(&self, account: &str, token: &TokenHash, now_ms: u64) -> Option<u64> {
         let signed_in_at_ms = self.accounts.devices.signed_in_at_ms(&folded(account), token)?;
-        Some(self.state.common.doubted_jump.age_ms(now_ms).saturating_sub(signed_in_at_ms))
+        Some(self.state.common.unconfirmed_jump.corrected_time_ms(now_ms).saturating_sub(signed_in_at_ms))
     }
 
     pub(super) fn remember_device(
@@ -59,7 +59,7 @@ impl Directory {
         token: TokenHash,
         max_devices: u16,
     ) -> Result<Effect, Refusal> {
-        let account = self.verified(signed_in, Some(by))?;
+        let account = self.validate_sign_in(signed_in, Some(by))?;
         if max_devices == 0 || self.account(&account).is_none() {
             return Err(Refusal::Malformed);
         }
@@ -83,22 +83,22 @@ impl Directory {
     }
 
     pub(super) fn sign_out_everywhere(&mut self, by: UserId) -> Result<Effect, Refusal> {
-        let account = self.accounts.of(by).ok_or(Refusal::NotSignedIn)?.to_owned();
-        self.accounts.devices.forget_account(&account);
-        Ok((Some(by), EventKind::SignedOut { sessions: self.end_sessions_of(&account, None)? }))
+        let account = self.accounts.account_name_of(by).ok_or(Refusal::NotSignedIn)?.to_owned();
+        self.accounts.devices.remove_account(&account);
+        Ok((Some(by), EventKind::SignedOut { sessions: self.close_sessions_of(&account, None)? }))
     }
 
     /// Closes all sessions of `account` except `except`, because they may have signed in with a credential
     /// that was just revoked.
     ///
     /// Does nothing below feature level [`AccountNumber::SINCE`].
-    pub(super) fn sign_out_others(
+    pub(super) fn sign_out_other_sessions(
         &mut self,
         account: &str,
         except: Option<SessionId>,
     ) -> Result<(), Refusal> {
         if self.level() >= AccountNumber::SINCE {
-            self.end_sessions_of(account, except)?;
+            self.close_sessions_of(account, except)?;
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ impl Directory {
     ///
     /// The users are not closed here, because one event can close at most one user. A background job closes
     /// them later, unless they are always-on.
-    pub(super) fn end_sessions_of(
+    pub(super) fn close_sessions_of(
         &mut self,
         account: &str,
         except: Option<SessionId>,
@@ -116,16 +116,16 @@ impl Directory {
         for user in self.users_of_account(account) {
             let sessions = self.user_mut(user)?.sessions.clone();
             for session in sessions.iter().filter(|session| Some(**session) != except) {
-                self.drop_session(user, *session)?;
+                self.remove_session_from_user(user, *session)?;
                 ended.push(*session);
             }
             if sessions.is_empty() || except.is_some_and(|session| sessions.contains(&session)) {
                 continue;
             }
-            if self.may_be_absent(user) {
-                self.begin_absence(user);
+            if self.stays_without_session(user) {
+                self.mark_absent(user);
             } else {
-                self.accounts.end_soon(user);
+                self.accounts.schedule_close(user);
             }
         }
         Ok(ended)

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::ids::UserId;
 
 /// Maximum number of former users that are remembered per account. The oldest are dropped first.
-const MAX_PER_ACCOUNT: usize = 100;
+const MAX_FORMER_USERS_PER_ACCOUNT: usize = 100;
 
 /// The former users of one account, each with the time at which it quit, oldest first.
-pub(super) type Visits = VecDeque<(UserId, u64)>;
+pub(super) type FormerUserList = VecDeque<(UserId, u64)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct FormerUsers {
     /// The former users of each account, keyed by case-folded account name.
-    by_account: BTreeMap<String, Visits>,
+    by_account: BTreeMap<String, FormerUserList>,
     accounts: BTreeMap<UserId, String>,
 }
 
@@ -28,14 +28,14 @@ impl FormerUsers {
         users.push_back((user, now_ms));
         self.accounts.insert(user, account.to_owned());
         let is_expired = |(_, ended_ms): &(UserId, u64)| ended_ms.saturating_add(max_age_ms) < now_ms;
-        while (users.len() > MAX_PER_ACCOUNT || users.front().is_some_and(is_expired))
+        while (users.len() > MAX_FORMER_USERS_PER_ACCOUNT || users.front().is_some_and(is_expired))
             && let Some((dropped, _)) = users.pop_front()
         {
             self.accounts.remove(&dropped);
         }
     }
 
-    pub(super) fn of<'a>(&'a self, account: &str) -> impl Iterator<Item = UserId> + use<'a> {
+    pub(super) fn users_of<'a>(&'a self, account: &str) -> impl Iterator<Item = UserId> + use<'a> {
         self.by_account.get(account).into_iter().flatten().map(|(user, _)| *user)
     }
 
@@ -44,7 +44,7 @@ impl FormerUsers {
     }
 
     /// Removes and returns the former users of `account`.
-    pub(super) fn forget_account(&mut self, account: &str) -> Visits {
+    pub(super) fn remove_account(&mut self, account: &str) -> FormerUserList {
         let users = self.by_account.remove(account).unwrap_or_default();
         for (user, _) in &users {
             self.accounts.remove(user);
@@ -53,7 +53,7 @@ impl FormerUsers {
     }
 
     /// Restores the former users of `account`. Skips users that have since been assigned to another account.
-    pub(super) fn restore(&mut self, account: &str, mut users: Visits) {
+    pub(super) fn restore(&mut self, account: &str, mut users: FormerUserList) {
         users.retain(|(user, _)| !self.accounts.contains_key(user));
         self.accounts.extend(users.iter().map(|(user, _)| (*user, account.to_owned())));
         self.by_account.insert(account.to_owned(), users);

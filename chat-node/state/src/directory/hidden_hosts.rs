@@ -15,7 +15,7 @@ use crate::{
 const SUFFIX: &str = "hidden";
 /// Length of each hashed label in a hidden host. Six characters encode 30 bits, so collisions between
 /// networks within a room are rare.
-const CHARACTERS: usize = 6;
+const LABEL_LENGTH: usize = 6;
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// The key for hidden hosts (IRC cloaks), and the real addresses behind them. Stored from feature level
@@ -35,8 +35,8 @@ impl HiddenHosts {
 
     /// Returns the hidden host (IRC cloak) for `address`. Uses the room's key, or `offered_key` if the room
     /// has none yet.
-    pub(super) fn shown(&self, address: &str, offered_key: &HostKey) -> String {
-        shown_host(self.key.as_ref().unwrap_or(offered_key), address)
+    pub(super) fn hidden_host_for(&self, address: &str, offered_key: &HostKey) -> String {
+        derive_hidden_host(self.key.as_ref().unwrap_or(offered_key), address)
     }
 
     pub(super) fn insert(&mut self, user: UserId, address: &str, offered_key: &HostKey) {
@@ -44,7 +44,7 @@ impl HiddenHosts {
         self.addresses.insert(user, address.into());
     }
 
-    pub(super) fn forget_user(&mut self, user: UserId) {
+    pub(super) fn remove_user(&mut self, user: UserId) {
         self.addresses.remove(&user);
     }
 
@@ -76,25 +76,25 @@ impl Directory {
 ///
 /// An IP address yields three hashed labels, from the smallest enclosing network to the largest. A ban can
 /// therefore cover a whole network: `*.yyyyyy.zzzzzz.hidden`.
-fn shown_host(key: &HostKey, address: &str) -> String {
+fn derive_hidden_host(key: &HostKey, address: &str) -> String {
     let (bits, networks) = match address.parse::<IpAddr>().map(|address| address.to_canonical()) {
         Ok(IpAddr::V4(address)) => (u128::from(address.to_bits()) << 96, [32, 24, 16]),
         Ok(IpAddr::V6(address)) => (address.to_bits(), [64, 48, 32]),
-        Err(_) => return format!("{}.{SUFFIX}", name_of(key, address.as_bytes())),
+        Err(_) => return format!("{}.{SUFFIX}", hash_label(key, address.as_bytes())),
     };
     let names = networks.map(|length| {
         let network = bits & (u128::MAX << (128 - length));
         // The first prefix length distinguishes IPv4 from IPv6.
         let mut input = vec![networks[0], length];
         input.extend(network.to_be_bytes());
-        name_of(key, &input)
+        hash_label(key, &input)
     });
     format!("{}.{SUFFIX}", names.join("."))
 }
 
-fn name_of(HostKey(key): &HostKey, input: &[u8]) -> String {
+fn hash_label(HostKey(key): &HostKey, input: &[u8]) -> String {
     let digest = Sha256::new().chain_update(key).chain_update(input).finalize();
-    digest.iter().take(CHARACTERS).map(|byte| char::from(ALPHABET[usize::from(byte % 32)])).collect()
+    digest.iter().take(LABEL_LENGTH).map(|byte| char::from(ALPHABET[usize::from(byte % 32)])).collect()
 }
 
 #[cfg(test)]
@@ -102,8 +102,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_name_the_networks_of_an_address() {
-        let host = |address| shown_host(&HostKey([7; 32]), address);
+    fn addresses_in_the_same_network_share_labels() {
+        let host = |address| derive_hidden_host(&HostKey([7; 32]), address);
         let shared = |one, other| {
             let (one, other) = (host(one), host(other));
             one.rsplit('.').zip(other.rsplit('.')).take_while(|(one, other)| one == other).count()
@@ -122,6 +122,6 @@ mod tests {
         ] {
             assert_eq!(shared(one, other), names, "{one} {other}");
         }
-        assert_ne!(host("192.0.2.1"), shown_host(&HostKey([8; 32]), "192.0.2.1"), "without the key");
+        assert_ne!(host("192.0.2.1"), derive_hidden_host(&HostKey([8; 32]), "192.0.2.1"), "without the key");
     }
 }

@@ -21,7 +21,7 @@ impl Identities {
     }
 
     /// Removes and returns all identities that are linked to `account`.
-    pub(super) fn forget_account(&mut self, account: &str) -> BTreeSet<IdentityHash> {
+    pub(super) fn remove_account(&mut self, account: &str) -> BTreeSet<IdentityHash> {
         self.0.extract_if(.., |_, of| of == account).map(|(identity, _)| identity).collect()
     }
 }

@@ -16,22 +16,22 @@ use crate::{
 
 /// The user name and host of a mailbox, the placeholder user of an offline account. It cannot clash with a
 /// client's host, which is an address.
-pub(super) const NOBODY: &str = "*";
+pub(super) const MAILBOX_HOST: &str = "*";
 
 /// Lifetime of a mailbox (an account's placeholder user) whose owner is connected under another nick. It is
 /// just long enough to deliver the message that opened the mailbox.
-const HANDED_OVER_AFTER_MS: u64 = 2_000;
+const TEMPORARY_MAILBOX_LIFETIME_MS: u64 = 2_000;
 
 impl User {
     pub fn is_mailbox(&self) -> bool {
-        self.host == NOBODY
+        self.host == MAILBOX_HOST
     }
 }
 
 /// Returns whether the `nick!user@host` prefix belongs to a mailbox, the placeholder user of an offline
 /// account.
-pub fn is_mailbox(prefix: &str) -> bool {
-    prefix.rsplit_once('@').is_some_and(|(_, host)| host == NOBODY)
+pub fn is_mailbox_prefix(prefix: &str) -> bool {
+    prefix.rsplit_once('@').is_some_and(|(_, host)| host == MAILBOX_HOST)
 }
 
 impl Directory {
@@ -48,22 +48,22 @@ impl Directory {
         let user = UserId(position.0);
         let mut mailbox = User {
             nick,
-            username: NOBODY.to_owned(),
-            host: NOBODY.to_owned(),
+            username: MAILBOX_HOST.to_owned(),
+            host: MAILBOX_HOST.to_owned(),
             real_name: String::new(),
             away: None,
             modes: Default::default(),
             prefix: "".into(),
             sessions: BTreeSet::new(),
-            reach: BTreeSet::from([home_shard(user, shards)]),
+            shards: BTreeSet::from([home_shard(user, shards)]),
             opened_at_ms: self.time_ms(),
             last_evicted_change: Position(0),
         };
-        mailbox.render_prefix();
+        mailbox.update_prefix();
         self.state.users.insert(user, Arc::new(mailbox));
         self.nicks.insert(name.clone(), user);
         self.mailboxes.insert(user);
-        let expires_at_ms = self.is_connected(&name).then(|| self.age_ms() + HANDED_OVER_AFTER_MS);
+        let expires_at_ms = self.is_connected(&name).then(|| self.age_ms() + TEMPORARY_MAILBOX_LIFETIME_MS);
         self.accounts.add_mailbox(user, name, position, expires_at_ms);
         Ok((Some(by), EventKind::MailboxOpened { user }))
     }
@@ -78,9 +78,9 @@ impl Directory {
 
     /// Schedules the account's mailbox (its offline placeholder user) to be closed, because the owner has
     /// signed in as another user. `account` is the case-folded name.
-    pub(super) fn end_mailbox_of(&mut self, account: &str) {
+    pub(super) fn schedule_mailbox_close(&mut self, account: &str) {
         if let Some(mailbox) = self.nick_owner(account).filter(|user| self.mailboxes.contains(user)) {
-            self.accounts.end_soon(mailbox);
+            self.accounts.schedule_close(mailbox);
         }
     }
 }

@@ -46,16 +46,16 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     accounts::{Account, AccountKind, Accounts},
     attestations::AttestedAccount,
-    away::IN_BACKGROUND,
+    away::BACKGROUND_AWAY_MESSAGE,
     data_id::DataId,
     hidden_hosts::HiddenHosts,
-    mailboxes::is_mailbox,
-    managed_accounts::SetAside,
+    mailboxes::is_mailbox_prefix,
+    managed_accounts::PendingAccountDeletion,
     server_bans::{ServerBan, ServerBans},
     snapshot::Snapshot,
     tolerance::Tolerance,
 };
-use self::{away::AwaySessions, detached::Detached, preferences::Preferences};
+use self::{away::AwaySessions, detached::DetachedSessions, preferences::Preferences};
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
     command::{TokenHash, UserModes},
@@ -89,7 +89,7 @@ pub struct Directory {
     /// Index from the hash of each valid resume token to its session. Rebuilt on restore.
     tokens: BTreeMap<TokenHash, SessionId>,
     /// Index of the sessions that have no connection. Rebuilt on restore.
-    detached: Detached,
+    detached: DetachedSessions,
     /// The placeholder users that receive direct messages for offline accounts. Rebuilt on restore.
     mailboxes: BTreeSet<UserId>,
 }
@@ -104,7 +104,7 @@ pub(crate) struct State {
     ended_incarnations: Vec<(MemberId, u64)>,
     users: BTreeMap<UserId, Arc<User>>,
     sessions: BTreeMap<SessionId, Arc<Session>>,
-    closing: BTreeMap<UserId, Arc<Closing>>,
+    closing: BTreeMap<UserId, Arc<ClosingUser>>,
     /// The users whose nicks were most recently released, keyed by the position of the `NickReleased` event.
     released_nicks: BTreeMap<Position, UserId>,
 }
@@ -126,7 +126,7 @@ pub struct User {
     pub prefix: Arc<str>,
     pub sessions: BTreeSet<SessionId>,
     /// The channel shards that may hold state for this user.
-    pub reach: BTreeSet<ShardId>,
+    pub shards: BTreeSet<ShardId>,
     pub opened_at_ms: u64,
     /// Position of the user's latest profile change that was evicted from the replay buffer, or 0 if there is
     /// none.
@@ -138,12 +138,12 @@ pub struct User {
 impl User {
     /// Returns the away message to show for this user. A user who is not away but has no session gets a
     /// default message.
-    pub fn absence(&self) -> Option<&str> {
+    pub fn away_message(&self) -> Option<&str> {
         let is_absent = self.sessions.is_empty();
         self.away.as_deref().or_else(|| is_absent.then_some("Not connected, and will see this later"))
     }
 
-    fn render_prefix(&mut self) {
+    fn update_prefix(&mut self) {
         self.prefix = format!("{}!{}@{}", self.nick, self.username, self.host).into();
     }
 }
@@ -175,7 +175,7 @@ pub struct Token {
 
 impl Session {
     /// Returns whether the session can be resumed after losing its connection.
-    pub fn resumable(&self) -> bool {
+    pub fn is_resumable(&self) -> bool {
         self.token.is_some()
     }
 
@@ -191,9 +191,9 @@ impl Session {
 /// A user whose last session has closed, but whose nick stays reserved until all channel shards have removed
 /// the user.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Closing {
+pub struct ClosingUser {
     pub user: User,
-    /// Position of the user's `Closing` event. The `Forget` commands sent to the channel shards refer to it.
+    /// Position of the user's `ClosingUser` event. The `Forget` commands sent to the channel shards refer to it.
     pub at: Position,
     pub reason: String,
 }
@@ -229,7 +229,7 @@ impl Directory {
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             nicks: BTreeMap::new(),
             tokens: BTreeMap::new(),
-            detached: Detached::default(),
+            detached: DetachedSessions::default(),
             mailboxes: BTreeSet::new(),
         }
     }
@@ -241,14 +241,14 @@ impl Directory {
 
     /// Returns the user that receives messages sent to `folded_nick`. Returns `None` if the nick is unused or
     /// its owner is closing.
-    pub fn addressee(&self, folded_nick: &str) -> Option<UserId> {
+    pub fn message_recipient(&self, folded_nick: &str) -> Option<UserId> {
         self.nick_owner(folded_nick).filter(|user| self.state.users.contains_key(user))
     }
 
     /// Returns the user with this case-folded nick. Ignores closing users and the placeholder users of
     /// offline accounts (mailboxes).
     pub fn user_by_nick(&self, folded_nick: &str) -> Option<UserId> {
-        self.addressee(folded_nick).filter(|user| !self.mailboxes.contains(user))
+        self.message_recipient(folded_nick).filter(|user| !self.mailboxes.contains(user))
     }
 
     /// Returns the owner of this case-folded nick, even if that user is closing.
@@ -303,11 +303,11 @@ impl Directory {
         self.detached.iter().filter_map(|id| Some((id, self.session(id)?)))
     }
 
-    pub fn closing(&self) -> impl Iterator<Item = (UserId, &Closing)> {
+    pub fn closing(&self) -> impl Iterator<Item = (UserId, &ClosingUser)> {
         self.state.closing.iter().map(|(id, closing)| (*id, &**closing))
     }
 
-    pub fn closing_user(&self, user: UserId) -> Option<&Closing> {
+    pub fn closing_user(&self, user: UserId) -> Option<&ClosingUser> {
         self.state.closing.get(&user).map(|closing| &**closing)
     }
 
@@ -315,7 +315,7 @@ impl Directory {
     /// buffer.
     ///
     /// Only the last [`MAX_RELEASED_NICKS`] releases are covered.
-    pub(crate) fn evicted_releases(&self, seen: Position) -> impl Iterator<Item = UserId> + '_ {
+    pub(crate) fn users_with_evicted_quit(&self, seen: Position) -> impl Iterator<Item = UserId> + '_ {
         let oldest = self.replay_buffer.oldest();
         let after = self.state.released_nicks.range((Bound::Excluded(seen), Bound::Unbounded));
         after.take_while(move |(at, _)| **at < oldest).map(|(_, user)| *user)

@@ -20,7 +20,7 @@ pub(super) type Preferences = BTreeMap<PersonId, Arc<BTreeSet<Preference>>>;
 
 impl Directory {
     fn person_of(&self, user: UserId) -> PersonId {
-        PersonId::of(user, self.named_account_of(user).map(|account| account.number))
+        PersonId::new(user, self.named_account_of(user).map(|account| account.number))
     }
 
     /// Returns the user's preferences, if any. A guest who signs in keeps the guest preferences, unless the
@@ -33,12 +33,12 @@ impl Directory {
         found.or_else(|| self.preferences.get(&PersonId::Guest(user))).map(|found| &**found)
     }
 
-    pub fn prefers(&self, user: UserId, preference: &Preference) -> bool {
+    pub fn has_preference(&self, user: UserId, preference: &Preference) -> bool {
         self.preferences(user).is_some_and(|all| all.contains(preference))
     }
 
     /// Returns whether the user set `preference` as a guest, before signing in.
-    pub fn preferred_as_guest(&self, user: UserId, preference: &Preference) -> bool {
+    pub fn has_guest_preference(&self, user: UserId, preference: &Preference) -> bool {
         self.preferences.get(&PersonId::Guest(user)).is_some_and(|all| all.contains(preference))
     }
 
@@ -48,7 +48,7 @@ impl Directory {
         preference: &Preference,
         is_set: bool,
     ) -> Result<Effect, Refusal> {
-        if self.prefers(user, preference) == is_set {
+        if self.has_preference(user, preference) == is_set {
             return Err(Refusal::NoChange);
         }
         let mut all = self.preferences(user).cloned().unwrap_or_default();
@@ -56,7 +56,7 @@ impl Directory {
         if !is_set {
             all.remove(preference);
         } else if all.iter().filter(|other| discriminant(*other) == discriminant(preference)).count()
-            < preference.most()
+            < preference.max_count()
         {
             all.insert(preference.clone());
         } else {
@@ -74,7 +74,7 @@ impl Directory {
 
     /// Removes the guest preferences of a user that is about to close. If the user is signed in to an account
     /// without preferences, the account inherits them.
-    pub(super) fn hand_over_preferences(&mut self, user: UserId) {
+    pub(super) fn move_guest_preferences_to_account(&mut self, user: UserId) {
         if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
             && let account @ PersonId::Account(_) = self.person_of(user)
         {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::MAX_LEAD_MS,
+    channels::MAX_TIMESTAMP_LEAD_MS,
     directory::{Directory, apply::Effect},
     event::EventKind,
     ids::{AccountNumber, UserId},
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Maximum number of read markers per account or guest. The oldest are dropped first.
-const MAX_MARKERS: usize = 500;
+const MAX_MARKERS_PER_READER: usize = 500;
 
 /// The owner of a set of read markers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,12 +32,12 @@ pub(super) type Markers = BTreeMap<String, u64>;
 pub(super) struct ReadMarkers(BTreeMap<Reader, Markers>);
 
 impl ReadMarkers {
-    pub(super) fn forget_user(&mut self, user: UserId) {
+    pub(super) fn remove_user(&mut self, user: UserId) {
         self.0.remove(&Reader::User(user));
     }
 
     /// Removes and returns the read markers of `account`.
-    pub(super) fn forget_account(&mut self, account: &str) -> Markers {
+    pub(super) fn remove_account(&mut self, account: &str) -> Markers {
         self.0.remove(&Reader::Account(account.to_owned())).unwrap_or_default()
     }
 
@@ -59,7 +59,7 @@ impl Directory {
     }
 
     pub(super) fn mark_read(&mut self, user: UserId, target: &str, at_ms: u64) -> Result<Effect, Refusal> {
-        let lead_ms = if self.level() >= AccountNumber::SINCE { MAX_LEAD_MS } else { 0 };
+        let lead_ms = if self.level() >= AccountNumber::SINCE { MAX_TIMESTAMP_LEAD_MS } else { 0 };
         let at_ms = at_ms.min(self.time_ms().saturating_add(lead_ms));
         if self.read_marker(user, target).is_some_and(|marker| marker >= at_ms) {
             return Err(Refusal::NoChange);
@@ -67,7 +67,7 @@ impl Directory {
         let reader = self.reader(user);
         let markers = self.accounts.read_markers.0.entry(reader).or_default();
         markers.insert(folded(target), at_ms);
-        if markers.len() > MAX_MARKERS
+        if markers.len() > MAX_MARKERS_PER_READER
             && let Some(oldest) =
                 markers.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(name, _)| name.clone())
         {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_protocol::mask::{Mask, names};
+use chat_protocol::mask::{Mask, matches_user};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     directory::{Directory, apply::Effect},
     event::EventKind,
     ids::UserId,
-    names::{cut, folded},
+    names::{folded, truncate},
     outcome::Refusal,
 };
 
@@ -26,13 +26,13 @@ pub struct ServerBan {
     pub mask: String,
     pub reason: String,
     /// Nick of the server operator who set the ban.
-    pub by: String,
+    pub set_by: String,
     pub at_ms: u64,
     pub until_ms: Option<u64>,
 }
 
 impl ServerBan {
-    fn is_over(&self, now_ms: u64) -> bool {
+    fn is_expired(&self, now_ms: u64) -> bool {
         self.until_ms.is_some_and(|until_ms| until_ms <= now_ms)
     }
 }
@@ -41,7 +41,7 @@ impl Directory {
     /// Returns the server bans that have not expired, ordered by mask.
     pub fn server_bans(&self) -> impl Iterator<Item = &ServerBan> {
         let now_ms = self.time_ms();
-        self.server_bans.values().map(|ban| &**ban).filter(move |ban| !ban.is_over(now_ms))
+        self.server_bans.values().map(|ban| &**ban).filter(move |ban| !ban.is_expired(now_ms))
     }
 
     /// Rejects a new session if a server ban matches its real address, its displayed host or its account.
@@ -52,7 +52,7 @@ impl Directory {
         account: Option<&str>,
     ) -> Result<(), Refusal> {
         let prefixes = [&open.host, shown_host].map(|host| format!("{}!{}@{host}", open.nick, open.username));
-        match self.ban_of(&prefixes, account) {
+        match self.find_matching_ban(&prefixes, account) {
             Some(ban) => Err(Refusal::BannedFromServer { reason: ban.reason.clone() }),
             None => Ok(()),
         }
@@ -60,14 +60,14 @@ impl Directory {
 
     /// Returns a server ban that matches a client with this nick and address, regardless of its user name.
     /// Used before the client has a user.
-    pub fn ban_of_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
-        let shown = self.host_key().map(|key| self.hidden_hosts.shown(address, key));
+    pub fn find_ban_for_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
+        let shown = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
         let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));
-        self.ban_of(&prefixes, None)
+        self.find_matching_ban(&prefixes, None)
     }
 
-    fn ban_of(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {
-        self.server_bans().find(|ban| names(&ban.mask, prefixes.iter().map(String::as_str), account))
+    fn find_matching_ban(&self, prefixes: &[String; 2], account: Option<&str>) -> Option<&ServerBan> {
+        self.server_bans().find(|ban| matches_user(&ban.mask, prefixes.iter().map(String::as_str), account))
     }
 
     pub(super) fn ban_from_server(
@@ -77,18 +77,18 @@ impl Directory {
         seconds: Option<u64>,
         reason: &str,
     ) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
-        let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?.as_str().to_owned();
+        self.require_server_operator(by)?;
+        let mask = Mask::normalize(mask).map_err(|_| Refusal::Malformed)?.as_str().to_owned();
         let at_ms = self.time_ms();
         let age_ms = self.age_ms();
-        self.server_bans.retain(|_, ban| !ban.is_over(age_ms));
+        self.server_bans.retain(|_, ban| !ban.is_expired(age_ms));
         if self.server_bans.len() >= MAX_BANS {
             return Err(Refusal::ListFull);
         }
         let ban = ServerBan {
             mask: mask.clone(),
-            reason: cut(reason, self.settings().limits.kick_length).to_owned(),
-            by: self.user(by).map(|user| user.nick.clone()).unwrap_or_default(),
+            reason: truncate(reason, self.settings().limits.kick_length).to_owned(),
+            set_by: self.user(by).map(|user| user.nick.clone()).unwrap_or_default(),
             at_ms,
             until_ms: seconds.map(|seconds| at_ms.saturating_add(seconds.saturating_mul(1000))),
         };
@@ -97,8 +97,8 @@ impl Directory {
     }
 
     pub(super) fn unban_from_server(&mut self, by: UserId, mask: &str) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
-        let mask = Mask::complete(mask).map_err(|_| Refusal::Malformed)?.as_str().to_owned();
+        self.require_server_operator(by)?;
+        let mask = Mask::normalize(mask).map_err(|_| Refusal::Malformed)?.as_str().to_owned();
         self.server_bans.remove(&folded(&mask)).ok_or(Refusal::NoChange)?;
         Ok((Some(by), EventKind::ServerBanChanged { mask, is_banned: false }))
     }

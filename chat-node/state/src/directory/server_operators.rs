@@ -26,18 +26,18 @@ impl Directory {
         Ok((Some(user), EventKind::ServerOperatorChanged { user, is_operator }))
     }
 
-    pub(super) fn as_server_operator(&self, user: UserId) -> Result<(), Refusal> {
+    pub(super) fn require_server_operator(&self, user: UserId) -> Result<(), Refusal> {
         if self.is_server_operator(user) { Ok(()) } else { Err(Refusal::NotServerOperator) }
     }
 
     pub(super) fn announce(&self, by: UserId, text: &str) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
+        self.require_server_operator(by)?;
         let prefix = self.prefix(by).cloned().unwrap_or_default();
         Ok((Some(by), EventKind::Announced { prefix, text: text.to_owned() }))
     }
 
     pub(super) fn kill(&mut self, by: UserId, user: UserId, reason: &str) -> Result<Effect, Refusal> {
-        self.as_server_operator(by)?;
+        self.require_server_operator(by)?;
         let kind = self.close_user(user, reason).map_err(|_| Refusal::NoSuchNick)?;
         Ok((Some(by), kind))
     }

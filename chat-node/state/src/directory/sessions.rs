@@ -3,17 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    channels::SESSIONS_PER_USER,
+    channels::MAX_SESSIONS_PER_USER,
     command::{AttachSession, HostKey, OpenSession, TokenHash},
     directory::{
         Directory, Session, Token, User,
         apply::Effect,
-        mailboxes::NOBODY,
-        users::{NickAvailability, is_real_name},
+        mailboxes::MAILBOX_HOST,
+        users::{NickAvailability, is_valid_real_name},
     },
     event::EventKind,
     ids::{Generation, Incarnation, Position, SessionId, UserId, home_shard},
-    names::{folded, is_prefix_part},
+    names::{folded, is_valid_prefix_part},
     outcome::Refusal,
 };
 
@@ -22,7 +22,7 @@ impl Directory {
     ///
     /// `account` is the account that the user is signed in to, if any. If `host_key` is set, the user's
     /// address is hidden from other users.
-    pub(super) fn open(
+    pub(super) fn open_user(
         &mut self,
         node: Incarnation,
         open: &OpenSession,
@@ -34,7 +34,7 @@ impl Directory {
         }
         let host = self.shown_host(open, host_key);
         self.check_server_bans(open, &host, account)?;
-        if let NickAvailability::OwnerCloses(closing) = self.request_nick(&open.nick, None, account)? {
+        if let NickAvailability::OwnerClosing(closing) = self.request_nick(&open.nick, None, account)? {
             return Ok(closing);
         }
         let position = self.state.common.next_position();
@@ -50,17 +50,17 @@ impl Directory {
             prefix: "".into(),
             sessions: BTreeSet::from([session]),
             // Direct messages may arrive as soon as the user exists.
-            reach: BTreeSet::from([home_shard(user, open.shards)]),
+            shards: BTreeSet::from([home_shard(user, open.shards)]),
             opened_at_ms,
             last_evicted_change: Position(0),
         };
-        opened.render_prefix();
+        opened.update_prefix();
         self.nicks.insert(folded(&open.nick), user);
         self.state.users.insert(user, Arc::new(opened));
         if let Some(key) = host_key {
             self.hidden_hosts.insert(user, &open.host, key);
         }
-        self.attach_new(node, session, user, open);
+        self.create_session(node, session, user, open);
         let kind = EventKind::Opened { user, session, request: open.request, nick: open.nick.clone() };
         Ok((Some(user), kind))
     }
@@ -79,24 +79,24 @@ impl Directory {
         {
             return Err(Refusal::Malformed);
         }
-        self.check_server_bans(open, &self.shown_host(open, host_key), self.accounts.of(user))?;
-        if self.user(user).is_some_and(|user| user.sessions.len() >= SESSIONS_PER_USER) {
+        self.check_server_bans(open, &self.shown_host(open, host_key), self.accounts.account_name_of(user))?;
+        if self.user(user).is_some_and(|user| user.sessions.len() >= MAX_SESSIONS_PER_USER) {
             return Err(Refusal::ListFull);
         }
         let session = SessionId(self.state.common.next_position().0);
         self.user_mut(user)?.sessions.insert(session);
-        let mut absent_since_ms = self.return_from_absence(user);
+        let mut absent_since_ms = self.mark_present(user);
         if is_mailbox {
-            self.continue_mailbox(user, open, host_key)?;
+            self.convert_mailbox_to_user(user, open, host_key)?;
             absent_since_ms = Some(0);
         }
-        self.attach_new(node, session, user, open);
+        self.create_session(node, session, user, open);
         Ok((Some(user), EventKind::SessionOpened { user, session, request: open.request, absent_since_ms }))
     }
 
     /// Converts a mailbox (the placeholder user of an offline account) into a regular user for the connecting
     /// client.
-    fn continue_mailbox(
+    fn convert_mailbox_to_user(
         &mut self,
         user: UserId,
         open: &OpenSession,
@@ -109,7 +109,7 @@ impl Directory {
         found.real_name.clone_from(&open.real_name);
         found.host = host;
         found.opened_at_ms = now_ms;
-        found.render_prefix();
+        found.update_prefix();
         if let Some(key) = host_key {
             self.hidden_hosts.insert(user, &open.host, key);
         }
@@ -119,10 +119,10 @@ impl Directory {
     }
 
     fn shown_host(&self, open: &OpenSession, host_key: Option<&HostKey>) -> String {
-        host_key.map_or_else(|| open.host.clone(), |key| self.hidden_hosts.shown(&open.host, key))
+        host_key.map_or_else(|| open.host.clone(), |key| self.hidden_hosts.hidden_host_for(&open.host, key))
     }
 
-    fn attach_new(&mut self, node: Incarnation, id: SessionId, user: UserId, open: &OpenSession) {
+    fn create_session(&mut self, node: Incarnation, id: SessionId, user: UserId, open: &OpenSession) {
         let session = Session {
             user,
             generation: Generation(1),
@@ -139,12 +139,12 @@ impl Directory {
     /// Resumes a session on the connection that presented a valid resume token, and rotates the token. The
     /// session may still be attached to another connection.
     pub(super) fn attach(&mut self, node: Incarnation, attach: &AttachSession) -> Result<Effect, Refusal> {
-        if self.tokens.contains_key(&attach.token) {
+        if self.tokens.contains_key(&attach.new_token) {
             return Err(Refusal::Malformed);
         }
-        let (id, shown) = self.shown_token(&attach.shown, attach.secure)?;
+        let (id, shown) = self.validate_resume_token(&attach.presented_token, attach.secure)?;
         let mut session = self.remove_session(id).ok_or(Refusal::InvalidToken)?;
-        rotate_token(&mut session, shown, Token { hash: attach.token, secure: attach.secure });
+        rotate_token(&mut session, shown, Token { hash: attach.new_token, secure: attach.secure });
         session.generation = Generation(session.generation.0 + 1);
         session.incarnation = Some(node);
         session.disconnect_reason.clear();
@@ -156,7 +156,11 @@ impl Directory {
 
     /// Looks up a presented resume token and its session. Rejects a token that was issued over TLS unless the
     /// connection is `secure`.
-    fn shown_token(&self, presented: &TokenHash, secure: bool) -> Result<(SessionId, Token), Refusal> {
+    fn validate_resume_token(
+        &self,
+        presented: &TokenHash,
+        secure: bool,
+    ) -> Result<(SessionId, Token), Refusal> {
         let id = self.session_by_token(presented).ok_or(Refusal::InvalidToken)?;
         let session = self.session(id).ok_or(Refusal::InvalidToken)?;
         let token = session.tokens().find(|token| token.hash == *presented).ok_or(Refusal::InvalidToken)?;
@@ -170,7 +174,7 @@ impl Directory {
         session: SessionId,
         generation: Generation,
     ) -> Result<Effect, Refusal> {
-        let user = self.current(session, generation)?.user;
+        let user = self.session_at_generation(session, generation)?.user;
         let found = Arc::make_mut(self.state.sessions.get_mut(&session).ok_or(Refusal::StaleSession)?);
         let previous = found.previous_token.take().ok_or(Refusal::NoChange)?;
         self.tokens.remove(&previous.hash);
@@ -188,7 +192,7 @@ impl Directory {
         reason: &str,
         enforce_limits: bool,
     ) -> Result<Effect, Refusal> {
-        let found = self.current(session, generation)?;
+        let found = self.session_at_generation(session, generation)?;
         if found.is_detached() {
             return Err(Refusal::NoChange);
         }
@@ -196,9 +200,9 @@ impl Directory {
         let address =
             self.user(user).map_or("", |found| self.hidden_hosts.address_of(user, found)).to_owned();
         let has_capacity = !enforce_limits || self.detached.has_capacity(&address, &self.settings().bounds);
-        let can_detach = found.resumable() && has_capacity;
+        let can_detach = found.is_resumable() && has_capacity;
         if !can_detach {
-            return self.end_session(session, reason);
+            return self.close_session(session, reason);
         }
         let found = Arc::make_mut(self.state.sessions.get_mut(&session).ok_or(Refusal::StaleSession)?);
         found.incarnation = None;
@@ -213,8 +217,8 @@ impl Directory {
         generation: Generation,
         reason: &str,
     ) -> Result<Effect, Refusal> {
-        self.current(session, generation)?;
-        self.end_session(session, reason)
+        self.session_at_generation(session, generation)?;
+        self.close_session(session, reason)
     }
 
     pub(super) fn expire(&mut self, session: SessionId, generation: Generation) -> Result<Effect, Refusal> {
@@ -223,35 +227,39 @@ impl Directory {
             return Err(Refusal::NoChange);
         }
         let reason = found.disconnect_reason.clone();
-        self.end_session(session, &reason)
+        self.close_session(session, &reason)
     }
 
     /// Returns the session if it still has this `generation`, which increases on every resume. Otherwise
     /// fails with `StaleSession`.
-    fn current(&self, session: SessionId, generation: Generation) -> Result<&Session, Refusal> {
+    fn session_at_generation(&self, session: SessionId, generation: Generation) -> Result<&Session, Refusal> {
         self.session(session).filter(|found| found.generation == generation).ok_or(Refusal::StaleSession)
     }
 
     /// Closes a session. Closing a user's last session also closes the user, unless its account is always-on.
-    fn end_session(&mut self, session: SessionId, reason: &str) -> Result<Effect, Refusal> {
+    fn close_session(&mut self, session: SessionId, reason: &str) -> Result<Effect, Refusal> {
         let user = self.session(session).ok_or(Refusal::StaleSession)?.user;
         let has_other_sessions = self.user(user).is_some_and(|user| user.sessions.len() > 1);
-        let is_absent = !has_other_sessions && self.may_be_absent(user);
+        let is_absent = !has_other_sessions && self.stays_without_session(user);
         if !has_other_sessions && !is_absent {
             return Ok((Some(user), self.close_user(user, reason)?));
         }
-        self.drop_session(user, session)?;
+        self.remove_session_from_user(user, session)?;
         if is_absent {
-            self.begin_absence(user);
+            self.mark_absent(user);
         }
         Ok((Some(user), EventKind::SessionClosed { user, session }))
     }
 
     /// Removes a session from its user, without closing the user.
-    pub(super) fn drop_session(&mut self, user: UserId, session: SessionId) -> Result<(), Refusal> {
+    pub(super) fn remove_session_from_user(
+        &mut self,
+        user: UserId,
+        session: SessionId,
+    ) -> Result<(), Refusal> {
         self.remove_session(session);
         self.user_mut(user)?.sessions.remove(&session);
-        self.end_away(user, session);
+        self.remove_session_away(user, session);
         Ok(())
     }
 
@@ -273,8 +281,9 @@ impl Directory {
 }
 
 fn is_well_formed(open: &OpenSession) -> bool {
-    let has_prefix = is_prefix_part(&open.username) && is_prefix_part(&open.host) && open.host != NOBODY;
-    has_prefix && is_real_name(&open.real_name) && open.shards > 0
+    let has_prefix =
+        is_valid_prefix_part(&open.username) && is_valid_prefix_part(&open.host) && open.host != MAILBOX_HOST;
+    has_prefix && is_valid_real_name(&open.real_name) && open.shards > 0
 }
 
 /// Issues the resume token `new`, and keeps `presented` valid until the client is known to have received

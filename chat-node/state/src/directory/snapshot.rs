@@ -3,18 +3,18 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    clock::DoubtedJump,
+    clock::UnconfirmedJump,
     command::{Attestation, DirectoryCommand, Preference},
     deletions,
     directory::{
         Accounts, DataId, Directory, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
-        detached::Detached, preferences::Preferences,
+        detached::DetachedSessions, preferences::Preferences,
     },
     event::Event,
     ids::{AccountNumber, Index, Position},
     names::folded,
     replay_buffer::{ReplayBudget, ReplayBuffer},
-    snapshot::{Content, RestoreError, decode_state, encode, encode_added, take_added},
+    snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
 };
 
 /// A point-in-time copy of the directory's state, to be encoded on another thread.
@@ -49,36 +49,36 @@ impl Snapshot {
     pub fn encode_state(&self) -> Vec<u8> {
         let events: Vec<&Arc<Event>> = self.replay_buffer.after(Position(0)).collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events);
-        let mut bytes = encode(Content::Directory, &stored, self.replay_buffer.weight());
+        let mut bytes = encode(ContentType::Directory, &stored, self.replay_buffer.estimated_bytes());
         if self.state.common.level >= Tolerance::SINCE {
-            encode_added(
+            encode_extension(
                 &mut bytes,
                 &(self.tolerance, &self.accounts, &self.server_bans, &self.hidden_hosts),
             );
         }
-        if self.state.common.level >= DoubtedJump::SINCE {
-            encode_added(&mut bytes, &self.state.common.doubted_jump);
+        if self.state.common.level >= UnconfirmedJump::SINCE {
+            encode_extension(&mut bytes, &self.state.common.unconfirmed_jump);
         }
         if self.state.common.level >= DirectoryCommand::DEVICES_SINCE {
-            encode_added(&mut bytes, &self.accounts.devices);
+            encode_extension(&mut bytes, &self.accounts.devices);
         }
         if self.state.common.level >= Attestation::SINCE {
-            encode_added(&mut bytes, &self.accounts.attestations);
+            encode_extension(&mut bytes, &self.accounts.attestations);
         }
         if self.state.common.level >= deletions::SINCE {
-            encode_added(&mut bytes, &(self.state.common.grace, &self.accounts.set_aside));
+            encode_extension(&mut bytes, &(self.state.common.grace, &self.accounts.pending_deletions));
         }
         if self.state.common.level >= DataId::SINCE {
-            encode_added(&mut bytes, &self.data_id);
+            encode_extension(&mut bytes, &self.data_id);
         }
         if self.state.common.level >= ReplayBudget::SINCE {
-            encode_added(&mut bytes, &self.state.common.replay_budget);
+            encode_extension(&mut bytes, &self.state.common.replay_budget);
         }
         if self.state.common.level >= AccountNumber::SINCE {
-            encode_added(&mut bytes, &(&self.accounts.numbers, &self.away));
+            encode_extension(&mut bytes, &(&self.accounts.numbers, &self.away));
         }
         if self.state.common.level >= Preference::SINCE {
-            encode_added(&mut bytes, &self.preferences);
+            encode_extension(&mut bytes, &self.preferences);
         }
         bytes
     }
@@ -107,33 +107,35 @@ impl Directory {
 
     pub fn restore(bytes: &[u8]) -> Result<Self, RestoreError> {
         let ((mut state, oldest, events), mut added): ((State, Position, Vec<Arc<Event>>), _) =
-            decode_state(Content::Directory, bytes)?;
+            decode_state(ContentType::Directory, bytes)?;
         let (tolerance, mut accounts, server_bans, hidden_hosts): (_, Accounts, _, HiddenHosts) =
-            take_added(state.common.level >= Tolerance::SINCE, &mut added)?;
-        state.common.doubted_jump = take_added(state.common.level >= DoubtedJump::SINCE, &mut added)?;
-        accounts.devices = take_added(state.common.level >= DirectoryCommand::DEVICES_SINCE, &mut added)?;
-        accounts.attestations = take_added(state.common.level >= Attestation::SINCE, &mut added)?;
-        (state.common.grace, accounts.set_aside) =
-            take_added(state.common.level >= deletions::SINCE, &mut added)?;
-        let data_id = take_added(state.common.level >= DataId::SINCE, &mut added)?;
-        state.common.replay_budget = take_added(state.common.level >= ReplayBudget::SINCE, &mut added)?;
+            decode_extension(state.common.level >= Tolerance::SINCE, &mut added)?;
+        state.common.unconfirmed_jump =
+            decode_extension(state.common.level >= UnconfirmedJump::SINCE, &mut added)?;
+        accounts.devices =
+            decode_extension(state.common.level >= DirectoryCommand::DEVICES_SINCE, &mut added)?;
+        accounts.attestations = decode_extension(state.common.level >= Attestation::SINCE, &mut added)?;
+        (state.common.grace, accounts.pending_deletions) =
+            decode_extension(state.common.level >= deletions::SINCE, &mut added)?;
+        let data_id = decode_extension(state.common.level >= DataId::SINCE, &mut added)?;
+        state.common.replay_budget = decode_extension(state.common.level >= ReplayBudget::SINCE, &mut added)?;
         let away;
-        (accounts.numbers, away) = take_added(state.common.level >= AccountNumber::SINCE, &mut added)?;
-        let preferences = take_added(state.common.level >= Preference::SINCE, &mut added)?;
+        (accounts.numbers, away) = decode_extension(state.common.level >= AccountNumber::SINCE, &mut added)?;
+        let preferences = decode_extension(state.common.level >= Preference::SINCE, &mut added)?;
         accounts.index_sign_ins();
-        let replay_buffer = ReplayBuffer::refill(oldest, events, state.common.position)?;
+        let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
         let open = state.users.iter().map(|(id, user)| (folded(&user.nick), *id));
         let closing = state.closing.iter().map(|(id, closing)| (folded(&closing.user.nick), *id));
         let nicks: BTreeMap<_, _> = open.chain(closing).collect();
         if nicks.len() != state.users.len() + state.closing.len() {
-            return Err(RestoreError::Contradiction("two users have the same nick"));
+            return Err(RestoreError::Inconsistent("two users have the same nick"));
         }
         let tokens = state
             .sessions
             .iter()
             .flat_map(|(id, session)| session.tokens().map(|token| (token.hash, *id)))
             .collect();
-        let detached = Detached::of(&state, &hidden_hosts);
+        let detached = DetachedSessions::from_state(&state, &hidden_hosts);
         let mailboxes = state.users.iter().filter(|(_, user)| user.is_mailbox()).map(|(id, _)| *id).collect();
         Ok(Self {
             state,

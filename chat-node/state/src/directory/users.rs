@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::{
     command::UserModes,
-    directory::{Closing, Directory, MAX_RELEASED_NICKS, User, apply::Effect},
+    directory::{ClosingUser, Directory, MAX_RELEASED_NICKS, User, apply::Effect},
     event::EventKind,
     ids::{Position, SessionId, ShardId, UserId},
-    names::{MAX_USER_FIELD_BYTES, folded, is_nick},
+    names::{MAX_USER_FIELD_BYTES, folded, is_valid_nick},
     outcome::Refusal,
 };
 
@@ -16,14 +16,16 @@ pub(super) enum NickAvailability {
     Available,
     /// The nick's current owner is being closed to free the nick. The requester must retry after the nick is
     /// released.
-    OwnerCloses(Effect),
+    OwnerClosing(Effect),
 }
 
 impl Directory {
-    pub(super) fn nick(&mut self, user: UserId, nick: &str) -> Result<Effect, Refusal> {
-        if let NickAvailability::OwnerCloses(closing) =
-            self.request_nick(nick, Some(user), self.accounts.of(user).map(str::to_owned).as_deref())?
-        {
+    pub(super) fn change_nick(&mut self, user: UserId, nick: &str) -> Result<Effect, Refusal> {
+        if let NickAvailability::OwnerClosing(closing) = self.request_nick(
+            nick,
+            Some(user),
+            self.accounts.account_name_of(user).map(str::to_owned).as_deref(),
+        )? {
             return Ok(closing);
         }
         if self.user(user).is_some_and(|user| user.nick == nick) {
@@ -32,7 +34,7 @@ impl Directory {
         let found = self.user_mut(user)?;
         let prefix = Arc::clone(&found.prefix);
         let old = std::mem::replace(&mut found.nick, nick.to_owned());
-        found.render_prefix();
+        found.update_prefix();
         self.nicks.remove(&folded(&old));
         self.nicks.insert(folded(nick), user);
         Ok((Some(user), EventKind::NickChanged { user, prefix, nick: nick.to_owned() }))
@@ -48,13 +50,13 @@ impl Directory {
         requester: Option<UserId>,
         account: Option<&str>,
     ) -> Result<NickAvailability, Refusal> {
-        if !is_nick(nick, usize::from(self.settings().limits.nick_length)) {
+        if !is_valid_nick(nick, usize::from(self.settings().limits.nick_length)) {
             return Err(Refusal::InvalidNick);
         }
         let folded = folded(nick);
         let owner = self.nick_owner(&folded);
         let is_own_nick = owner.is_some() && owner == requester;
-        if !self.accounts.allows(nick, account) && !is_own_nick {
+        if !self.accounts.may_use_nick(nick, account) && !is_own_nick {
             return Err(Refusal::NickOwned);
         }
         match owner {
@@ -62,11 +64,11 @@ impl Directory {
             Some(owner) if Some(owner) == requester => Ok(NickAvailability::Available),
             Some(owner) if self.can_be_displaced(owner) => {
                 let kind = self.close_user(owner, "Nick was claimed after the connection was lost")?;
-                Ok(NickAvailability::OwnerCloses((Some(owner), kind)))
+                Ok(NickAvailability::OwnerClosing((Some(owner), kind)))
             }
             Some(owner) if account == Some(&folded) && self.user(owner).is_some() => {
                 let kind = self.close_user(owner, "The owner of the nick has signed in")?;
-                Ok(NickAvailability::OwnerCloses((Some(owner), kind)))
+                Ok(NickAvailability::OwnerClosing((Some(owner), kind)))
             }
             Some(_) => Err(Refusal::NickInUse),
         }
@@ -79,12 +81,12 @@ impl Directory {
             user.sessions
                 .iter()
                 .filter_map(|session| self.session(*session))
-                .all(|session| session.is_detached() && !session.resumable())
+                .all(|session| session.is_detached() && !session.is_resumable())
         })
     }
 
-    pub(super) fn real_name(&mut self, user: UserId, real_name: &str) -> Result<Effect, Refusal> {
-        if !is_real_name(real_name) {
+    pub(super) fn set_real_name(&mut self, user: UserId, real_name: &str) -> Result<Effect, Refusal> {
+        if !is_valid_real_name(real_name) {
             return Err(Refusal::Malformed);
         }
         let found = self.user_mut(user)?;
@@ -96,7 +98,7 @@ impl Directory {
         Ok((Some(user), EventKind::RealNameChanged { user, prefix, real_name: real_name.to_owned() }))
     }
 
-    pub(super) fn user_modes(
+    pub(super) fn set_user_modes(
         &mut self,
         user: UserId,
         set: UserModes,
@@ -114,14 +116,14 @@ impl Directory {
         Ok((Some(user), EventKind::UserModesChanged { user, modes }))
     }
 
-    pub(super) fn reach(&mut self, user: UserId, shards: &[ShardId]) -> Result<Effect, Refusal> {
+    pub(super) fn add_user_shards(&mut self, user: UserId, shards: &[ShardId]) -> Result<Effect, Refusal> {
         if shards.iter().any(|shard| shard.is_directory()) {
             return Err(Refusal::Malformed);
         }
         let found = self.user_mut(user)?;
-        let before = found.reach.len();
-        found.reach.extend(shards);
-        if found.reach.len() == before {
+        let before = found.shards.len();
+        found.shards.extend(shards);
+        if found.shards.len() == before {
             return Err(Refusal::NoChange);
         }
         Ok((Some(user), EventKind::Reached { user, shards: shards.to_vec() }))
@@ -134,12 +136,12 @@ impl Directory {
         let sessions: Vec<SessionId> = found.sessions.iter().copied().collect();
         for session in &sessions {
             self.remove_session(*session);
-            self.end_away(user, *session);
+            self.remove_session_away(user, *session);
         }
-        self.hand_over_preferences(user);
+        self.move_guest_preferences_to_account(user);
         let max_age_ms = self.history_limits().max_age_ms;
-        self.accounts.forget_user(user, self.state.common.age_ms(), max_age_ms);
-        self.hidden_hosts.forget_user(user);
+        self.accounts.remove_user(user, self.state.common.age_ms(), max_age_ms);
+        self.hidden_hosts.remove_user(user);
         self.mailboxes.remove(&user);
         let mut found = Arc::unwrap_or_clone(found);
         found.sessions.clear();
@@ -148,10 +150,10 @@ impl Directory {
             sessions,
             prefix: Arc::clone(&found.prefix),
             reason: reason.to_owned(),
-            reach: found.reach.iter().copied().collect(),
+            reach: found.shards.iter().copied().collect(),
         };
         let at = self.state.common.next_position();
-        self.state.closing.insert(user, Arc::new(Closing { user: found, at, reason: reason.to_owned() }));
+        self.state.closing.insert(user, Arc::new(ClosingUser { user: found, at, reason: reason.to_owned() }));
         Ok(kind)
     }
 
@@ -165,12 +167,12 @@ impl Directory {
         forgotten: &[(ShardId, Position)],
     ) -> Result<Effect, Refusal> {
         let closing = self.closing_user(user).ok_or(Refusal::NoChange)?;
-        if !names_every_shard(&closing.user, forgotten) {
+        if !covers_all_user_shards(&closing.user, forgotten) {
             return Err(Refusal::Malformed);
         }
         let closing = self.state.closing.remove(&user).expect("the user is closing");
         self.nicks.remove(&folded(&closing.user.nick));
-        self.accounts.numbers.user_closed(user);
+        self.accounts.numbers.remove_closing_user(user);
         self.state.released_nicks.insert(self.state.common.next_position(), user);
         if self.state.released_nicks.len() > MAX_RELEASED_NICKS {
             self.state.released_nicks.pop_first();
@@ -189,10 +191,10 @@ impl Directory {
     }
 }
 
-fn names_every_shard(user: &User, forgotten: &[(ShardId, Position)]) -> bool {
-    user.reach.iter().all(|shard| forgotten.iter().any(|(named, _)| named == shard))
+fn covers_all_user_shards(user: &User, forgotten: &[(ShardId, Position)]) -> bool {
+    user.shards.iter().all(|shard| forgotten.iter().any(|(named, _)| named == shard))
 }
 
-pub(super) fn is_real_name(real_name: &str) -> bool {
+pub(super) fn is_valid_real_name(real_name: &str) -> bool {
     real_name.len() <= MAX_USER_FIELD_BYTES && !real_name.chars().any(char::is_control)
 }

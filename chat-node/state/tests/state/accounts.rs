@@ -1,7 +1,9 @@
 //! Tests accounts: a registered nick belongs to its owner, on every replica and after every restart.
 
 use chat_state::{
-    command::{Credentials, DirectoryCommand, IdentityHash, OpenSession, PasswordKeys, Proof, SignedIn},
+    command::{
+        Credentials, DirectoryCommand, IdentityHash, OpenSession, PasswordKeys, SignInProof, SignedIn,
+    },
     directory::Directory,
     event::EventKind,
     ids::{Incarnation, Position, ShardId, UserId},
@@ -15,16 +17,16 @@ fn password(n: u8) -> PasswordKeys {
     PasswordKeys { salt: [n; 16], iterations: 1, stored_key: [n; 32], server_key: [n; 32] }
 }
 
-fn set_at(room: &Room, account: &str) -> Position {
+fn password_set_at(room: &Room, account: &str) -> Position {
     room.directory.account(account).expect("an account").password_set_at
 }
 
-fn managed(password: PasswordKeys) -> Option<Credentials> {
+fn managed_credentials(password: PasswordKeys) -> Option<Credentials> {
     Some(Credentials { password: Some(password), ..Credentials::default() })
 }
 
 fn open_signed_in(room: &mut Room, node: Incarnation, nick: &str, account: &str, at: Position) -> Outcome {
-    open_with(room, node, nick, SignedIn { account: account.into(), proof: Proof::PasswordSetAt(at) })
+    open_with(room, node, nick, SignedIn { account: account.into(), proof: SignInProof::PasswordSetAt(at) })
 }
 
 fn open_with(room: &mut Room, node: Incarnation, nick: &str, signed_in: SignedIn) -> Outcome {
@@ -38,12 +40,15 @@ fn open_with(room: &mut Room, node: Incarnation, nick: &str, signed_in: SignedIn
         token: None,
         shards: room.shard_count(),
     };
-    let command =
-        DirectoryCommand::OpenAs { signed_in: Some(signed_in), host_key: None, open: Box::new(open) };
+    let command = DirectoryCommand::OpenWithIdentity {
+        signed_in: Some(signed_in),
+        host_key: None,
+        open: Box::new(open),
+    };
     room.propose_to_directory(node, command)
 }
 
-fn room_with_accounts() -> (Room, Incarnation) {
+fn room_at_latest_level() -> (Room, Incarnation) {
     let (mut room, node) = Room::small();
     room.raise_level(node);
     (room, node)
@@ -51,7 +56,7 @@ fn room_with_accounts() -> (Room, Incarnation) {
 
 /// Creates a room in which Ann has registered her nick.
 fn room_with_account() -> (Room, Incarnation, ClientSession) {
-    let (mut room, node) = room_with_accounts();
+    let (mut room, node) = room_at_latest_level();
     let ann = room.open(node, "ann");
     let registered = room.directory_request(ann, DirectoryCommand::RegisterAccount { password: password(1) });
     let event = expect_event(registered);
@@ -86,9 +91,9 @@ fn closing_a_mailbox_is_not_replayed_as_a_quit() {
     let EventKind::MailboxOpened { user } = expect_event(room.directory_request(bob, open)).kind else {
         panic!("no mailbox")
     };
-    let at = set_at(&room, "ann");
+    let at = password_set_at(&room, "ann");
     expect_event(open_signed_in(&mut room, node, "ann_phone", "ann", at));
-    expect_event(room.propose_to_directory(node, DirectoryCommand::EndAbsence { user }));
+    expect_event(room.propose_to_directory(node, DirectoryCommand::CloseAbsentUser { user }));
     room.forget(node, ShardId(1), user);
     room.now_ms += 400_000;
     room.join(bob, "#lounge");
@@ -101,17 +106,17 @@ fn closing_a_mailbox_is_not_replayed_as_a_quit() {
 #[test]
 fn sign_in_fails_if_the_password_changed_after_verification() {
     let (mut room, node, ann) = room_with_account();
-    let verified = set_at(&room, "ann");
+    let verified = password_set_at(&room, "ann");
     expect_event(room.directory_request(ann, DirectoryCommand::SetPassword { password: password(2) }));
     assert_eq!(refused(open_signed_in(&mut room, node, "ann2", "ann", verified)), Refusal::SignInOutdated);
-    let now = set_at(&room, "ann");
+    let now = password_set_at(&room, "ann");
     expect_event(open_signed_in(&mut room, node, "ann2", "ann", now));
 }
 
 #[test]
 fn clients_of_an_account_share_one_user_until_the_last_one_leaves() {
     let (mut room, node, ann) = room_with_account();
-    let at = set_at(&room, "ann");
+    let at = password_set_at(&room, "ann");
     let event = expect_event(open_signed_in(&mut room, node, "ANN", "ann", at));
     let EventKind::SessionOpened { user, session, .. } = event.kind else { panic!("{event:?}") };
     assert_eq!(user, ann.user);
@@ -126,10 +131,10 @@ fn a_user_whose_account_is_always_on_stays_for_thirty_days() {
     let (mut room, node, ann) = room_with_account();
     expect_event(room.directory_request(ann, DirectoryCommand::SetAlwaysOn { is_on: true }));
     assert!(matches!(expect_event(room.close(ann)).kind, EventKind::SessionClosed { .. }));
-    let end = DirectoryCommand::EndAbsence { user: ann.user };
+    let end = DirectoryCommand::CloseAbsentUser { user: ann.user };
     assert_eq!(refused(room.propose_to_directory(node, end.clone())), Refusal::NoChange);
 
-    let at = set_at(&room, "ann");
+    let at = password_set_at(&room, "ann");
     let event = expect_event(open_signed_in(&mut room, node, "ann", "ann", at));
     let EventKind::SessionOpened { user, session, absent_since_ms: Some(_), .. } = event.kind else {
         panic!("{event:?}")
@@ -149,35 +154,39 @@ fn deleting_an_account_expires_its_offline_always_on_user() {
     let (mut room, node, ann) = room_with_account();
     expect_event(room.directory_request(ann, DirectoryCommand::SetAlwaysOn { is_on: true }));
     room.close(ann);
-    let at = set_at(&room, "ann");
+    let at = password_set_at(&room, "ann");
     let event = expect_event(open_signed_in(&mut room, node, "phone", "ann", at));
     let EventKind::Opened { user, session, .. } = event.kind else { panic!("{event:?}") };
     let phone = ClientSession { user, session, ..ann };
     expect_event(room.directory_request(phone, DirectoryCommand::DeleteAccount { with_messages: false }));
-    assert_eq!(room.directory.ended_absences(0).collect::<Vec<_>>(), [ann.user]);
+    assert_eq!(room.directory.expired_absent_users(0).collect::<Vec<_>>(), [ann.user]);
 }
 
 #[test]
 fn the_account_owner_reclaims_its_nick_from_an_earlier_holder() {
-    let (mut room, node) = room_with_accounts();
+    let (mut room, node) = room_at_latest_level();
     let squatter = room.open(node, "ann");
-    let command =
-        DirectoryCommand::ManageAccount { account: "ann".into(), credentials: managed(password(1)) };
+    let command = DirectoryCommand::ManageAccount {
+        account: "ann".into(),
+        credentials: managed_credentials(password(1)),
+    };
     expect_event(room.propose_to_directory(node, command.clone()));
     assert_eq!(refused(room.propose_to_directory(node, command)), Refusal::NoChange);
-    let at = set_at(&room, "ann");
+    let at = password_set_at(&room, "ann");
     let event = expect_event(open_signed_in(&mut room, node, "ann", "ann", at));
     assert!(matches!(event.kind, EventKind::Closing { user, .. } if user == squatter.user));
 }
 
 #[test]
 fn only_administrators_can_change_managed_accounts() {
-    let (mut room, node) = room_with_accounts();
-    let command =
-        DirectoryCommand::ManageAccount { account: "ann".into(), credentials: managed(password(1)) };
+    let (mut room, node) = room_at_latest_level();
+    let command = DirectoryCommand::ManageAccount {
+        account: "ann".into(),
+        credentials: managed_credentials(password(1)),
+    };
     expect_event(room.propose_to_directory(node, command));
     let ann = room.open(node, "bob");
-    let proof = Proof::PasswordSetAt(set_at(&room, "ann"));
+    let proof = SignInProof::PasswordSetAt(password_set_at(&room, "ann"));
     expect_event(
         room.directory_request(ann, DirectoryCommand::SignIn(SignedIn { account: "Ann".into(), proof })),
     );
@@ -197,7 +206,7 @@ fn an_identity_maps_to_one_account_and_cannot_take_over_another() {
     let (mut room, node, ann) = room_with_account();
     let person = |account: &str, n| SignedIn {
         account: account.into(),
-        proof: Proof::Identity(IdentityHash([n; 32])),
+        proof: SignInProof::Identity(IdentityHash([n; 32])),
     };
     let refusal = refused(open_with(&mut room, node, "ann2", person("ann", 1)));
     assert_eq!(refusal, Refusal::AccountExists, "somebody registered it with a password");
@@ -225,7 +234,7 @@ fn only_server_operators_can_kill_users() {
     let bob = room.open(node, "bob");
     let kill = |user: UserId| DirectoryCommand::Kill { user, reason: "spam".into() };
     assert_eq!(refused(room.directory_request(bob, kill(ann.user))), Refusal::NotServerOperator);
-    expect_event(room.directory_request(ann, DirectoryCommand::ServerOperator { is_operator: true }));
+    expect_event(room.directory_request(ann, DirectoryCommand::SetServerOperator { is_operator: true }));
     let event = expect_event(room.directory_request(ann, kill(bob.user)));
     assert!(matches!(&event.kind, EventKind::Closing { user, .. } if *user == bob.user));
     assert_eq!(refused(room.directory_request(ann, kill(bob.user))), Refusal::NoSuchNick);

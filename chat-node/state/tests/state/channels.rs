@@ -2,7 +2,7 @@
 
 use chat_state::{
     channels::ChannelShard,
-    command::{ChannelCommand, ChannelFlag, Command, CommonCommand, ListKind, MemberPrefix, ModeChange},
+    command::{ChannelCommand, ChannelFlag, Command, CommonCommand, ListKind, MemberRank, ModeChange},
     event::EventKind,
     ids::{ChannelId, FeatureLevel, Generation, Incarnation, Position, ShardId},
     outcome::{Outcome, Refusal},
@@ -19,7 +19,7 @@ fn list(list: ListKind, mask: &str, set: bool) -> ModeChange {
     ModeChange::List { list, mask: mask.into(), set }
 }
 
-fn rank(prefix: MemberPrefix, client: ClientSession, set: bool) -> ModeChange {
+fn rank(prefix: MemberRank, client: ClientSession, set: bool) -> ModeChange {
     ModeChange::Member { prefix, user: client.user, nick: "n".into(), set }
 }
 
@@ -161,14 +161,14 @@ fn mode_changes_need_an_operator_and_skip_no_ops() {
         flag(ChannelFlag::Secret, true),
         ModeChange::Limit { limit: Some(5) },
         ModeChange::Limit { limit: Some(5) },
-        rank(MemberPrefix::Voice, guest, true),
+        rank(MemberRank::Voice, guest, true),
     ];
     let done = changes(room.mode(op, channel, asked.clone()));
     assert_eq!(done, [asked[1].clone(), asked[2].clone(), asked[4].clone()]);
     assert_eq!(room.names(channel), ["+guest", "@op"]);
     assert_eq!(refused(room.mode(op, channel, asked)), Refusal::NoChange);
     let nobody = ModeChange::Member {
-        prefix: MemberPrefix::Voice,
+        prefix: MemberRank::Voice,
         user: chat_state::ids::UserId(999),
         nick: "x".into(),
         set: true,
@@ -183,10 +183,10 @@ fn mode_changes_need_an_operator_and_skip_no_ops() {
 #[test]
 fn highest_and_all_prefixes() {
     let (mut room, _, op, _, channel) = lounge();
-    expect_event(room.mode(op, channel, vec![rank(MemberPrefix::Voice, op, true)]));
+    expect_event(room.mode(op, channel, vec![rank(MemberRank::Voice, op, true)]));
     let member = *room.one().channel(channel).unwrap().member(op.user).unwrap();
-    assert_eq!(member.highest_prefix(), Some(MemberPrefix::Operator));
-    assert_eq!(member.prefixes().collect::<Vec<_>>(), [MemberPrefix::Operator, MemberPrefix::Voice]);
+    assert_eq!(member.highest_prefix(), Some(MemberRank::Operator));
+    assert_eq!(member.prefixes().collect::<Vec<_>>(), [MemberRank::Operator, MemberRank::Voice]);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn invitations() {
     );
 }
 
-fn declaring(revision: u64, channels: &[(&str, &str)]) -> Settings {
+fn settings_with_channels(revision: u64, channels: &[(&str, &str)]) -> Settings {
     let channels = channels
         .iter()
         .map(|(name, topic)| DeclaredChannel { name: (*name).into(), topic: (*topic).into() })
@@ -290,7 +290,7 @@ fn topic_of(shard: &ChannelShard, name: &str) -> Option<String> {
 #[test]
 fn declared_channels_exist_without_members_and_keep_their_history() {
     let (mut room, node, _, guest, _) = lounge();
-    room.settings(node, &declaring(1, &[("#Help", "ask"), ("#news", ""), ("bad name", "x")]));
+    room.settings(node, &settings_with_channels(1, &[("#Help", "ask"), ("#news", ""), ("bad name", "x")]));
     assert_eq!(room.one().channel_count(), 3);
     let ids: Vec<ChannelId> =
         ["#help", "#news"].iter().map(|name| room.one().channel_by_name(name).unwrap().id).collect();
@@ -309,27 +309,27 @@ fn declared_channels_exist_without_members_and_keep_their_history() {
 fn a_declared_topic_is_set_when_its_text_changes() {
     let (mut room, node, op, _, lounge) = lounge();
     expect_event(room.topic(op, lounge, "ours"));
-    room.settings(node, &declaring(1, &[("#lounge", "")]));
+    room.settings(node, &settings_with_channels(1, &[("#lounge", "")]));
     assert_eq!(
         topic_of(room.one(), "#lounge").as_deref(),
         Some("ours"),
         "no topic is declared, so none is set"
     );
-    room.settings(node, &declaring(2, &[("#lounge", "declared")]));
+    room.settings(node, &settings_with_channels(2, &[("#lounge", "declared")]));
     assert_eq!(topic_of(room.one(), "#lounge").as_deref(), Some("declared"));
     expect_event(room.topic(op, lounge, "ours again"));
-    room.settings(node, &declaring(3, &[("#lounge", "declared"), ("#other", "")]));
+    room.settings(node, &settings_with_channels(3, &[("#lounge", "declared"), ("#other", "")]));
     assert_eq!(topic_of(room.one(), "#lounge").as_deref(), Some("ours again"), "the text did not change");
-    room.settings(node, &declaring(2, &[("#lounge", "an older one")]));
+    room.settings(node, &settings_with_channels(2, &[("#lounge", "an older one")]));
     assert_eq!(topic_of(room.one(), "#lounge").as_deref(), Some("ours again"), "the revision is not higher");
-    room.settings(node, &declaring(4, &[("#lounge", "")]));
+    room.settings(node, &settings_with_channels(4, &[("#lounge", "")]));
     assert_eq!(topic_of(room.one(), "#lounge"), None);
 }
 
 #[test]
 fn members_are_notified_of_a_declared_topic() {
     let (mut room, node, _, _, lounge) = lounge();
-    room.settings(node, &declaring(1, &[("#lounge", "new"), ("#quiet", "")]));
+    room.settings(node, &settings_with_channels(1, &[("#lounge", "new"), ("#quiet", "")]));
     let last = room.outcomes[&ShardId(1)].last().unwrap().clone();
     match &expect_event(last).kind {
         EventKind::Settings { topics, .. } => assert_eq!(topics, &[(lounge, "new".to_owned())]),
@@ -340,8 +340,8 @@ fn members_are_notified_of_a_declared_topic() {
 #[test]
 fn an_undeclared_channel_is_deleted_when_it_is_empty() {
     let (mut room, node, op, _, lounge) = lounge();
-    room.settings(node, &declaring(1, &[("#lounge", ""), ("#empty", "")]));
-    room.settings(node, &declaring(2, &[]));
+    room.settings(node, &settings_with_channels(1, &[("#lounge", ""), ("#empty", "")]));
+    room.settings(node, &settings_with_channels(2, &[]));
     assert!(room.one().channel_by_name("#empty").is_none());
     assert!(room.one().channel(lounge).is_some());
     expect_event(room.part(op, lounge));
@@ -399,7 +399,7 @@ fn a_proposal_of_a_pruned_user_is_rejected_by_its_directory_position() {
         room.release_closing_users(node);
     }
     assert!(
-        room.one().forgotten(ghost.user).is_none(),
+        room.one().forgotten_user(ghost.user).is_none(),
         "pruned: every open node has reported a later position"
     );
     assert_eq!(refused(room.apply_one(ShardId(1), late)), Refusal::UnknownUser, "still refused");
@@ -422,14 +422,14 @@ fn forgotten_users_are_kept_while_a_node_lags() {
         room.release_closing_users(node);
     }
     assert!(
-        room.one().forgotten(ghost.user).is_some(),
+        room.one().forgotten_user(ghost.user).is_some(),
         "one node has not reported a position past the closing"
     );
     expect_event(room.propose_as_node(node, ShardId(1), Command::Common(CommonCommand::DropNode(lagging))));
     let passer = room.open(node, "last");
     expect_event(room.close(passer));
     room.release_closing_users(node);
-    assert!(room.one().forgotten(ghost.user).is_none(), "the incarnation of that node has ended");
+    assert!(room.one().forgotten_user(ghost.user).is_none(), "the incarnation of that node has ended");
 }
 
 /// A node without clients in the shard only needs to make an occasional proposal for pruning to proceed.
@@ -456,7 +456,7 @@ fn a_proposal_of_a_silent_node_prunes_forgotten_users() {
             assert!(!room.one().needs_proposal_from(silent));
         }
     }
-    assert!(room.one().forgotten(ghost.user).is_none(), "pruned");
+    assert!(room.one().forgotten_user(ghost.user).is_none(), "pruned");
     assert!((1..=5).contains(&asked), "asked {asked} times for 2,048 users");
 }
 
@@ -476,7 +476,7 @@ fn channel_shards_apply_each_nodes_proposals_in_order() {
     let (mut room, node, op, _, channel) = lounge();
     let message = |room: &Room, text: &str| {
         let message = room.message(op, chat_state::command::MessageKind::Privmsg, text, None);
-        let target = chat_state::command::Target::Channel { channel, at_least: None };
+        let target = chat_state::command::Target::Channel { channel, min_rank: None };
         Command::Channel(ChannelCommand::Message { target, message })
     };
     let (one, two) = (message(&room, "one"), message(&room, "two"));

@@ -4,9 +4,9 @@
 use chat_state::{
     command::{
         ChannelCommand, Command, CommonCommand, Credentials, DirectoryCommand, Fingerprint, IdentityHash,
-        PasswordKeys, Proof, SignedIn,
+        PasswordKeys, SignInProof, SignedIn,
     },
-    deletions::{Deadline, Deletion, GracePeriod, INITIAL_GRACE_PERIOD_MS, Subject},
+    deletions::{Deadline, Deletion, DeletionTarget, GracePeriod, INITIAL_GRACE_PERIOD_MS},
     directory::Directory,
     ids::{ChannelId, Incarnation, ShardId},
     outcome::{Outcome, Refusal},
@@ -16,28 +16,28 @@ use chat_state::{
 use crate::room::{ClientSession, DIRECTORY, Room, expect_event, refused, text_of, token};
 
 const HOUR_MS: u64 = 3_600_000;
-const ONE: ShardId = ShardId(1);
+const CHANNEL_SHARD: ShardId = ShardId(1);
 
-struct Team {
+struct Fixture {
     stored: crate::room::history::StoredMessages,
     room: Room,
     node: Incarnation,
     revision: u64,
 }
 
-impl Team {
+impl Fixture {
     fn new() -> Self {
         let (mut room, node) = Room::small();
         room.raise_level(node);
         let mut team =
             Self { stored: crate::room::history::StoredMessages::default(), room, node, revision: 0 };
-        team.set(|_| {});
+        team.apply_settings(|_| {});
         team
     }
 
     /// Applies new settings and restarts. The settings declare `#ops` and retain history for a year, unless
     /// `change` overrides that.
-    fn set(&mut self, change: impl FnOnce(&mut Settings)) {
+    fn apply_settings(&mut self, change: impl FnOnce(&mut Settings)) {
         self.revision += 1;
         let mut settings = Settings {
             revision: self.revision,
@@ -60,7 +60,7 @@ impl Team {
     fn wait(&mut self, ms: u64) {
         for _ in 0..ms / HOUR_MS {
             self.room.now_ms += HOUR_MS;
-            for shard in [DIRECTORY, ONE] {
+            for shard in [DIRECTORY, CHANNEL_SHARD] {
                 self.common(shard, CommonCommand::RaiseLevel(self.room.directory.level()));
             }
         }
@@ -71,8 +71,8 @@ impl Team {
     }
 
     /// Proposes the deletion of `subject`, and returns whether it was applied.
-    fn delete(&mut self, subject: Subject, deadline: Deadline, is_confirmed: bool) -> bool {
-        let shard = if matches!(subject, Subject::Account(_)) { DIRECTORY } else { ONE };
+    fn delete(&mut self, subject: DeletionTarget, deadline: Deadline, is_confirmed: bool) -> bool {
+        let shard = if matches!(subject, DeletionTarget::Account(_)) { DIRECTORY } else { CHANNEL_SHARD };
         let deletion = Deletion { subject, since_ms: deadline.since_ms, is_confirmed };
         matches!(self.common(shard, CommonCommand::Delete(deletion)), Outcome::Applied(_))
     }
@@ -83,34 +83,34 @@ impl Team {
         self.restart();
     }
 
-    fn sign_in(&mut self, client: ClientSession, proof: Proof) -> Outcome {
+    fn sign_in(&mut self, client: ClientSession, proof: SignInProof) -> Outcome {
         self.room
             .directory_request(client, DirectoryCommand::SignIn(SignedIn { account: "olga".into(), proof }))
     }
 
-    fn password_proof(&self) -> Proof {
-        Proof::PasswordSetAt(self.room.directory.account("olga").expect("an account").password_set_at)
+    fn password_proof(&self) -> SignInProof {
+        SignInProof::PasswordSetAt(self.room.directory.account("olga").expect("an account").password_set_at)
     }
 
     /// Signs Olga in with `proof`, remembers her device, and registers a channel for her.
-    fn settle_in(&mut self, proof: Proof) -> ClientSession {
+    fn set_up_olga(&mut self, proof: SignInProof) -> ClientSession {
         let olga = self.room.open(self.node, "somebody");
         expect_event(self.sign_in(olga, proof));
         let signed_in = SignedIn { account: "olga".into(), proof: self.password_proof() };
-        let remember = DirectoryCommand::RememberDevice { signed_in, token: token(1), most: 1 };
+        let remember = DirectoryCommand::RememberDevice { signed_in, token: token(1), max_devices: 1 };
         expect_event(self.room.directory_request(olga, remember));
         let founder = self.room.directory.account("olga").expect("an account").id();
         let channel = self.room.join(olga, "#olgas");
-        expect_event(self.room.request(olga, ONE, ChannelCommand::Register { channel, founder }));
+        expect_event(self.room.request(olga, CHANNEL_SHARD, ChannelCommand::Register { channel, founder }));
         olga
     }
 
-    fn abandoned(&self) -> usize {
+    fn abandoned_channel_count(&self) -> usize {
         self.room.one().abandoned_channels(&self.room.directory).count()
     }
 
     fn account_deadline(&self) -> Deadline {
-        self.room.directory.set_aside_accounts().next().expect("an account waits").1.deadline
+        self.room.directory.pending_account_deletions().next().expect("an account waits").1.deadline
     }
 
     fn say(&mut self, client: ClientSession, channel: ChannelId, texts: &[&str]) {
@@ -138,24 +138,27 @@ fn credentials(n: u8) -> Option<Credentials> {
     Some(Credentials { password: Some(password), certificates: [Fingerprint([n; 32])].into() })
 }
 
-fn olga() -> Subject {
-    Subject::Account("olga".into())
+fn olga() -> DeletionTarget {
+    DeletionTarget::Account("olga".into())
 }
 
 #[test]
 fn a_locked_account_rejects_sign_ins_and_is_restored_intact() {
-    let mut team = Team::new();
+    let mut team = Fixture::new();
     team.manage(credentials(1));
-    let (earlier, present) = (team.password_proof(), team.settle_in(team.password_proof()));
+    let (earlier, present) = (team.password_proof(), team.set_up_olga(team.password_proof()));
     team.manage(None);
     assert!(team.room.directory.session(present.session).is_none(), "her session has ended");
     assert!(team.room.directory.account_of_certificate(&Fingerprint([1; 32])).is_none());
     assert!(team.room.directory.account("olga").is_some_and(|account| account.password.is_none()));
     let other = team.room.open(team.node, "other");
-    for proof in [earlier, Proof::Device(token(1))] {
+    for proof in [earlier, SignInProof::Device(token(1))] {
         assert_eq!(refused(team.sign_in(other, proof)), Refusal::SignInOutdated);
     }
-    assert_eq!(refused(team.sign_in(other, Proof::Identity(IdentityHash([1; 32])))), Refusal::AccountExists);
+    assert_eq!(
+        refused(team.sign_in(other, SignInProof::Identity(IdentityHash([1; 32])))),
+        Refusal::AccountExists
+    );
 
     let deadline = team.account_deadline();
     team.wait(INITIAL_GRACE_PERIOD_MS - HOUR_MS);
@@ -163,28 +166,28 @@ fn a_locked_account_rejects_sign_ins_and_is_restored_intact() {
     team.manage(credentials(1));
     team.wait(HOUR_MS);
     assert!(!team.delete(olga(), deadline, true), "it has returned");
-    expect_event(team.sign_in(other, Proof::Device(token(1))));
+    expect_event(team.sign_in(other, SignInProof::Device(token(1))));
     assert!(team.room.directory.account_of_certificate(&Fingerprint([1; 32])).is_some());
-    assert_eq!(team.abandoned(), 0);
+    assert_eq!(team.abandoned_channel_count(), 0);
 }
 
 #[test]
 fn an_account_that_returns_with_another_password_loses_its_devices() {
-    let mut team = Team::new();
+    let mut team = Fixture::new();
     team.manage(credentials(1));
-    team.settle_in(team.password_proof());
+    team.set_up_olga(team.password_proof());
     team.manage(None);
     team.manage(credentials(2));
     let other = team.room.open(team.node, "other");
-    assert_eq!(refused(team.sign_in(other, Proof::Device(token(1)))), Refusal::SignInOutdated);
+    assert_eq!(refused(team.sign_in(other, SignInProof::Device(token(1)))), Refusal::SignInOutdated);
     assert!(team.room.directory.account_of_certificate(&Fingerprint([1; 32])).is_none());
 }
 
 #[test]
 fn neither_a_clock_jump_nor_a_shorter_period_deletes_a_locked_account_early() {
-    let mut team = Team::new();
+    let mut team = Fixture::new();
     team.manage(credentials(1));
-    team.settle_in(team.password_proof());
+    team.set_up_olga(team.password_proof());
     team.manage(None);
     let deadline = team.account_deadline();
     expect_event(
@@ -201,29 +204,29 @@ fn neither_a_clock_jump_nor_a_shorter_period_deletes_a_locked_account_early() {
     team.wait(HOUR_MS);
     assert!(team.delete(olga(), deadline, false));
     assert!(team.room.directory.account("olga").is_none());
-    assert_eq!(team.abandoned(), 1);
+    assert_eq!(team.abandoned_channel_count(), 1);
 }
 
 #[test]
 fn an_account_displaced_by_a_managed_account_is_restored_intact() {
-    let mut team = Team::new();
-    let identity = || Proof::Identity(IdentityHash([7; 32]));
-    let first = team.settle_in(identity());
+    let mut team = Fixture::new();
+    let identity = || SignInProof::Identity(IdentityHash([7; 32]));
+    let first = team.set_up_olga(identity());
     team.room.now_ms += 1;
     team.manage(credentials(1));
     assert!(team.room.directory.account_of(first.user).is_none(), "she is signed out");
     assert_eq!(team.room.directory.former_users("olga").count(), 0, "the new owner inherits no conversation");
     assert_eq!(refused(team.sign_in(first, identity())), Refusal::AccountExists);
-    assert_eq!(refused(team.sign_in(first, Proof::Device(token(1)))), Refusal::SignInOutdated);
+    assert_eq!(refused(team.sign_in(first, SignInProof::Device(token(1)))), Refusal::SignInOutdated);
     expect_event(team.room.close(first));
-    assert!(team.room.directory.keeps_account_of_former(first.user));
-    assert_eq!(team.abandoned(), 0);
+    assert!(team.room.directory.is_former_user_retained(first.user));
+    assert_eq!(team.abandoned_channel_count(), 0);
     let managed = team.room.directory.account("olga").expect("an account").id();
 
     team.manage(None);
     let again = team.room.open(team.node, "again");
     expect_event(team.sign_in(again, identity()));
-    expect_event(team.sign_in(again, Proof::Device(token(1))));
+    expect_event(team.sign_in(again, SignInProof::Device(token(1))));
     assert_eq!(team.room.directory.former_users("olga").collect::<Vec<_>>(), [first.user]);
 
     // This time the managed account is intended, so the deletion of the displaced account is confirmed.
@@ -231,13 +234,13 @@ fn an_account_displaced_by_a_managed_account_is_restored_intact() {
     assert_eq!(team.room.directory.account("olga").map(chat_state::directory::Account::id), Some(managed));
     assert!(team.delete(olga(), team.account_deadline(), true));
     assert!(team.room.directory.account("olga").is_some());
-    assert_eq!(team.abandoned(), 1);
+    assert_eq!(team.abandoned_channel_count(), 1);
 }
 
 #[test]
 fn an_undeclared_channel_hides_its_history_from_new_members_and_is_restored_intact() {
-    let (mut team, ann, ops) = Team::with_history(&["secret"]);
-    team.set(|settings| settings.channels.clear());
+    let (mut team, ann, ops) = Fixture::with_history(&["secret"]);
+    team.apply_settings(|settings| settings.channels.clear());
     assert_eq!(team.read(ann, ops), ["secret"], "its members notice nothing");
     team.room.part(ann, ops);
     assert!(team.room.one().is_dormant(team.room.one().channel(ops).expect("it stays")));
@@ -251,7 +254,7 @@ fn an_undeclared_channel_hides_its_history_from_new_members_and_is_restored_inta
     );
     team.room.part(stranger, ops);
 
-    team.set(|_| {});
+    team.apply_settings(|_| {});
     team.room.join(ann, "#ops");
     assert_eq!(team.read(ann, ops), ["secret", "mine"]);
     assert_eq!(team.room.one().undeclared_channels().count(), 0);
@@ -259,13 +262,13 @@ fn an_undeclared_channel_hides_its_history_from_new_members_and_is_restored_inta
 
 #[test]
 fn an_undeclared_channel_loses_its_earlier_history_at_the_deadline() {
-    let (mut team, ann, ops) = Team::with_history(&["before"]);
-    team.set(|settings| settings.channels.clear());
+    let (mut team, ann, ops) = Fixture::with_history(&["before"]);
+    team.apply_settings(|settings| settings.channels.clear());
     team.say(ann, ops, &["after"]);
     let (_, deadline) = team.room.one().undeclared_channels().next().expect("it waits");
-    assert!(!team.delete(Subject::Channel(ops), deadline, false));
+    assert!(!team.delete(DeletionTarget::Channel(ops), deadline, false));
     team.wait(INITIAL_GRACE_PERIOD_MS);
-    assert!(team.delete(Subject::Channel(ops), deadline, false));
+    assert!(team.delete(DeletionTarget::Channel(ops), deadline, false));
     assert_eq!(team.read(ann, ops), ["after"]);
     team.room.part(ann, ops);
     assert!(team.room.one().channel(ops).is_none());
@@ -273,36 +276,41 @@ fn an_undeclared_channel_loses_its_earlier_history_at_the_deadline() {
 
 #[test]
 fn an_unused_channel_is_deleted_as_soon_as_it_is_undeclared() {
-    let mut team = Team::new();
-    team.set(|settings| settings.channels.clear());
+    let mut team = Fixture::new();
+    team.apply_settings(|settings| settings.channels.clear());
     assert_eq!(team.room.one().channel_count(), 0);
 }
 
 #[test]
 fn lowered_history_limits_are_deferred_and_can_be_undone() {
-    let (mut team, ann, ops) = Team::with_history(&["1", "2"]);
+    let (mut team, ann, ops) = Fixture::with_history(&["1", "2"]);
     team.wait(2 * HOUR_MS);
-    team.set(|settings| (settings.history_max_messages, settings.history_max_age_ms) = (1, HOUR_MS));
+    team.apply_settings(|settings| {
+        (settings.history_max_messages, settings.history_max_age_ms) = (1, HOUR_MS)
+    });
     team.say(ann, ops, &["3"]);
-    team.set(|settings| settings.history_max_messages = 1);
+    team.apply_settings(|settings| settings.history_max_messages = 1);
     assert_eq!(team.read(ann, ops), ["1", "2", "3"]);
-    team.set(|_| {});
-    assert_eq!((team.room.one().held_limits(), team.room.directory.held_limits()), (None, None));
+    team.apply_settings(|_| {});
+    assert_eq!(
+        (team.room.one().deferred_history_limits(), team.room.directory.deferred_history_limits()),
+        (None, None)
+    );
 }
 
 #[test]
 fn lowering_a_limit_again_restarts_the_grace_period() {
-    let (mut team, ann, ops) = Team::with_history(&["1", "2", "3"]);
-    let deadline = |team: &Team| team.room.one().held_limits().expect("they wait").deadline;
-    team.set(|settings| settings.history_max_messages = 2);
+    let (mut team, ann, ops) = Fixture::with_history(&["1", "2", "3"]);
+    let deadline = |team: &Fixture| team.room.one().deferred_history_limits().expect("they wait").deadline;
+    team.apply_settings(|settings| settings.history_max_messages = 2);
     let first = deadline(&team);
     team.wait(INITIAL_GRACE_PERIOD_MS - HOUR_MS);
-    team.set(|settings| settings.history_max_messages = 1);
+    team.apply_settings(|settings| settings.history_max_messages = 1);
     team.wait(HOUR_MS);
-    assert!(!team.delete(Subject::History, first, true), "it was meant for the first");
-    assert!(!team.delete(Subject::History, deadline(&team), false));
+    assert!(!team.delete(DeletionTarget::History, first, true), "it was meant for the first");
+    assert!(!team.delete(DeletionTarget::History, deadline(&team), false));
     team.wait(INITIAL_GRACE_PERIOD_MS);
-    assert!(team.delete(Subject::History, deadline(&team), false));
+    assert!(team.delete(DeletionTarget::History, deadline(&team), false));
     assert_eq!(team.read(ann, ops), ["3"]);
 }
 
@@ -313,26 +321,29 @@ fn the_first_limits_of_a_new_room_apply_at_once_but_not_those_of_a_restored_one(
     room.settings(node, &Settings { revision: 1, history_max_messages: 0, ..Settings::default() });
     assert_eq!(room.one().history_limits().max_messages, 0);
 
-    let (mut team, ann, ops) = Team::with_history(&["1", "2"]);
+    let (mut team, ann, ops) = Fixture::with_history(&["1", "2"]);
     let (index, lineage) = (team.room.one().index(), team.room.one().lineage());
     team.room.shards[0].move_to_new_log(index, lineage);
-    team.set(|settings| settings.history_max_messages = 1);
+    team.apply_settings(|settings| settings.history_max_messages = 1);
     assert_eq!(team.read(ann, ops), ["1", "2"]);
 }
 
 #[test]
 fn shedding_removes_only_messages_above_the_pending_limit() {
     let long = "x".repeat(400);
-    let (mut team, ann, ops) = Team::with_history(&vec![long.as_str(); 1_000]);
+    let (mut team, ann, ops) = Fixture::with_history(&vec![long.as_str(); 1_000]);
     assert_eq!(team.room.one().next_shedding_step(), None, "no limit waits");
-    team.set(|settings| settings.history_max_messages = 100);
+    team.apply_settings(|settings| settings.history_max_messages = 100);
     let mut counts = Vec::new();
     while let Some(step) = team.room.one().next_shedding_step() {
         let shed =
             |until_ms| Command::Channel(ChannelCommand::ShedHistory { through: step.through, until_ms });
         let (node, now_ms) = (team.node, team.room.now_ms);
-        assert_eq!(refused(team.room.propose_as_node(node, ONE, shed(now_ms - 1))), Refusal::NoChange);
-        expect_event(team.room.propose_as_node(node, ONE, shed(now_ms + 1_000)));
+        assert_eq!(
+            refused(team.room.propose_as_node(node, CHANNEL_SHARD, shed(now_ms - 1))),
+            Refusal::NoChange
+        );
+        expect_event(team.room.propose_as_node(node, CHANNEL_SHARD, shed(now_ms + 1_000)));
         counts.push(team.read(ann, ops).len());
     }
     assert!(counts[0] > 850 && counts.last() == Some(&100), "{counts:?}");
@@ -340,9 +351,9 @@ fn shedding_removes_only_messages_above_the_pending_limit() {
 
 #[test]
 fn a_deletion_scheduled_after_a_long_pause_gets_a_full_grace_period_and_a_new_id() {
-    let mut team = Team::new();
+    let mut team = Fixture::new();
     team.manage(credentials(1));
-    team.settle_in(team.password_proof());
+    team.set_up_olga(team.password_proof());
     team.room.now_ms += 30 * 24 * HOUR_MS;
     let awake_ms = team.room.now_ms;
     team.manage(None);

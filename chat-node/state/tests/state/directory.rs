@@ -3,11 +3,11 @@
 use chat_state::{
     command::{Command, CommonCommand, DirectoryCommand, UserModes},
     directory::Directory,
-    entry::{Proposal, Stamp},
+    entry::{ProducerStamp, Proposal},
     event::EventKind,
     ids::{FeatureLevel, Generation, Incarnation, Lineage, MemberId, Position, PositionStatus, ShardId},
     outcome::{Outcome, Refusal},
-    settings::{Bounds, Settings},
+    settings::{ResourceBounds, Settings},
 };
 
 use crate::room::{ClientSession, DIRECTORY, Room, expect_event, refused, token};
@@ -100,9 +100,9 @@ fn the_nick_of_a_closing_user_is_reserved_until_every_shard_has_removed_the_user
     let alice = room.open(node, "alice");
     room.directory_request(
         alice,
-        DirectoryCommand::Reach { shards: vec![ShardId(1), ShardId(2), ShardId(3)] },
+        DirectoryCommand::AllowShards { shards: vec![ShardId(1), ShardId(2), ShardId(3)] },
     );
-    let reach = room.directory.user(alice.user).unwrap().reach.clone();
+    let reach = room.directory.user(alice.user).unwrap().shards.clone();
     expect_event(room.close(alice));
     assert_eq!(room.directory.user_by_nick("alice"), None, "a closing user receives no messages");
     assert!(room.directory.prefix(alice.user).is_some(), "lines from other shards still need its prefix");
@@ -363,7 +363,7 @@ fn away_real_name_and_modes() {
 fn a_users_shard_set_only_grows_and_excludes_the_directory() {
     let (mut room, node) = Room::small();
     let alice = room.open(node, "alice");
-    let reach = |shards| DirectoryCommand::Reach { shards };
+    let reach = |shards| DirectoryCommand::AllowShards { shards };
     assert_eq!(
         refused(room.directory_request(alice, reach(vec![ShardId(1)]))),
         Refusal::NoChange,
@@ -383,7 +383,7 @@ fn a_level_rises_when_every_node_supports_it() {
         nonce: 1,
         level: FeatureLevel(0),
     };
-    let stamp = Stamp { incarnation: Incarnation(0), sequence: 0 };
+    let stamp = ProducerStamp { incarnation: Incarnation(0), sequence: 0 };
     let proposal = |command| Proposal {
         producer: stamp,
         origin: None,
@@ -482,7 +482,7 @@ fn a_lost_lineage_shares_the_history_before_the_next_one() {
 fn sessions_over_the_detached_limit_end_with_their_connection() {
     let (mut room, node) = Room::small();
     room.raise_level(node);
-    let bounds = Bounds { detached_per_address: 2, ..Bounds::default() };
+    let bounds = ResourceBounds { detached_per_address: 2, ..ResourceBounds::default() };
     room.settings(node, &Settings { revision: 1, bounds, ..Settings::default() });
     let clients: Vec<ClientSession> = ["ann", "bob", "cy", "dee"].map(|nick| room.open(node, nick)).into();
     let detach = |room: &mut Room, client: ClientSession| {
@@ -511,7 +511,8 @@ fn sessions_over_the_detached_limit_end_with_their_connection() {
     // The limit does not apply when a node drains its clients or fails: all its sessions are kept.
     let eve = room.open(node, "eve");
     let (session, generation, reason) = (eve.session, eve.generation, "Drained".to_owned());
-    let sent = room.propose_to_directory(node, DirectoryCommand::SendAway { session, generation, reason });
+    let sent = room
+        .propose_to_directory(node, DirectoryCommand::DetachForRelocation { session, generation, reason });
     assert!(matches!(expect_event(sent).kind, EventKind::Detached { .. }));
     room.register(1, 2);
     assert_eq!(room.directory.detached_count(), 4);
@@ -520,7 +521,7 @@ fn sessions_over_the_detached_limit_end_with_their_connection() {
 #[test]
 fn detached_sessions_are_counted_per_network_after_the_feature_level_rises() {
     let (mut room, node) = Room::small();
-    let bounds = Bounds { detached_per_address: 2, ..Bounds::default() };
+    let bounds = ResourceBounds { detached_per_address: 2, ..ResourceBounds::default() };
     room.settings(node, &Settings { revision: 1, bounds, ..Settings::default() });
     let guest = |n: u8| {
         room.host = format!("2001:db8::{n}");

@@ -3,17 +3,17 @@
 
 use chat_state::{
     channels::{
-        ID_WINDOW,
+        MESSAGE_ID_WINDOW,
         history::{Anchor, Page, Query},
     },
     command::{
-        ChannelCommand, ChannelFlag, Command, CommonCommand, ListKind, MemberPrefix, MessageKind, ModeChange,
+        ChannelCommand, ChannelFlag, Command, CommonCommand, ListKind, MemberRank, MessageKind, ModeChange,
         Target,
     },
     event::EventKind,
     ids::{ChannelId, FeatureLevel, Incarnation, PersonId, Position, ShardId, UserId, home_shard},
     outcome::{Outcome, Refusal},
-    settings::{Bounds, Settings},
+    settings::{ResourceBounds, Settings},
 };
 
 use crate::{
@@ -47,10 +47,10 @@ fn ctcp_is_rejected_in_a_channel_with_the_no_ctcp_flag() {
     room.join(guest, "#lounge");
     let none = || vec![ModeChange::Flag { flag: ChannelFlag::NoCtcp, set: true }];
     assert_eq!(refused(room.mode(op, channel, none())), Refusal::Malformed, "not every node supports it yet");
-    let raise = CommonCommand::RaiseLevel(ChannelFlag::NoCtcp.since());
+    let raise = CommonCommand::RaiseLevel(ChannelFlag::NoCtcp.min_feature_level());
     expect_event(room.propose_as_node(node, ShardId(1), Command::Common(raise)));
     expect_event(room.mode(op, channel, none()));
-    let target = Target::Channel { channel, at_least: None };
+    let target = Target::Channel { channel, min_rank: None };
     for (text, may) in [
         ("\x01VERSION\x01", false),
         ("\x01ACTIONS\x01", false),
@@ -75,15 +75,15 @@ fn speaking_follows_modes_and_ranks() {
     let except =
         || ModeChange::List { list: ListKind::Exception, mask: "*!*@host.example".into(), set: true };
     let open = || set(ChannelFlag::NoExternal, false);
-    let voice = Some(MemberPrefix::Voice);
-    let rows: Vec<(Vec<ModeChange>, bool, Option<MemberPrefix>, bool)> = vec![
+    let voice = Some(MemberRank::Voice);
+    let rows: Vec<(Vec<ModeChange>, bool, Option<MemberRank>, bool)> = vec![
         (vec![], false, None, false),
         (vec![], true, None, true),
         (vec![open()], false, None, true),
         (vec![open(), set(ChannelFlag::Moderated, true)], false, None, false),
         (vec![set(ChannelFlag::Moderated, true)], true, None, false),
         (vec![set(ChannelFlag::Moderated, true)], true, voice, true),
-        (vec![set(ChannelFlag::Moderated, true)], true, Some(MemberPrefix::Operator), true),
+        (vec![set(ChannelFlag::Moderated, true)], true, Some(MemberRank::Operator), true),
         (vec![ban()], true, None, false),
         (vec![ban()], true, voice, true),
         (vec![ban(), except()], true, None, true),
@@ -100,7 +100,7 @@ fn speaking_follows_modes_and_ranks() {
                 expect_event(room.mode(op, channel, vec![change]));
             }
             room.mode(op, channel, modes.clone());
-            let target = Target::Channel { channel, at_least: None };
+            let target = Target::Channel { channel, min_rank: None };
             match send(&mut room, guest, target, kind, "x", None) {
                 Outcome::Applied(_) => assert!(may, "{modes:?} {member} {prefix:?}"),
                 outcome => {
@@ -115,8 +115,8 @@ fn speaking_follows_modes_and_ranks() {
 #[test]
 fn statusmsg_and_tagmsg_are_not_in_history() {
     let (mut room, _, op, _, channel) = lounge();
-    let everybody = Target::Channel { channel, at_least: None };
-    let operators = Target::Channel { channel, at_least: Some(MemberPrefix::Operator) };
+    let everybody = Target::Channel { channel, min_rank: None };
+    let operators = Target::Channel { channel, min_rank: Some(MemberRank::Operator) };
     expect_event(send(&mut room, op, everybody.clone(), MessageKind::Privmsg, "one", None));
     expect_event(send(&mut room, op, operators, MessageKind::Privmsg, "for some", None));
     expect_event(send(&mut room, op, everybody.clone(), MessageKind::Tagmsg, "", None));
@@ -141,7 +141,7 @@ fn statusmsg_needs_membership() {
         channel,
         vec![ModeChange::Flag { flag: ChannelFlag::NoExternal, set: false }],
     ));
-    let operators = Target::Channel { channel, at_least: Some(MemberPrefix::Operator) };
+    let operators = Target::Channel { channel, min_rank: Some(MemberRank::Operator) };
     assert_eq!(
         refused(send(&mut room, guest, operators.clone(), MessageKind::Privmsg, "x", None)),
         Refusal::NotOnChannel
@@ -159,7 +159,7 @@ fn a_message_id_is_stored_once_within_the_deduplication_window() {
         Refusal::Duplicate { position: first }
     );
     assert_eq!(refused(room.send_to_channel(op, channel, "other", Some(2000))), Refusal::IdReused);
-    let notice = Target::Channel { channel, at_least: None };
+    let notice = Target::Channel { channel, min_rank: None };
     assert_eq!(
         refused(send(&mut room, op, notice, MessageKind::Notice, "hello", Some(2000))),
         Refusal::IdReused
@@ -170,10 +170,10 @@ fn a_message_id_is_stored_once_within_the_deduplication_window() {
         "another target"
     );
     assert_eq!(
-        refused(room.send_to_channel(op, channel, "old", Some(2000 - ID_WINDOW - 1))),
+        refused(room.send_to_channel(op, channel, "old", Some(2000 - MESSAGE_ID_WINDOW - 1))),
         Refusal::DuplicateWindow
     );
-    expect_event(room.send_to_channel(op, channel, "edge", Some(2000 - ID_WINDOW)));
+    expect_event(room.send_to_channel(op, channel, "edge", Some(2000 - MESSAGE_ID_WINDOW)));
     assert_eq!(room.texts(channel), ["hello", "edge"]);
     room.join(guest, "#lounge");
     expect_event(room.send_to_channel(guest, channel, "hello", Some(2000)));
@@ -241,7 +241,7 @@ fn a_long_text_is_truncated_and_deduplicated_under_any_nick() {
         Refusal::IdReused,
         "the text ends differently"
     );
-    let operators = Target::Channel { channel, at_least: Some(MemberPrefix::Operator) };
+    let operators = Target::Channel { channel, min_rank: Some(MemberRank::Operator) };
     match &expect_event(send(&mut room, op, operators, MessageKind::Privmsg, &text, None)).kind {
         EventKind::Message { message, .. } => {
             let line = format!(":{} PRIVMSG @#lounge :{}", message.prefix, message.text);
@@ -271,7 +271,7 @@ fn a_rejected_message_does_not_use_up_its_id() {
 }
 
 /// Creates a room with four channel shards and two users whose home shards differ.
-fn far_apart() -> (Room, Incarnation, ClientSession, ClientSession) {
+fn users_on_different_shards() -> (Room, Incarnation, ClientSession, ClientSession) {
     let mut room = Room::new(4);
     let node = room.register(1, 1);
     let alice = room.open(node, "alice");
@@ -288,21 +288,21 @@ fn home(room: &Room, user: UserId) -> ShardId {
     home_shard(user, room.shard_count())
 }
 
-fn direct(room: &Room, owner: UserId, peer: UserId) -> Vec<String> {
+fn direct_texts(room: &Room, owner: UserId, peer: UserId) -> Vec<String> {
     let shard = room.shard(home(room, owner));
     direct_records(shard, owner, peer).iter().map(text_of).collect()
 }
 
 #[test]
 fn direct_messages_are_in_the_history_of_both_under_one_msgid() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     let event = expect_event(room.send_direct(alice, bob.user, "one", None));
     expect_event(room.send_direct(bob, alice.user, "two", None));
     expect_event(room.send_direct(alice, bob.user, "three", None));
-    assert_eq!(direct(&room, bob.user, alice.user), ["one", "three"], "not copied yet");
+    assert_eq!(direct_texts(&room, bob.user, alice.user), ["one", "three"], "not copied yet");
     room.copy_direct_messages(node);
-    assert_eq!(direct(&room, bob.user, alice.user), ["one", "two", "three"]);
-    assert_eq!(direct(&room, alice.user, bob.user), ["one", "two", "three"]);
+    assert_eq!(direct_texts(&room, bob.user, alice.user), ["one", "two", "three"]);
+    assert_eq!(direct_texts(&room, alice.user, bob.user), ["one", "two", "three"]);
     let copied = direct_records(room.shard(home(&room, alice.user)), alice.user, bob.user);
     let first = &copied[0];
     assert_eq!((first.source, first.event.position), (home(&room, bob.user), event.position));
@@ -317,30 +317,31 @@ fn direct_messages_are_in_the_history_of_both_under_one_msgid() {
 
 #[test]
 fn a_copy_is_applied_once() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     for n in 0..5 {
         expect_event(room.send_direct(alice, bob.user, &format!("m{n}"), None));
     }
     let (source, dest) = (home(&room, bob.user), home(&room, alice.user));
-    let due: Vec<_> = room.shard(source).pending_copies(dest, room.shard(dest).copied(source)).collect();
+    let due: Vec<_> = room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).collect();
     assert_eq!(due.len(), 5);
     for command in &due[..3] {
         expect_event(room.propose_as_node(node, dest, Command::Channel(command.clone())));
     }
     // The node that runs the background jobs dies. The next one continues from what was copied.
     let other = room.register(2, 1);
-    let rest: Vec<_> = room.shard(source).pending_copies(dest, room.shard(dest).copied(source)).collect();
+    let rest: Vec<_> =
+        room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).collect();
     assert_eq!(rest, due[3..]);
     for command in due {
         room.propose_as_node(other, dest, Command::Channel(command));
     }
-    assert_eq!(direct(&room, alice.user, bob.user), ["m0", "m1", "m2", "m3", "m4"]);
-    assert_eq!(room.shard(source).pending_copies(dest, room.shard(dest).copied(source)).count(), 0);
+    assert_eq!(direct_texts(&room, alice.user, bob.user), ["m0", "m1", "m2", "m3", "m4"]);
+    assert_eq!(room.shard(source).pending_copies(dest, room.shard(dest).copy_cursor(source)).count(), 0);
 }
 
 #[test]
 fn copies_come_from_history_after_eviction() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     expect_event(room.send_direct(alice, bob.user, "one", None));
     room.now_ms += 3_600_000;
     expect_event(room.send_direct(alice, bob.user, "two", None));
@@ -348,12 +349,12 @@ fn copies_come_from_history_after_eviction() {
     let source = home(&room, bob.user);
     assert!(room.shard(source).replay_buffer().since(Position(0)).is_err());
     room.copy_direct_messages(node);
-    assert_eq!(direct(&room, alice.user, bob.user), ["one", "two"]);
+    assert_eq!(direct_texts(&room, alice.user, bob.user), ["one", "two"]);
 }
 
 #[test]
 fn a_copy_for_the_wrong_shard_is_malformed() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     expect_event(room.send_direct(alice, bob.user, "one", None));
     let (source, dest) = (home(&room, bob.user), home(&room, alice.user));
     let due: Vec<_> = room.shard(source).pending_copies(dest, Default::default()).collect();
@@ -365,18 +366,22 @@ fn a_copy_for_the_wrong_shard_is_malformed() {
 
 #[test]
 fn direct_history_is_deleted_when_its_owners_leave() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     expect_event(room.send_direct(alice, bob.user, "one", None));
     room.copy_direct_messages(node);
     expect_event(room.close(alice));
     room.release_closing_users(node);
-    assert_eq!(direct(&room, bob.user, alice.user), ["one"], "bob still has it");
+    assert_eq!(direct_texts(&room, bob.user, alice.user), ["one"], "bob still has it");
     assert!(direct_records(room.shard(home(&room, alice.user)), alice.user, bob.user).is_empty());
     expect_event(room.close(bob));
     room.release_closing_users(node);
     assert!(direct_records(room.shard(home(&room, bob.user)), bob.user, alice.user).is_empty());
     let next = room.open(node, "alice");
-    assert_eq!(direct(&room, next.user, bob.user), [""; 0], "the next user with this nick sees none of it");
+    assert_eq!(
+        direct_texts(&room, next.user, bob.user),
+        [""; 0],
+        "the next user with this nick sees none of it"
+    );
 }
 
 #[test]
@@ -384,7 +389,7 @@ fn users_can_send_messages_to_themselves() {
     let (mut room, node) = Room::small();
     let alice = room.open(node, "alice");
     expect_event(room.send_direct(alice, alice.user, "note", None));
-    assert_eq!(direct(&room, alice.user, alice.user), ["note"]);
+    assert_eq!(direct_texts(&room, alice.user, alice.user), ["note"]);
     expect_event(room.close(alice));
     room.release_closing_users(node);
     assert!(direct_records(room.one(), alice.user, alice.user).is_empty());
@@ -415,16 +420,21 @@ fn history_is_bounded_by_count_and_by_age() {
 
 /// Sets the history size limits, in bytes. A message in these tests takes about 190 bytes, and one from
 /// `send_large` takes 1,000 more.
-fn bounded(room: &mut Room, node: Incarnation, history_bytes: u64, history_bytes_per_shard: u64) {
+fn set_history_byte_limits(
+    room: &mut Room,
+    node: Incarnation,
+    history_bytes: u64,
+    history_bytes_per_shard: u64,
+) {
     let revision = room.one().settings().revision + 1;
-    let bounds = Bounds { history_bytes, history_bytes_per_shard, ..Bounds::default() };
+    let bounds = ResourceBounds { history_bytes, history_bytes_per_shard, ..ResourceBounds::default() };
     room.settings(node, &Settings { revision, bounds, ..Settings::default() });
 }
 
 fn send_large(room: &mut Room, client: ClientSession, channel: ChannelId, text: &str) {
     let mut message = (*room.message(client, MessageKind::Privmsg, text, None)).clone();
     message.tags = format!("+filler={}", "x".repeat(992));
-    let target = Target::Channel { channel, at_least: None };
+    let target = Target::Channel { channel, min_rank: None };
     expect_event(room.request(
         client,
         channel.shard,
@@ -435,7 +445,7 @@ fn send_large(room: &mut Room, client: ClientSession, channel: ChannelId, text: 
 #[test]
 fn history_is_bounded_by_bytes_tags_included() {
     let (mut room, node, op, _, channel) = lounge();
-    bounded(&mut room, node, 4_000, 1 << 20);
+    set_history_byte_limits(&mut room, node, 4_000, 1 << 20);
     for text in ["1", "2", "3", "4", "5", "6"] {
         send_large(&mut room, op, channel, text);
     }
@@ -445,7 +455,7 @@ fn history_is_bounded_by_bytes_tags_included() {
         expect_event(room.send_to_channel(op, channel, &format!("small {n}"), None));
     }
     assert!(room.texts(channel).len() > 15, "small messages take less");
-    bounded(&mut room, node, 400, 1 << 20);
+    set_history_byte_limits(&mut room, node, 400, 1 << 20);
     assert_eq!(room.texts(channel), ["small 28", "small 29"], "a lower limit applies to existing messages");
 }
 
@@ -456,7 +466,7 @@ fn the_largest_conversations_are_evicted_first() {
     let quiet = room.join(guest, "#quiet");
     expect_event(room.send_to_channel(guest, quiet, "kept", None));
     expect_event(room.send_direct(guest, op.user, "kept too", None));
-    bounded(&mut room, node, 1 << 20, 5_000);
+    set_history_byte_limits(&mut room, node, 1 << 20, 5_000);
     for n in 0..50 {
         send_large(&mut room, op, flooded, &n.to_string());
         assert!(room.one().history_bytes() <= 5_000);
@@ -468,12 +478,12 @@ fn the_largest_conversations_are_evicted_first() {
         }
     }
     assert_eq!(room.texts(quiet), ["kept"]);
-    assert_eq!(direct(&room, op.user, guest.user), ["kept too"]);
+    assert_eq!(direct_texts(&room, op.user, guest.user), ["kept too"]);
     assert_eq!(room.texts(flooded), ["47", "48", "49"]);
     expect_event(room.part(op, flooded));
     assert!(room.one().history_bytes() < 1_000, "the messages of an ended channel do not count");
-    bounded(&mut room, node, 1 << 20, 200);
-    assert_eq!((room.texts(quiet).len(), direct(&room, op.user, guest.user).len()), (1, 0));
+    set_history_byte_limits(&mut room, node, 1 << 20, 200);
+    assert_eq!((room.texts(quiet).len(), direct_texts(&room, op.user, guest.user).len()), (1, 0));
 }
 
 #[test]
@@ -498,7 +508,7 @@ fn pages_of_history() {
         expect_event(room.topic(op, channel, "something between"));
     }
     let page = |page, limit| {
-        let records = Query::new([room.one().history(channel)], page, limit, u32::MAX).answer_from_memory();
+        let records = Query::new([room.one().history(channel)], page, limit, u32::MAX).execute_in_memory();
         records.expect("all are in memory").iter().map(text_of).collect::<String>()
     };
     for at in [at, times] {
@@ -527,7 +537,7 @@ fn pages_of_history() {
 
 #[test]
 fn pages_of_a_direct_conversation_merge_originals_and_copies_of_the_same_time() {
-    let (mut room, node, alice, bob) = far_apart();
+    let (mut room, node, alice, bob) = users_on_different_shards();
     let now_ms = room.now_ms + 1_000;
     for n in 0..20 {
         let (from, to) = if n * n % 7 % 2 == 0 { (alice, bob) } else { (bob, alice) };
@@ -545,7 +555,7 @@ fn pages_of_a_direct_conversation_merge_originals_and_copies_of_the_same_time() 
         assert_eq!(numbers(&all), (0..20).collect::<Vec<_>>());
         let page = |page, most| {
             let parts = shard.direct_conversations(PersonId::Guest(alice.user)).map(|part| part.messages);
-            numbers(&Query::new(parts, page, 3, most).answer_from_memory().expect("all are in memory"))
+            numbers(&Query::new(parts, page, 3, most).execute_in_memory().expect("all are in memory"))
         };
         for (n, record) in all.iter().enumerate() {
             let at = Anchor::Message { source: record.source, position: record.event.position };

@@ -27,7 +27,7 @@ fn run_scenario(steps: &[Step]) -> Scenario {
     scenario
 }
 
-fn reread(entry: &Entry) -> Entry {
+fn round_trip(entry: &Entry) -> Entry {
     let mut bytes = Vec::new();
     entry.encode(&mut bytes);
     Entry::decode(&bytes).expect("an encoded entry can be decoded")
@@ -39,7 +39,7 @@ fn follow(leader: &Room, mut change: impl FnMut(ShardId, usize, &mut Room)) -> R
     for shard in all_shards(leader) {
         for (n, entry) in leader.log.get(&shard).into_iter().flatten().enumerate() {
             change(shard, n, &mut replica);
-            let entry = reread(entry);
+            let entry = round_trip(entry);
             let mut outcomes = Vec::new();
             if shard.is_directory() {
                 replica.directory.apply(&entry, |_, outcome| outcomes.push(outcome));
@@ -208,7 +208,7 @@ proptest! {
         let room = scenario.room;
         for shard in &room.shards {
             for channel in shard.channels() {
-                let stays = channel.declared.is_some() || shard.registration(channel.id).is_some() || shard.is_dormant(channel);
+                let stays = channel.declared_topic.is_some() || shard.registration(channel.id).is_some() || shard.is_dormant(channel);
                 prop_assert!(!channel.members.is_empty() || stays);
                 for user in channel.members.keys() {
                     prop_assert!(shard.channels_of(*user).any(|id| id == channel.id));
@@ -231,7 +231,7 @@ proptest! {
                     .filter_map(|event| match &event.kind {
                         EventKind::Message { target, message, number, .. }
                             if *target
-                                == (chat_state::command::Target::Channel { channel: channel.id, at_least: None })
+                                == (chat_state::command::Target::Channel { channel: channel.id, min_rank: None })
                                 && message.kind != MessageKind::Tagmsg =>
                         {
                             Some((*number, message))

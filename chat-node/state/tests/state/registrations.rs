@@ -2,7 +2,7 @@
 
 use chat_state::{
     channels::ChannelShard,
-    command::{AccountId, ChannelCommand, Command, DirectoryCommand, MemberPrefix, PasswordKeys},
+    command::{AccountId, ChannelCommand, Command, DirectoryCommand, MemberRank, PasswordKeys},
     ids::{ChannelId, Incarnation},
     outcome::Refusal,
 };
@@ -48,7 +48,7 @@ fn the_next_owner_of_an_account_name_does_not_inherit_the_channel() {
     let (mut room, node, ann, founder, channel) = room_with_channel();
     assert_eq!(room.one().abandoned_channels(&room.directory).count(), 0);
     let registration = room.one().registration(channel).expect("registered");
-    assert_eq!(registration.rank_of(&founder), Some(MemberPrefix::Founder));
+    assert_eq!(registration.rank_of(&founder), Some(MemberRank::Founder));
     expect_event(room.directory_request(ann, DirectoryCommand::DeleteAccount { with_messages: false }));
     room.now_ms += 1;
     let later = register_account(&mut room, ann);
@@ -57,7 +57,7 @@ fn the_next_owner_of_an_account_name_does_not_inherit_the_channel() {
 
     let abandoned: Vec<ChannelId> = room.one().abandoned_channels(&room.directory).collect();
     assert_eq!(abandoned, [channel]);
-    let command = Command::Channel(ChannelCommand::Abandon { channel });
+    let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
     expect_event(room.propose_as_node(node, channel.shard, command));
     assert!(room.one().registration(channel).is_none());
 }

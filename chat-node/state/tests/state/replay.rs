@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chat_state::{
     channels::ChannelShard,
-    command::{ChannelCommand, DirectoryCommand, MemberPrefix, MessageKind, ModeChange, Target},
+    command::{ChannelCommand, DirectoryCommand, MemberRank, MessageKind, ModeChange, Target},
     directory::Directory,
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId, UserId},
@@ -61,7 +61,7 @@ impl Observer {
             EventKind::Invited { channel, target, .. } => {
                 Self::members(after, *channel).into_iter().chain([*target]).collect()
             }
-            EventKind::Message { target: Target::Channel { channel, at_least }, .. } => {
+            EventKind::Message { target: Target::Channel { channel, min_rank: at_least }, .. } => {
                 let channel = after.channel(*channel).expect("the channel exists");
                 let ranked = channel.members.iter().filter(|(_, member)| {
                     at_least.is_none_or(|lowest| member.prefixes().any(|rank| rank >= lowest))
@@ -299,7 +299,7 @@ proptest! {
             // A STATUSMSG to some of a channel's members counts as a message that the user may have missed.
             let missed_by_some = |channel: &ChannelId| {
                 observer.shown[lost..].iter().any(|(shard, event, _)| {
-                    matches!(&event.kind, EventKind::Message { target: Target::Channel { channel: to, at_least: Some(_) }, .. } if to == channel)
+                    matches!(&event.kind, EventKind::Message { target: Target::Channel { channel: to, min_rank: Some(_) }, .. } if to == channel)
                         && event.position < oldest(*shard)
                 })
             };
@@ -470,9 +470,9 @@ fn an_evicted_quit_is_a_gap() {
 fn statusmsg_is_replayed_to_former_operators() {
     let (mut room, alice, bob, channel) = two_in_lounge();
     let seen = positions(&room);
-    let operators = Target::Channel { channel, at_least: Some(MemberPrefix::Operator) };
+    let operators = Target::Channel { channel, min_rank: Some(MemberRank::Operator) };
     let rank =
-        |set| ModeChange::Member { prefix: MemberPrefix::Operator, user: bob.user, nick: "bob".into(), set };
+        |set| ModeChange::Member { prefix: MemberRank::Operator, user: bob.user, nick: "bob".into(), set };
     let request = |room: &mut Room| {
         let message = room.message(alice, MessageKind::Privmsg, "psst", None);
         let target = operators.clone();
@@ -542,7 +542,7 @@ fn a_replay_reads_only_the_events_that_the_user_missed() {
     }
     let missed = |user, seen: &_| {
         let replay = replay(user, &room.directory, &room.shards, seen);
-        (replay.events.len(), replay.read)
+        (replay.events.len(), replay.events_read)
     };
     assert_eq!(missed(alice.user, &seen), (20, 20));
     // A client that reports no position also gets the earlier events of its session: two JOINs.

@@ -31,7 +31,7 @@ fn events_for_resumes_are_kept_for_the_window_and_within_a_bound() {
         let proposals = (0..1000)
             .map(|_| {
                 let message = room.message(op, MessageKind::Privmsg, "z", None);
-                let target = Target::Channel { channel, at_least: None };
+                let target = Target::Channel { channel, min_rank: None };
                 room.proposal(
                     node,
                     ShardId(1),
@@ -76,7 +76,7 @@ fn a_long_resume_window_retains_expired_text_for_less_than_a_day() {
     expect_event(room.send_to_channel(op, channel, "expires", None));
     for hour in 1..=220 {
         room.now_ms += HOUR_MS;
-        room.propose_as_node(node, ShardId(1), Command::Common(CommonCommand::Sweep));
+        room.propose_as_node(node, ShardId(1), Command::Common(CommonCommand::ForceSnapshot));
         let has_text = room.one().encode_state().windows(7).any(|found| found == b"expires");
         assert_eq!(has_text, hour < 212, "after {hour} hours");
     }

@@ -88,7 +88,7 @@ fn forgotten_users_are_pruned_after_a_restart() {
         expect_event(room.close(passer));
         room.release_closing_users(node);
     }
-    assert!(room.one().forgotten(ghost.user).is_none());
+    assert!(room.one().forgotten_user(ghost.user).is_none());
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_long_history_is_in_several_chunks() {
     for text in &texts {
         expect_event(room.send_to_channel(alice, channel, text, None));
     }
-    let chunks = room.one().snapshot().encode_early_history(Position(0), 4_000);
+    let chunks = room.one().snapshot().encode_legacy_history(Position(0), 4_000);
     assert!(chunks.len() > 3 && chunks.iter().all(|(_, bytes)| bytes.len() < 4_000), "{chunks:?}");
     assert!(chunks.is_sorted_by_key(|(last, _)| *last));
     let chunks: Vec<_> = chunks.into_iter().map(|(_, bytes)| bytes).collect();

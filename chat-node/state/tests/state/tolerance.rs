@@ -12,7 +12,7 @@ use chat_state::{
 use crate::room::{DIRECTORY, Room, expect_event, refused};
 
 fn propose(room: &mut Room, node: Incarnation, revision: u64, node_failures: u16) -> Outcome {
-    room.propose_to_directory(node, DirectoryCommand::SetTolerance { revision, node_failures })
+    room.propose_to_directory(node, DirectoryCommand::SetFaultTolerance { revision, node_failures })
 }
 
 fn agreed(directory: &Directory) -> Option<u16> {

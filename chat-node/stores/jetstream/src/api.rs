@@ -21,12 +21,12 @@ use crate::{connection::Connection, error::ApiError};
 const REPLICATION_TIME: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize)]
-struct Answer {
-    error: Option<ErrorAnswer>,
+struct ApiResponse {
+    error: Option<ErrorResponse>,
 }
 
 #[derive(Deserialize)]
-struct ErrorAnswer {
+struct ErrorResponse {
     #[serde(default, rename = "err_code")]
     code: u64,
     #[serde(default)]
@@ -35,7 +35,7 @@ struct ErrorAnswer {
 
 /// The part of a `STREAM.INFO` response that contains the message count of each subject.
 #[derive(Deserialize)]
-struct SubjectsAnswer {
+struct SubjectsResponse {
     state: SubjectsState,
 }
 
@@ -45,11 +45,11 @@ struct SubjectsState {
     subjects: Option<std::collections::BTreeMap<String, u64>>,
 }
 
-fn decode<T: DeserializeOwned>(subject: &str, response: &[u8]) -> Result<T, ApiError> {
+fn decode_response<T: DeserializeOwned>(subject: &str, response: &[u8]) -> Result<T, ApiError> {
     let unexpected =
-        |error| ApiError::NoAnswer(format!("the response to {subject} cannot be decoded: {error}"));
-    if let Some(ErrorAnswer { code, description }) =
-        serde_json::from_slice::<Answer>(response).map_err(unexpected)?.error
+        |error| ApiError::NoResponse(format!("the response to {subject} cannot be decoded: {error}"));
+    if let Some(ErrorResponse { code, description }) =
+        serde_json::from_slice::<ApiResponse>(response).map_err(unexpected)?.error
     {
         return Err(ApiError::JetStream { code, description });
     }
@@ -59,19 +59,19 @@ fn decode<T: DeserializeOwned>(subject: &str, response: &[u8]) -> Result<T, ApiE
 impl Connection {
     /// Sends an idempotent JetStream API request and decodes the response. The request is resent if the
     /// response is slow.
-    pub(crate) async fn api<T: DeserializeOwned>(
+    pub(crate) async fn call_api<T: DeserializeOwned>(
         &self,
         operation: &str,
         body: &impl Serialize,
     ) -> Result<T, ApiError> {
         let subject = format!("$JS.API.{operation}");
         let body = serde_json::to_vec(body).expect("requests can be written as JSON");
-        let response = self.request_repeatedly(&subject, body.into()).await?;
-        decode(&subject, &response.payload)
+        let response = self.request_hedged(&subject, body.into()).await?;
+        decode_response(&subject, &response.payload)
     }
 
     /// Sends a JetStream API request without resending it. Use this for requests that are not idempotent.
-    pub(crate) async fn api_once<T: DeserializeOwned>(
+    pub(crate) async fn call_api_once<T: DeserializeOwned>(
         &self,
         operation: &str,
         body: &impl Serialize,
@@ -79,34 +79,34 @@ impl Connection {
         let subject = format!("$JS.API.{operation}");
         let body = serde_json::to_vec(body).expect("requests can be written as JSON");
         let response = self.request(&subject, None, body.into()).await?;
-        decode(&subject, &response.payload)
+        decode_response(&subject, &response.payload)
     }
 
     pub(crate) async fn stream_info(&self, stream: &str) -> Result<Info, ApiError> {
-        self.api(&format!("STREAM.INFO.{stream}"), &json!({})).await
+        self.call_api(&format!("STREAM.INFO.{stream}"), &json!({})).await
     }
 
     pub(crate) async fn create_stream(&self, config: &Config) -> Result<Info, ApiError> {
-        self.api(&format!("STREAM.CREATE.{}", config.name), config).await
+        self.call_api(&format!("STREAM.CREATE.{}", config.name), config).await
     }
 
     pub(crate) async fn update_stream(&self, config: &Config) -> Result<Info, ApiError> {
-        self.api(&format!("STREAM.UPDATE.{}", config.name), config).await
+        self.call_api(&format!("STREAM.UPDATE.{}", config.name), config).await
     }
 
     /// Returns the subjects in the stream that match `filter`.
-    pub(crate) async fn subjects(&self, stream: &str, filter: &str) -> Result<Vec<String>, ApiError> {
+    pub(crate) async fn list_subjects(&self, stream: &str, filter: &str) -> Result<Vec<String>, ApiError> {
         /// Maximum number of subjects that the server returns in one response.
-        const PAGE: usize = 100_000;
+        const MAX_SUBJECTS_PER_PAGE: usize = 100_000;
         let mut all = Vec::new();
         loop {
             let call = format!("STREAM.INFO.{stream}");
-            let page: SubjectsAnswer =
-                self.api(&call, &json!({"subjects_filter": filter, "offset": all.len()})).await?;
+            let page: SubjectsResponse =
+                self.call_api(&call, &json!({"subjects_filter": filter, "offset": all.len()})).await?;
             let subjects = page.state.subjects.unwrap_or_default();
             let count = subjects.len();
             all.extend(subjects.into_keys());
-            if count < PAGE {
+            if count < MAX_SUBJECTS_PER_PAGE {
                 return Ok(all);
             }
         }
@@ -130,12 +130,12 @@ impl Connection {
         let started = Instant::now();
         loop {
             let response = self.request(subject, headers.clone(), payload.clone()).await?;
-            match decode::<PublishAck>(subject, &response.payload) {
+            match decode_response::<PublishAck>(subject, &response.payload) {
                 // Another message for this subject is still being replicated. The caller could not read that
                 // message yet and would only repeat the same publish, so retry here.
                 Err(error)
                     if error.has_code(ApiError::SUBJECT_IN_FLIGHT)
-                        && started.elapsed() < self.answer_within =>
+                        && started.elapsed() < self.request_timeout =>
                 {
                     tokio::time::sleep(REPLICATION_TIME).await;
                 }
@@ -145,20 +145,24 @@ impl Connection {
     }
 
     /// Fetches the last message of a subject from the stream's leader. The subject may contain wildcards.
-    pub(crate) async fn last(&self, stream: &str, subject: &str) -> Result<Option<StreamMessage>, ApiError> {
-        self.message(stream, &json!({"last_by_subj": subject})).await
+    pub(crate) async fn last_message(
+        &self,
+        stream: &str,
+        subject: &str,
+    ) -> Result<Option<StreamMessage>, ApiError> {
+        self.get_message(stream, &json!({"last_by_subj": subject})).await
     }
 
     /// Fetches the message with the given sequence number from the stream's leader.
-    pub(crate) async fn at_sequence(
+    pub(crate) async fn message_at_sequence(
         &self,
         stream: &str,
         sequence: u64,
     ) -> Result<Option<StreamMessage>, ApiError> {
-        self.message(stream, &json!({"seq": sequence})).await
+        self.get_message(stream, &json!({"seq": sequence})).await
     }
 
-    async fn message(
+    async fn get_message(
         &self,
         stream: &str,
         selector: &serde_json::Value,
@@ -167,11 +171,11 @@ impl Connection {
         struct Found {
             message: RawMessage,
         }
-        match self.api::<Found>(&format!("STREAM.MSG.GET.{stream}"), selector).await {
+        match self.call_api::<Found>(&format!("STREAM.MSG.GET.{stream}"), selector).await {
             Ok(Found { message }) => message
                 .try_into()
                 .map(Some)
-                .map_err(|error| ApiError::NoAnswer(format!("a message cannot be decoded: {error}"))),
+                .map_err(|error| ApiError::NoResponse(format!("a message cannot be decoded: {error}"))),
             Err(error) if error.has_code(ApiError::MESSAGE_NOT_FOUND) => Ok(None),
             Err(error) => Err(error),
         }
@@ -179,39 +183,39 @@ impl Connection {
 
     /// Fetches the payload of an immutable message from any replica, falling back to the stream's leader.
     /// Returns `None` if no message matches `selector`.
-    pub(crate) async fn payload(
+    pub(crate) async fn get_payload(
         &self,
         stream: &str,
         selector: &serde_json::Value,
     ) -> Result<Option<Bytes>, ApiError> {
         let subject = format!("$JS.API.DIRECT.GET.{stream}");
         let body = serde_json::to_vec(selector).expect("a request can be written as JSON");
-        match self.request_repeatedly(&subject, body.into()).await {
+        match self.request_hedged(&subject, body.into()).await {
             Ok(response) if response.status.is_none_or(|status| status == StatusCode::OK) => {
                 Ok(Some(response.payload))
             }
             // The replica may lag, and the stream may have been created without direct access.
             Ok(_) | Err(ApiError::NoResponders(_)) => {
-                Ok(self.message(stream, selector).await?.map(|message| message.payload))
+                Ok(self.get_message(stream, selector).await?.map(|message| message.payload))
             }
             Err(error) => Err(error),
         }
     }
 
     /// Removes messages with the given subject from the stream. The subject may contain wildcards.
-    pub(crate) async fn purge(&self, stream: &str, subject: &str, scope: Removed) -> Result<(), ApiError> {
+    pub(crate) async fn purge(&self, stream: &str, subject: &str, scope: PurgeScope) -> Result<(), ApiError> {
         let body = match scope {
-            Removed::All => json!({"filter": subject}),
-            Removed::Before(sequence) => json!({"filter": subject, "seq": sequence}),
-            Removed::AllButLast(count) => json!({"filter": subject, "keep": count}),
+            PurgeScope::All => json!({"filter": subject}),
+            PurgeScope::Before(sequence) => json!({"filter": subject, "seq": sequence}),
+            PurgeScope::AllButLast(count) => json!({"filter": subject, "keep": count}),
         };
-        self.api::<serde_json::Value>(&format!("STREAM.PURGE.{stream}"), &body).await.map(|_| ())
+        self.call_api::<serde_json::Value>(&format!("STREAM.PURGE.{stream}"), &body).await.map(|_| ())
     }
 }
 
 /// Selects which messages of a subject a purge request removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Removed {
+pub(crate) enum PurgeScope {
     All,
     /// All messages before this sequence number, which must not be 0.
     Before(u64),

@@ -28,40 +28,40 @@ use tokio::{
 
 use crate::{
     credentials::{Endpoint, Login},
-    error::{ApiError, cannot_connect},
+    error::{ApiError, explain_connect_error},
 };
 
 /// Interval between the pings that detect a dead connection.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time to wait for a response before an idempotent request is sent again.
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
+const RESEND_DELAY: Duration = Duration::from_millis(500);
 
 /// Reconnect delay that effectively disables the client library's automatic reconnection. The client's
 /// runtime is shut down long before the delay elapses.
-const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
+const DISABLED_RECONNECT_DELAY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) struct Connection {
     client: Client,
-    condition: watch::Sender<Condition>,
-    pub(crate) answer_within: Duration,
+    status: watch::Sender<ConnectionStatus>,
+    pub(crate) request_timeout: Duration,
     /// Hosts and ports of the configured servers, for use in log and error messages.
     pub(crate) address: String,
     /// Whether the URL declares that the servers fsync every message (`sync_interval=always`).
     pub(crate) flushes_always: bool,
     /// Version of the URL and CA files that this connection was opened with. The connection is outdated once
     /// those files change.
-    pub(crate) epoch: u64,
+    pub(crate) config_epoch: u64,
     _runtime: ClientRuntime,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Condition {
+struct ConnectionStatus {
     is_closed: bool,
     /// Number of times that the stream has had to be verified again, for example after a request timed out.
-    doubts: u64,
+    invalidation_count: u64,
     /// The latest permission error that the server reported.
-    denied: Option<String>,
+    permission_error: Option<String>,
 }
 
 /// The Tokio runtime for a NATS client's tasks. Dropping it shuts the tasks down without waiting for them.
@@ -84,10 +84,10 @@ impl Connection {
         request_timeout: Duration,
     ) -> Result<Self, OpenError> {
         let address = endpoint.address();
-        let (condition, _) = watch::channel(Condition::default());
+        let (condition, _) = watch::channel(ConnectionStatus::default());
         let is_connected = Arc::new(AtomicBool::new(false));
-        let options =
-            options(&endpoint, credentials, &condition, &is_connected)?.connection_timeout(connect_timeout);
+        let options = connect_options(&endpoint, credentials, &condition, &is_connected)?
+            .connection_timeout(connect_timeout);
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("nats").enable_all().build();
         let runtime = ClientRuntime(Some(runtime.map_err(|error| {
             OpenError::Unavailable(format!("cannot start a thread for the connection to NATS: {error}"))
@@ -101,20 +101,20 @@ impl Connection {
             .expect("only a dropped runtime is gone")
             .await
             .map_err(|error| OpenError::Unavailable(format!("the NATS client failed: {error}")))?
-            .map_err(|error| cannot_connect(&error, &address))?;
+            .map_err(|error| explain_connect_error(&error, &address))?;
         is_connected.store(true, Ordering::Relaxed);
         Ok(Self {
             client,
-            condition,
-            answer_within: request_timeout,
+            status: condition,
+            request_timeout,
             address,
             flushes_always: endpoint.flushes_always,
-            epoch,
+            config_epoch: epoch,
             _runtime: runtime,
         })
     }
 
-    pub(crate) fn server(&self) -> ServerInfo {
+    pub(crate) fn server_info(&self) -> ServerInfo {
         self.client.server_info()
     }
 
@@ -124,56 +124,60 @@ impl Connection {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.condition.borrow().is_closed
+        self.status.borrow().is_closed
     }
 
     /// Returns whether the server has reported a permission error on this connection.
-    pub(crate) fn was_denied(&self) -> bool {
-        self.condition.borrow().denied.is_some()
+    pub(crate) fn has_permission_error(&self) -> bool {
+        self.status.borrow().permission_error.is_some()
     }
 
     /// Marks the connection as closed, which fails all pending requests. The server may or may not have
     /// executed them.
     pub(crate) fn close(&self) {
-        self.condition.send_modify(|condition| condition.is_closed = true);
+        self.status.send_modify(|condition| condition.is_closed = true);
     }
 
-    pub(crate) fn doubts(&self) -> u64 {
-        self.condition.borrow().doubts
+    pub(crate) fn invalidation_count(&self) -> u64 {
+        self.status.borrow().invalidation_count
     }
 
     /// Requests that the stream be checked for lost entries before the next append, because its leader may
     /// have changed.
-    pub(crate) fn doubt(&self) {
-        self.condition.send_modify(|condition| condition.doubts += 1);
+    pub(crate) fn invalidate_verification(&self) {
+        self.status.send_modify(|condition| condition.invalidation_count += 1);
     }
 
     /// Waits until [`Self::invalidate_verification`] is called again or the connection is closed.
     /// `known_count` is the invalidation count that the caller last saw.
-    pub(crate) async fn doubted(&self, known_count: u64) {
-        let mut condition = self.condition.subscribe();
+    pub(crate) async fn wait_for_invalidation(&self, known_count: u64) {
+        let mut condition = self.status.subscribe();
         // This cannot fail, because `self` owns the sender.
-        let _ = condition.wait_for(|condition| condition.is_closed || condition.doubts != known_count).await;
+        let _ = condition
+            .wait_for(|condition| condition.is_closed || condition.invalidation_count != known_count)
+            .await;
     }
 
     /// Waits until the connection is closed or the server reports a permission error that affects `subject`.
     /// Returns the corresponding error.
-    async fn failed(&self, subject: &str) -> ApiError {
-        let mut condition = self.condition.subscribe();
+    async fn wait_for_failure(&self, subject: &str) -> ApiError {
+        let mut condition = self.status.subscribe();
         let concerns = |denied: &String| denied.contains("Subscription") || denied.contains(subject);
         let failed = condition
-            .wait_for(|condition| condition.is_closed || condition.denied.as_ref().is_some_and(concerns))
+            .wait_for(|condition| {
+                condition.is_closed || condition.permission_error.as_ref().is_some_and(concerns)
+            })
             .await;
         match failed.as_deref() {
-            Ok(Condition { is_closed: false, denied: Some(denied), .. }) => {
-                ApiError::Denied(format!("the NATS user of this node lacks a permission: {denied}"))
+            Ok(ConnectionStatus { is_closed: false, permission_error: Some(denied), .. }) => {
+                ApiError::PermissionDenied(format!("the NATS user of this node lacks a permission: {denied}"))
             }
-            _ => ApiError::NoAnswer("the connection was closed".to_owned()),
+            _ => ApiError::NoResponse("the connection was closed".to_owned()),
         }
     }
 
     /// Awaits `future`, but fails early if the connection is closed or the server denies access to `subject`.
-    pub(crate) async fn or_failed<T>(
+    pub(crate) async fn run_until_failure<T>(
         &self,
         subject: &str,
         future: impl Future<Output = T>,
@@ -181,7 +185,7 @@ impl Connection {
         tokio::select! {
             biased;
             result = future => Ok(result),
-            error = self.failed(subject) => Err(error),
+            error = self.wait_for_failure(subject) => Err(error),
         }
     }
 
@@ -193,20 +197,20 @@ impl Connection {
         payload: Bytes,
     ) -> Result<Message, ApiError> {
         if self.is_closed() {
-            return Err(ApiError::NoAnswer("the connection was closed".to_owned()));
+            return Err(ApiError::NoResponse("the connection was closed".to_owned()));
         }
-        let mut request = Request::new().payload(payload).timeout(Some(self.answer_within));
+        let mut request = Request::new().payload(payload).timeout(Some(self.request_timeout));
         if let Some(headers) = headers {
             request = request.headers(headers);
         }
         let response = self.client.send_request(subject.to_owned(), request);
-        self.or_failed(subject, response).await?.map_err(|error| match error.kind() {
+        self.run_until_failure(subject, response).await?.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => ApiError::NoResponders(subject.to_owned()),
             RequestErrorKind::MaxPayloadExceeded => ApiError::TooLarge(error.to_string()),
             RequestErrorKind::TimedOut => {
-                ApiError::NoAnswer(format!("no response to {subject} within {:?}", self.answer_within))
+                ApiError::NoResponse(format!("no response to {subject} within {:?}", self.request_timeout))
             }
-            _ => ApiError::NoAnswer(error.to_string()),
+            _ => ApiError::NoResponse(error.to_string()),
         })
     }
 
@@ -214,22 +218,18 @@ impl Connection {
     ///
     /// The leader that received an earlier attempt may have failed, while its successor can respond
     /// immediately.
-    pub(crate) async fn request_repeatedly(
-        &self,
-        subject: &str,
-        payload: Bytes,
-    ) -> Result<Message, ApiError> {
-        repeatedly(|| self.request(subject, None, payload.clone())).await
+    pub(crate) async fn request_hedged(&self, subject: &str, payload: Bytes) -> Result<Message, ApiError> {
+        run_hedged(|| self.request(subject, None, payload.clone())).await
     }
 
     /// Publishes a core NATS message without waiting for an acknowledgement.
     pub(crate) async fn send(&self, subject: String, payload: Bytes) -> Result<(), ApiError> {
         let sent = self.client.publish(subject.clone(), payload);
-        self.or_failed(&subject, sent).await?.map_err(|error| ApiError::NoAnswer(error.to_string()))
+        self.run_until_failure(&subject, sent).await?.map_err(|error| ApiError::NoResponse(error.to_string()))
     }
 
     pub(crate) async fn subscribe(&self, subject: String) -> Result<Subscriber, ApiError> {
-        self.client.subscribe(subject).await.map_err(|error| ApiError::NoAnswer(error.to_string()))
+        self.client.subscribe(subject).await.map_err(|error| ApiError::NoResponse(error.to_string()))
     }
 
     pub(crate) fn new_inbox(&self) -> String {
@@ -240,20 +240,20 @@ impl Connection {
 /// Runs `attempt` as a hedged request and returns the first result.
 ///
 /// Starts another concurrent attempt whenever [`RESEND_DELAY`] passes without a result.
-pub(crate) async fn repeatedly<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
+pub(crate) async fn run_hedged<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
     let mut attempts = FuturesUnordered::new();
     loop {
         attempts.push(attempt());
-        if let Ok(Some(outcome)) = tokio::time::timeout(REPEAT_AFTER, attempts.next()).await {
+        if let Ok(Some(outcome)) = tokio::time::timeout(RESEND_DELAY, attempts.next()).await {
             return outcome;
         }
     }
 }
 
-fn options(
+fn connect_options(
     endpoint: &Endpoint,
     credentials: Option<&str>,
-    condition: &watch::Sender<Condition>,
+    condition: &watch::Sender<ConnectionStatus>,
     is_connected: &Arc<AtomicBool>,
 ) -> Result<ConnectOptions, OpenError> {
     let (lost, events) = (condition.clone(), condition.clone());
@@ -266,7 +266,7 @@ fn options(
         .reconnect_delay_callback(move |_| {
             if is_connected.load(Ordering::Relaxed) {
                 lost.send_modify(|condition| condition.is_closed = true);
-                return NEVER;
+                return DISABLED_RECONNECT_DELAY;
             }
             Duration::ZERO
         })
@@ -276,7 +276,7 @@ fn options(
                     events.send_modify(|condition| condition.is_closed = true);
                 }
                 Event::ServerError(ServerError::Other(message)) if message.contains("ermissions") => {
-                    events.send_modify(|condition| condition.denied = Some(message));
+                    events.send_modify(|condition| condition.permission_error = Some(message));
                 }
                 _ => {}
             }

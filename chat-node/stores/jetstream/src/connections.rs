@@ -23,7 +23,7 @@ use crate::{
     error::ApiError,
     index::ShardIndex,
     names::Names,
-    space::Space,
+    space::SpaceTracker,
     stream::{self, Stream},
 };
 
@@ -42,9 +42,9 @@ pub struct Options {
     pub shards: u16,
     /// Number of stream replicas. `None` means three in a NATS cluster and one on a single server.
     pub replicas: Option<u16>,
-    pub connect_within: Duration,
+    pub connect_timeout: Duration,
     /// Timeout for each request. A request that times out may still have been executed.
-    pub answer_within: Duration,
+    pub request_timeout: Duration,
 }
 
 impl Options {
@@ -61,8 +61,8 @@ impl Options {
             room,
             shards,
             replicas,
-            connect_within: Duration::from_secs(2),
-            answer_within: Duration::from_secs(3),
+            connect_timeout: Duration::from_secs(2),
+            request_timeout: Duration::from_secs(3),
         }
     }
 
@@ -75,14 +75,14 @@ impl Options {
 pub(crate) struct Connections {
     pub(crate) options: Options,
     pub(crate) names: Names,
-    pub(crate) space: Space,
-    endpoint: opening::Endpoint<Endpoint>,
+    pub(crate) space: SpaceTracker,
+    endpoint: opening::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
     /// Sequence number of the last log message that the reader has processed.
-    counted: watch::Sender<u64>,
+    processed_sequence: watch::Sender<u64>,
     /// Sequence number of a message that the JetStream consumer failed to deliver in time, or 0 if there is
     /// none.
-    overdue: watch::Sender<u64>,
+    overdue_sequence: watch::Sender<u64>,
 }
 
 #[derive(Default)]
@@ -91,7 +91,7 @@ struct State {
     /// Content of the credentials file at the time the latest connection was opened.
     credentials: Option<Vec<u8>>,
     /// The latest connection on which the stream was checked for lost entries, with the result of the check.
-    verified: Option<Verified>,
+    verified: Option<VerifiedConnection>,
     /// The mapping between log indexes and stream sequence numbers for each shard, ordered by shard ID.
     indexes: Vec<ShardIndex>,
     durability: Option<(Durability, Option<String>)>,
@@ -101,34 +101,34 @@ struct State {
 
 /// A connection on which the stream was verified to still contain the entries that this chat node has read.
 #[derive(Clone)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedConnection {
     pub(crate) connection: Arc<Connection>,
     /// Identifies the server process that led the stream at the time of the verification.
-    pub(crate) term: String,
+    pub(crate) leader_term: String,
     pub(crate) lineage: Lineage,
     /// The connection's invalidation count when the verification started. The verification is stale once the
     /// count changes.
-    pub(crate) doubts: u64,
+    pub(crate) invalidation_count: u64,
 }
 
-impl Verified {
+impl VerifiedConnection {
     pub(crate) fn is_valid(&self) -> bool {
-        !self.connection.is_closed() && self.connection.doubts() == self.doubts
+        !self.connection.is_closed() && self.connection.invalidation_count() == self.invalidation_count
     }
 }
 
 impl Connections {
     pub(crate) fn new(options: Options) -> Self {
         let names = Names::new(&options.room);
-        let endpoint = opening::Endpoint::new(options.files.clone(), parse);
+        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
         Self {
             options,
             names,
-            space: Space::default(),
+            space: SpaceTracker::default(),
             endpoint,
             state: Mutex::default(),
-            counted: watch::Sender::default(),
-            overdue: watch::Sender::default(),
+            processed_sequence: watch::Sender::default(),
+            overdue_sequence: watch::Sender::default(),
         }
     }
 
@@ -149,23 +149,23 @@ impl Connections {
     /// Returns the connection, its invalidation count from before the validation, and the stream.
     pub(crate) async fn connect(
         &self,
-        if_missing: Creation,
+        if_missing: IfStreamMissing,
     ) -> Result<(Arc<Connection>, u64, Stream), OpenError> {
         let existing = self.state().connection.clone().filter(|connection| !connection.is_closed());
         let connection = match existing {
             // The URL may have changed while the connection was being opened.
-            Some(connection) if self.endpoint.is_current(connection.epoch) => connection,
+            Some(connection) if self.endpoint.is_current(connection.config_epoch) => connection,
             _ => {
                 self.disconnect();
                 self.new_connection().await?
             }
         };
-        let invalidation_count = connection.doubts();
+        let invalidation_count = connection.invalidation_count();
         let stream = match stream::open(&connection, &self.names, &self.options, if_missing).await {
             Ok(stream) => stream,
             Err(error) => {
                 // A new connection may be granted the permission that this connection is missing.
-                if matches!(error, OpenError::Unusable(_)) || connection.was_denied() {
+                if matches!(error, OpenError::Unusable(_)) || connection.has_permission_error() {
                     connection.close();
                 }
                 return Err(error);
@@ -180,7 +180,7 @@ impl Connections {
         let credentials = self.read_credentials()?;
         self.state().address = endpoint.address();
         let text = credentials.as_deref().map(String::from_utf8_lossy);
-        let (connect_timeout, request_timeout) = (self.options.connect_within, self.options.answer_within);
+        let (connect_timeout, request_timeout) = (self.options.connect_timeout, self.options.request_timeout);
         let connection =
             Connection::open((endpoint, epoch), text.as_deref(), connect_timeout, request_timeout).await?;
         // If the files were reloaded while connecting, the reload found no connection to close. The reader
@@ -233,12 +233,12 @@ impl Connections {
 
     /// Returns the current connection. Fails if the stream has not yet been checked for lost entries on that
     /// connection.
-    pub(crate) fn verified(&self) -> Result<Verified, StoreError> {
+    pub(crate) fn verified_connection(&self) -> Result<VerifiedConnection, StoreError> {
         let state = self.state();
         match &state.verified {
             Some(verified)
                 if !verified.connection.is_closed()
-                    && self.endpoint.is_current(verified.connection.epoch) =>
+                    && self.endpoint.is_current(verified.connection.config_epoch) =>
             {
                 Ok(verified.clone())
             }
@@ -249,7 +249,7 @@ impl Connections {
         }
     }
 
-    pub(crate) fn set_verified(&self, verified: Verified) {
+    pub(crate) fn set_verified(&self, verified: VerifiedConnection) {
         self.state().verified = Some(verified);
     }
 
@@ -257,19 +257,19 @@ impl Connections {
     ///
     /// A permission error closes the connection. If the request's outcome is unknown, the stream is verified
     /// again before the next append.
-    pub(crate) fn failed(&self, connection: &Connection, error: ApiError) -> StoreError {
+    pub(crate) fn handle_request_error(&self, connection: &Connection, error: ApiError) -> StoreError {
         match error {
             ApiError::JetStream { .. } | ApiError::TooLarge(_) => {}
             // The server applies changed permissions when a client connects.
-            ApiError::Denied(_) => connection.close(),
-            ApiError::NoResponders(_) | ApiError::NoAnswer(_) => connection.doubt(),
+            ApiError::PermissionDenied(_) => connection.close(),
+            ApiError::NoResponders(_) | ApiError::NoResponse(_) => connection.invalidate_verification(),
         }
-        error.at(&connection.address)
+        error.into_store_error(&connection.address)
     }
 
     pub(crate) fn set_indexes(&self, indexes: Vec<ShardIndex>, processed_sequence: u64) {
         self.state().indexes = indexes;
-        self.counted.send_replace(processed_sequence);
+        self.processed_sequence.send_replace(processed_sequence);
     }
 
     /// Calls `f` with the shard's [`ShardIndex`]. Returns `None` if the shard is unknown.
@@ -278,54 +278,54 @@ impl Connections {
     }
 
     /// Returns the sequence number of the last log message that the reader has processed.
-    pub(crate) fn counted(&self) -> u64 {
-        *self.counted.borrow()
+    pub(crate) fn processed_sequence(&self) -> u64 {
+        *self.processed_sequence.borrow()
     }
 
-    pub(crate) fn set_counted(&self, sequence: u64) {
-        self.counted.send_replace(sequence);
+    pub(crate) fn set_processed_sequence(&self, sequence: u64) {
+        self.processed_sequence.send_replace(sequence);
     }
 
     /// Waits until the JetStream consumer is reported as stuck on the message `next_sequence` or a later
     /// message.
-    pub(crate) async fn consumer_is_stuck(&self, next_sequence: u64) {
+    pub(crate) async fn wait_until_consumer_stuck(&self, next_sequence: u64) {
         // This cannot fail, because `self` owns the sender.
-        let _ = self.overdue.subscribe().wait_for(|overdue| *overdue >= next_sequence).await;
+        let _ = self.overdue_sequence.subscribe().wait_for(|overdue| *overdue >= next_sequence).await;
     }
 
     /// Reports the message `sequence` as overdue. The reader then replaces its JetStream consumer, unless the
     /// message has arrived in the meantime.
-    pub(crate) fn set_overdue(&self, sequence: u64) {
-        self.overdue.send_replace(sequence);
+    pub(crate) fn mark_overdue(&self, sequence: u64) {
+        self.overdue_sequence.send_replace(sequence);
     }
 
     /// Clears the overdue message, so that a newly created consumer is not immediately considered stuck.
-    pub(crate) fn consumer_was_replaced(&self) {
-        self.overdue.send_replace(0);
+    pub(crate) fn clear_overdue(&self) {
+        self.overdue_sequence.send_replace(0);
     }
 
     /// Waits until the reader has read back an appended entry, and returns the entry's log index.
     ///
     /// The JetStream consumer may run on a lagging or stuck server even though the stream's leader responds.
     /// If the consumer delivers nothing before the timeout, the reader is told to replace it.
-    pub(crate) async fn index_of(
+    pub(crate) async fn wait_for_entry_index(
         &self,
         connection: &Connection,
         shard: ShardId,
         sequence: u64,
         crc: u32,
     ) -> Result<Index, StoreError> {
-        let (before, limit) = (self.counted(), self.options.answer_within);
-        let mut counted = self.counted.subscribe();
+        let (before, limit) = (self.processed_sequence(), self.options.request_timeout);
+        let mut counted = self.processed_sequence.subscribe();
         let waiting = async {
             // This cannot fail, because `self` owns the sender.
             let _ = counted.wait_for(|counted| *counted >= sequence).await;
         };
         let waiting = tokio::time::timeout(limit, waiting);
-        let waited = connection.or_failed("", waiting).await;
-        if waited.map_err(|error| error.at(&connection.address))?.is_err() {
-            if self.counted() == before {
-                self.set_overdue(sequence);
+        let waited = connection.run_until_failure("", waiting).await;
+        if waited.map_err(|error| error.into_store_error(&connection.address))?.is_err() {
+            if self.processed_sequence() == before {
+                self.mark_overdue(sequence);
             }
             return Err(StoreError::Unavailable(format!(
                 "the NATS servers at {} have stored an entry, but not delivered it within {limit:?}: one of them is \
@@ -337,7 +337,7 @@ impl Connections {
             Some((index, slot)) if slot.crc == Some(crc) => Ok(index),
             // The entry belongs to an outdated lineage, or the stream's new leader lost it.
             _ => {
-                connection.doubt();
+                connection.invalidate_verification();
                 Err(StoreError::Unavailable(format!(
                     "the stream at {} may have lost entries and has started a new lineage",
                     connection.address
@@ -349,9 +349,9 @@ impl Connections {
 
 /// What to do if the room's stream does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Creation {
+pub(crate) enum IfStreamMissing {
     Create,
     /// Returns an error. Used once this chat node has read from the stream, because a missing stream then
     /// means data loss.
-    Refuse,
+    Fail,
 }

@@ -9,37 +9,37 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
-    connection::{Connection, repeatedly},
+    connection::{Connection, run_hedged},
     error::ApiError,
 };
 
 /// Interval at which the server sends heartbeats to an idle consumer.
-const IDLE_HEARTBEAT: Duration = Duration::from_secs(1);
+const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time without any message or heartbeat after which the consumer is considered lost. A false positive is
 /// harmless, because the reader continues with a new consumer.
-const SILENCE_LIMIT: Duration = Duration::from_secs(3);
+const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An ephemeral JetStream push consumer. The server deletes it once it has no subscriber.
 pub(crate) struct Consumer {
     subscriber: Subscriber,
     inbox: String,
     /// Number of messages received so far.
-    received: u64,
+    received_count: u64,
     /// Number of matching messages that were in the stream when the consumer was created.
-    pub(crate) pending: u64,
+    pub(crate) initial_pending_count: u64,
 }
 
-pub(crate) struct Delivered {
+pub(crate) struct DeliveredMessage {
     pub(crate) message: Message,
     pub(crate) sequence: u64,
     pub(crate) time_ns: i64,
     /// Number of matching messages that follow this message in the stream.
-    pub(crate) pending: u64,
+    pub(crate) pending_count: u64,
 }
 
 #[derive(Deserialize)]
-struct Created {
+struct CreateConsumerResponse {
     #[serde(default)]
     num_pending: u64,
 }
@@ -57,7 +57,7 @@ impl Consumer {
         // A cluster may place the consumer on any server. For several minutes that includes servers that were
         // killed, in which case no response arrives. Each attempt uses its own inbox, so that the servers
         // delete the surplus consumers.
-        repeatedly(|| Self::create(connection, stream, filter, first_sequence, headers_only)).await
+        run_hedged(|| Self::create(connection, stream, filter, first_sequence, headers_only)).await
     }
 
     async fn create(
@@ -80,24 +80,24 @@ impl Consumer {
                 "replay_policy": "instant",
                 "filter_subject": filter,
                 "flow_control": true,
-                "idle_heartbeat": nanoseconds(IDLE_HEARTBEAT),
+                "idle_heartbeat": nanoseconds(IDLE_HEARTBEAT_INTERVAL),
                 "headers_only": headers_only,
                 "mem_storage": true,
                 "num_replicas": 1,
             },
         });
-        let Created { num_pending } =
-            connection.api_once(&format!("CONSUMER.CREATE.{stream}"), &body).await?;
-        Ok(Self { subscriber, inbox, received: 0, pending: num_pending })
+        let CreateConsumerResponse { num_pending } =
+            connection.call_api_once(&format!("CONSUMER.CREATE.{stream}"), &body).await?;
+        Ok(Self { subscriber, inbox, received_count: 0, initial_pending_count: num_pending })
     }
 
     /// Waits for the next message.
-    pub(crate) async fn next(&mut self, connection: &Connection) -> Result<Delivered, ApiError> {
+    pub(crate) async fn next(&mut self, connection: &Connection) -> Result<DeliveredMessage, ApiError> {
         loop {
-            let next = tokio::time::timeout(SILENCE_LIMIT, self.subscriber.next());
-            let message = connection.or_failed(&self.inbox, next).await?;
+            let next = tokio::time::timeout(INACTIVITY_TIMEOUT, self.subscriber.next());
+            let message = connection.run_until_failure(&self.inbox, next).await?;
             let Ok(Some(message)) = message else {
-                return Err(ApiError::NoAnswer("the stream's consumer is gone".to_owned()));
+                return Err(ApiError::NoResponse("the stream's consumer is gone".to_owned()));
             };
             if let Some(delivered) = self.on_message(connection, message).await? {
                 return Ok(delivered);
@@ -106,7 +106,10 @@ impl Consumer {
     }
 
     /// Returns the next message if it has already arrived, without waiting for the server.
-    pub(crate) async fn next_now(&mut self, connection: &Connection) -> Result<Option<Delivered>, ApiError> {
+    pub(crate) async fn try_next(
+        &mut self,
+        connection: &Connection,
+    ) -> Result<Option<DeliveredMessage>, ApiError> {
         while let Some(Some(message)) = self.subscriber.next().now_or_never() {
             if let Some(delivered) = self.on_message(connection, message).await? {
                 return Ok(Some(delivered));
@@ -119,7 +122,7 @@ impl Consumer {
         &mut self,
         connection: &Connection,
         message: Message,
-    ) -> Result<Option<Delivered>, ApiError> {
+    ) -> Result<Option<DeliveredMessage>, ApiError> {
         if message.status == Some(StatusCode::IDLE_HEARTBEAT) {
             // Flow control: the server sends more messages only after this client has replied. The subject to
             // reply to is the message's reply subject, or is repeated in a heartbeat header.
@@ -130,30 +133,33 @@ impl Consumer {
             }
             return Ok(None);
         }
-        let metadata = message.reply.as_ref().and_then(|reply| Place::parse(reply));
-        let Some(Place { sequence, delivery, time_ns, pending }) = metadata else {
-            return Err(ApiError::NoAnswer("received a message without a stream sequence number".to_owned()));
+        let metadata = message.reply.as_ref().and_then(|reply| DeliveryMetadata::parse(reply));
+        let Some(DeliveryMetadata { sequence, consumer_sequence: delivery, time_ns, pending }) = metadata
+        else {
+            return Err(ApiError::NoResponse(
+                "received a message without a stream sequence number".to_owned(),
+            ));
         };
-        self.received += 1;
-        if delivery != self.received {
-            return Err(ApiError::NoAnswer("the stream's consumer has a gap".to_owned()));
+        self.received_count += 1;
+        if delivery != self.received_count {
+            return Err(ApiError::NoResponse("the stream's consumer has a gap".to_owned()));
         }
-        Ok(Some(Delivered { message, sequence, time_ns, pending }))
+        Ok(Some(DeliveredMessage { message, sequence, time_ns, pending_count: pending }))
     }
 }
 
 /// Metadata of a delivered message, parsed from its reply subject:
 /// `$JS.ACK.[domain.account.]stream.consumer.deliveries.sequence.delivery.time.pending`.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct DeliveryMetadata {
     sequence: u64,
     /// The consumer sequence number, which counts the messages that this consumer has delivered.
-    delivery: u64,
+    consumer_sequence: u64,
     time_ns: i64,
     pending: u64,
 }
 
-impl Place {
+impl DeliveryMetadata {
     fn parse(reply: &str) -> Option<Self> {
         let tokens: Vec<_> = reply.strip_prefix("$JS.ACK.")?.split('.').collect();
         let numbers = match tokens.len() {
@@ -163,7 +169,7 @@ impl Place {
         };
         Some(Self {
             sequence: numbers[0].parse().ok()?,
-            delivery: numbers[1].parse().ok()?,
+            consumer_sequence: numbers[1].parse().ok()?,
             time_ns: numbers[2].parse().ok()?,
             pending: numbers[3].parse().ok()?,
         })
@@ -172,13 +178,14 @@ impl Place {
 
 #[cfg(test)]
 mod tests {
-    use super::Place;
+    use super::DeliveryMetadata;
 
     #[test]
     fn delivery_metadata_is_parsed_in_both_formats() {
-        let expected = Some(Place { sequence: 42, delivery: 7, time_ns: 1_700, pending: 3 });
-        assert_eq!(Place::parse("$JS.ACK.stream.consumer.1.42.7.1700.3"), expected);
-        assert_eq!(Place::parse("$JS.ACK._.hash.stream.consumer.1.42.7.1700.3.token"), expected);
-        assert_eq!(Place::parse("_INBOX.a.b"), None);
+        let expected =
+            Some(DeliveryMetadata { sequence: 42, consumer_sequence: 7, time_ns: 1_700, pending: 3 });
+        assert_eq!(DeliveryMetadata::parse("$JS.ACK.stream.consumer.1.42.7.1700.3"), expected);
+        assert_eq!(DeliveryMetadata::parse("$JS.ACK._.hash.stream.consumer.1.42.7.1700.3.token"), expected);
+        assert_eq!(DeliveryMetadata::parse("_INBOX.a.b"), None);
     }
 }

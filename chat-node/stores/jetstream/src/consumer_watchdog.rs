@@ -8,17 +8,17 @@ use std::{sync::Mutex, time::Instant};
 use crate::{connection::Connection, connections::Connections, error::ApiError};
 
 #[derive(Default)]
-pub(crate) struct ConsumerWatchdog(Mutex<Standstill>);
+pub(crate) struct ConsumerWatchdog(Mutex<StallState>);
 
 /// What the watchdog has observed since the reader last made progress.
 #[derive(Clone, Copy, Default)]
-struct Standstill {
-    counted: u64,
+struct StallState {
+    processed_sequence: u64,
     /// The stream's last sequence number at the time the watchdog last queried the stream's leader.
-    asked_at: u64,
+    checked_sequence: u64,
     /// Sequence number of a message that the consumer has not delivered yet, and the time when the watchdog
     /// noticed it.
-    awaited: Option<(u64, Instant)>,
+    undelivered: Option<(u64, Instant)>,
 }
 
 impl ConsumerWatchdog {
@@ -34,20 +34,22 @@ impl ConsumerWatchdog {
     ) -> Result<(), ApiError> {
         let state = || self.0.lock().expect("no thread panics while it holds the watchdog");
         let mut stall = *state();
-        let counted = connections.counted();
-        let fresh = Standstill { counted, asked_at: counted, awaited: None };
-        match stall.awaited {
-            _ if stall.counted != counted => stall = fresh,
-            Some((sequence, since)) if since.elapsed() >= connections.options.answer_within => {
-                connections.set_overdue(sequence);
+        let counted = connections.processed_sequence();
+        let fresh = StallState { processed_sequence: counted, checked_sequence: counted, undelivered: None };
+        match stall.undelivered {
+            _ if stall.processed_sequence != counted => stall = fresh,
+            Some((sequence, since)) if since.elapsed() >= connections.options.request_timeout => {
+                connections.mark_overdue(sequence);
                 stall = fresh;
             }
             // The stream also contains messages that the consumer filters out, such as snapshot parts.
-            None if last_sequence != stall.asked_at => {
-                let last = connection.last(&connections.names.stream, &connections.names.log()).await?;
+            None if last_sequence != stall.checked_sequence => {
+                let last = connection
+                    .last_message(&connections.names.stream, &connections.names.log_filter())
+                    .await?;
                 let unread = last.filter(|last| last.sequence > counted);
-                stall.awaited = unread.map(|last| (last.sequence, Instant::now()));
-                stall.asked_at = last_sequence;
+                stall.undelivered = unread.map(|last| (last.sequence, Instant::now()));
+                stall.checked_sequence = last_sequence;
             }
             _ => {}
         }

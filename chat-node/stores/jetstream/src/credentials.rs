@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 /// URL query with which an administrator declares that the servers fsync every message before acknowledging
 /// it. NATS servers do not report this setting to clients.
-const FLUSHES_ALWAYS: &str = "sync_interval=always";
+const SYNC_ALWAYS_QUERY: &str = "sync_interval=always";
 
 /// The addresses of the NATS servers, with the login and TLS settings for connecting to them.
 #[derive(Clone, Debug)]
@@ -57,8 +57,8 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         None => (credentials.url.as_str(), None),
         Some((servers, query)) => (servers, Some(query)),
     };
-    if query.is_some_and(|query| query != FLUSHES_ALWAYS) {
-        return Err(invalid(&format!("only ?{FLUSHES_ALWAYS} may follow the servers")));
+    if query.is_some_and(|query| query != SYNC_ALWAYS_QUERY) {
+        return Err(invalid(&format!("only ?{SYNC_ALWAYS_QUERY} may follow the servers")));
     }
     let mut endpoint =
         Endpoint { servers: Vec::new(), login: None, ca: None, flushes_always: query.is_some() };

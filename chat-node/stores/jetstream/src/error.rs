@@ -4,7 +4,7 @@ use std::error::Error;
 
 use async_nats::{ConnectError, ConnectErrorKind};
 use chat_log::{
-    log::Reason,
+    log::RejectReason,
     shared::{opening::OpenError, store::StoreError, tls_error},
 };
 
@@ -16,14 +16,14 @@ pub(crate) enum ApiError {
     JetStream { code: u64, description: String },
     /// The NATS user is missing a required permission.
     #[error("{0}")]
-    Denied(String),
+    PermissionDenied(String),
     #[error("the message is larger than the servers accept: {0}")]
     TooLarge(String),
     #[error("no JetStream server responds to {0}")]
     NoResponders(String),
     /// No usable response arrived, so the request may or may not have been executed.
     #[error("{0}")]
-    NoAnswer(String),
+    NoResponse(String),
 }
 
 impl ApiError {
@@ -38,7 +38,7 @@ impl ApiError {
     const STORE_FAILED: u64 = 10_077;
     /// JetStream error codes for exhausted resources: the limits of the account, the server, its disk and its
     /// memory.
-    const FULL: [u64; 4] = [10_002, 10_023, 10_047, 10_028];
+    const OUT_OF_SPACE_CODES: [u64; 4] = [10_002, 10_023, 10_047, 10_028];
 
     pub(crate) fn has_code(&self, expected: u64) -> bool {
         matches!(self, Self::JetStream { code, .. } if *code == expected)
@@ -49,28 +49,28 @@ impl ApiError {
             Self::JetStream { code: Self::STORE_FAILED, description } => {
                 description.contains("maximum") || description.contains("no space")
             }
-            Self::JetStream { code, .. } => Self::FULL.contains(code),
+            Self::JetStream { code, .. } => Self::OUT_OF_SPACE_CODES.contains(code),
             _ => false,
         }
     }
 
     /// Converts this error into a [`StoreError`]. `address` identifies the servers in the error message.
-    pub(crate) fn at(self, address: &str) -> StoreError {
+    pub(crate) fn into_store_error(self, address: &str) -> StoreError {
         match &self {
-            _ if self.is_full() => StoreError::Refused(Reason::StoreFull, self.to_string()),
+            _ if self.is_full() => StoreError::Refused(RejectReason::StoreFull, self.to_string()),
             Self::JetStream { code: Self::STORE_FAILED, .. } => {
-                StoreError::Refused(Reason::StoreBroken, self.to_string())
+                StoreError::Refused(RejectReason::StoreBroken, self.to_string())
             }
-            Self::TooLarge(_) => StoreError::Refused(Reason::TooLarge, self.to_string()),
-            Self::Denied(_) => StoreError::Refused(Reason::StoreReadOnly, self.to_string()),
+            Self::TooLarge(_) => StoreError::Refused(RejectReason::TooLarge, self.to_string()),
+            Self::PermissionDenied(_) => StoreError::Refused(RejectReason::StoreReadOnly, self.to_string()),
             _ => StoreError::Unavailable(format!("the NATS servers at {address}: {self}")),
         }
     }
 }
 
 /// Converts a connection failure into an [`OpenError`] that explains the likely cause.
-pub(crate) fn cannot_connect(error: &ConnectError, address: &str) -> OpenError {
-    if let Some(error) = tls_error::find::<rustls::Error>(error) {
+pub(crate) fn explain_connect_error(error: &ConnectError, address: &str) -> OpenError {
+    if let Some(error) = tls_error::find_in_chain::<rustls::Error>(error) {
         let remedy = "Set verify: false in the servers' tls block, and authenticate the nodes by password or \
                       credentials file";
         let reason = tls_error::describe(error, remedy);
@@ -85,14 +85,14 @@ pub(crate) fn cannot_connect(error: &ConnectError, address: &str) -> OpenError {
              the one for monitoring (8222) or for other servers (6222)?"
                 .to_owned()
         }
-        _ => format!("cannot be reached: {}", innermost(error)),
+        _ => format!("cannot be reached: {}", root_cause_message(error)),
     };
     OpenError::Unavailable(format!("the NATS servers at {address} {reason}"))
 }
 
 /// Returns the message of the error's root cause. The message contains no secrets, because the client library
 /// removes them from URLs.
-fn innermost(error: &ConnectError) -> String {
+fn root_cause_message(error: &ConnectError) -> String {
     let mut innermost: &dyn Error = error;
     while let Some(source) = innermost.source() {
         innermost = source;

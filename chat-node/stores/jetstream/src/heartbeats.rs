@@ -14,23 +14,23 @@ use async_nats::Subscriber;
 use chat_entry::ids::Incarnation;
 use chat_log::shared::{
     leader_election::LeaderElection,
-    store::{Heartbeat, StoreError},
+    store::{HeartbeatResponse, StoreError},
 };
 use futures::{FutureExt, StreamExt};
 
 use crate::{
-    api::Removed,
+    api::PurgeScope,
     connection::Connection,
-    connections::{Connections, Verified},
+    connections::{Connections, VerifiedConnection},
     error::ApiError,
 };
 
 /// Time after which the heartbeat counter of a silent chat node is dropped. The failure detector declares the
 /// node dead much earlier.
-const FORGET_AFTER: Duration = Duration::from_secs(120);
+const COUNTER_RETENTION: Duration = Duration::from_secs(120);
 
 /// Marker that a chat node sends instead of its heartbeat counter when it shuts down.
-const LEAVES: &str = "leaves";
+const LEAVE_MARKER: &str = "leaves";
 
 pub(crate) struct Heartbeats {
     started: Instant,
@@ -44,12 +44,12 @@ struct State {
     subscription: Option<(Weak<Connection>, Subscriber)>,
     /// The latest heartbeat counter of each chat node, and the time when it was received.
     counters: BTreeMap<Incarnation, (u64, Duration)>,
-    own: u64,
+    own_counter: u64,
     /// Number of times that this chat node has subscribed to heartbeats.
     ///
     /// This number is added to every peer's counter. Peers therefore appear alive after a reconnect, when
     /// this node may have missed their heartbeats.
-    subscriptions: u64,
+    subscription_count: u64,
 }
 
 impl Heartbeats {
@@ -66,52 +66,52 @@ impl Heartbeats {
     pub(crate) async fn send(
         &self,
         connections: &Connections,
-        verified: &Verified,
+        verified: &VerifiedConnection,
         me: Incarnation,
-    ) -> Result<Heartbeat, StoreError> {
+    ) -> Result<HeartbeatResponse, StoreError> {
         let connection = &verified.connection;
-        let failed = |error| connections.failed(connection, error);
-        let subject = connections.names.heartbeats();
+        let failed = |error| connections.handle_request_error(connection, error);
+        let subject = connections.names.heartbeat_subject();
         let current_connection = Arc::downgrade(connection);
         let existing = self.state().subscription.take().filter(|(of, _)| of.ptr_eq(&current_connection));
         let subscription = match existing {
             Some(subscription) => subscription,
             None => {
                 let subscriber = connection.subscribe(subject.clone()).await.map_err(failed)?;
-                self.state().subscriptions += 1;
+                self.state().subscription_count += 1;
                 (current_connection, subscriber)
             }
         };
         let (count, request) = {
             let mut state = self.state();
-            state.own += 1;
+            state.own_counter += 1;
             let request = state.leader_election.heartbeat_request(me, self.started.elapsed());
-            (state.own, request)
+            (state.own_counter, request)
         };
         connection.send(subject, format!("{me} {count}").into()).await.map_err(failed)?;
-        let mut leader = leader(connections, verified).await.map_err(failed)?;
-        if request.take_over_from.as_deref() == Some(&leader.name) {
-            leader = take_over(connections, verified, leader, &me.to_string()).await.map_err(failed)?;
+        let mut leader = read_leader(connections, verified).await.map_err(failed)?;
+        if request.take_over_from.as_deref() == Some(&leader.incarnation) {
+            leader = replace_leader(connections, verified, leader, &me.to_string()).await.map_err(failed)?;
         }
         let mut state = self.state();
         state.subscription = Some(subscription);
-        state.receive(self.started.elapsed());
-        Ok(state.evaluate(me, count, &leader.name, self.started.elapsed()))
+        state.process_received_heartbeats(self.started.elapsed());
+        Ok(state.evaluate(me, count, &leader.incarnation, self.started.elapsed()))
     }
 
     /// Announces that this chat node is shutting down, and resigns if it is the leader.
     pub(crate) async fn leave(
         &self,
         connections: &Connections,
-        verified: &Verified,
+        verified: &VerifiedConnection,
         me: Incarnation,
     ) -> Result<(), ApiError> {
-        let subject = connections.names.heartbeats();
-        verified.connection.send(subject, format!("{me} {LEAVES}").into()).await?;
-        let leader = leader(connections, verified).await?;
-        if leader.name == me.to_string() {
+        let subject = connections.names.heartbeat_subject();
+        verified.connection.send(subject, format!("{me} {LEAVE_MARKER}").into()).await?;
+        let leader = read_leader(connections, verified).await?;
+        if leader.incarnation == me.to_string() {
             // This round trip also ensures that the server has received the message above.
-            take_over(connections, verified, leader, "").await?;
+            replace_leader(connections, verified, leader, "").await?;
         }
         Ok(())
     }
@@ -119,13 +119,13 @@ impl Heartbeats {
 
 impl State {
     /// Updates the peers' counters from all heartbeats that have arrived.
-    fn receive(&mut self, now: Duration) {
+    fn process_received_heartbeats(&mut self, now: Duration) {
         let Some((_, subscriber)) = &mut self.subscription else { return };
         while let Some(Some(message)) = subscriber.next().now_or_never() {
             let text = std::str::from_utf8(&message.payload).unwrap_or_default();
             let Some((node, counter)) = text.split_once(' ') else { continue };
             let Ok(node) = node.parse().map(Incarnation) else { continue };
-            if counter == LEAVES {
+            if counter == LEAVE_MARKER {
                 self.counters.remove(&node);
             } else if let Ok(counter) = counter.parse() {
                 self.counters.insert(node, (counter, now));
@@ -133,55 +133,63 @@ impl State {
         }
     }
 
-    fn evaluate(&mut self, me: Incarnation, own: u64, leader: &str, now: Duration) -> Heartbeat {
+    fn evaluate(&mut self, me: Incarnation, own: u64, leader: &str, now: Duration) -> HeartbeatResponse {
         self.counters.insert(me, (own, now));
         if let Ok(leader) = leader.parse().map(Incarnation) {
             // Give a leader that this node has not heard from yet some time to send a heartbeat.
             self.counters.entry(leader).or_insert((0, now));
         }
-        self.counters.retain(|_, (_, received)| now.saturating_sub(*received) < FORGET_AFTER);
-        let counts =
-            self.counters.iter().map(|(node, (counter, _))| (*node, counter + self.subscriptions)).collect();
+        self.counters.retain(|_, (_, received)| now.saturating_sub(*received) < COUNTER_RETENTION);
+        let counts = self
+            .counters
+            .iter()
+            .map(|(node, (counter, _))| (*node, counter + self.subscription_count))
+            .collect();
         self.leader_election.on_heartbeat_reply(me, leader, &counts, now)
     }
 }
 
 /// The stream message that records which chat node is the room's leader.
-struct Leader {
+struct LeaderRecord {
     /// The leader's incarnation (the ID of its process) as text. Empty if there is no leader.
-    name: String,
+    incarnation: String,
     /// Stream sequence number of the record, or 0 if the stream contains no leader record.
     sequence: u64,
 }
 
-async fn leader(connections: &Connections, verified: &Verified) -> Result<Leader, ApiError> {
+async fn read_leader(
+    connections: &Connections,
+    verified: &VerifiedConnection,
+) -> Result<LeaderRecord, ApiError> {
     let names = &connections.names;
-    let message = verified.connection.last(&names.stream, &names.leader()).await?;
-    Ok(message.map_or(Leader { name: String::new(), sequence: 0 }, |message| Leader {
-        name: String::from_utf8_lossy(&message.payload).into_owned(),
+    let message = verified.connection.last_message(&names.stream, &names.leader_subject()).await?;
+    Ok(message.map_or(LeaderRecord { incarnation: String::new(), sequence: 0 }, |message| LeaderRecord {
+        incarnation: String::from_utf8_lossy(&message.payload).into_owned(),
         sequence: message.sequence,
     }))
 }
 
 /// Replaces the leader record, unless another chat node has replaced it first. Returns the resulting record.
-async fn take_over(
+async fn replace_leader(
     connections: &Connections,
-    verified: &Verified,
-    current: Leader,
+    verified: &VerifiedConnection,
+    current: LeaderRecord,
     new_leader: &str,
-) -> Result<Leader, ApiError> {
+) -> Result<LeaderRecord, ApiError> {
     let (connection, names) = (&verified.connection, &connections.names);
     if current.sequence > 0 {
         // Remove the old record first, so that the new record fits even into a full stream.
-        let removed = Removed::Before(current.sequence + 1);
-        connection.purge(&names.stream, &names.leader(), removed).await?;
+        let removed = PurgeScope::Before(current.sequence + 1);
+        connection.purge(&names.stream, &names.leader_subject(), removed).await?;
     }
-    match connection.publish(&names.leader(), new_leader.to_owned().into(), Some(0)).await {
-        Ok(sequence) => Ok(Leader { name: new_leader.to_owned(), sequence }),
-        Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => leader(connections, verified).await,
+    match connection.publish(&names.leader_subject(), new_leader.to_owned().into(), Some(0)).await {
+        Ok(sequence) => Ok(LeaderRecord { incarnation: new_leader.to_owned(), sequence }),
+        Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {
+            read_leader(connections, verified).await
+        }
         // There is no leader until space is available. Appends on any chat node request the snapshots that
         // free space.
-        Err(error) if error.is_full() => Ok(Leader { name: String::new(), sequence: 0 }),
+        Err(error) if error.is_full() => Ok(LeaderRecord { incarnation: String::new(), sequence: 0 }),
         Err(error) => Err(error),
     }
 }
@@ -197,7 +205,7 @@ mod tests {
             state.counters.insert(Incarnation(2), (7, Duration::ZERO));
             let mut alive = 0;
             for second in 0..20 {
-                state.subscriptions += u64::from(reconnects);
+                state.subscription_count += u64::from(reconnects);
                 let now = Duration::from_secs(second);
                 alive = state.evaluate(Incarnation(1), second, "1", now).alive.len();
             }

@@ -6,7 +6,7 @@ use chat_entry::ids::{Index, Lineage};
 
 /// The location and metadata of a log entry in the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Slot {
+pub(crate) struct EntryLocation {
     pub(crate) sequence: u64,
     /// Server timestamp of the append, in nanoseconds since the Unix epoch.
     ///
@@ -23,14 +23,14 @@ pub(crate) struct Slot {
 pub(crate) struct ShardIndex {
     /// Log index of the oldest retained entry.
     first: Index,
-    slots: VecDeque<Slot>,
+    locations: VecDeque<EntryLocation>,
     /// Lineage of the latest entry. The lineage increases whenever entries may have been lost.
     lineage: Lineage,
 }
 
 impl Default for ShardIndex {
     fn default() -> Self {
-        Self { first: Index(1), slots: VecDeque::new(), lineage: Lineage(0) }
+        Self { first: Index(1), locations: VecDeque::new(), lineage: Lineage(0) }
     }
 }
 
@@ -39,8 +39,8 @@ impl ShardIndex {
     ///
     /// Entries must be inserted in stream order, but may be inserted again. Returns `None` and ignores the
     /// entry if its lineage is older than that of a preceding entry.
-    pub(crate) fn insert(&mut self, lineage: Lineage, location: Slot) -> Option<Index> {
-        if self.slots.back().is_some_and(|last| location.sequence <= last.sequence) {
+    pub(crate) fn insert(&mut self, lineage: Lineage, location: EntryLocation) -> Option<Index> {
+        if self.locations.back().is_some_and(|last| location.sequence <= last.sequence) {
             let (index, known) = self.find_mut(location.sequence)?;
             known.crc = known.crc.or(location.crc);
             return Some(index);
@@ -49,15 +49,15 @@ impl ShardIndex {
             return None;
         }
         self.lineage = lineage;
-        self.slots.push_back(location);
+        self.locations.push_back(location);
         Some(self.last())
     }
 
     /// Renumbers the entries so that the entry at stream position `sequence` has log index `index`.
     ///
     /// Returns `false` if no entry has that sequence number, or if the first index would be less than 1.
-    pub(crate) fn anchor(&mut self, index: Index, sequence: u64) -> bool {
-        let Ok(position) = self.slots.binary_search_by_key(&sequence, |slot| slot.sequence) else {
+    pub(crate) fn renumber(&mut self, index: Index, sequence: u64) -> bool {
+        let Ok(position) = self.locations.binary_search_by_key(&sequence, |slot| slot.sequence) else {
             return false;
         };
         let Some(first) = index.0.checked_sub(position as u64).filter(|first| *first > 0) else {
@@ -73,26 +73,26 @@ impl ShardIndex {
     }
 
     pub(crate) fn last(&self) -> Index {
-        Index(self.first.0 + self.slots.len() as u64 - 1)
+        Index(self.first.0 + self.locations.len() as u64 - 1)
     }
 
-    pub(crate) fn newest(&self) -> Option<(Index, Slot)> {
-        self.slots.back().map(|slot| (self.last(), *slot))
+    pub(crate) fn latest(&self) -> Option<(Index, EntryLocation)> {
+        self.locations.back().map(|slot| (self.last(), *slot))
     }
 
-    pub(crate) fn get(&self, index: Index) -> Option<Slot> {
+    pub(crate) fn get(&self, index: Index) -> Option<EntryLocation> {
         let position = index.0.checked_sub(self.first.0)?;
-        self.slots.get(usize::try_from(position).ok()?).copied()
+        self.locations.get(usize::try_from(position).ok()?).copied()
     }
 
-    pub(crate) fn find(&self, sequence: u64) -> Option<(Index, Slot)> {
-        let position = self.slots.binary_search_by_key(&sequence, |slot| slot.sequence).ok()?;
-        Some((Index(self.first.0 + position as u64), self.slots[position]))
+    pub(crate) fn find(&self, sequence: u64) -> Option<(Index, EntryLocation)> {
+        let position = self.locations.binary_search_by_key(&sequence, |slot| slot.sequence).ok()?;
+        Some((Index(self.first.0 + position as u64), self.locations[position]))
     }
 
-    fn find_mut(&mut self, sequence: u64) -> Option<(Index, &mut Slot)> {
-        let position = self.slots.binary_search_by_key(&sequence, |slot| slot.sequence).ok()?;
-        Some((Index(self.first.0 + position as u64), &mut self.slots[position]))
+    fn find_mut(&mut self, sequence: u64) -> Option<(Index, &mut EntryLocation)> {
+        let position = self.locations.binary_search_by_key(&sequence, |slot| slot.sequence).ok()?;
+        Some((Index(self.first.0 + position as u64), &mut self.locations[position]))
     }
 
     /// Drops the entries before `sequence`, which have been purged from the stream.
@@ -100,8 +100,8 @@ impl ShardIndex {
     /// The latest entry is always retained, both here and in the stream, because it is used to detect data
     /// loss.
     pub(crate) fn trim(&mut self, sequence: u64) {
-        while self.slots.len() > 1 && self.slots[0].sequence < sequence {
-            self.slots.pop_front();
+        while self.locations.len() > 1 && self.locations[0].sequence < sequence {
+            self.locations.pop_front();
             self.first.0 += 1;
         }
     }
@@ -111,8 +111,8 @@ impl ShardIndex {
 mod tests {
     use super::*;
 
-    fn slot(sequence: u64) -> Slot {
-        Slot { sequence, time_ns: 0, bytes: 1, crc: None }
+    fn slot(sequence: u64) -> EntryLocation {
+        EntryLocation { sequence, time_ns: 0, bytes: 1, crc: None }
     }
 
     fn index(entries: &[(u32, u64)]) -> ShardIndex {
@@ -145,12 +145,12 @@ mod tests {
     #[test]
     fn a_trimmed_log_is_numbered_from_its_snapshot() {
         let mut index = index(&[(0, 20), (0, 21), (0, 30)]);
-        assert!(!index.anchor(Index(8), 22) && !index.anchor(Index(1), 30));
-        assert!(index.anchor(Index(8), 21));
+        assert!(!index.renumber(Index(8), 22) && !index.renumber(Index(1), 30));
+        assert!(index.renumber(Index(8), 21));
         assert_eq!((index.first(), index.last()), (Index(7), Index(9)));
         index.trim(21);
         assert_eq!((index.first(), index.last()), (Index(8), Index(9)));
         index.trim(99);
-        assert_eq!(index.newest(), Some((Index(9), slot(30))));
+        assert_eq!(index.latest(), Some((Index(9), slot(30))));
     }
 }

@@ -18,13 +18,13 @@ use serde::{Deserialize, Serialize};
 use crate::{connection::Connection, connections::Connections, error::ApiError, names::LogSubject};
 
 /// Version of the subject and message format. A stream with any other version is rejected.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// Maximum number of attempts to write the room's metadata when other chat nodes write it concurrently.
-const TRIES: usize = 5;
+const MAX_WRITE_ATTEMPTS: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Room {
+struct RoomMetadata {
     format: u32,
     shards: u16,
     lineage: Lineage,
@@ -34,63 +34,65 @@ struct Room {
 
 /// Evidence that the stream may have lost entries. It determines whether the log starts a new lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
+pub(crate) enum DataLossEvidence {
     /// There is no sign of data loss. A new lineage starts only if the stream's leader has changed.
-    Term,
+    NoneObserved,
     /// Entries that this chat node has read are missing from the stream.
-    Loss,
+    EntriesMissing,
     /// The server may have restarted without a visible leader change.
     ///
     /// A new lineage starts, unless another chat node has already started a lineage later than `known`.
-    Restart { known: Option<Lineage> },
+    PossibleRestart { known: Option<Lineage> },
 }
 
 /// Checks that the stream's format version and shard count match the configuration. Writes the room's
 /// metadata if the stream has none yet.
-pub(crate) async fn check_room(
+pub(crate) async fn check_room_metadata(
     connections: &Connections,
     connection: &Connection,
     term: &str,
 ) -> Result<(), OpenError> {
-    read_or_create(connections, connection, term).await.map(|_| ())
+    read_or_create_metadata(connections, connection, term).await.map(|_| ())
 }
 
 /// Returns the log's current lineage, after starting a new lineage if the stream may have lost entries.
-pub(crate) async fn continue_or_begin(
+pub(crate) async fn resolve_lineage(
     connections: &Connections,
     connection: &Connection,
     term: &str,
-    evidence: Evidence,
+    evidence: DataLossEvidence,
 ) -> Result<Lineage, StoreError> {
     let mut evidence = evidence;
-    for _ in 0..TRIES {
-        let (room, revision) = read_or_create(connections, connection, term).await?;
+    for _ in 0..MAX_WRITE_ATTEMPTS {
+        let (room, revision) = read_or_create_metadata(connections, connection, term).await?;
         let may_continue = match evidence {
-            Evidence::Term => true,
-            Evidence::Loss => false,
-            Evidence::Restart { known } => known.is_some_and(|known| known < room.lineage),
+            DataLossEvidence::NoneObserved => true,
+            DataLossEvidence::EntriesMissing => false,
+            DataLossEvidence::PossibleRestart { known } => known.is_some_and(|known| known < room.lineage),
         };
         let lineage = if room.term == term && may_continue {
             room.lineage
         } else {
             let lineage = room.lineage.next(SystemClock::new().now_ms());
-            let next = Room { lineage, term: term.to_owned(), ..room };
-            match write(connections, connection, &next, revision).await {
+            let next = RoomMetadata { lineage, term: term.to_owned(), ..room };
+            match write_metadata(connections, connection, &next, revision).await {
                 Ok(_) => next.lineage,
                 Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {
                     // Another chat node has started a new lineage first.
-                    evidence = Evidence::Term;
+                    evidence = DataLossEvidence::NoneObserved;
                     continue;
                 }
-                Err(error) => return Err(connections.failed(connection, error)),
+                Err(error) => return Err(connections.handle_request_error(connection, error)),
             }
         };
         if lineage > Lineage(0) {
-            let begins =
-                connections.options.all_shards().map(|shard| begin(connections, connection, shard, lineage));
+            let begins = connections
+                .options
+                .all_shards()
+                .map(|shard| append_lineage_marker(connections, connection, shard, lineage));
             futures::future::try_join_all(begins)
                 .await
-                .map_err(|error| connections.failed(connection, error))?;
+                .map_err(|error| connections.handle_request_error(connection, error))?;
         }
         return Ok(lineage);
     }
@@ -102,66 +104,67 @@ pub(crate) async fn continue_or_begin(
 
 /// Appends the entry that marks the start of `lineage` to a shard's log, unless the shard already has that
 /// entry.
-async fn begin(
+async fn append_lineage_marker(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
     lineage: Lineage,
 ) -> Result<(), ApiError> {
     let names = &connections.names;
-    let last = connection.last(&names.stream, &names.entries(shard)).await?;
-    let current = last.and_then(|message| match names.parse_log(&message.subject) {
+    let last = connection.last_message(&names.stream, &names.entries_filter(shard)).await?;
+    let current = last.and_then(|message| match names.parse_log_subject(&message.subject) {
         Some(LogSubject::Entry(_, lineage)) => Some(lineage),
         _ => None,
     });
     if current >= Some(lineage) {
         return Ok(());
     }
-    let payload = Entry::encode_proposals(&[Proposal::begins_lineage(lineage)]);
-    match connection.publish(&names.entry(shard, lineage), payload.into(), Some(0)).await {
+    let payload = Entry::encode_proposals(&[Proposal::begin_lineage(lineage)]);
+    match connection.publish(&names.entry_subject(shard, lineage), payload.into(), Some(0)).await {
         Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => Ok(()),
         result => result.map(|_| ()),
     }
 }
 
-async fn read_or_create(
+async fn read_or_create_metadata(
     connections: &Connections,
     connection: &Connection,
     term: &str,
-) -> Result<(Room, u64), OpenError> {
+) -> Result<(RoomMetadata, u64), OpenError> {
     let (names, shards) = (&connections.names, connections.options.shards);
-    for _ in 0..TRIES {
-        let found = connection.last(&names.stream, &names.room()).await;
-        let found = found.map_err(|error| crate::stream::explain(error, connection))?;
+    for _ in 0..MAX_WRITE_ATTEMPTS {
+        let found = connection.last_message(&names.stream, &names.metadata_subject()).await;
+        let found = found.map_err(|error| crate::stream::explain_setup_error(error, connection))?;
         if let Some(message) = found {
-            return Ok((check(connections, connection, &message)?, message.sequence));
+            return Ok((parse_and_check_metadata(connections, connection, &message)?, message.sequence));
         }
-        let room = Room { format: FORMAT, shards, lineage: Lineage(0), term: term.to_owned() };
-        match write(connections, connection, &room, 0).await {
+        let room =
+            RoomMetadata { format: FORMAT_VERSION, shards, lineage: Lineage(0), term: term.to_owned() };
+        match write_metadata(connections, connection, &room, 0).await {
             Ok(revision) => return Ok((room, revision)),
             Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {}
-            Err(error) => return Err(crate::stream::explain(error, connection)),
+            Err(error) => return Err(crate::stream::explain_setup_error(error, connection)),
         }
     }
     Err(OpenError::Unavailable(format!("the room's stream at {} is being created", connection.address)))
 }
 
-fn check(
+fn parse_and_check_metadata(
     connections: &Connections,
     connection: &Connection,
     message: &StreamMessage,
-) -> Result<Room, OpenError> {
+) -> Result<RoomMetadata, OpenError> {
     let (address, shards) = (&connection.address, connections.options.shards);
-    let room: Room = serde_json::from_slice(&message.payload).map_err(|_| {
+    let room: RoomMetadata = serde_json::from_slice(&message.payload).map_err(|_| {
         OpenError::Unusable(format!(
             "the message {} in the stream {} at {address} does not describe a room: another program writes to this \
              stream",
             message.subject, connections.names.stream
         ))
     })?;
-    if room.format != FORMAT {
+    if room.format != FORMAT_VERSION {
         return Err(OpenError::Unusable(format!(
-            "the stream {} at {address} holds this room in format {}, but this binary uses format {FORMAT}. Start the \
+            "the stream {} at {address} holds this room in format {}, but this binary uses format {FORMAT_VERSION}. Start the \
              version of the binary that wrote it",
             connections.names.stream, room.format
         )));
@@ -176,12 +179,12 @@ fn check(
     Ok(room)
 }
 
-async fn write(
+async fn write_metadata(
     connections: &Connections,
     connection: &Connection,
-    room: &Room,
+    room: &RoomMetadata,
     revision: u64,
 ) -> Result<u64, ApiError> {
     let payload = serde_json::to_vec(room).expect("a room can be written as JSON");
-    connection.publish(&connections.names.room(), payload.into(), Some(revision)).await
+    connection.publish(&connections.names.metadata_subject(), payload.into(), Some(revision)).await
 }

@@ -14,49 +14,49 @@ use chat_log::shared::{
 
 use crate::{
     connection::Connection,
-    connections::{Connections, Creation, Verified},
-    consumer::{Consumer, Delivered},
-    index::Slot,
-    lineage::{self, Evidence},
+    connections::{Connections, IfStreamMissing, VerifiedConnection},
+    consumer::{Consumer, DeliveredMessage},
+    index::EntryLocation,
+    lineage::{self, DataLossEvidence},
     names::LogSubject,
     snapshots,
 };
 
 /// Maximum time to wait for a new stream leader to catch up with the acknowledged entries. Until it has
 /// caught up, the leader may report those entries as missing.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
+const LEADER_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time without a stream leader after which the chat node reconnects, because its NATS server may be
 /// partitioned from the cluster. A leader election takes less time than this.
-const ISOLATION_LIMIT: Duration = Duration::from_secs(10);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of entries that the reader returns in one batch.
-const MAX_ENTRIES: usize = 512;
+const MAX_BATCH_ENTRIES: usize = 512;
 /// Total payload size, in bytes, at which the reader stops adding entries to a batch.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The shard, log index and stream location of an entry that this chat node has read.
-type Known = (ShardId, Index, Slot);
+type KnownEntry = (ShardId, Index, EntryLocation);
 
 pub struct JetStreamReader {
     connections: Arc<Connections>,
     /// Index of the last entry that the reader has returned, for each shard.
-    after: Vec<Index>,
+    last_returned: Vec<Index>,
     /// Stream sequence number of the next message to read.
-    next: u64,
-    reading: Option<(Verified, Consumer)>,
+    next_sequence: u64,
+    consumer: Option<(VerifiedConnection, Consumer)>,
     /// A delivered message that is held back until the stream has been checked for lost entries again.
-    held: Option<Delivered>,
+    deferred_message: Option<DeliveredMessage>,
     /// The log's lineage as of the last successful verification. The lineage changes when entries may have
     /// been lost.
-    lineage: Option<Lineage>,
+    verified_lineage: Option<Lineage>,
     /// Whether the consumer has been lost since the stream was last verified. If so, the servers may have
     /// restarted.
     was_interrupted: bool,
     /// Time of the first of the consecutive failed attempts to verify the stream. `None` after a success.
     failing_since: Option<Instant>,
     /// Time when the stream was first seen to end before an entry that this chat node has already read.
-    ends_early_since: Option<Instant>,
+    stream_behind_since: Option<Instant>,
 }
 
 impl JetStreamReader {
@@ -66,57 +66,59 @@ impl JetStreamReader {
             connections.with_index(shard, |index| index.get(next)).flatten().map(|slot| slot.sequence)
         };
         let next = (0..).map(ShardId).zip(&after).filter_map(next_of).min();
-        let next = next.unwrap_or_else(|| connections.counted() + 1);
+        let next = next.unwrap_or_else(|| connections.processed_sequence() + 1);
         Self {
             connections,
-            after,
-            next,
-            reading: None,
-            held: None,
-            lineage: None,
+            last_returned: after,
+            next_sequence: next,
+            consumer: None,
+            deferred_message: None,
+            verified_lineage: None,
             was_interrupted: true,
             failing_since: None,
-            ends_early_since: None,
+            stream_behind_since: None,
         }
     }
 
     /// Connects if necessary, and verifies that the stream still contains the entries that this chat node has
     /// read.
-    async fn verify(&mut self) -> Result<Verified, StoreError> {
-        let verified = self.try_verify().await;
+    async fn verify_stream(&mut self) -> Result<VerifiedConnection, StoreError> {
+        let verified = self.try_verify_stream().await;
         if verified.is_ok() {
             self.failing_since = None;
-        } else if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= ISOLATION_LIMIT {
+        } else if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= NO_LEADER_TIMEOUT {
             self.failing_since = None;
             self.connections.disconnect();
         }
         verified
     }
 
-    async fn try_verify(&mut self) -> Result<Verified, StoreError> {
-        let (connection, invalidation_count, stream) = self.connections.connect(Creation::Refuse).await?;
-        let missing = self.find_missing(&connection).await?;
+    async fn try_verify_stream(&mut self) -> Result<VerifiedConnection, StoreError> {
+        let (connection, invalidation_count, stream) =
+            self.connections.connect(IfStreamMissing::Fail).await?;
+        let missing = self.find_missing_entry(&connection).await?;
         let stream_ends_early =
             missing.is_some_and(|(.., slot)| slot.sequence > stream.info.state.last_sequence);
         if stream_ends_early
-            && connection.server().cluster.is_some()
-            && self.ends_early_since.get_or_insert_with(Instant::now).elapsed() < CATCH_UP_LIMIT
+            && connection.server_info().cluster.is_some()
+            && self.stream_behind_since.get_or_insert_with(Instant::now).elapsed() < LEADER_CATCH_UP_TIMEOUT
         {
             return Err(StoreError::Unavailable(format!(
                 "the new leader of the stream at {} has not caught up yet",
                 connection.address
             )));
         }
-        self.ends_early_since = None;
+        self.stream_behind_since = None;
         let evidence = if missing.is_some() {
-            Evidence::Loss
-        } else if self.was_interrupted && stream.hides_restarts(&connection) {
-            Evidence::Restart { known: self.lineage }
+            DataLossEvidence::EntriesMissing
+        } else if self.was_interrupted && stream.can_restart_undetected(&connection) {
+            DataLossEvidence::PossibleRestart { known: self.verified_lineage }
         } else {
-            Evidence::Term
+            DataLossEvidence::NoneObserved
         };
         let connections = &self.connections;
-        let lineage = lineage::continue_or_begin(connections, &connection, &stream.term, evidence).await?;
+        let lineage =
+            lineage::resolve_lineage(connections, &connection, &stream.leader_term, evidence).await?;
         if let Some((shard, index, slot)) = missing {
             return Err(StoreError::Fatal(format!(
                 "the stream at {} no longer holds entry {index} of shard {shard} (message {}) as this node received it: \
@@ -125,45 +127,55 @@ impl JetStreamReader {
                 connection.address, slot.sequence, stream.info.state.last_sequence
             )));
         }
-        self.lineage = Some(lineage);
+        self.verified_lineage = Some(lineage);
         self.was_interrupted = false;
-        let verified = Verified { connection, term: stream.term, lineage, doubts: invalidation_count };
+        let verified =
+            VerifiedConnection { connection, leader_term: stream.leader_term, lineage, invalidation_count };
         connections.set_verified(verified.clone());
         Ok(verified)
     }
 
-    async fn open_consumer(&mut self) -> Result<(Verified, Consumer), StoreError> {
-        self.held = None;
+    async fn open_consumer(&mut self) -> Result<(VerifiedConnection, Consumer), StoreError> {
+        self.deferred_message = None;
         self.was_interrupted = true;
-        let verified = self.verify().await?;
+        let verified = self.verify_stream().await?;
         let names = &self.connections.names;
-        let consumer = Consumer::open(&verified.connection, &names.stream, &names.log(), self.next, false)
-            .await
-            .map_err(|error| self.connections.failed(&verified.connection, error))?;
-        self.connections.consumer_was_replaced();
+        let consumer = Consumer::open(
+            &verified.connection,
+            &names.stream,
+            &names.log_filter(),
+            self.next_sequence,
+            false,
+        )
+        .await
+        .map_err(|error| self.connections.handle_request_error(&verified.connection, error))?;
+        self.connections.clear_overdue();
         Ok((verified, consumer))
     }
 
     /// Checks that the stream still contains the last entry read from each shard.
     ///
     /// Returns the latest such entry that is missing or has been replaced, or `None` if all are intact.
-    async fn find_missing(&self, connection: &Connection) -> Result<Option<Known>, StoreError> {
+    async fn find_missing_entry(&self, connection: &Connection) -> Result<Option<KnownEntry>, StoreError> {
         let connections = &self.connections;
         let known = connections.options.all_shards().filter_map(|shard| {
-            let (index, slot) = connections.with_index(shard, |index| index.newest()).flatten()?;
+            let (index, slot) = connections.with_index(shard, |index| index.latest()).flatten()?;
             Some((shard, index, slot))
         });
         let found = futures::future::try_join_all(known.map(|(shard, index, slot)| async move {
-            let message = connection.at_sequence(&connections.names.stream, slot.sequence).await?;
-            Ok(((shard, index, slot), message.is_some_and(|message| self.is(shard, slot, &message))))
+            let message = connection.message_at_sequence(&connections.names.stream, slot.sequence).await?;
+            Ok((
+                (shard, index, slot),
+                message.is_some_and(|message| self.is_same_entry(shard, slot, &message)),
+            ))
         }));
-        let found = found.await.map_err(|error| connections.failed(connection, error))?;
+        let found = found.await.map_err(|error| connections.handle_request_error(connection, error))?;
         let missing = found.into_iter().filter(|(_, is_there)| !is_there).map(|(known, _)| known);
         Ok(missing.max_by_key(|(.., slot)| slot.sequence))
     }
 
-    fn is(&self, shard: ShardId, slot: Slot, message: &StreamMessage) -> bool {
-        let subject = self.connections.names.parse_log(&message.subject);
+    fn is_same_entry(&self, shard: ShardId, slot: EntryLocation, message: &StreamMessage) -> bool {
+        let subject = self.connections.names.parse_log_subject(&message.subject);
         matches!(subject, Some(LogSubject::Entry(of, _)) if of == shard)
             && message.time.unix_timestamp_nanos() == i128::from(slot.time_ns)
     }
@@ -172,37 +184,37 @@ impl JetStreamReader {
     ///
     /// Verifies the stream again if the last verification was invalidated. The existing consumer is kept in
     /// that case, because creating a consumer can be slow.
-    async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
-        let (verified, mut consumer) = match self.reading.take() {
+    async fn read_batch(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
+        let (verified, mut consumer) = match self.consumer.take() {
             Some(reading) => reading,
             None => self.open_consumer().await?,
         };
         let connection = Arc::clone(&verified.connection);
         if !verified.is_valid() {
-            match self.verify().await {
+            match self.verify_stream().await {
                 Ok(verified) if Arc::ptr_eq(&verified.connection, &connection) => {
-                    self.reading = Some((verified, consumer));
+                    self.consumer = Some((verified, consumer));
                 }
                 // The consumer belonged to the old connection, so drop it.
                 Ok(_) => {}
                 Err(error) => {
                     if !connection.is_closed() {
-                        self.reading = Some((verified, consumer));
+                        self.consumer = Some((verified, consumer));
                     }
                     return Err(error);
                 }
             }
             return Ok(Vec::new());
         }
-        let mut delivered = match self.held.take() {
+        let mut delivered = match self.deferred_message.take() {
             Some(held) => Some(held),
             None => tokio::select! {
                 biased;
-                () = connection.doubted(verified.doubts) => None,
+                () = connection.wait_for_invalidation(verified.invalidation_count) => None,
                 delivered = consumer.next(&connection) => {
-                    Some(delivered.map_err(|error| self.connections.failed(&connection, error))?)
+                    Some(delivered.map_err(|error| self.connections.handle_request_error(&connection, error))?)
                 }
-                () = self.connections.consumer_is_stuck(self.next) => {
+                () = self.connections.wait_until_consumer_stuck(self.next_sequence) => {
                     // Drop the consumer. The cluster places its replacement on a random server.
                     return Ok(Vec::new());
                 }
@@ -212,35 +224,35 @@ impl JetStreamReader {
         while let Some(message) = delivered.take() {
             if self.lineage_of(&message) > verified.lineage {
                 // Another chat node has detected possible data loss and started a new lineage.
-                self.held = Some(message);
-                connection.doubt();
+                self.deferred_message = Some(message);
+                connection.invalidate_verification();
                 break;
             }
-            self.next = message.sequence + 1;
-            if let Some(entry) = self.count(message) {
+            self.next_sequence = message.sequence + 1;
+            if let Some(entry) = self.process_message(message) {
                 bytes += entry.payload.len();
                 entries.push(entry);
             }
-            if entries.len() == MAX_ENTRIES || bytes >= MAX_BYTES {
+            if entries.len() == MAX_BATCH_ENTRIES || bytes >= MAX_BATCH_BYTES {
                 break;
             }
-            match consumer.next_now(&connection).await {
+            match consumer.try_next(&connection).await {
                 Ok(next) => delivered = next,
                 Err(error) => {
                     // The entries that were already indexed must still be returned.
-                    self.connections.failed(&connection, error);
-                    self.connections.set_counted(self.next - 1);
+                    self.connections.handle_request_error(&connection, error);
+                    self.connections.set_processed_sequence(self.next_sequence - 1);
                     return Ok(entries);
                 }
             }
         }
-        self.connections.set_counted(self.next - 1);
-        self.reading = Some((verified, consumer));
+        self.connections.set_processed_sequence(self.next_sequence - 1);
+        self.consumer = Some((verified, consumer));
         Ok(entries)
     }
 
-    fn lineage_of(&self, delivered: &Delivered) -> Lineage {
-        match self.connections.names.parse_log(&delivered.message.subject) {
+    fn lineage_of(&self, delivered: &DeliveredMessage) -> Lineage {
+        match self.connections.names.parse_log_subject(&delivered.message.subject) {
             Some(LogSubject::Entry(_, lineage)) => lineage,
             _ => Lineage(0),
         }
@@ -248,20 +260,20 @@ impl JetStreamReader {
 
     /// Updates the shard's index with a delivered message. Returns the log entry in the message, unless it
     /// has been returned before or must be skipped.
-    fn count(&mut self, delivered: Delivered) -> Option<StoredEntry> {
-        let Delivered { message, sequence, time_ns, .. } = delivered;
+    fn process_message(&mut self, delivered: DeliveredMessage) -> Option<StoredEntry> {
+        let DeliveredMessage { message, sequence, time_ns, .. } = delivered;
         let payload = &message.payload;
-        match self.connections.names.parse_log(&message.subject) {
+        match self.connections.names.parse_log_subject(&message.subject) {
             Some(LogSubject::Entry(shard, lineage)) => {
-                self.connections.space.entry_was_read(payload.len());
-                let slot = Slot {
+                self.connections.space.record_entry(payload.len());
+                let slot = EntryLocation {
                     sequence,
                     time_ns,
                     bytes: u32::try_from(payload.len()).unwrap_or(u32::MAX),
                     crc: Some(crc32c::crc32c(payload)),
                 };
                 let index = self.connections.with_index(shard, |index| index.insert(lineage, slot)).flatten();
-                let after = self.after.get_mut(usize::from(shard.0));
+                let after = self.last_returned.get_mut(usize::from(shard.0));
                 let (index, after) = index.zip(after).filter(|(index, after)| index > after)?;
                 *after = index;
                 let time_ms = u64::try_from(time_ns / 1_000_000).unwrap_or_default();
@@ -269,7 +281,7 @@ impl JetStreamReader {
             }
             Some(LogSubject::Snapshot(shard)) => {
                 // The chat node that saved this snapshot purges the entries before the previous snapshot.
-                if let Some(oldest) = snapshots::oldest_kept(payload) {
+                if let Some(oldest) = snapshots::oldest_retained_sequence(payload) {
                     self.connections.with_index(shard, |index| index.trim(oldest));
                 }
                 None
@@ -282,7 +294,7 @@ impl JetStreamReader {
 impl Reader for JetStreamReader {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         loop {
-            let entries = self.read().await?;
+            let entries = self.read_batch().await?;
             if !entries.is_empty() {
                 return Ok(entries);
             }
@@ -294,30 +306,32 @@ impl Reader for JetStreamReader {
 ///
 /// Returns the sequence number of the last message scanned. If the consumer runs on a lagging server, the
 /// scan ends early and the reader fetches the remaining entries later.
-pub(crate) async fn scan(
+pub(crate) async fn build_indexes(
     connections: &Connections,
     connection: &Connection,
     indexes: &mut [crate::index::ShardIndex],
 ) -> Result<u64, OpenError> {
     let names = &connections.names;
-    let failed = |error| OpenError::from(connections.failed(connection, error));
+    let failed = |error| OpenError::from(connections.handle_request_error(connection, error));
     let last = connection.stream_info(&names.stream).await.map_err(failed)?.state.last_sequence;
     let mut consumer =
-        Consumer::open(connection, &names.stream, &names.log(), 0, true).await.map_err(failed)?;
-    let (mut pending, mut last_scanned) = (consumer.pending, 0);
+        Consumer::open(connection, &names.stream, &names.log_filter(), 0, true).await.map_err(failed)?;
+    let (mut pending, mut last_scanned) = (consumer.initial_pending_count, 0);
     while pending > 0 {
         let delivered = consumer.next(connection).await.map_err(failed)?;
         if delivered.sequence > last {
             break;
         }
-        pending = delivered.pending;
+        pending = delivered.pending_count;
         last_scanned = delivered.sequence;
-        let Some(LogSubject::Entry(shard, lineage)) = names.parse_log(&delivered.message.subject) else {
+        let Some(LogSubject::Entry(shard, lineage)) = names.parse_log_subject(&delivered.message.subject)
+        else {
             continue;
         };
         let size = delivered.message.headers.as_ref().and_then(|headers| headers.get("Nats-Msg-Size"));
         let bytes = size.and_then(|size| size.as_str().parse().ok()).unwrap_or_default();
-        let slot = Slot { sequence: delivered.sequence, time_ns: delivered.time_ns, bytes, crc: None };
+        let slot =
+            EntryLocation { sequence: delivered.sequence, time_ns: delivered.time_ns, bytes, crc: None };
         if let Some(index) = indexes.get_mut(usize::from(shard.0)) {
             index.insert(lineage, slot);
         }

@@ -15,7 +15,8 @@ use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
-        ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot,
+        ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot,
+        encode_snapshot,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -23,9 +24,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    api::Removed,
+    api::PurgeScope,
     connection::Connection,
-    connections::{Connections, Verified},
+    connections::{Connections, VerifiedConnection},
     error::ApiError,
 };
 
@@ -36,69 +37,69 @@ use crate::{
 const PART_BYTES: usize = 512 << 10;
 
 /// Maximum number of parts that are uploaded or downloaded concurrently.
-const PARTS_IN_FLIGHT: usize = 4;
+const MAX_PARTS_IN_FLIGHT: usize = 4;
 
 /// Maximum number of attempts to load or activate a snapshot when other chat nodes replace it concurrently.
-const TRIES: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 /// Age after which an uploaded snapshot is deleted if it was never activated.
-const UPLOAD_AGE: Duration = Duration::from_secs(3_600);
+const ABANDONED_UPLOAD_AGE: Duration = Duration::from_secs(3_600);
 
 /// The stream message that makes an uploaded snapshot the shard's active snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Active {
+struct SnapshotManifest {
     /// Log index of the last entry that the snapshot covers.
     index: Index,
     /// Stream sequence number of the last entry that the snapshot covers.
     sequence: u64,
     /// Stream sequence number of the last entry that the previous snapshot covers, or 0 if there was no
     /// previous snapshot. Earlier entries are purged.
-    oldest: u64,
+    oldest_retained_sequence: u64,
     /// Name of the stored object that contains the encoded snapshot.
-    object: String,
+    object_name: String,
     /// Length of the encoded snapshot in bytes.
-    bytes: u64,
+    size_bytes: u64,
     chunks: Vec<ChunkRef>,
     /// Names of the objects that only the previous snapshot uses. They are deleted when the next snapshot is
     /// activated.
-    obsolete: BTreeSet<String>,
+    obsolete_objects: BTreeSet<String>,
 }
 
-impl Active {
+impl SnapshotManifest {
     fn decode(payload: &[u8]) -> Option<Self> {
         postcard::from_bytes(payload).ok()
     }
 
     fn objects(&self) -> BTreeSet<String> {
-        self.chunks.iter().map(ChunkRef::name).chain([self.object.clone()]).collect()
+        self.chunks.iter().map(ChunkRef::name).chain([self.object_name.clone()]).collect()
     }
 }
 
 /// Returns the sequence number of the oldest entry to retain, according to an encoded [`SnapshotManifest`].
 /// Returns `None` if the manifest cannot be decoded.
-pub(crate) fn oldest_kept(manifest: &[u8]) -> Option<u64> {
-    Active::decode(manifest).map(|active| active.oldest)
+pub(crate) fn oldest_retained_sequence(manifest: &[u8]) -> Option<u64> {
+    SnapshotManifest::decode(manifest).map(|active| active.oldest_retained_sequence)
 }
 
 /// Tracks uploaded objects that no snapshot references yet.
 #[derive(Default)]
-pub(crate) struct Uploads {
+pub(crate) struct UploadTracker {
     /// The history chunks that this process has uploaded for its upcoming snapshots.
-    own: Mutex<BTreeSet<(ShardId, ChunkRef)>>,
+    pending_chunks: Mutex<BTreeSet<(ShardId, ChunkRef)>>,
     /// Time when this process last deleted abandoned uploads, for each shard.
-    swept: Mutex<BTreeMap<ShardId, Instant>>,
+    last_cleanup: Mutex<BTreeMap<ShardId, Instant>>,
 }
 
-impl Uploads {
-    pub(crate) fn own(&self) -> MutexGuard<'_, BTreeSet<(ShardId, ChunkRef)>> {
-        self.own.lock().expect("no thread panics while it holds the set")
+impl UploadTracker {
+    pub(crate) fn pending_chunks(&self) -> MutexGuard<'_, BTreeSet<(ShardId, ChunkRef)>> {
+        self.pending_chunks.lock().expect("no thread panics while it holds the set")
     }
 
     /// Returns whether the shard's abandoned uploads are due for deletion. If so, records the current time as
     /// the last cleanup.
-    fn is_sweep_due(&self, shard: ShardId) -> bool {
-        let mut last_cleanup = self.swept.lock().expect("no thread panics while it holds the times");
-        last_cleanup.retain(|_, at| at.elapsed() < UPLOAD_AGE);
+    fn start_cleanup_if_due(&self, shard: ShardId) -> bool {
+        let mut last_cleanup = self.last_cleanup.lock().expect("no thread panics while it holds the times");
+        last_cleanup.retain(|_, at| at.elapsed() < ABANDONED_UPLOAD_AGE);
         let is_due = !last_cleanup.contains_key(&shard);
         if is_due {
             last_cleanup.insert(shard, Instant::now());
@@ -108,7 +109,7 @@ impl Uploads {
 }
 
 /// Reads and writes the snapshots and history chunks of one shard.
-pub(crate) struct Shard<'a> {
+pub(crate) struct ShardSnapshots<'a> {
     pub(crate) connections: &'a Connections,
     pub(crate) connection: &'a Connection,
     pub(crate) shard: ShardId,
@@ -116,27 +117,30 @@ pub(crate) struct Shard<'a> {
 
 pub(crate) async fn save(
     connections: &Connections,
-    uploads: &Uploads,
+    uploads: &UploadTracker,
     new: &NewSnapshot,
 ) -> Result<Snapshot, SnapshotError> {
     let shard = new.meta.shard;
     let place = connections.address();
     let unavailable =
         |error: &StoreError| SnapshotError::Store { place: place.clone(), reason: error.to_string() };
-    let Verified { connection, .. } = connections.verified().map_err(|error| unavailable(&error))?;
-    let shard_snapshots = Shard { connections, connection: &connection, shard };
-    let pending_chunks = uploads.own().clone();
+    let VerifiedConnection { connection, .. } =
+        connections.verified_connection().map_err(|error| unavailable(&error))?;
+    let shard_snapshots = ShardSnapshots { connections, connection: &connection, shard };
+    let pending_chunks = uploads.pending_chunks().clone();
     match shard_snapshots.save(new, &pending_chunks).await {
         Ok((snapshot, active)) => {
-            uploads.own().retain(|(of, _)| *of != shard);
-            if let Err(error) = shard_snapshots.remove_obsolete(&active, uploads.is_sweep_due(shard)).await {
+            uploads.pending_chunks().retain(|(of, _)| *of != shard);
+            if let Err(error) =
+                shard_snapshots.remove_obsolete(&active, uploads.start_cleanup_if_due(shard)).await
+            {
                 tracing::warn!(%error, "obsolete parts of the log remain in the stream until the next snapshot");
             }
             Ok(snapshot)
         }
         Err(SaveError::Snapshot(error)) => Err(error),
         Err(SaveError::Api(error)) if error.is_full() => Err(SnapshotError::Full { shard }),
-        Err(SaveError::Api(error)) => Err(unavailable(&connections.failed(&connection, error))),
+        Err(SaveError::Api(error)) => Err(unavailable(&connections.handle_request_error(&connection, error))),
     }
 }
 
@@ -152,27 +156,28 @@ impl From<ApiError> for SaveError {
 }
 
 /// The manifests of a newly activated snapshot and of the snapshot that it replaced.
-struct Activated {
-    new: Active,
-    previous: Option<Active>,
+struct Activation {
+    new: SnapshotManifest,
+    previous: Option<SnapshotManifest>,
 }
 
-impl Shard<'_> {
-    async fn active(&self) -> Result<Option<(Active, u64)>, ApiError> {
+impl ShardSnapshots<'_> {
+    async fn active_manifest(&self) -> Result<Option<(SnapshotManifest, u64)>, ApiError> {
         let names = &self.connections.names;
-        let message = self.connection.last(&names.stream, &names.snapshot(self.shard)).await?;
-        Ok(message.and_then(|message| Some((Active::decode(&message.payload)?, message.sequence))))
+        let message =
+            self.connection.last_message(&names.stream, &names.snapshot_subject(self.shard)).await?;
+        Ok(message.and_then(|message| Some((SnapshotManifest::decode(&message.payload)?, message.sequence))))
     }
 
     async fn save(
         &self,
         new: &NewSnapshot,
         pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
-    ) -> Result<(Snapshot, Activated), SaveError> {
+    ) -> Result<(Snapshot, Activation), SaveError> {
         let (shard, given) = (self.shard, new.meta.index);
         let mut has_made_space = false;
-        for _ in 0..TRIES {
-            let present = self.active().await?;
+        for _ in 0..MAX_ATTEMPTS {
+            let present = self.active_manifest().await?;
             let (previous, revision) = match present {
                 Some((active, _)) if active.index >= given => {
                     return Err(SaveError::Snapshot(SnapshotError::NotNewer {
@@ -203,22 +208,22 @@ impl Shard<'_> {
                 Err(SaveError::Api(error)) if error.is_full() && !has_made_space => {
                     has_made_space = true;
                     if let Some(active) = &previous {
-                        self.remove_covered(active).await?;
+                        self.purge_covered_entries(active).await?;
                     }
                     continue;
                 }
                 uploaded => uploaded?,
             };
             let payload = postcard::to_allocvec(&active).expect("writing to memory does not fail");
-            let subject = self.connections.names.snapshot(shard);
+            let subject = self.connections.names.snapshot_subject(shard);
             match self.connection.publish(&subject, payload.into(), Some(revision)).await {
-                Ok(_) => return Ok((snapshot, Activated { new: active, previous })),
+                Ok(_) => return Ok((snapshot, Activation { new: active, previous })),
                 // Another node has activated a snapshot meanwhile.
                 Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(SaveError::Api(ApiError::NoAnswer("other chat nodes keep replacing the snapshot".to_owned())))
+        Err(SaveError::Api(ApiError::NoResponse("other chat nodes keep replacing the snapshot".to_owned())))
     }
 
     /// Uploads the snapshot and those of its history chunks that the stream does not contain yet. Does not
@@ -226,11 +231,11 @@ impl Shard<'_> {
     async fn upload(
         &self,
         new: &NewSnapshot,
-        previous: Option<&Active>,
+        previous: Option<&SnapshotManifest>,
         sequence: u64,
         pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
-    ) -> Result<(Active, Snapshot), SaveError> {
-        let present = previous.map(Active::objects).unwrap_or_default();
+    ) -> Result<(SnapshotManifest, Snapshot), SaveError> {
+        let present = previous.map(SnapshotManifest::objects).unwrap_or_default();
         let mut chunks = new.kept_chunks.clone();
         // A chunk that the previous snapshot does not use must have been uploaded by this process. Any other
         // existing object may be obsolete and about to be deleted.
@@ -243,11 +248,11 @@ impl Shard<'_> {
             }
         }
         let needed = new.state.len() + new.new_chunks.iter().map(|chunk| chunk.bytes.len()).sum::<usize>();
-        if !self.connections.space.has_room_for(needed) {
+        if !self.connections.space.has_space_for(needed) {
             return Err(SaveError::Snapshot(SnapshotError::Full { shard: self.shard }));
         }
         for chunk in &new.new_chunks {
-            let kept = chunk.reference();
+            let kept = chunk.to_ref();
             let object = kept.name();
             if !present.contains(&object) {
                 self.upload_object(&object, &chunk.bytes).await?;
@@ -255,20 +260,23 @@ impl Shard<'_> {
             chunks.push(kept);
         }
         chunks.sort();
-        let bytes = encode_snapshot(&new.meta, &chunks, &new.place, &new.state);
+        let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
         let object = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
         self.upload_object(&object, &bytes).await?;
-        let mut active = Active {
+        let mut active = SnapshotManifest {
             index: new.meta.index,
             sequence,
-            oldest: previous.map_or(0, |previous| previous.sequence),
-            object,
-            bytes: bytes.len() as u64,
+            oldest_retained_sequence: previous.map_or(0, |previous| previous.sequence),
+            object_name: object,
+            size_bytes: bytes.len() as u64,
             chunks: chunks.clone(),
-            obsolete: BTreeSet::new(),
+            obsolete_objects: BTreeSet::new(),
         };
-        active.obsolete = &present - &active.objects();
-        Ok((active, Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() }))
+        active.obsolete_objects = &present - &active.objects();
+        Ok((
+            active,
+            Snapshot { meta: new.meta, state: Vec::new(), chunks, log_metadata: new.log_metadata.clone() },
+        ))
     }
 
     /// Uploads a history chunk and removes older copies of its parts.
@@ -278,65 +286,74 @@ impl Shard<'_> {
     pub(crate) async fn upload_chunk(&self, object: &str, bytes: &[u8]) -> Result<(), ApiError> {
         self.upload_object(object, bytes).await?;
         let names = &self.connections.names;
-        for part in parts(&(0..bytes.len() as u64)) {
+        for part in part_range(&(0..bytes.len() as u64)) {
             self.connection
-                .purge(&names.stream, &names.part(self.shard, object, part), Removed::AllButLast(1))
+                .purge(
+                    &names.stream,
+                    &names.part_subject(self.shard, object, part),
+                    PurgeScope::AllButLast(1),
+                )
                 .await?;
         }
         Ok(())
     }
 
     async fn upload_object(&self, object: &str, bytes: &[u8]) -> Result<(), ApiError> {
-        let parts = parts(&(0..bytes.len() as u64)).map(|part| {
+        let parts = part_range(&(0..bytes.len() as u64)).map(|part| {
             let start = part * PART_BYTES;
             let payload = Bytes::copy_from_slice(&bytes[start..bytes.len().min(start + PART_BYTES)]);
-            let subject = self.connections.names.part(self.shard, object, part);
+            let subject = self.connections.names.part_subject(self.shard, object, part);
             async move { self.connection.publish(&subject, payload, None).await.map(|_| ()) }
         });
-        stream::iter(parts).buffered(PARTS_IN_FLIGHT).try_collect().await
+        stream::iter(parts).buffered(MAX_PARTS_IN_FLIGHT).try_collect().await
     }
 
     /// Purges the entries and objects that neither the new nor the previous snapshot needs.
-    async fn remove_obsolete(&self, activated: &Activated, include_abandoned: bool) -> Result<(), ApiError> {
-        let Activated { new, previous } = activated;
+    async fn remove_obsolete(&self, activated: &Activation, include_abandoned: bool) -> Result<(), ApiError> {
+        let Activation { new, previous } = activated;
         let (connection, names) = (self.connection, &self.connections.names);
-        let mut obsolete = previous.as_ref().map(|previous| previous.obsolete.clone()).unwrap_or_default();
-        let needed = &new.objects() | &new.obsolete;
+        let mut obsolete =
+            previous.as_ref().map(|previous| previous.obsolete_objects.clone()).unwrap_or_default();
+        let needed = &new.objects() | &new.obsolete_objects;
         if include_abandoned {
-            obsolete.extend(self.forgotten_uploads(&needed).await?);
+            obsolete.extend(self.find_abandoned_uploads(&needed).await?);
         }
         for object in obsolete.difference(&needed) {
-            connection.purge(&names.stream, &names.object(self.shard, object), Removed::All).await?;
+            connection
+                .purge(&names.stream, &names.object_filter(self.shard, object), PurgeScope::All)
+                .await?;
         }
-        if new.oldest > 0 {
-            let entries = names.entries(self.shard);
-            connection.purge(&names.stream, &entries, Removed::Before(new.oldest)).await?;
+        if new.oldest_retained_sequence > 0 {
+            let entries = names.entries_filter(self.shard);
+            connection
+                .purge(&names.stream, &entries, PurgeScope::Before(new.oldest_retained_sequence))
+                .await?;
         }
         // Keep the manifest of the previous snapshot as well.
-        connection.purge(&names.stream, &names.snapshot(self.shard), Removed::AllButLast(2)).await
+        connection.purge(&names.stream, &names.snapshot_subject(self.shard), PurgeScope::AllButLast(2)).await
     }
 
     /// Purges the log entries that the active snapshot covers, except for the last covered entry.
-    async fn remove_covered(&self, active: &Active) -> Result<(), ApiError> {
+    async fn purge_covered_entries(&self, active: &SnapshotManifest) -> Result<(), ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
-        let removed = Removed::Before(active.sequence);
-        connection.purge(&names.stream, &names.entries(self.shard), removed).await?;
+        let removed = PurgeScope::Before(active.sequence);
+        connection.purge(&names.stream, &names.entries_filter(self.shard), removed).await?;
         self.connections.with_index(self.shard, |index| index.trim(active.sequence));
         Ok(())
     }
 
     /// Returns the names of the objects that are not in `needed` and are older than [`ABANDONED_UPLOAD_AGE`].
     /// Interrupted uploads leave such objects behind.
-    async fn forgotten_uploads(&self, needed: &BTreeSet<String>) -> Result<Vec<String>, ApiError> {
+    async fn find_abandoned_uploads(&self, needed: &BTreeSet<String>) -> Result<Vec<String>, ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
-        let subjects = connection.subjects(&names.stream, &names.objects(self.shard)).await?;
+        let subjects = connection.list_subjects(&names.stream, &names.all_objects_filter(self.shard)).await?;
         let objects: BTreeMap<_, _> =
             subjects.iter().filter_map(|subject| Some((subject.rsplit('.').nth(1)?, subject))).collect();
         let mut abandoned = Vec::new();
         for (object, subject) in objects.into_iter().filter(|(object, _)| !needed.contains(*object)) {
-            let Some(part) = connection.last(&names.stream, subject).await? else { continue };
+            let Some(part) = connection.last_message(&names.stream, subject).await? else { continue };
             let age = SystemTime::now().duration_since(part.time.into()).unwrap_or_default();
-            if age > UPLOAD_AGE {
+            if age > ABANDONED_UPLOAD_AGE {
                 abandoned.push(object.to_owned());
             }
         }
@@ -345,16 +362,16 @@ impl Shard<'_> {
 }
 
 /// Returns the numbers of the parts that contain the given byte range of an object.
-fn parts(bytes: &Range<u64>) -> Range<usize> {
-    offset(bytes.start) / PART_BYTES..offset(bytes.end).div_ceil(PART_BYTES)
+fn part_range(bytes: &Range<u64>) -> Range<usize> {
+    saturating_usize(bytes.start) / PART_BYTES..saturating_usize(bytes.end).div_ceil(PART_BYTES)
 }
 
-fn offset(bytes: u64) -> usize {
+fn saturating_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 /// A snapshot loaded from the stream, with the history chunks that are needed at startup.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedSnapshot {
     pub(crate) snapshot: Snapshot,
     pub(crate) chunks: Vec<Vec<u8>>,
     /// Stream sequence number of the last entry that the snapshot covers.
@@ -365,16 +382,16 @@ pub(crate) struct Loaded {
 ///
 /// Normally, entries are purged only up to the previous snapshot. After this purge, a lagging chat node may
 /// find entries missing and restart from the snapshots. That is preferable to a room that accepts no writes.
-pub(crate) async fn remove_covered(
+pub(crate) async fn purge_covered_entries(
     connections: &Connections,
     connection: &Connection,
 ) -> Result<(), ApiError> {
     for shard in connections.options.all_shards() {
-        let shard_snapshots = Shard { connections, connection, shard };
-        let Some((active, _)) = shard_snapshots.active().await? else { continue };
+        let shard_snapshots = ShardSnapshots { connections, connection, shard };
+        let Some((active, _)) = shard_snapshots.active_manifest().await? else { continue };
         let oldest = connections.with_index(shard, |index| index.get(index.first())).flatten();
         if oldest.is_some_and(|oldest| oldest.sequence < active.sequence) {
-            shard_snapshots.remove_covered(&active).await?;
+            shard_snapshots.purge_covered_entries(&active).await?;
         }
     }
     Ok(())
@@ -385,12 +402,14 @@ pub(crate) async fn load(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
-) -> Result<Option<Loaded>, StoreError> {
-    let shard_snapshots = Shard { connections, connection, shard };
-    let failed = |error| connections.failed(connection, error);
+) -> Result<Option<LoadedSnapshot>, StoreError> {
+    let shard_snapshots = ShardSnapshots { connections, connection, shard };
+    let failed = |error| connections.handle_request_error(connection, error);
     let mut damage = "";
-    for _ in 0..TRIES {
-        let Some((active, _)) = shard_snapshots.active().await.map_err(failed)? else { return Ok(None) };
+    for _ in 0..MAX_ATTEMPTS {
+        let Some((active, _)) = shard_snapshots.active_manifest().await.map_err(failed)? else {
+            return Ok(None);
+        };
         match shard_snapshots.load(&active).await.map_err(failed)? {
             Ok(loaded) => return Ok(Some(loaded)),
             // The snapshot was either replaced concurrently or is corrupt. A retry succeeds only in the first
@@ -404,9 +423,12 @@ pub(crate) async fn load(
     )))
 }
 
-impl Shard<'_> {
-    async fn load(&self, active: &Active) -> Result<Result<Loaded, &'static str>, ApiError> {
-        let Some(bytes) = self.load_object(&active.object, 0..active.bytes).await? else {
+impl ShardSnapshots<'_> {
+    async fn load(
+        &self,
+        active: &SnapshotManifest,
+    ) -> Result<Result<LoadedSnapshot, &'static str>, ApiError> {
+        let Some(bytes) = self.load_object(&active.object_name, 0..active.size_bytes).await? else {
             return Ok(Err("a part of it is missing"));
         };
         let snapshot = match decode_snapshot(&bytes) {
@@ -414,18 +436,18 @@ impl Shard<'_> {
             Err(what) => return Ok(Err(what)),
         };
         let mut chunks = Vec::new();
-        for chunk in chunks_for_start(&snapshot.chunks) {
+        for chunk in chunks_needed_at_startup(&snapshot.chunks) {
             match self.load_object(&chunk.name(), 0..chunk.bytes).await? {
                 Some(bytes) if crc32c::crc32c(&bytes) == chunk.crc => chunks.push(bytes),
                 Some(_) => return Ok(Err("a chunk of its history has a wrong checksum")),
                 None => return Ok(Err("a chunk of its history is missing")),
             }
         }
-        Ok(Ok(Loaded { snapshot, chunks, sequence: active.sequence }))
+        Ok(Ok(LoadedSnapshot { snapshot, chunks, sequence: active.sequence }))
     }
 
     pub(crate) async fn active_chunks(&self) -> Result<Vec<ChunkRef>, ApiError> {
-        Ok(self.active().await?.map(|(active, _)| active.chunks).unwrap_or_default())
+        Ok(self.active_manifest().await?.map(|(active, _)| active.chunks).unwrap_or_default())
     }
 
     pub(crate) async fn load_object(
@@ -434,18 +456,19 @@ impl Shard<'_> {
         bytes: Range<u64>,
     ) -> Result<Option<Vec<u8>>, ApiError> {
         let names = &self.connections.names;
-        let parts = parts(&bytes).map(|part| {
-            let wanted = json!({"last_by_subj": names.part(self.shard, object, part)});
-            async move { self.connection.payload(&names.stream, &wanted).await }
+        let parts = part_range(&bytes).map(|part| {
+            let wanted = json!({"last_by_subj": names.part_subject(self.shard, object, part)});
+            async move { self.connection.get_payload(&names.stream, &wanted).await }
         });
-        let parts: Vec<Option<Bytes>> = stream::iter(parts).buffered(PARTS_IN_FLIGHT).try_collect().await?;
+        let parts: Vec<Option<Bytes>> =
+            stream::iter(parts).buffered(MAX_PARTS_IN_FLIGHT).try_collect().await?;
         let whole: Option<Vec<u8>> = parts.into_iter().try_fold(Vec::new(), |mut whole, part| {
             whole.extend_from_slice(&part?);
             Some(whole)
         });
-        let skipped = offset(bytes.start) % PART_BYTES;
+        let skipped = saturating_usize(bytes.start) % PART_BYTES;
         Ok(whole.map(|mut whole| {
-            whole.truncate(skipped + offset(bytes.end - bytes.start));
+            whole.truncate(skipped + saturating_usize(bytes.end - bytes.start));
             whole.split_off(skipped.min(whole.len()))
         }))
     }
@@ -453,12 +476,12 @@ impl Shard<'_> {
 
 /// Returns the index of the last entry that the shard's active snapshot covers, or `None` if there is no
 /// snapshot.
-pub(crate) async fn active_index(
+pub(crate) async fn active_snapshot_index(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
 ) -> Result<Option<Index>, StoreError> {
-    let active = Shard { connections, connection, shard }.active().await;
-    let active = active.map_err(|error| connections.failed(connection, error))?;
+    let active = ShardSnapshots { connections, connection, shard }.active_manifest().await;
+    let active = active.map_err(|error| connections.handle_request_error(connection, error))?;
     Ok(active.map(|(active, _)| active.index))
 }

@@ -12,45 +12,45 @@ use async_nats::jetstream::stream::{Info, StorageType};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{api::Removed, connection::Connection, error::ApiError, names::Names};
+use crate::{api::PurgeScope, connection::Connection, error::ApiError, names::Names};
 
 /// Denominator of the free-space thresholds, which are expressed in 32nds of a storage limit.
-const PARTS: i64 = 32;
+const THRESHOLD_DENOMINATOR: i64 = 32;
 /// Free space below which the log is reported as full, in 32nds of the storage limit.
-const LOW: i64 = 4;
+const LOW_SPACE_THRESHOLD: i64 = 4;
 /// Free space at which a full log is reported as having space again, in 32nds of the storage limit.
-const ENOUGH: i64 = 6;
+const RECOVERY_THRESHOLD: i64 = 6;
 /// Space that is reserved for snapshots and unavailable to appends, in 32nds of the storage limit.
-const RESERVED: i64 = 2;
+const SNAPSHOT_RESERVE: i64 = 2;
 /// Space that is reserved for snapshots while the log is reported as full, in 32nds of the storage limit.
 ///
 /// A full log accepts only essential entries, such as message deletions. The smaller reserve leaves room for
 /// them after fast writers have reached the normal reserve.
-const RESERVED_WHEN_LOW: i64 = 1;
+const SNAPSHOT_RESERVE_WHEN_FULL: i64 = 1;
 
 /// Approximate storage overhead of a message in bytes, in addition to its payload.
-const MESSAGE_BYTES: usize = 100;
+const MESSAGE_OVERHEAD_BYTES: usize = 100;
 
 /// Maximum storage overhead of a snapshot upload in bytes, in addition to the state and the history chunks.
-const UPLOAD_BYTES: usize = 16 << 10;
+const UPLOAD_OVERHEAD_BYTES: usize = 16 << 10;
 
 /// Size in bytes of the probe message that tests whether the servers accept appends again.
 const PROBE_BYTES: usize = 64 << 10;
 
-pub(crate) struct Space {
+pub(crate) struct SpaceTracker {
     /// Estimated number of bytes that can still be appended. Measured at each heartbeat, and reduced for
     /// every entry read since then.
-    left: AtomicI64,
+    appendable_bytes: AtomicI64,
     /// Number of free bytes at the last heartbeat, including the space reserved for snapshots.
-    free: AtomicI64,
+    free_bytes: AtomicI64,
     is_low: AtomicBool,
     /// Whether the servers have rejected an append for lack of space since the last successful probe write.
-    was_refused: AtomicBool,
+    append_was_rejected: AtomicBool,
 }
 
 /// Storage usage and limits of a NATS account. A negative limit means unlimited.
 #[derive(Deserialize)]
-struct Account {
+struct AccountInfo {
     #[serde(flatten)]
     all: Usage,
     /// Usage and limits for each replication tier, keyed by names such as `R1` and `R3`.
@@ -76,79 +76,84 @@ struct Limits {
     max_storage: i64,
 }
 
-impl Default for Space {
+impl Default for SpaceTracker {
     fn default() -> Self {
         Self {
-            left: AtomicI64::new(i64::MAX),
-            free: AtomicI64::new(i64::MAX),
+            appendable_bytes: AtomicI64::new(i64::MAX),
+            free_bytes: AtomicI64::new(i64::MAX),
             is_low: AtomicBool::new(false),
-            was_refused: AtomicBool::new(false),
+            append_was_rejected: AtomicBool::new(false),
         }
     }
 }
 
-impl Space {
+impl SpaceTracker {
     /// Returns whether a storage limit was nearly reached at the last heartbeat.
     pub(crate) fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }
 
     /// Returns whether all remaining space is reserved for snapshots, so that appends must be rejected.
-    pub(crate) fn is_reserved(&self) -> bool {
-        self.left.load(Ordering::Relaxed) <= 0
+    pub(crate) fn is_only_reserve_left(&self) -> bool {
+        self.appendable_bytes.load(Ordering::Relaxed) <= 0
     }
 
     /// Returns whether an upload of `bytes` bytes fits into the free space.
     ///
     /// Callers check this first, because the parts of a failed upload stay in the stream and use up the space
     /// reserved for snapshots.
-    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
-        i64::try_from(bytes + UPLOAD_BYTES).is_ok_and(|bytes| bytes <= self.free.load(Ordering::Relaxed))
+    pub(crate) fn has_space_for(&self, bytes: usize) -> bool {
+        i64::try_from(bytes + UPLOAD_OVERHEAD_BYTES)
+            .is_ok_and(|bytes| bytes <= self.free_bytes.load(Ordering::Relaxed))
     }
 
     /// Subtracts the size of a newly read entry from the estimated space for appends.
-    pub(crate) fn entry_was_read(&self, payload_bytes: usize) {
-        let bytes = i64::try_from(payload_bytes + MESSAGE_BYTES).unwrap_or(i64::MAX);
-        self.left.fetch_sub(bytes, Ordering::Relaxed);
+    pub(crate) fn record_entry(&self, payload_bytes: usize) {
+        let bytes = i64::try_from(payload_bytes + MESSAGE_OVERHEAD_BYTES).unwrap_or(i64::MAX);
+        self.appendable_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Records that the servers rejected an append for lack of space.
-    pub(crate) fn append_was_refused(&self) {
-        self.was_refused.store(true, Ordering::Relaxed);
+    pub(crate) fn record_rejected_append(&self) {
+        self.append_was_rejected.store(true, Ordering::Relaxed);
     }
 
     /// Refreshes the free-space estimates from the server, and returns whether the stream is full or nearly
     /// full.
-    pub(crate) async fn is_full(
+    pub(crate) async fn refresh_and_check_full(
         &self,
         names: &Names,
         connection: &Connection,
         info: &Info,
     ) -> Result<bool, ApiError> {
-        let account: Account = connection.api("INFO", &json!({})).await?;
-        let needed = if self.is_low() { ENOUGH } else { LOW };
+        let account: AccountInfo = connection.call_api("INFO", &json!({})).await?;
+        let needed = if self.is_low() { RECOVERY_THRESHOLD } else { LOW_SPACE_THRESHOLD };
         // Both 0 and -1 mean unlimited.
-        let limits: Vec<_> = (account.limits(info).chain([(info.state.bytes, info.config.max_bytes)]))
-            .filter(|(_, limit)| *limit > 0)
-            .collect();
+        let limits: Vec<_> =
+            (account.limits_for_stream(info).chain([(info.state.bytes, info.config.max_bytes)]))
+                .filter(|(_, limit)| *limit > 0)
+                .collect();
         let free_beyond = |parts: i64| {
             let free = |(used, limit): &(u64, i64)| {
-                limit - i64::try_from(*used).unwrap_or(*limit) - limit / PARTS * parts
+                limit - i64::try_from(*used).unwrap_or(*limit) - limit / THRESHOLD_DENOMINATOR * parts
             };
             limits.iter().map(free).min().unwrap_or(i64::MAX)
         };
         let is_low = free_beyond(needed) < 0;
-        self.left.store(free_beyond(if is_low { RESERVED_WHEN_LOW } else { RESERVED }), Ordering::Relaxed);
-        self.free.store(free_beyond(0), Ordering::Relaxed);
+        self.appendable_bytes.store(
+            free_beyond(if is_low { SNAPSHOT_RESERVE_WHEN_FULL } else { SNAPSHOT_RESERVE }),
+            Ordering::Relaxed,
+        );
+        self.free_bytes.store(free_beyond(0), Ordering::Relaxed);
         self.is_low.store(is_low, Ordering::Relaxed);
-        if is_low || !self.was_refused.load(Ordering::Relaxed) {
+        if is_low || !self.append_was_rejected.load(Ordering::Relaxed) {
             return Ok(is_low);
         }
         // The servers do not report when they or their disks are full, so test with a write.
-        match connection.publish(&names.probe(), vec![0; PROBE_BYTES].into(), None).await {
+        match connection.publish(&names.probe_subject(), vec![0; PROBE_BYTES].into(), None).await {
             Ok(_) => {
-                self.was_refused.store(false, Ordering::Relaxed);
-                connection.purge(&names.stream, &names.probe(), Removed::All).await?;
+                self.append_was_rejected.store(false, Ordering::Relaxed);
+                connection.purge(&names.stream, &names.probe_subject(), PurgeScope::All).await?;
                 Ok(false)
             }
             Err(error) if error.is_full() => Ok(true),
@@ -157,9 +162,9 @@ impl Space {
     }
 }
 
-impl Account {
+impl AccountInfo {
     /// Returns the used bytes and the limit in bytes for each account limit that applies to the stream.
-    fn limits(&self, info: &Info) -> impl Iterator<Item = (u64, i64)> {
+    fn limits_for_stream(&self, info: &Info) -> impl Iterator<Item = (u64, i64)> {
         let tier = self.tiers.get(&format!("R{}", info.config.num_replicas));
         let storage = info.config.storage;
         [Some(&self.all), tier].into_iter().flatten().map(move |usage| match storage {

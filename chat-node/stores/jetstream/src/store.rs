@@ -8,10 +8,10 @@ use chat_entry::{
     ids::{Incarnation, Index, ShardId},
 };
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
-        opening::{OpenError, Opened},
-        store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
+        opening::{OpenError, OpenedStore},
+        store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
@@ -20,47 +20,47 @@ use serde_json::json;
 
 use crate::{
     connection::Connection,
-    connections::{Connections, Creation, Options, Verified},
+    connections::{Connections, IfStreamMissing, Options, VerifiedConnection},
     consumer_watchdog::ConsumerWatchdog,
     error::ApiError,
     heartbeats::Heartbeats,
     index::ShardIndex,
     lineage,
-    reader::{JetStreamReader, scan},
-    snapshots::{self, Uploads},
-    stream::term,
+    reader::{JetStreamReader, build_indexes},
+    snapshots::{self, UploadTracker},
+    stream::leader_term,
 };
 
 pub struct JetStreamStore {
     pub(crate) connections: Arc<Connections>,
     heartbeats: Heartbeats,
     consumer_watchdog: ConsumerWatchdog,
-    pub(crate) uploads: Uploads,
+    pub(crate) uploads: UploadTracker,
 }
 
 /// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
 /// both concurrently.
-const TRIES: usize = 5;
+const MAX_LOAD_ATTEMPTS: usize = 5;
 
 /// Maximum number of entries that are fetched concurrently.
-const READS_IN_FLIGHT: usize = 64;
+const MAX_READS_IN_FLIGHT: usize = 64;
 
 impl JetStreamStore {
     /// Connects, creates the room's stream if it does not exist, and loads each shard's snapshot and range of
     /// log indexes.
-    pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
+    pub async fn open(options: Options) -> Result<OpenedStore<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
-        let (connection, _, stream) = connections.connect(Creation::Create).await?;
-        lineage::check_room(&connections, &connection, &stream.term).await?;
-        for _ in 0..TRIES {
-            if let Some((snapshots, extents)) = load(&connections, &connection).await? {
+        let (connection, _, stream) = connections.connect(IfStreamMissing::Create).await?;
+        lineage::check_room_metadata(&connections, &connection, &stream.leader_term).await?;
+        for _ in 0..MAX_LOAD_ATTEMPTS {
+            if let Some((snapshots, extents)) = load_snapshots_and_extents(&connections, &connection).await? {
                 let store = Self {
                     connections,
                     heartbeats: Heartbeats::new(),
                     consumer_watchdog: ConsumerWatchdog::default(),
-                    uploads: Uploads::default(),
+                    uploads: UploadTracker::default(),
                 };
-                return Ok(Opened { store, extents, snapshots });
+                return Ok(OpenedStore { store, extents, snapshots });
             }
         }
         Err(OpenError::Unavailable(format!(
@@ -72,7 +72,7 @@ impl JetStreamStore {
 
 /// Loads each shard's snapshot and indexes the entries after it. Returns `None` if another chat node replaced
 /// a snapshot concurrently.
-async fn load(
+async fn load_snapshots_and_extents(
     connections: &Connections,
     connection: &Connection,
 ) -> Result<Option<(Snapshots, Vec<Extent>)>, OpenError> {
@@ -82,18 +82,20 @@ async fn load(
         let loaded = snapshots::load(connections, connection, shard).await?;
         snapshot_ends.push(loaded.as_ref().map(|loaded| (loaded.snapshot.meta.index, loaded.sequence)));
         if let Some(loaded) = loaded {
-            snapshots.of.insert(shard, (loaded.snapshot, loaded.chunks));
+            snapshots.by_shard.insert(shard, (loaded.snapshot, loaded.chunks));
         }
     }
     let mut indexes = vec![ShardIndex::default(); snapshot_ends.len()];
-    let last_scanned = scan(connections, connection, &mut indexes).await?;
+    let last_scanned = build_indexes(connections, connection, &mut indexes).await?;
     let mut extents = Vec::with_capacity(snapshot_ends.len());
     for ((shard, snapshot_end), index) in
         connections.options.all_shards().zip(snapshot_ends).zip(&mut indexes)
     {
         let snapshot = match snapshot_end {
-            Some((covered, sequence)) if index.anchor(covered, sequence) => covered,
-            None if snapshots::active_index(connections, connection, shard).await?.is_none() => Index(0),
+            Some((covered, sequence)) if index.renumber(covered, sequence) => covered,
+            None if snapshots::active_snapshot_index(connections, connection, shard).await?.is_none() => {
+                Index(0)
+            }
             _ => return Ok(None),
         };
         extents.push(Extent { first: index.first(), last: index.last(), snapshot });
@@ -114,10 +116,10 @@ impl Store for JetStreamStore {
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
-        let Verified { connection, .. } = self.connections.verified()?;
+        let VerifiedConnection { connection, .. } = self.connections.verified_connection()?;
         let mut extents = Vec::new();
         for shard in self.connections.options.all_shards() {
-            let snapshot = snapshots::active_index(&self.connections, &connection, shard).await?;
+            let snapshot = snapshots::active_snapshot_index(&self.connections, &connection, shard).await?;
             let index = self.connections.with_index(shard, |index| (index.first(), index.last()));
             let (first, last) = index.unwrap_or((Index(1), Index(0)));
             extents.push(Extent { first, last, snapshot: snapshot.unwrap_or(Index(0)) });
@@ -131,21 +133,24 @@ impl Store for JetStreamStore {
         payload: Arc<[u8]>,
         _: Hint,
     ) -> Result<Index, StoreError> {
-        let Verified { connection, lineage, doubts: invalidation_count, .. } = self.connections.verified()?;
-        if self.connections.space.is_reserved() {
+        let VerifiedConnection { connection, lineage, invalidation_count, .. } =
+            self.connections.verified_connection()?;
+        if self.connections.space.is_only_reserve_left() {
             let reason = "the rest of the stream or account is reserved for snapshots".to_owned();
-            return Err(StoreError::Refused(Reason::StoreFull, reason));
+            return Err(StoreError::Refused(RejectReason::StoreFull, reason));
         }
-        let subject = self.connections.names.entry(shard, lineage);
+        let subject = self.connections.names.entry_subject(shard, lineage);
         let crc = crc32c::crc32c(&payload);
         let appending = async {
             match connection.publish(&subject, Bytes::from_owner(payload), None).await {
-                Ok(sequence) => self.connections.index_of(&connection, shard, sequence, crc).await,
+                Ok(sequence) => {
+                    self.connections.wait_for_entry_index(&connection, shard, sequence, crc).await
+                }
                 Err(error) => {
                     if error.is_full() {
-                        self.connections.space.append_was_refused();
+                        self.connections.space.record_rejected_append();
                     }
-                    Err(self.connections.failed(&connection, error))
+                    Err(self.connections.handle_request_error(&connection, error))
                 }
             }
         };
@@ -154,7 +159,7 @@ impl Store for JetStreamStore {
             result = appending => result,
             // The stream leader that received the append may have failed, in which case no response will
             // arrive.
-            () = connection.doubted(invalidation_count) => Err(StoreError::Unavailable(format!(
+            () = connection.wait_for_invalidation(invalidation_count) => Err(StoreError::Unavailable(format!(
                 "another NATS server may lead the stream at {}",
                 connection.address
             ))),
@@ -165,13 +170,13 @@ impl Store for JetStreamStore {
         JetStreamReader::new(Arc::clone(&self.connections), after)
     }
 
-    async fn range(
+    async fn read_range(
         &self,
         shard: ShardId,
         after: Index,
         bytes: usize,
     ) -> Result<Vec<StoredEntry>, StoreError> {
-        let Verified { connection, .. } = self.connections.verified()?;
+        let VerifiedConnection { connection, .. } = self.connections.verified_connection()?;
         let slots = self.connections.with_index(shard, |index| {
             let mut slots = Vec::new();
             let mut total_bytes = 0;
@@ -191,56 +196,56 @@ impl Store for JetStreamStore {
             let (connections, connection) = (&self.connections, &connection);
             async move {
                 let wanted = json!({"seq": slot.sequence});
-                let payload = connection.payload(&connections.names.stream, &wanted).await?;
+                let payload = connection.get_payload(&connections.names.stream, &wanted).await?;
                 let time_ms = u64::try_from(slot.time_ns / 1_000_000).unwrap_or_default();
                 let entry = |payload: Bytes| StoredEntry { shard, index, time_ms, payload: payload.to_vec() };
                 Ok::<_, ApiError>(payload.map(entry))
             }
         });
-        let mut reads = stream::iter(reads).buffered(READS_IN_FLIGHT);
+        let mut reads = stream::iter(reads).buffered(MAX_READS_IN_FLIGHT);
         let mut entries = Vec::new();
         while let Some(read) = reads.next().await {
             match read {
                 Ok(Some(entry)) => entries.push(entry),
                 // The entry was purged after a snapshot covered it.
                 Ok(None) => break,
-                Err(error) => return Err(self.connections.failed(&connection, error)),
+                Err(error) => return Err(self.connections.handle_request_error(&connection, error)),
             }
         }
         Ok(entries)
     }
 
-    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         snapshots::save(&self.connections, &self.uploads, &snapshot).await
     }
 
-    async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
+    async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         self.connections.reload();
-        let verified = self.connections.verified()?;
+        let verified = self.connections.verified_connection()?;
         let connection = &verified.connection;
-        let failed = |error| self.connections.failed(connection, error);
+        let failed = |error| self.connections.handle_request_error(connection, error);
         let info = connection.stream_info(&self.connections.names.stream).await.map_err(failed)?;
-        if term(&info, connection) != verified.term {
-            connection.doubt();
+        if leader_term(&info, connection) != verified.leader_term {
+            connection.invalidate_verification();
             return Err(StoreError::Unavailable(format!(
                 "another NATS server leads the stream at {}: its history is being compared with this node's",
                 connection.address
             )));
         }
         let Connections { names, space, .. } = &*self.connections;
-        let is_full = space.is_full(names, connection, &info).await.map_err(failed)?;
+        let is_full = space.refresh_and_check_full(names, connection, &info).await.map_err(failed)?;
         let heartbeat = self.heartbeats.send(&self.connections, &verified, incarnation).await?;
         let end = info.state.last_sequence;
         self.consumer_watchdog.check(&self.connections, connection, end).await.map_err(failed)?;
-        if is_full && heartbeat.leads {
-            snapshots::remove_covered(&self.connections, connection).await.map_err(failed)?;
+        if is_full && heartbeat.is_leader {
+            snapshots::purge_covered_entries(&self.connections, connection).await.map_err(failed)?;
         }
-        Ok(Heartbeat { is_full, ..heartbeat })
+        Ok(HeartbeatResponse { is_full, ..heartbeat })
     }
 
     async fn leave(&self, incarnation: Incarnation) -> Result<(), StoreError> {
-        let verified = self.connections.verified()?;
+        let verified = self.connections.verified_connection()?;
         let left = self.heartbeats.leave(&self.connections, &verified, incarnation).await;
-        left.map_err(|error| self.connections.failed(&verified.connection, error))
+        left.map_err(|error| self.connections.handle_request_error(&verified.connection, error))
     }
 }

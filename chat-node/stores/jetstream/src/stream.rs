@@ -10,46 +10,46 @@ use chat_log::{log::Durability, shared::opening::OpenError};
 
 use crate::{
     connection::Connection,
-    connections::{Creation, Options},
+    connections::{IfStreamMissing, Options},
     error::ApiError,
     names::Names,
 };
 
 /// Minimum NATS server version, as (major, minor), that supports all requests used by this crate.
-const OLDEST: (u32, u32) = (2, 9);
+const MIN_SERVER_VERSION: (u32, u32) = (2, 9);
 
 /// Minimum NATS server version in a cluster, as (major, minor).
 ///
 /// Earlier versions lose messages when servers are killed, and do not report when the stream's leader was
 /// elected.
-const OLDEST_CLUSTER: (u32, u32) = (2, 12);
+const MIN_CLUSTER_VERSION: (u32, u32) = (2, 12);
 
 /// Payload size in bytes that the server must accept. It equals both the size limit of an append and the
 /// server's default `max_payload`.
-const NEEDED_PAYLOAD: usize = 1 << 20;
+const REQUIRED_PAYLOAD_BYTES: usize = 1 << 20;
 
 /// Default number of stream replicas, used if the NATS cluster is large enough.
-const REPLICAS: usize = 3;
+const DEFAULT_REPLICAS: usize = 3;
 
 /// The configuration and state of the room's stream, as reported by the stream's leader.
 pub(crate) struct Stream {
     pub(crate) info: Info,
     /// Identifies the server process that leads the stream. A change means that the latest messages may have
     /// been lost.
-    pub(crate) term: String,
+    pub(crate) leader_term: String,
 }
 
 impl Stream {
     fn new(info: Info, connection: &Connection) -> Self {
-        Self { term: term(&info, connection), info }
+        Self { leader_term: leader_term(&info, connection), info }
     }
 
     /// Returns whether the stream's server can restart without changing [`Self::leader_term`].
     ///
     /// This is the case for a single-replica stream in a cluster. No leader is elected for it, so no election
     /// time is reported.
-    pub(crate) fn hides_restarts(&self, connection: &Connection) -> bool {
-        self.info.config.num_replicas == 1 && connection.server().cluster.is_some()
+    pub(crate) fn can_restart_undetected(&self, connection: &Connection) -> bool {
+        self.info.config.num_replicas == 1 && connection.server_info().cluster.is_some()
     }
 
     /// Returns the durability of acknowledged entries, and a warning that describes how they can still be
@@ -93,14 +93,14 @@ impl Stream {
 
 /// Returns a string that identifies the server process leading the stream. In a cluster, it includes the time
 /// of the leader's election.
-pub(crate) fn term(info: &Info, connection: &Connection) -> String {
+pub(crate) fn leader_term(info: &Info, connection: &Connection) -> String {
     let created = info.created.unix_timestamp_nanos();
     match info.cluster.as_ref().and_then(|cluster| Some((cluster, cluster.leader.as_ref()?))) {
-        Some((cluster, leader)) if connection.server().cluster.is_some() => {
+        Some((cluster, leader)) if connection.server_info().cluster.is_some() => {
             let since = cluster.leader_since.map_or(0, DateTime::unix_timestamp_nanos);
             format!("{created} {leader} {since}")
         }
-        _ => format!("{created} {}", connection.server().server_id),
+        _ => format!("{created} {}", connection.server_info().server_id),
     }
 }
 
@@ -109,11 +109,11 @@ pub(crate) async fn open(
     connection: &Connection,
     names: &Names,
     options: &Options,
-    if_missing: Creation,
+    if_missing: IfStreamMissing,
 ) -> Result<Stream, OpenError> {
     check_server(connection)?;
     let info = match connection.stream_info(&names.stream).await {
-        Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) && if_missing == Creation::Create => {
+        Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) && if_missing == IfStreamMissing::Create => {
             create(connection, names, options).await?
         }
         Err(error) if error.has_code(ApiError::STREAM_NOT_FOUND) => {
@@ -123,17 +123,17 @@ pub(crate) async fn open(
                 names.stream, connection.address
             )));
         }
-        found => found.map_err(|error| explain(error, connection))?,
+        found => found.map_err(|error| explain_setup_error(error, connection))?,
     };
-    let problem = problem(&info.config, names);
+    let problem = find_config_problem(&info.config, names);
     if let Some(problem) = problem {
         return Err(OpenError::Unusable(format!(
             "the stream {} at {} cannot hold the log of this room: {problem}",
             names.stream, connection.address
         )));
     }
-    let info = if if_missing == Creation::Create {
-        adapt_replicas(connection, info, options.replicas).await
+    let info = if if_missing == IfStreamMissing::Create {
+        update_replica_count(connection, info, options.replicas).await
     } else {
         info
     };
@@ -141,10 +141,13 @@ pub(crate) async fn open(
 }
 
 fn check_server(connection: &Connection) -> Result<(), OpenError> {
-    let (server, address) = (connection.server(), &connection.address);
+    let (server, address) = (connection.server_info(), &connection.address);
     let mut version = server.version.split('.').map_while(|part| part.parse::<u32>().ok());
-    let (minimum, cluster) =
-        if server.cluster.is_some() { (OLDEST_CLUSTER, " in a cluster") } else { (OLDEST, "") };
+    let (minimum, cluster) = if server.cluster.is_some() {
+        (MIN_CLUSTER_VERSION, " in a cluster")
+    } else {
+        (MIN_SERVER_VERSION, "")
+    };
     if let (Some(major), Some(minor)) = (version.next(), version.next())
         && (major, minor) < minimum
     {
@@ -153,7 +156,7 @@ fn check_server(connection: &Connection) -> Result<(), OpenError> {
             server.version, minimum.0, minimum.1
         )));
     }
-    if connection.max_payload() < NEEDED_PAYLOAD {
+    if connection.max_payload() < REQUIRED_PAYLOAD_BYTES {
         return Err(OpenError::Unusable(format!(
             "the NATS server at {address} accepts messages of at most {} bytes, which is too small for the log. Set \
              max_payload: 1MB (the default) or more in the configuration of every server",
@@ -165,22 +168,24 @@ fn check_server(connection: &Connection) -> Result<(), OpenError> {
 
 /// Converts the error of a request during connection setup into an [`OpenError`] that points to the likely
 /// misconfiguration.
-pub(crate) fn explain(error: ApiError, connection: &Connection) -> OpenError {
+pub(crate) fn explain_setup_error(error: ApiError, connection: &Connection) -> OpenError {
     /// JetStream error codes that mean JetStream is disabled on the server or for the account.
-    const NOT_ENABLED: [u64; 2] = [10_076, 10_039];
+    const NOT_ENABLED_CODES: [u64; 2] = [10_076, 10_039];
     let address = &connection.address;
     match &error {
         ApiError::NoResponders(_) => OpenError::Unavailable(format!(
             "the NATS servers at {address} do not offer JetStream to this user. Enable it in the configuration of the \
              servers (jetstream {{ store_dir: … }}) and of the account (jetstream: enabled)"
         )),
-        ApiError::JetStream { code, .. } if NOT_ENABLED.contains(code) => OpenError::Unavailable(format!(
-            "JetStream is not enabled for the account of this user at {address}. Set jetstream: enabled in the account"
-        )),
-        ApiError::Denied(reason) => OpenError::Unavailable(format!(
+        ApiError::JetStream { code, .. } if NOT_ENABLED_CODES.contains(code) => {
+            OpenError::Unavailable(format!(
+                "JetStream is not enabled for the account of this user at {address}. Set jetstream: enabled in the account"
+            ))
+        }
+        ApiError::PermissionDenied(reason) => OpenError::Unavailable(format!(
             "the NATS servers at {address} rejected a request: {reason}. docs/jetstream.md lists the permissions"
         )),
-        _ => error.at(address).into(),
+        _ => error.into_store_error(address).into(),
     }
 }
 
@@ -188,12 +193,12 @@ async fn create(connection: &Connection, names: &Names, options: &Options) -> Re
     let mut config = Config {
         name: names.stream.clone(),
         description: Some(format!("Chat room {}", options.room)),
-        subjects: vec![names.stored()],
+        subjects: vec![names.all_stored_filter()],
         retention: RetentionPolicy::Limits,
         storage: StorageType::File,
         // With the default policy, a full stream would drop its oldest messages.
         discard: DiscardPolicy::New,
-        num_replicas: options.replicas.map_or(REPLICAS, usize::from),
+        num_replicas: options.replicas.map_or(DEFAULT_REPLICAS, usize::from),
         max_messages: -1,
         max_bytes: -1,
         max_messages_per_subject: -1,
@@ -220,30 +225,30 @@ async fn create(connection: &Connection, names: &Names, options: &Options) -> Re
         // Another chat node may have created the stream concurrently, with a different number of replicas.
         Err(error) => match connection.stream_info(&names.stream).await {
             Ok(info) => Ok(info),
-            Err(_) => Err(cannot_create(error, connection, &config)),
+            Err(_) => Err(explain_create_error(error, connection, &config)),
         },
     }
 }
 
-fn cannot_create(error: ApiError, connection: &Connection, config: &Config) -> OpenError {
+fn explain_create_error(error: ApiError, connection: &Connection, config: &Config) -> OpenError {
     let address = &connection.address;
     match error {
         ApiError::JetStream { .. } => OpenError::Unusable(format!(
             "cannot create the stream {} with {} replicas at {address}: {error}",
             config.name, config.num_replicas
         )),
-        error => explain(error, connection),
+        error => explain_setup_error(error, connection),
     }
 }
 
 /// Returns why the stream's configuration is unsuitable for the log, or `None` if it is suitable.
-fn problem(config: &Config, names: &Names) -> Option<String> {
-    if config.subjects != [names.stored()] {
+fn find_config_problem(config: &Config, names: &Names) -> Option<String> {
+    if config.subjects != [names.all_stored_filter()] {
         return Some(format!(
             "it stores the subjects {:?} instead of {:?}, so another program uses it. Use another room name, or delete the \
              stream",
             config.subjects,
-            names.stored()
+            names.all_stored_filter()
         ));
     }
     let reason = if config.discard != DiscardPolicy::New {
@@ -271,10 +276,10 @@ fn problem(config: &Config, names: &Names) -> Option<String> {
 /// Updates the stream to the configured number of replicas, and returns the resulting stream info.
 ///
 /// If no number is configured, replicas are only ever added, up to [`DEFAULT_REPLICAS`].
-async fn adapt_replicas(connection: &Connection, info: Info, configured: Option<u16>) -> Info {
+async fn update_replica_count(connection: &Connection, info: Info, configured: Option<u16>) -> Info {
     let current = info.config.num_replicas;
-    let wanted = configured.map_or(REPLICAS.max(current), usize::from);
-    if wanted == current || (configured.is_none() && connection.server().cluster.is_none()) {
+    let wanted = configured.map_or(DEFAULT_REPLICAS.max(current), usize::from);
+    if wanted == current || (configured.is_none() && connection.server_info().cluster.is_none()) {
         return info;
     }
     let config = Config { num_replicas: wanted, ..info.config.clone() };

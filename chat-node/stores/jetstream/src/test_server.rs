@@ -10,8 +10,8 @@ use std::{
 };
 
 use async_nats::jetstream::{self, stream::Config};
-use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, StoreServer, StoreSetup, replace_file, until};
+use chat_log::shared::opening::{OpenError, OpenedStore};
+use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, replace_file, wait_until};
 use harness::{
     Deadline,
     process::{Process, Signal},
@@ -20,8 +20,8 @@ use tempfile::TempDir;
 
 use crate::{JetStreamStore, Options, names::Names};
 
+mod binary;
 mod contents;
-mod program;
 
 /// Name of the room that [`TestServer::options`] configures.
 const ROOM: &str = "lounge";
@@ -32,19 +32,19 @@ pub struct TestServer {
     // Declared first, so that the processes are killed before their directory is deleted.
     members: Vec<Member>,
     directory: TempDir,
-    program: PathBuf,
+    binary: PathBuf,
     /// Extra configuration that is appended to each server's configuration file.
-    settings: String,
-    admin: Admin,
+    extra_config: String,
+    admin: AdminAuth,
     flushes_always: bool,
     is_first_isolated: bool,
 }
 
 /// The credentials that a test uses for its own administrative requests to the servers.
 #[derive(Clone, Debug)]
-pub enum Admin {
+pub enum AdminAuth {
     /// The servers require no authentication.
-    Anybody,
+    Anonymous,
     /// Authenticates as the user `admin` with the password `admin`.
     Password,
     Token(&'static str),
@@ -52,11 +52,11 @@ pub enum Admin {
     Credentials(String),
 }
 
-impl Admin {
+impl AdminAuth {
     fn options(&self) -> async_nats::ConnectOptions {
         let options = async_nats::ConnectOptions::new().connection_timeout(Duration::from_secs(5));
         match self {
-            Self::Anybody => options,
+            Self::Anonymous => options,
             Self::Password => options.user_and_password("admin".to_owned(), "admin".to_owned()),
             Self::Token(token) => options.token((*token).to_owned()),
             Self::Credentials(credentials) => options.credentials(credentials).expect("valid credentials"),
@@ -72,38 +72,38 @@ struct Member {
 
 impl TestServer {
     pub fn start() -> Self {
-        Self::start_with("", Admin::Anybody)
+        Self::start_with("", AdminAuth::Anonymous)
     }
 
     /// Starts a single server with `settings` appended to its configuration file.
-    pub fn start_with(settings: &str, admin: Admin) -> Self {
+    pub fn start_with(settings: &str, admin: AdminAuth) -> Self {
         Self::start_members(1, false, settings, admin)
     }
 
     /// Starts a cluster of three servers.
     pub fn start_cluster() -> Self {
-        Self::start_members(3, false, "", Admin::Anybody)
+        Self::start_members(3, false, "", AdminAuth::Anonymous)
     }
 
     /// Starts `server_count` servers, which must be version 2.10 or newer. If `flushes_always` is set, they
     /// fsync every message before acknowledging it.
     pub fn start_flushing(server_count: usize, flushes_always: bool) -> Self {
-        Self::start_members(server_count, flushes_always, "", Admin::Anybody)
+        Self::start_members(server_count, flushes_always, "", AdminAuth::Anonymous)
     }
 
     /// Starts `server_count` servers from the given `nats-server` binary. They fsync every message before
     /// acknowledging it.
     pub fn start_flushing_from(binary: &Path, server_count: usize) -> Self {
-        Self::start_on(binary, reserve_all(server_count), true, "", Admin::Anybody)
+        Self::start_on(binary, reserve_addresses(server_count), true, "", AdminAuth::Anonymous)
     }
 
     /// Starts a single server that listens on `address`.
     pub fn start_at(address: SocketAddr) -> Self {
-        Self::start_on(program::path(), vec![address], false, "", Admin::Anybody)
+        Self::start_on(binary::path(), vec![address], false, "", AdminAuth::Anonymous)
     }
 
-    fn start_members(count: usize, flushes_always: bool, settings: &str, admin: Admin) -> Self {
-        Self::start_on(program::path(), reserve_all(count), flushes_always, settings, admin)
+    fn start_members(count: usize, flushes_always: bool, settings: &str, admin: AdminAuth) -> Self {
+        Self::start_on(binary::path(), reserve_addresses(count), flushes_always, settings, admin)
     }
 
     fn start_on(
@@ -111,7 +111,7 @@ impl TestServer {
         addresses: Vec<SocketAddr>,
         flushes_always: bool,
         settings: &str,
-        admin: Admin,
+        admin: AdminAuth,
     ) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let member = |address| Member { address, route: harness::reserve(), process: None };
@@ -119,14 +119,14 @@ impl TestServer {
         let mut server = Self {
             directory,
             members,
-            program: program.to_owned(),
-            settings: settings.to_owned(),
+            binary: program.to_owned(),
+            extra_config: settings.to_owned(),
             admin,
             flushes_always,
             is_first_isolated: false,
         };
         server.write_url(&server.url());
-        server.run();
+        server.start_and_wait();
         if server.members.len() > 1 {
             server.wait_until_all_can_store();
         }
@@ -140,13 +140,13 @@ impl TestServer {
     fn wait_until_all_can_store(&self) {
         const PROBE: &str = "probe";
         let num_replicas = self.members.len();
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             context
                 .create_stream(Config { name: PROBE.to_owned(), num_replicas, ..Config::default() })
                 .await
                 .ok()
         });
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             // An earlier attempt may have deleted the stream and then timed out.
             drop(context.delete_stream(PROBE).await);
             context.query_account().await.ok().filter(|account| account.streams == 0)
@@ -161,7 +161,7 @@ impl TestServer {
     /// any one server.
     pub fn wait_until_replicated(&self) {
         let followers = self.members.len() - 1;
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
             let replicas = &stream.cached_info().cluster.as_ref()?.replicas;
             (replicas.iter().filter(|replica| replica.current).count() == followers).then_some(())
@@ -170,22 +170,22 @@ impl TestServer {
 
     /// Atomically replaces a file in the servers' directory, as Kubernetes does for a mounted Secret. Returns
     /// the file's path.
-    pub fn write(&self, name: &str, text: &str) -> PathBuf {
+    pub fn write_file(&self, name: &str, text: &str) -> PathBuf {
         replace_file(self.directory.path().join(name), text)
     }
 
     /// Returns store options for the test room `lounge` on these servers.
     pub fn options(&self, shards: u16) -> Options {
-        let options = Options::new(self.files(), None, ROOM.to_owned(), shards, None);
-        Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
+        let options = Options::new(self.credential_files(), None, ROOM.to_owned(), shards, None);
+        Options { connect_timeout: PROCESS_TIMEOUT, request_timeout: PROCESS_TIMEOUT, ..options }
     }
 
     /// Restarts the servers with new extra configuration and administrator credentials.
-    pub fn restart_with(&mut self, settings: &str, admin: Admin) {
+    pub fn restart_with(&mut self, settings: &str, admin: AdminAuth) {
         self.kill();
-        settings.clone_into(&mut self.settings);
+        settings.clone_into(&mut self.extra_config);
         self.admin = admin;
-        self.run();
+        self.start_and_wait();
     }
 
     fn run_member(&mut self, number: usize) {
@@ -193,11 +193,11 @@ impl TestServer {
             return;
         }
         let config = self.configuration(number);
-        let config = self.write(&format!("{number}.conf"), &config);
+        let config = self.write_file(&format!("{number}.conf"), &config);
         let log = self.directory.path().join("log");
         let log =
             fs::File::options().create(true).append(true).open(log).expect("the directory can be written");
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(&self.binary);
         self.members[number].process =
             Some(Process::start_with_log(command.arg("--config").arg(config), log).expect("a server"));
     }
@@ -215,7 +215,7 @@ impl TestServer {
             writeln!(text, "cluster {{ name: test, listen: \"{route}\", routes: [{}] }}", routes.join(", "))
                 .expect("writing to a string does not fail");
         }
-        text + &self.settings
+        text + &self.extra_config
     }
 
     fn data_of(&self, number: usize) -> PathBuf {
@@ -224,22 +224,22 @@ impl TestServer {
 
     /// Kills the server that leads the room's stream, and waits until another server is elected.
     pub fn kill_leader(&mut self) {
-        let killed = self.leader();
-        self.members[number(&killed)].kill();
-        until("another server leads the stream", || self.leader() != killed);
+        let killed = self.leader_name();
+        self.members[server_index(&killed)].kill();
+        wait_until("another server leads the stream", || self.leader_name() != killed);
     }
 
     /// Kills and restarts the server that leads the room's stream. That server may hold the only replica.
     pub fn restart_leader(&mut self) {
-        let leader = self.leader();
-        self.members[number(&leader)].kill();
-        self.run();
+        let leader = self.leader_name();
+        self.members[server_index(&leader)].kill();
+        self.start_and_wait();
     }
 
     /// Pauses all servers except the stream's leader, so that no message can be replicated. Returns the
     /// leader's address.
     pub fn pause_followers(&self) -> SocketAddr {
-        let leader = number(&self.leader());
+        let leader = server_index(&self.leader_name());
         for (_, follower) in self.members.iter().enumerate().filter(|(number, _)| *number != leader) {
             follower.signal(Signal::STOP);
         }
@@ -268,8 +268,8 @@ impl TestServer {
     }
 
     /// Returns the name of the server that leads the room's stream.
-    fn leader(&self) -> String {
-        self.admin(|context| async move {
+    fn leader_name(&self) -> String {
+        self.retry_as_admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
             stream.cached_info().cluster.as_ref()?.leader.clone()
         })
@@ -277,7 +277,7 @@ impl TestServer {
 
     /// Changes the configuration of the room's stream.
     pub fn edit_stream(&self, edit: impl Fn(&mut Config)) {
-        self.admin(|context| {
+        self.retry_as_admin(|context| {
             let edit = &edit;
             async move {
                 let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
@@ -290,16 +290,19 @@ impl TestServer {
 
     /// Returns the size of the room's stream in bytes.
     pub fn stream_bytes(&self) -> u64 {
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
             Some(stream.cached_info().state.bytes)
         })
     }
 
     /// Runs `request` with administrator credentials, retrying until it returns `Some`. Panics on timeout.
-    pub fn admin<T, F: Future<Output = Option<T>>>(&self, request: impl Fn(jetstream::Context) -> F) -> T {
+    pub fn retry_as_admin<T, F: Future<Output = Option<T>>>(
+        &self,
+        request: impl Fn(jetstream::Context) -> F,
+    ) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let answer = Deadline::after(PATIENCE).until("the servers answer", || {
+        let answer = Deadline::after(PROCESS_TIMEOUT).until("the servers answer", || {
             runtime.block_on(async {
                 let urls: Vec<_> =
                     self.members.iter().map(|member| format!("nats://{}", member.address)).collect();
@@ -334,7 +337,7 @@ impl StoreServer for TestServer {
         self.directory.path()
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.data_of(0)
     }
 
@@ -342,11 +345,11 @@ impl StoreServer for TestServer {
         self.members[0].process.as_ref().map(Process::id)
     }
 
-    fn run(&mut self) {
+    fn start_and_wait(&mut self) {
         for member in 0..self.members.len() {
             self.run_member(member);
         }
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let account: serde_json::Value = context.request("INFO", &()).await.ok()?;
             account.get("error").is_none().then_some(())
         });
@@ -358,7 +361,7 @@ impl StoreServer for TestServer {
         }
     }
 
-    fn fill(&self, bytes: u64) -> bool {
+    fn limit_free_space(&self, bytes: u64) -> bool {
         // The store reserves the last eighth of the limit for snapshots.
         let limit = (self.stream_bytes() + bytes) * 8 / 7;
         let limit = i64::try_from(limit).expect("a small stream");
@@ -366,15 +369,15 @@ impl StoreServer for TestServer {
         true
     }
 
-    fn values(&self) -> Vec<Vec<u8>> {
+    fn stored_values(&self) -> Vec<Vec<u8>> {
         contents::payloads(&self.dump())
     }
 
-    fn damage_history(&self) {
+    fn corrupt_history(&self) {
         self.load(&contents::with_damaged_chunks(&self.dump()));
     }
 
-    fn drain(&self) {
+    fn remove_space_limit(&self) {
         self.edit_stream(|config| config.max_bytes = -1);
     }
 }
@@ -386,7 +389,7 @@ impl StoreSetup for TestServer {
         Self::start()
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<JetStreamStore>, OpenError> {
         JetStreamStore::open(self.options(shards)).await
     }
 
@@ -395,12 +398,12 @@ impl StoreSetup for TestServer {
     }
 }
 
-fn reserve_all(count: usize) -> Vec<SocketAddr> {
+fn reserve_addresses(count: usize) -> Vec<SocketAddr> {
     (0..count).map(|_| harness::reserve()).collect()
 }
 
 /// Returns the index of the server with the given name, for example 2 for `n2`.
-fn number(name: &str) -> usize {
+fn server_index(name: &str) -> usize {
     name.strip_prefix('n').and_then(|number| number.parse().ok()).expect("a name from here")
 }
 

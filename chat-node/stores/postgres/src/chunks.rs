@@ -7,7 +7,7 @@ use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::{ChunkError, ChunkStore},
     shared::store::StoreError,
-    snapshot::{ChunkRef, NewChunk, SNAPSHOT_START_BYTES, catalog_of},
+    snapshot::{ChunkRef, NewChunk, SNAPSHOT_START_BYTES, decode_catalog_ref},
 };
 use tokio_postgres::{Row, types::Type};
 
@@ -18,10 +18,14 @@ use crate::{
 };
 
 impl PostgresStore {
-    async fn select(&self, statement: &str, values: &[Parameter<'_>]) -> Result<Option<Row>, StoreError> {
-        let connection = self.connections.main().await?;
+    async fn query_optional_row(
+        &self,
+        statement: &str,
+        values: &[Parameter<'_>],
+    ) -> Result<Option<Row>, StoreError> {
+        let connection = self.connections.main_connection().await?;
         let rows = connection.query(&self.connections.schema.sql(statement), values).await;
-        Ok(rows.map_err(|failure| self.connections.handle(&failure))?.pop())
+        Ok(rows.map_err(|failure| self.connections.handle_failure(&failure))?.pop())
     }
 }
 
@@ -30,8 +34,8 @@ impl ChunkStore for PostgresStore {
         let select = "SELECT substring(f.content FROM 1 FOR $2::int4) FROM ROOM.shards s LEFT JOIN ROOM.files f ON \
              f.shard = s.shard AND f.name = s.snapshot_name AND f.piece = 0 WHERE s.shard = $1 AND s.snapshot_name <> ''";
         let (shard, length) = (i32::from(shard.0), SNAPSHOT_START_BYTES.cast_signed());
-        match self.select(select, &[(&shard, Type::INT4), (&length, Type::INT8)]).await? {
-            Some(row) => catalog_of(row.get::<_, Option<&[u8]>>(0).ok_or(ChunkError::Missing)?),
+        match self.query_optional_row(select, &[(&shard, Type::INT4), (&length, Type::INT8)]).await? {
+            Some(row) => decode_catalog_ref(row.get::<_, Option<&[u8]>>(0).ok_or(ChunkError::Missing)?),
             None => Ok(None),
         }
     }
@@ -56,16 +60,18 @@ impl ChunkStore for PostgresStore {
                 (&from as _, Type::INT8),
                 (&length as _, Type::INT8),
             ];
-            bytes.extend_from_slice(self.select(select, &values).await?.ok_or(ChunkError::Missing)?.get(0));
+            bytes.extend_from_slice(
+                self.query_optional_row(select, &values).await?.ok_or(ChunkError::Missing)?.get(0),
+            );
         }
         Ok(bytes)
     }
 
     async fn write_chunk(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
-        let connection = self.connections.main().await.map_err(StoreError::from)?;
-        let written = chunk.reference();
+        let connection = self.connections.main_connection().await.map_err(StoreError::from)?;
+        let written = chunk.to_ref();
         let uploaded = upload(&self.connections, &connection, shard, &written.name(), &chunk.bytes).await;
-        uploaded.map_err(|failure| self.connections.handle(&failure))?;
+        uploaded.map_err(|failure| self.connections.handle_failure(&failure))?;
         Ok(written)
     }
 }

@@ -19,21 +19,21 @@ use tokio_postgres::{
 };
 
 use crate::{
-    connections::{News, Options},
+    connections::{Options, ReaderWaker},
+    durability::{DurabilityGuarantee, DurabilitySettings, SETTINGS_COLUMNS},
     endpoint::{Endpoint, addresses},
-    error::{Failure, classify},
-    promise::{Promise, SETTINGS, Settings},
+    error::{QueryError, classify},
 };
 
 /// The oldest supported PostgreSQL version (13), in the format of `server_version_num`.
-const OLDEST: i32 = 130_000;
+const MIN_SERVER_VERSION: i32 = 130_000;
 
 /// Session settings applied to direct (non-pooled) connections.
 ///
 /// Statements are planned once and always use indexes, whatever the statistics of a new table suggest. The
 /// isolation level is `read committed`, because stricter levels fail when writers to a shard wait for each
 /// other.
-const SETTINGS_OF_CONNECTION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; \
+const SESSION_SETTINGS: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; \
      SET jit = off; SET default_transaction_isolation = 'read committed'; \
      SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 2";
 
@@ -41,13 +41,13 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 pub(crate) struct Connection {
     client: Client,
-    answer_within: Duration,
+    statement_timeout: Duration,
     /// Cache of prepared statements, keyed by their SQL text. Unused if the connection goes through a pooler.
     prepared: Mutex<HashMap<String, Statement>>,
     /// Whether the connection goes through a pooler, which may send each statement to a different server
     /// connection.
     pub(crate) is_pooled: bool,
-    pub(crate) promise: Promise,
+    pub(crate) guarantee: DurabilityGuarantee,
     /// When the last `NOTIFY` message arrived on this connection, or `None` if none has.
     notified_at: Arc<Mutex<Option<Instant>>>,
 }
@@ -58,62 +58,62 @@ impl Connection {
     pub(crate) async fn open(
         endpoint: &Endpoint,
         options: &Options,
-        reader_waker: &Arc<News>,
+        reader_waker: &Arc<ReaderWaker>,
     ) -> Result<Self, OpenError> {
         let mut last_error = None;
         for (host, port) in addresses(&endpoint.config) {
             let address = format!("{host}:{port}");
-            let resolved = timeout(options.connect_within, lookup_host((host, port))).await;
+            let resolved = timeout(options.connect_timeout, lookup_host((host, port))).await;
             let resolved = match resolved {
                 Ok(Ok(resolved)) => resolved,
                 Ok(Err(error)) => {
-                    last_error = Some(unreachable(&address, &error.to_string()));
+                    last_error = Some(unreachable_error(&address, &error.to_string()));
                     continue;
                 }
                 Err(_) => {
-                    last_error = Some(unreachable(&address, "the DNS lookup timed out"));
+                    last_error = Some(unreachable_error(&address, "the DNS lookup timed out"));
                     continue;
                 }
             };
             for socket_address in resolved {
-                let within = options.connect_within;
+                let within = options.connect_timeout;
                 let opening = timeout(within, TcpStream::connect(socket_address));
                 let stream = match opening.await {
                     Ok(Ok(stream)) => stream,
                     Ok(Err(error)) => {
-                        last_error = Some(unreachable(&address, &error.to_string()));
+                        last_error = Some(unreachable_error(&address, &error.to_string()));
                         continue;
                     }
                     Err(_) => {
-                        last_error = Some(unreachable(&address, "the connection attempt timed out"));
+                        last_error = Some(unreachable_error(&address, "the connection attempt timed out"));
                         continue;
                     }
                 };
-                match Self::on(stream, host, &address, endpoint, options, reader_waker).await {
+                match Self::from_stream(stream, host, &address, endpoint, options, reader_waker).await {
                     Ok(connection) => return Ok(connection),
                     Err(error) => last_error = Some(error),
                 }
             }
         }
         Err(last_error
-            .unwrap_or_else(|| unreachable(&endpoint.address, "its host name resolves to no address")))
+            .unwrap_or_else(|| unreachable_error(&endpoint.address, "its host name resolves to no address")))
     }
 
-    async fn on(
+    async fn from_stream(
         stream: TcpStream,
         host: &str,
         address: &str,
         endpoint: &Endpoint,
         options: &Options,
-        reader_waker: &Arc<News>,
+        reader_waker: &Arc<ReaderWaker>,
     ) -> Result<Self, OpenError> {
         let port = stream.local_addr().map_or(0, |address| address.port());
-        let failed = |failure: Failure| OpenError::from(classify(&failure, address));
+        let failed = |failure: QueryError| OpenError::from(classify(&failure, address));
         // Disable Nagle's algorithm, because every statement is a single small packet.
-        stream.set_nodelay(true).map_err(|error| unreachable(address, &error.to_string()))?;
+        stream.set_nodelay(true).map_err(|error| unreachable_error(address, &error.to_string()))?;
         let notified_at = Arc::new(Mutex::new(None));
-        let client = timeout(options.answer_within, async {
-            start(
+        let client = timeout(options.statement_timeout, async {
+            handshake(
                 &endpoint.config,
                 endpoint.tls.clone(),
                 host,
@@ -125,27 +125,27 @@ impl Connection {
         });
         let client = match client.await {
             Ok(client) => client.map_err(|error| failed(error.into()))?,
-            Err(_) => return Err(unreachable(address, "it does not respond like a PostgreSQL server")),
+            Err(_) => return Err(unreachable_error(address, "it does not respond like a PostgreSQL server")),
         };
         let mut connection = Self {
             client,
-            answer_within: options.answer_within,
+            statement_timeout: options.statement_timeout,
             prepared: Mutex::default(),
             // Assume a pooler until that is checked, so that no statement is prepared.
             is_pooled: true,
-            promise: Settings::default().promise(),
+            guarantee: DurabilitySettings::default().guarantee(),
             notified_at,
         };
         let check = format!(
             "SELECT current_setting('server_version_num')::int4, version(), pg_is_in_recovery(), \
-             coalesce(inet_client_port(), 0)::int4, {SETTINGS}"
+             coalesce(inet_client_port(), 0)::int4, {SETTINGS_COLUMNS}"
         );
         let rows = connection.query(&check, &[]).await.map_err(failed)?;
         let row = rows
             .first()
-            .ok_or_else(|| unreachable(address, "it does not respond like a PostgreSQL server"))?;
+            .ok_or_else(|| unreachable_error(address, "it does not respond like a PostgreSQL server"))?;
         let (number, version): (i32, &str) = (row.get(0), row.get(1));
-        if number < OLDEST || !version.starts_with("PostgreSQL") {
+        if number < MIN_SERVER_VERSION || !version.starts_with("PostgreSQL") {
             return Err(OpenError::Unusable(format!(
                 "the database at {address} is {}, but at least PostgreSQL 13 is required",
                 version.split(" on ").next().unwrap_or(version)
@@ -161,14 +161,19 @@ impl Connection {
         let is_direct = row.get::<_, i32>(3) == i32::from(port);
         connection.is_pooled = endpoint.is_pooled.unwrap_or(!is_direct);
         if !connection.is_pooled {
-            connection.run(SETTINGS_OF_CONNECTION).await.map_err(failed)?;
+            connection.execute_batch(SESSION_SETTINGS).await.map_err(failed)?;
         }
-        connection.promise = Settings::from_texts([4, 5, 6, 7].map(|column| row.get(column))).promise();
+        connection.guarantee =
+            DurabilitySettings::from_columns([4, 5, 6, 7].map(|column| row.get(column))).guarantee();
         Ok(connection)
     }
 
     /// Executes a single statement and returns its rows. Fails if the statement timeout expires.
-    pub(crate) async fn query(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, Failure> {
+    pub(crate) async fn query(
+        &self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, QueryError> {
         let response = async {
             if self.is_pooled {
                 // Do not prepare the statement: a pooler may send the next one to a different server
@@ -179,9 +184,9 @@ impl Connection {
             let values: Vec<_> = parameters.iter().map(|(value, _)| *value).collect();
             self.client.query(&statement, &values).await
         };
-        match timeout(self.answer_within, response).await {
+        match timeout(self.statement_timeout, response).await {
             Ok(rows) => Ok(rows?),
-            Err(_) => Err(Failure::Timeout),
+            Err(_) => Err(QueryError::Timeout),
         }
     }
 
@@ -202,10 +207,10 @@ impl Connection {
 
     /// Executes several statements as one transaction. The server completes the transaction even if this node
     /// exits.
-    pub(crate) async fn run(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Failure> {
-        match timeout(self.answer_within, self.client.simple_query(sql)).await {
+    pub(crate) async fn execute_batch(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, QueryError> {
+        match timeout(self.statement_timeout, self.client.simple_query(sql)).await {
             Ok(messages) => Ok(messages?),
-            Err(_) => Err(Failure::Timeout),
+            Err(_) => Err(QueryError::Timeout),
         }
     }
 
@@ -220,17 +225,17 @@ impl Connection {
     }
 }
 
-fn unreachable(address: &str, why: &str) -> OpenError {
+fn unreachable_error(address: &str, why: &str) -> OpenError {
     OpenError::Unavailable(format!("the database at {address} cannot be reached: {why}"))
 }
 
 /// Authenticates over `stream`, and spawns the task that drives the connection and handles its notifications.
-async fn start(
+async fn handshake(
     config: &Config,
     mut tls: tokio_postgres_rustls::MakeRustlsConnect,
     host: &str,
     stream: TcpStream,
-    reader_waker: Arc<News>,
+    reader_waker: Arc<ReaderWaker>,
     notified_at: &Arc<Mutex<Option<Instant>>>,
 ) -> Result<Client, tokio_postgres::Error> {
     let tls = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls, host)
@@ -243,7 +248,7 @@ async fn start(
         while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
             if let AsyncMessage::Notification(notification) = message {
                 *notified_at.lock().expect("no thread panics while it holds the time") = Some(Instant::now());
-                if notification.payload() != reader_waker.node {
+                if notification.payload() != reader_waker.sender_id {
                     reader_waker.wake.notify_one();
                 }
             }

@@ -8,7 +8,7 @@ use std::{
 
 use chat_entry::ids::ShardId;
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
         opening::{self, CredentialFiles, OpenError},
         store::StoreError,
@@ -18,20 +18,20 @@ use tokio::sync::Notify;
 
 use crate::{
     connection::Connection,
+    durability::{DurabilityGuarantee, DurabilitySettings},
     endpoint::{Endpoint, parse},
-    error::{Failure, classify},
-    notifications::Announcements,
-    obsolete::Sweep,
-    promise::{Promise, Settings},
+    error::{QueryError, classify},
+    notifications::PendingNotifications,
+    obsolete::FileCleanup,
     schema::Schema,
 };
 
 /// Number of connections used for appends. A connection runs one statement at a time, and each append blocks
 /// it until the commit is flushed.
-const APPENDING: usize = 2;
+const APPEND_CONNECTIONS: usize = 2;
 /// Total number of connections per node: the append connections, one general-purpose connection and one for
 /// the reader.
-pub(crate) const PER_NODE: usize = APPENDING + 2;
+pub(crate) const CONNECTIONS_PER_NODE: usize = APPEND_CONNECTIONS + 2;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -41,9 +41,9 @@ pub struct Options {
     /// The room's identifier, which distinguishes rooms that share a database.
     pub room: String,
     pub shards: u16,
-    pub connect_within: Duration,
+    pub connect_timeout: Duration,
     /// Timeout for a single statement. After a timeout, the statement may or may not have taken effect.
-    pub answer_within: Duration,
+    pub statement_timeout: Duration,
 }
 
 impl Options {
@@ -52,23 +52,23 @@ impl Options {
             files,
             room,
             shards,
-            connect_within: Duration::from_secs(2),
-            answer_within: Duration::from_secs(3),
+            connect_timeout: Duration::from_secs(2),
+            statement_timeout: Duration::from_secs(3),
         }
     }
 }
 
 /// Wakes the reader task when new entries may be available.
-pub(crate) struct News {
+pub(crate) struct ReaderWaker {
     pub(crate) wake: Notify,
     /// A random ID that this node sends as the payload of its `NOTIFY` messages. The node ignores
     /// notifications with its own ID, because it has already woken its reader directly.
-    pub(crate) node: String,
+    pub(crate) sender_id: String,
 }
 
-impl News {
+impl ReaderWaker {
     fn new() -> Self {
-        Self { wake: Notify::new(), node: format!("{:016x}", RandomState::new().hash_one(0)) }
+        Self { wake: Notify::new(), sender_id: format!("{:016x}", RandomState::new().hash_one(0)) }
     }
 }
 
@@ -76,47 +76,55 @@ impl News {
 pub struct Connections {
     pub(crate) options: Options,
     pub(crate) schema: Schema,
-    pub(crate) news: Arc<News>,
-    pub(crate) sweep: Sweep,
-    endpoint: opening::Endpoint<Endpoint>,
+    pub(crate) reader_waker: Arc<ReaderWaker>,
+    pub(crate) cleanup: FileCleanup,
+    endpoint: opening::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
-    pub(crate) announcements: Announcements,
+    pub(crate) notifications: PendingNotifications,
 }
 
 #[derive(Default)]
 struct State {
     /// The open connections, each with the configuration epoch in which it was opened. Slot 0 is the
     /// general-purpose connection, and the other slots are for appends.
-    open: [Option<(Arc<Connection>, u64)>; 1 + APPENDING],
+    open: [Option<(Arc<Connection>, u64)>; 1 + APPEND_CONNECTIONS],
     /// The known lineage of each shard, indexed by shard ID. A lineage changes when entries may have been
     /// lost. Empty while the log is being verified.
     lineages: Vec<i64>,
-    promise: Option<Promise>,
+    guarantee: Option<DurabilityGuarantee>,
     /// The database's hosts and ports, for use in log and error messages.
     address: String,
 }
 
 impl Connections {
     pub fn new(options: Options) -> Self {
-        let endpoint = opening::Endpoint::new(options.files.clone(), parse);
+        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
-        let news = Arc::new(News::new());
+        let news = Arc::new(ReaderWaker::new());
         let state = Mutex::default();
-        let sweep = Sweep::default();
-        let announcements = Announcements::default();
-        Self { options, schema, news, sweep, endpoint, state, announcements }
+        let sweep = FileCleanup::default();
+        let announcements = PendingNotifications::default();
+        Self {
+            options,
+            schema,
+            reader_waker: news,
+            cleanup: sweep,
+            endpoint,
+            state,
+            notifications: announcements,
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no thread panics while it holds the connections' state")
     }
 
-    pub(crate) fn promise(&self) -> Promise {
-        self.state().promise.clone().unwrap_or((Durability::Memory, None))
+    pub(crate) fn guarantee(&self) -> DurabilityGuarantee {
+        self.state().guarantee.clone().unwrap_or((Durability::Memory, None))
     }
 
-    pub(crate) fn set_promise(&self, settings: &Settings) {
-        self.state().promise = Some(settings.promise());
+    pub(crate) fn update_guarantee(&self, settings: &DurabilitySettings) {
+        self.state().guarantee = Some(settings.guarantee());
     }
 
     pub(crate) fn address(&self) -> String {
@@ -132,23 +140,23 @@ impl Connections {
     pub(crate) async fn connect(&self) -> Result<(Connection, u64), OpenError> {
         let (endpoint, epoch) = self.endpoint.read()?;
         self.state().address.clone_from(&endpoint.address);
-        let connection = Connection::open(&endpoint, &self.options, &self.news).await?;
-        self.state().promise = Some(connection.promise.clone());
+        let connection = Connection::open(&endpoint, &self.options, &self.reader_waker).await?;
+        self.state().guarantee = Some(connection.guarantee.clone());
         Ok((connection, epoch))
     }
 
     /// Returns the general-purpose connection, which is used for everything except appends and the reader.
     /// Reconnects if necessary.
-    pub(crate) async fn main(&self) -> Result<Arc<Connection>, OpenError> {
-        self.shared(0).await
+    pub(crate) async fn main_connection(&self) -> Result<Arc<Connection>, OpenError> {
+        self.get_or_connect(0).await
     }
 
     /// Returns the connection used for appends to `shard`. Reconnects if necessary.
-    pub(crate) async fn appending(&self, shard: ShardId) -> Result<Arc<Connection>, OpenError> {
-        self.shared(1 + usize::from(shard.0) % APPENDING).await
+    pub(crate) async fn append_connection(&self, shard: ShardId) -> Result<Arc<Connection>, OpenError> {
+        self.get_or_connect(1 + usize::from(shard.0) % APPEND_CONNECTIONS).await
     }
 
-    async fn shared(&self, slot: usize) -> Result<Arc<Connection>, OpenError> {
+    async fn get_or_connect(&self, slot: usize) -> Result<Arc<Connection>, OpenError> {
         if let Some((connection, epoch)) = &self.state().open[slot]
             && !connection.is_closed()
             && self.is_current(*epoch)
@@ -165,10 +173,10 @@ impl Connections {
     ///
     /// Also drops all connections if the server did not respond or has become read-only, because they may
     /// lead to a server that is gone.
-    pub(crate) fn handle(&self, failure: &Failure) -> StoreError {
+    pub(crate) fn handle_failure(&self, failure: &QueryError) -> StoreError {
         let error = classify(failure, &self.address());
-        let is_read_only = matches!(error, StoreError::Refused(Reason::StoreReadOnly, _));
-        if is_read_only || !failure.is_answer() {
+        let is_read_only = matches!(error, StoreError::Refused(RejectReason::StoreReadOnly, _));
+        if is_read_only || !failure.is_db_error() {
             self.drop_all();
         }
         error
@@ -188,7 +196,7 @@ impl Connections {
         self.state().lineages = lineages;
         // This node or the database has just started, so the last cleanup of obsolete files may be
         // incomplete.
-        self.sweep.request();
+        self.cleanup.request();
     }
 
     /// Blocks appends until the reader has reconnected and verified the log. Called when the database may
@@ -198,8 +206,8 @@ impl Connections {
         if std::mem::take(&mut self.state().lineages).is_empty() {
             return;
         }
-        self.endpoint.begin_epoch();
-        self.news.wake.notify_one();
+        self.endpoint.invalidate_connections();
+        self.reader_waker.wake.notify_one();
     }
 
     /// Returns whether a connection opened in `epoch` is still up to date. Connections become outdated when
@@ -209,7 +217,7 @@ impl Connections {
     }
 
     /// Rereads the credential files, and drops all connections if the files changed.
-    pub(crate) fn reload(&self) {
+    pub(crate) fn reload_credentials(&self) {
         if self.endpoint.reload() {
             self.drop_all();
         }

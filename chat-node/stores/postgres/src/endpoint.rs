@@ -24,7 +24,7 @@ pub(crate) struct Endpoint {
 }
 
 /// URL parameters that are forwarded to `tokio_postgres` unchanged.
-const PASSED_ON: [&str; 12] = [
+const FORWARDED_PARAMETERS: [&str; 12] = [
     "application_name",
     "channel_binding",
     "connect_timeout",
@@ -40,7 +40,7 @@ const PASSED_ON: [&str; 12] = [
 ];
 
 /// URL parameters that are accepted for compatibility with other clients, but ignored.
-const WITHOUT_EFFECT: [&str; 3] = ["gssencmode", "krbsrvname", "target_session_attrs"];
+const IGNORED_PARAMETERS: [&str; 3] = ["gssencmode", "krbsrvname", "target_session_attrs"];
 
 pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Result<Endpoint, OpenError> {
     let url = &credentials.url;
@@ -63,12 +63,12 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
             "sslmode" if value.contains('@') => return Err(invalid()),
             "sslmode" => ssl_mode = Some(value.into_owned()),
             "pgbouncer" => is_pooled = Some(value == "true"),
-            name if PASSED_ON.contains(&name) => {
+            name if FORWARDED_PARAMETERS.contains(&name) => {
                 let mut pair = form_urlencoded::Serializer::new(String::new());
                 let pair = pair.append_pair(name, &value).finish().replace('+', "%20");
                 let _ = write!(forwarded, "{}{pair}", if forwarded.is_empty() { '?' } else { '&' });
             }
-            name if WITHOUT_EFFECT.contains(&name) => {}
+            name if IGNORED_PARAMETERS.contains(&name) => {}
             "sslrootcert" => {
                 return Err(OpenError::Unusable(format!(
                     "the URL in {} has the parameter sslrootcert, which refers to a file that chat nodes do not have. \
@@ -82,7 +82,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
                     "the URL in {} has the unsupported parameter {name}. Remove it. The supported parameters are \
                      sslmode, pgbouncer, {}",
                     files.url.display(),
-                    PASSED_ON.join(", ")
+                    FORWARDED_PARAMETERS.join(", ")
                 )));
             }
         }
@@ -96,7 +96,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     if !has_valid_hosts || config.get_user().is_none() {
         return Err(invalid());
     }
-    let verification = verification(&mut config, ssl_mode.as_deref(), credentials.ca.is_some(), files)?;
+    let verification = apply_ssl_mode(&mut config, ssl_mode.as_deref(), credentials.ca.is_some(), files)?;
     let tls = tls::connector(verification, credentials.ca.as_deref()).ok_or_else(|| {
         let file = files.ca.as_deref().unwrap_or(Path::new("")).display();
         OpenError::Unusable(format!(
@@ -140,7 +140,7 @@ pub(crate) fn addresses(config: &Config) -> impl Iterator<Item = (&str, u16)> {
 /// certificate.
 ///
 /// This follows libpq, except that a configured CA certificate is always used.
-fn verification(
+fn apply_ssl_mode(
     config: &mut Config,
     ssl_mode: Option<&str>,
     has_ca: bool,
@@ -183,34 +183,34 @@ fn invalid_url(files: &CredentialFiles) -> OpenError {
 mod tests {
     use super::*;
 
-    fn read(url: &str) -> Result<Endpoint, String> {
+    fn parse_url(url: &str) -> Result<Endpoint, String> {
         let files = CredentialFiles { url: "url".into(), ca: None };
         let credentials = Credentials { url: url.to_owned(), ca: None };
         parse(&credentials, &files).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn urls_of_other_programs_are_understood() {
+    fn urls_of_other_client_libraries_are_accepted() {
         for url in [
             "postgresql://chat:sesame@db.example.org:5433/rooms",
             "postgres://chat:sesame@db.example.org:5433/rooms?sslmode=require&pgbouncer=true",
             "postgresql+asyncpg://chat:sesame@db.example.org:5433/rooms",
             "jdbc:postgresql://db.example.org:5433/rooms?password=sesame&user=chat",
         ] {
-            let endpoint = read(url).unwrap_or_else(|error| panic!("{url}: {error}"));
+            let endpoint = parse_url(url).unwrap_or_else(|error| panic!("{url}: {error}"));
             assert_eq!(endpoint.address, "db.example.org:5433", "{url}");
             assert_eq!(endpoint.config.get_user(), Some("chat"), "{url}");
             assert_eq!(endpoint.config.get_password(), Some(&b"sesame"[..]), "{url}");
             assert_eq!(endpoint.config.get_dbname(), Some("rooms"), "{url}");
         }
-        let several = read("postgresql://chat:a%26b%2Bc@one,two:5433/rooms?options=-c%20work_mem%3D8MB");
+        let several = parse_url("postgresql://chat:a%26b%2Bc@one,two:5433/rooms?options=-c%20work_mem%3D8MB");
         let several = several.unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(several.config.get_password(), Some(&b"a&b+c"[..]));
         assert_eq!(several.config.get_options(), Some("-c work_mem=8MB"));
     }
 
     #[test]
-    fn other_urls_are_refused_without_showing_them() {
+    fn invalid_urls_are_rejected_without_revealing_the_password() {
         for url in [
             "",
             "sesame",
@@ -221,10 +221,10 @@ mod tests {
             "postgresql://chat:sesame@%2Frun%2Fpostgresql/rooms",
             "postgresql://chat:sesame@db:port/rooms",
         ] {
-            let error = read(url).err().unwrap_or_else(|| panic!("{url} is accepted"));
+            let error = parse_url(url).err().unwrap_or_else(|| panic!("{url} is accepted"));
             assert!(error.contains("Write postgresql://USER") && !error.contains("sesame"), "{error}");
         }
-        let error = |url: &str| read(url).err().expect("refused");
+        let error = |url: &str| parse_url(url).err().expect("refused");
         assert!(error("postgresql://chat@db/rooms?sslmode=strict").contains("write disable, prefer"));
         assert!(error("postgresql://chat@db/rooms?sslrootcert=/ca.crt").contains("caFrom"));
         assert!(error("postgresql://chat@db/rooms?schema=public").contains("parameter schema"));

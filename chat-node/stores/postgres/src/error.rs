@@ -3,7 +3,7 @@
 use std::{error::Error, io};
 
 use chat_log::{
-    log::Reason,
+    log::RejectReason,
     shared::{store::StoreError, tls_error},
 };
 use rustls::CertificateError;
@@ -11,25 +11,25 @@ use tokio_postgres::error::{DbError, SqlState};
 
 /// The reason why a statement failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum QueryError {
     /// The server did not respond in time. The statement may still take effect.
     Timeout,
     Postgres(tokio_postgres::Error),
 }
 
-impl Failure {
+impl QueryError {
     /// Returns whether the server reported this error, as opposed to a timeout or connection failure.
-    pub(crate) fn is_answer(&self) -> bool {
+    pub(crate) fn is_db_error(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.as_db_error().is_some())
     }
 
     /// Returns whether the server rejected a row because of a duplicate key.
-    pub(crate) fn is_duplicate(&self) -> bool {
+    pub(crate) fn is_unique_violation(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION))
     }
 }
 
-impl From<tokio_postgres::Error> for Failure {
+impl From<tokio_postgres::Error> for QueryError {
     fn from(error: tokio_postgres::Error) -> Self {
         Self::Postgres(error)
     }
@@ -39,20 +39,20 @@ impl From<tokio_postgres::Error> for Failure {
 ///
 /// Only an explicit error from the server can count as a rejection. After any other failure, the outcome of
 /// the statement is unknown.
-pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
+pub(crate) fn classify(failure: &QueryError, address: &str) -> StoreError {
     let unavailable = |what: &str| StoreError::Unavailable(format!("the database at {address} {what}"));
     let error = match failure {
-        Failure::Timeout => {
+        QueryError::Timeout => {
             return unavailable(
                 "did not respond in time: it is overloaded, or is waiting for an unavailable synchronous standby",
             );
         }
-        Failure::Postgres(error) => error,
+        QueryError::Postgres(error) => error,
     };
     if let Some(error) = error.as_db_error() {
-        return refusal(error, address);
+        return classify_db_error(error, address);
     }
-    if let Some(error) = tls_error::find::<rustls::Error>(error) {
+    if let Some(error) = tls_error::find_in_chain::<rustls::Error>(error) {
         let remedy = "In pg_hba.conf, let the chat nodes' user connect without clientcert";
         let mut what = tls_error::describe(error, remedy);
         if let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
@@ -65,24 +65,24 @@ pub(crate) fn classify(failure: &Failure, address: &str) -> StoreError {
         }
         return unavailable(&what);
     }
-    match tls_error::find::<io::Error>(error) {
+    match tls_error::find_in_chain::<io::Error>(error) {
         Some(source) => unavailable(&format!("cannot be reached: {source}")),
         None if error.is_closed() => unavailable("closed the connection"),
-        None => unavailable(&format!("cannot be used: {}", with_sources(error))),
+        None => unavailable(&format!("cannot be used: {}", format_error_chain(error))),
     }
 }
 
 /// Converts an error reported by the server into a [`StoreError`], adding advice for common causes.
-fn refusal(error: &DbError, address: &str) -> StoreError {
+fn classify_db_error(error: &DbError, address: &str) -> StoreError {
     let message = format!("the database at {address}: {}", error.message());
     let refused = |reason| StoreError::Refused(reason, message.clone());
     let code = error.code();
     if *code == SqlState::DISK_FULL {
-        refused(Reason::StoreFull)
+        refused(RejectReason::StoreFull)
     } else if *code == SqlState::IO_ERROR || code.code().starts_with("XX00") {
-        refused(Reason::StoreBroken)
+        refused(RejectReason::StoreBroken)
     } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION || *code == SqlState::INSUFFICIENT_PRIVILEGE {
-        refused(Reason::StoreReadOnly)
+        refused(RejectReason::StoreReadOnly)
     } else if *code == SqlState::INVALID_PASSWORD {
         StoreError::Unavailable(format!(
             "the database at {address} refuses the user or password of its URL: {}",
@@ -91,7 +91,7 @@ fn refusal(error: &DbError, address: &str) -> StoreError {
     } else if *code == SqlState::TOO_MANY_CONNECTIONS {
         StoreError::Unavailable(format!(
             "{message}. Each node needs {} connections: raise max_connections, or use a pooler",
-            crate::connections::PER_NODE
+            crate::connections::CONNECTIONS_PER_NODE
         ))
     } else if *code == SqlState::LOCK_NOT_AVAILABLE {
         StoreError::Unavailable(format!(
@@ -116,7 +116,7 @@ fn refusal(error: &DbError, address: &str) -> StoreError {
 
 /// Formats an error and its chain of sources. The text contains no secrets, because it does not include the
 /// URL.
-fn with_sources(error: &dyn Error) -> String {
+fn format_error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {

@@ -10,7 +10,7 @@ use chat_entry::ids::FeatureLevel;
 use crate::{connection::Connection, connections::Connections};
 
 /// The lowest feature level at which every node supports [`Format::V2`].
-const SECOND_SINCE: FeatureLevel = FeatureLevel(4);
+const V2_MIN_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
 /// Delay before a failed format upgrade is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -21,15 +21,15 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) enum Format {
     /// The initial format of every room. Each append updates its shard's row, and each heartbeat updates its
     /// node's row.
-    First = 1,
+    V1 = 1,
     /// The format that stays fast during long-running transactions. Appends and heartbeats scan only a few
     /// dead row versions.
-    Second = 2,
+    V2 = 2,
 }
 
 /// Upgrades the tables to format 2 once the room's feature level allows it.
 #[derive(Default)]
-pub(crate) struct Upgrade(Mutex<State>);
+pub(crate) struct FormatUpgrade(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -37,7 +37,7 @@ struct State {
     failed_at: Option<Instant>,
 }
 
-impl Upgrade {
+impl FormatUpgrade {
     pub(crate) fn set_feature_level(&self, level: FeatureLevel) {
         self.state().level = level;
     }
@@ -46,16 +46,16 @@ impl Upgrade {
     /// on format 1 and a later call retries.
     pub(crate) async fn run_if_due(&self, connections: &Connections, connection: &Connection) {
         let schema = &connections.schema;
-        if schema.format() == Format::Second || !self.is_due() {
+        if schema.format() == Format::V2 || !self.is_due() {
             return;
         }
-        match connection.run(&schema.sql(include_str!("sql/format_2.sql"))).await {
+        match connection.execute_batch(&schema.sql(include_str!("sql/format_2.sql"))).await {
             Ok(_) => {
-                schema.observe_format(Format::Second as i32);
+                schema.observe_format(Format::V2 as i32);
                 tracing::info!("changed the tables in the schema {} to format 2", schema.name());
             }
             Err(failure) => {
-                let error = connections.handle(&failure);
+                let error = connections.handle_failure(&failure);
                 if self.state().failed_at.replace(Instant::now()).is_none() {
                     tracing::warn!(
                         %error,
@@ -71,7 +71,7 @@ impl Upgrade {
 
     fn is_due(&self) -> bool {
         let State { level, failed_at } = *self.state();
-        level >= SECOND_SINCE && failed_at.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL)
+        level >= V2_MIN_FEATURE_LEVEL && failed_at.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -10,33 +10,37 @@ use chat_entry::{hint::Hint, ids::Incarnation};
 use chat_log::shared::{
     failure_detector::FAILURE_TIMEOUT,
     leader_election::LeaderElection,
-    store::{Heartbeat, StoreError},
+    store::{HeartbeatResponse, StoreError},
 };
 use tokio_postgres::types::Type;
 
 use crate::{
     connections::Connections,
-    error::Failure,
+    durability::{DurabilitySettings, SETTINGS_COLUMNS},
+    error::QueryError,
     format::Format,
-    notifications::announce,
-    obsolete::sweep_if_due,
-    promise::{SETTINGS, Settings},
+    notifications::notify_readers,
+    obsolete::spawn_cleanup_if_due,
     store::PostgresStore,
 };
 
-pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
+pub(crate) async fn send(
+    store: &PostgresStore,
+    incarnation: Incarnation,
+) -> Result<HeartbeatResponse, StoreError> {
     let connections = &store.connections;
-    connections.reload();
-    connections.announcements.own.get_or_init(|| incarnation);
-    let connection = connections.main().await?;
-    let request = leader_election(store).heartbeat_request(incarnation, store.started.elapsed());
-    let beat = connections.schema.sql(&statement(connections.schema.format()));
+    connections.reload_credentials();
+    connections.notifications.own_incarnation.get_or_init(|| incarnation);
+    let connection = connections.main_connection().await?;
+    let request = leader_election(store).heartbeat_request(incarnation, store.started_at.elapsed());
+    let beat = connections.schema.sql(&heartbeat_statement(connections.schema.format()));
     let me = incarnation.0.cast_signed();
     // No leader is ever named "-", so this placeholder leaves the leader unchanged.
     let replaced = request.take_over_from.as_deref().unwrap_or("-");
     let expired: Vec<i64> = request.expired_peers.iter().map(|expired| expired.0.cast_signed()).collect();
     let values = [(&me as _, Type::INT8), (&replaced as _, Type::TEXT), (&expired as _, Type::INT8_ARRAY)];
-    let rows = connection.query(&beat, &values).await.map_err(|failure| connections.handle(&failure))?;
+    let rows =
+        connection.query(&beat, &values).await.map_err(|failure| connections.handle_failure(&failure))?;
     let row = rows.first().expect("a SELECT without FROM has one row");
     let Some(leader) = row.get::<_, Option<&str>>(0) else {
         connections.require_verification();
@@ -47,51 +51,52 @@ pub(crate) async fn send(store: &PostgresStore, incarnation: Incarnation) -> Res
     };
     let incarnations = row.get::<_, Vec<i64>>(1).into_iter().map(|node| Incarnation(node.cast_unsigned()));
     let beats = row.get::<_, Vec<i64>>(2).into_iter().map(i64::cast_unsigned);
-    let now = store.started.elapsed();
+    let now = store.started_at.elapsed();
     let (counts, has_lost_a_node) = {
         let mut tracker =
-            store.roll_call.lock().expect("no thread panics while it holds the heartbeat counters");
+            store.heartbeat_counters.lock().expect("no thread panics while it holds the heartbeat counters");
         let counts: BTreeMap<_, _> = incarnations.zip(beats).collect();
         let has_lost_a_node = tracker.counts.keys().any(|node| !counts.contains_key(node));
-        (tracker.complete(row.get(3), counts, now), has_lost_a_node)
+        (tracker.adjust_for_restart(row.get(3), counts, now), has_lost_a_node)
     };
-    connections.set_promise(&Settings::from_texts([4, 5, 6, 7].map(|column| row.get(column))));
+    connections
+        .update_guarantee(&DurabilitySettings::from_columns([4, 5, 6, 7].map(|column| row.get(column))));
     connections.schema.observe_format(row.get(8));
     let heartbeat =
-        leader_election(store).on_heartbeat_reply(incarnation, leader, &counts, store.started.elapsed());
-    if heartbeat.leads {
+        leader_election(store).on_heartbeat_reply(incarnation, leader, &counts, store.started_at.elapsed());
+    if heartbeat.is_leader {
         // Notify regularly, so that readers can tell that notifications work.
-        announce(connections, &Hint::All);
+        notify_readers(connections, &Hint::All);
         store.upgrade.run_if_due(connections, &connection).await;
     }
     // A node that died or shut down may not have finished deleting obsolete files.
     if has_lost_a_node {
-        connections.sweep.request();
+        connections.cleanup.request();
     }
-    sweep_if_due(connections);
+    spawn_cleanup_if_due(connections);
     let is_full = store.is_full.load(Ordering::Relaxed) && !has_space(connections).await?;
     store.is_full.store(is_full, Ordering::Relaxed);
-    Ok(Heartbeat { is_full, ..heartbeat })
+    Ok(HeartbeatResponse { is_full, ..heartbeat })
 }
 
-fn statement(format: Format) -> String {
+fn heartbeat_statement(format: Format) -> String {
     let counting = match format {
-        Format::First => include_str!("sql/count_1.sql"),
-        Format::Second => include_str!("sql/count_2.sql"),
+        Format::V1 => include_str!("sql/count_1.sql"),
+        Format::V2 => include_str!("sql/count_2.sql"),
     };
-    include_str!("sql/beat.sql").replace("COUNTING", counting).replace("SETTINGS", SETTINGS)
+    include_str!("sql/beat.sql").replace("COUNTING", counting).replace("SETTINGS", SETTINGS_COLUMNS)
 }
 
 /// Tracks the nodes' heartbeat counters across database restarts, which can erase the counters.
 #[derive(Debug, Default)]
-pub(crate) struct RollCall {
+pub(crate) struct HeartbeatCounters {
     /// The ID in the `run` table, which changes whenever the database server restarts.
     run_id: i64,
     /// When this node first saw the current `run_id`.
     run_first_seen_at: Duration,
     counts: BTreeMap<Incarnation, u64>,
     /// The nodes that were known before the last database restart.
-    before: Vec<Incarnation>,
+    nodes_before_restart: Vec<Incarnation>,
     /// Offset added to the heartbeat counters, which can start from zero again after a database restart.
     ///
     /// The offset exceeds all earlier values. Otherwise a reset counter that happens to reach its old value
@@ -99,12 +104,12 @@ pub(crate) struct RollCall {
     offset: u64,
 }
 
-impl RollCall {
+impl HeartbeatCounters {
     /// Adjusts the heartbeat counters read from the database to compensate for a database restart.
     ///
     /// Nodes that have not sent a heartbeat since the restart are included for a while, so that they get the
     /// full failure timeout before they count as dead.
-    fn complete(
+    fn adjust_for_restart(
         &mut self,
         run_id: i64,
         mut counts: BTreeMap<Incarnation, u64>,
@@ -114,10 +119,10 @@ impl RollCall {
             self.run_id = run_id;
             self.run_first_seen_at = now;
             self.offset = self.counts.values().max().map_or(0, |highest| highest + 1);
-            self.before = self.counts.keys().copied().collect();
+            self.nodes_before_restart = self.counts.keys().copied().collect();
         }
         if now.saturating_sub(self.run_first_seen_at) < 2 * FAILURE_TIMEOUT {
-            for node in &self.before {
+            for node in &self.nodes_before_restart {
                 counts.entry(*node).or_insert(0);
             }
         }
@@ -134,31 +139,31 @@ impl RollCall {
 /// Inserts about 1 MiB of small and large values into the `entries` table and rolls them back. The probe must
 /// use that table, because vacuumed space can be reused only within the same table.
 async fn has_space(connections: &Connections) -> Result<bool, StoreError> {
-    let connection = connections.main().await?;
+    let connection = connections.main_connection().await?;
     // Without BEGIN, the server rolls back the transaction itself if the first statement fails. Otherwise
     // PgBouncer in statement mode would close the connection.
     let attempt = connections.schema.sql(
         "INSERT INTO ROOM.entries (shard, index, time, payload) SELECT -1, n, 0, decode(repeat('00', CASE n WHEN 0 \
          THEN 524288 ELSE 1024 END), 'hex') FROM generate_series(0, 512) n; ROLLBACK",
     );
-    match connection.run(&attempt).await {
+    match connection.execute_batch(&attempt).await {
         Ok(_) => Ok(true),
-        Err(Failure::Postgres(error)) if error.as_db_error().is_some() => Ok(false),
-        Err(failure) => Err(connections.handle(&failure)),
+        Err(QueryError::Postgres(error)) if error.as_db_error().is_some() => Ok(false),
+        Err(failure) => Err(connections.handle_failure(&failure)),
     }
 }
 
 /// Deregisters a node that is shutting down cleanly. If the node was the leader, another node can take over
 /// immediately.
 pub(crate) async fn leave(store: &PostgresStore, incarnation: Incarnation) -> Result<(), StoreError> {
-    let connection = store.connections.main().await?;
+    let connection = store.connections.main_connection().await?;
     let leave = store.connections.schema.sql(
         "WITH gone AS (DELETE FROM ROOM.nodes WHERE incarnation = $1) UPDATE ROOM.run SET leader = '' WHERE leader = \
          $1::text",
     );
     let me = incarnation.0.cast_signed();
     let left = connection.query(&leave, &[(&me, Type::INT8)]).await;
-    left.map(drop).map_err(|failure| store.connections.handle(&failure))
+    left.map(drop).map_err(|failure| store.connections.handle_failure(&failure))
 }
 
 fn leader_election(store: &PostgresStore) -> MutexGuard<'_, LeaderElection> {
@@ -173,10 +178,10 @@ mod tests {
 
     #[test]
     fn node_stays_alive_while_restarts_reset_its_counter() {
-        let (mut counters, mut failure_detector) = (RollCall::default(), FailureDetector::default());
+        let (mut counters, mut failure_detector) = (HeartbeatCounters::default(), FailureDetector::default());
         for run in 1..8 {
             let now = Duration::from_secs(2 * run);
-            let counts = counters.complete(run.cast_signed(), [(Incarnation(1), 1)].into(), now);
+            let counts = counters.adjust_for_restart(run.cast_signed(), [(Incarnation(1), 1)].into(), now);
             assert_eq!(failure_detector.observe(&counts, now).len(), 1, "in run {run}");
         }
     }
@@ -186,9 +191,9 @@ mod tests {
         let to_map = |counts: &[(u64, u64)]| -> BTreeMap<_, _> {
             counts.iter().map(|(node, count)| (Incarnation(*node), *count)).collect()
         };
-        let mut counters = RollCall::default();
+        let mut counters = HeartbeatCounters::default();
         let mut nodes = |run, counts: &[(u64, u64)], second| {
-            counters.complete(run, to_map(counts), Duration::from_secs(second)).len()
+            counters.adjust_for_restart(run, to_map(counts), Duration::from_secs(second)).len()
         };
         assert_eq!(nodes(7, &[(1, 20), (2, 20), (3, 20)], 20), 3);
         // Node 3 has left.

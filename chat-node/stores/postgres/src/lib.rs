@@ -30,6 +30,7 @@
 mod chunks;
 mod connection;
 mod connections;
+mod durability;
 mod endpoint;
 mod error;
 mod format;
@@ -37,7 +38,6 @@ mod heartbeat;
 mod lineage;
 mod notifications;
 mod obsolete;
-mod promise;
 mod reader;
 mod schema;
 mod snapshots;

@@ -15,11 +15,14 @@ use crate::{connection::Connection, connections::Connections};
 /// Starts a new lineage if the database has restarted, failed over or been restored since the current one
 /// started. Entries unknown to the running nodes may then have been lost. The new lineage ensures that a
 /// position in the lost history is never mistaken for a position in the new one.
-pub(crate) async fn open(connections: &Connections, connection: &Connection) -> Result<(), StoreError> {
+pub(crate) async fn load_or_start(
+    connections: &Connections,
+    connection: &Connection,
+) -> Result<(), StoreError> {
     let schema = &connections.schema;
-    let handle = |failure| connections.handle(&failure);
+    let handle = |failure| connections.handle_failure(&failure);
     let run = schema.sql(include_str!("sql/begin_run.sql"));
-    connection.run(&run).await.map_err(handle)?;
+    connection.execute_batch(&run).await.map_err(handle)?;
     let heads = schema.sql(
         "SELECT s.lineage, s.run = r.id, r.id, extract(epoch from now())::int8 FROM ROOM.shards s, ROOM.run r ORDER BY \
          s.shard",
@@ -33,7 +36,7 @@ pub(crate) async fn open(connections: &Connections, connection: &Connection) -> 
         }
         let next = Lineage(u32::try_from(current).unwrap_or(u32::MAX))
             .next(now.cast_unsigned().saturating_mul(1000));
-        let payload = Entry::encode_proposals(&[Proposal::begins_lineage(next)]);
+        let payload = Entry::encode_proposals(&[Proposal::begin_lineage(next)]);
         let begin = schema.sql(include_str!("sql/begin_lineage.sql"));
         let next = i64::from(next.0);
         let values = [

@@ -16,20 +16,20 @@ use crate::{connections::Connections, schema::Schema};
 
 /// The `NOTIFY` messages that this node has yet to send.
 #[derive(Default)]
-pub(crate) struct Announcements {
+pub(crate) struct PendingNotifications {
     /// This node's incarnation. No notification is addressed to it, because the local reader is woken
     /// directly.
-    pub(crate) own: OnceLock<Incarnation>,
+    pub(crate) own_incarnation: OnceLock<Incarnation>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    due: Option<Hint>,
+    pending: Option<Hint>,
     is_sending: bool,
 }
 
-impl Announcements {
+impl PendingNotifications {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no thread panics while it holds the announcements")
     }
@@ -37,10 +37,10 @@ impl Announcements {
     /// Takes the set of nodes that are waiting to be notified.
     ///
     /// If this returns `None`, the sending task must exit. The next append spawns a new task.
-    fn take_due(&self) -> Option<Hint> {
+    fn take_pending(&self) -> Option<Hint> {
         let mut state = self.state();
-        state.is_sending = state.due.is_some();
-        state.due.take()
+        state.is_sending = state.pending.is_some();
+        state.pending.take()
     }
 }
 
@@ -48,12 +48,12 @@ impl Announcements {
 ///
 /// `NOTIFY` delays the commits of other transactions that also notify. It is therefore sent separately from
 /// the append, and one notification can cover many appends.
-pub(crate) fn announce(connections: &Arc<Connections>, hint: &Hint) {
-    connections.news.wake.notify_one();
-    let mut state = connections.announcements.state();
-    state.due.get_or_insert(Hint::NOBODY).merge(hint);
+pub(crate) fn notify_readers(connections: &Arc<Connections>, hint: &Hint) {
+    connections.reader_waker.wake.notify_one();
+    let mut state = connections.notifications.state();
+    state.pending.get_or_insert(Hint::NO_NODES).merge(hint);
     if !std::mem::replace(&mut state.is_sending, true) {
-        tokio::spawn(send_due(Arc::clone(connections)));
+        tokio::spawn(send_pending(Arc::clone(connections)));
     }
 }
 
@@ -61,41 +61,45 @@ pub(crate) fn announce(connections: &Arc<Connections>, hint: &Hint) {
 ///
 /// If `hint_recipient` is set, the connection receives only the notifications addressed to that node or to
 /// all nodes. Otherwise it is notified of every append.
-pub(crate) fn listen(schema: &Schema, hinted: Option<Incarnation>) -> String {
-    match hinted {
+pub(crate) fn listen_statements(schema: &Schema, hint_recipient: Option<Incarnation>) -> String {
+    match hint_recipient {
         Some(node) => {
-            format!("UNLISTEN *; LISTEN {}; LISTEN {}", channel(schema, node), channel(schema, ALL))
+            format!(
+                "UNLISTEN *; LISTEN {}; LISTEN {}",
+                hint_channel_name(schema, node),
+                hint_channel_name(schema, ALL_NODES)
+            )
         }
         None => format!("UNLISTEN *; LISTEN {}", schema.name()),
     }
 }
 
-async fn send_due(connections: Arc<Connections>) {
-    let Connections { schema, announcements, news, .. } = &*connections;
-    while let Some(hint) = announcements.take_due() {
+async fn send_pending(connections: Arc<Connections>) {
+    let Connections { schema, notifications: announcements, reader_waker: news, .. } = &*connections;
+    while let Some(hint) = announcements.take_pending() {
         let mut channels = vec![schema.name().to_owned()];
         match hint {
             Hint::Nodes(nodes) => {
-                let others = nodes.iter().filter(|node| Some(*node) != announcements.own.get());
-                channels.extend(others.map(|node| channel(schema, node)));
+                let others = nodes.iter().filter(|node| Some(*node) != announcements.own_incarnation.get());
+                channels.extend(others.map(|node| hint_channel_name(schema, node)));
             }
-            Hint::All => channels.push(channel(schema, ALL)),
+            Hint::All => channels.push(hint_channel_name(schema, ALL_NODES)),
         }
         // Errors are ignored, because nodes that miss a notification find the entries by polling shortly
         // afterwards.
-        if let Ok(connection) = connections.main().await {
-            let values = [(&channels as _, Type::TEXT_ARRAY), (&news.node as _, Type::TEXT)];
+        if let Ok(connection) = connections.main_connection().await {
+            let values = [(&channels as _, Type::TEXT_ARRAY), (&news.sender_id as _, Type::TEXT)];
             let _ = connection.query("SELECT pg_notify(unnest($1), $2)", &values).await;
         }
     }
 }
 
-const ALL: &str = "all";
+const ALL_NODES: &str = "all";
 
 /// Returns the name of the notification channel for `receiver`, which is a node or "all".
 ///
 /// The name contains a checksum of the schema name, because the schema name may already have the maximum
 /// length. A checksum collision between rooms only causes spurious wake-ups.
-fn channel(schema: &Schema, receiver: impl std::fmt::Display) -> String {
+fn hint_channel_name(schema: &Schema, receiver: impl std::fmt::Display) -> String {
     format!("chatroom_{:08x}_hints_{receiver}", crc32c::crc32c(schema.name().as_bytes()))
 }

@@ -13,19 +13,19 @@ use tokio_postgres::types::Type;
 
 use crate::connections::Connections;
 
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct Sweep(Mutex<State>);
+pub(crate) struct FileCleanup(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     is_due: bool,
-    again_at: Option<Instant>,
+    retry_at: Option<Instant>,
     is_running: bool,
 }
 
-impl Sweep {
+impl FileCleanup {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("no thread panics while it holds the cleanup's state")
     }
@@ -35,12 +35,12 @@ impl Sweep {
     }
 
     pub(crate) fn request_later(&self) {
-        self.state().again_at = Some(Instant::now() + AGAIN_AFTER);
+        self.state().retry_at = Some(Instant::now() + RETRY_DELAY);
     }
 
-    fn begin_if_due(&self) -> bool {
+    fn start_if_due(&self) -> bool {
         let mut state = self.state();
-        state.is_due |= state.again_at.take_if(|at| *at <= Instant::now()).is_some();
+        state.is_due |= state.retry_at.take_if(|at| *at <= Instant::now()).is_some();
         let should_start = state.is_due && !state.is_running;
         if should_start {
             state.is_due = false;
@@ -52,26 +52,26 @@ impl Sweep {
 
 /// Spawns a task that deletes obsolete files, if a cleanup is due and none is running. Called after every
 /// snapshot and heartbeat.
-pub(crate) fn sweep_if_due(connections: &Arc<Connections>) {
-    if !connections.sweep.begin_if_due() {
+pub(crate) fn spawn_cleanup_if_due(connections: &Arc<Connections>) {
+    if !connections.cleanup.start_if_due() {
         return;
     }
     let connections = Arc::clone(connections);
     tokio::spawn(async move {
-        if let Err(error) = delete_all(&connections).await {
+        if let Err(error) = delete_obsolete_files(&connections).await {
             tracing::warn!(%error, "cannot delete obsolete files in the database; retrying in a minute");
-            connections.sweep.request_later();
+            connections.cleanup.request_later();
         }
-        connections.sweep.state().is_running = false;
+        connections.cleanup.state().is_running = false;
     });
 }
 
 /// Deletes all obsolete files from the database. Rows are deleted one at a time, so that other statements on
 /// the same connection are not starved.
-async fn delete_all(connections: &Connections) -> Result<(), StoreError> {
-    let connection = connections.main().await?;
+async fn delete_obsolete_files(connections: &Connections) -> Result<(), StoreError> {
+    let connection = connections.main_connection().await?;
     let schema = &connections.schema;
-    let handle = |failure| connections.handle(&failure);
+    let handle = |failure| connections.handle_failure(&failure);
     let select = schema.sql("SELECT shard, name, piece FROM ROOM.files WHERE name LIKE 'obsolete-%'");
     let delete = schema.sql(include_str!("sql/delete_piece.sql"));
     let mut outcome = Ok(());
@@ -81,7 +81,7 @@ async fn delete_all(connections: &Connections) -> Result<(), StoreError> {
         match connection.query(&delete, &values).await {
             Ok(_) => {}
             // A locked or damaged piece must not prevent the deletion of the remaining pieces.
-            Err(failure) if failure.is_answer() => outcome = Err(failure),
+            Err(failure) if failure.is_db_error() => outcome = Err(failure),
             Err(failure) => return Err(handle(failure)),
         }
     }

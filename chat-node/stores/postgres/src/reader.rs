@@ -7,54 +7,57 @@ use chat_log::shared::store::{Batch, Reader, StoreError, StoredEntry};
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
-use crate::{connection::Connection, connections::Connections, lineage, notifications::listen};
+use crate::{connection::Connection, connections::Connections, lineage, notifications::listen_statements};
 
 /// Polling interval while no `NOTIFY` messages are arriving, for example behind a connection pooler.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Fallback polling interval while `NOTIFY` messages are arriving. The leader sends at least one per second.
-const POLL_NOTIFIED: Duration = Duration::from_secs(1);
+const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the last `NOTIFY` message the reader assumes that notifications still work.
-const NOTIFIED_WITHIN: Duration = Duration::from_secs(3);
+const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of entries per shard that one query returns.
-const COUNT: i64 = 128;
+const MAX_ENTRIES_PER_SHARD: i64 = 128;
 
 /// Identifies the last entry read from a shard.
 ///
 /// The timestamp is included because a different entry may have the same index after the database has lost
 /// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Read {
+pub(crate) struct ReadCursor {
     pub(crate) index: Index,
     /// The entry's timestamp in microseconds since the Unix epoch, or `None` if it has not been fetched yet.
-    pub(crate) time: Option<i64>,
+    pub(crate) time_us: Option<i64>,
 }
 
 pub struct PostgresReader {
     connections: Arc<Connections>,
     /// The last entry read from each shard, indexed by shard ID.
-    after: Vec<Read>,
+    cursors: Vec<ReadCursor>,
     connection: Option<(Connection, u64)>,
     /// Whether more entries may already be available, so that the next read should not wait for a
     /// notification.
-    is_behind: bool,
+    may_have_more: bool,
     /// The node whose targeted notifications (hints) the connection listens for, or `None` if it listens for
     /// every append.
-    hinted: Option<Incarnation>,
+    hint_recipient: Option<Incarnation>,
 }
 
 impl PostgresReader {
-    pub(crate) fn new(connections: Arc<Connections>, after: Vec<Read>) -> Self {
-        Self { connections, after, connection: None, is_behind: true, hinted: None }
+    pub(crate) fn new(connections: Arc<Connections>, after: Vec<ReadCursor>) -> Self {
+        Self { connections, cursors: after, connection: None, may_have_more: true, hint_recipient: None }
     }
 
     async fn connect(&self) -> Result<(Connection, u64), StoreError> {
         let (connection, epoch) = self.connections.connect().await?;
         if !connection.is_pooled {
-            let listen = listen(&self.connections.schema, self.hinted);
-            connection.run(&listen).await.map_err(|failure| self.connections.handle(&failure))?;
+            let listen = listen_statements(&self.connections.schema, self.hint_recipient);
+            connection
+                .execute_batch(&listen)
+                .await
+                .map_err(|failure| self.connections.handle_failure(&failure))?;
         }
-        lineage::open(&self.connections, &connection).await?;
+        lineage::load_or_start(&self.connections, &connection).await?;
         Ok((connection, epoch))
     }
 
@@ -62,7 +65,7 @@ impl PostgresReader {
     ///
     /// Also rereads the last known entry of each shard, and returns a fatal error if that entry has changed
     /// or disappeared.
-    async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
+    async fn read_new_entries(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let connections = Arc::clone(&self.connections);
         if self.connection.as_ref().is_none_or(|(_, epoch)| !connections.is_current(*epoch)) {
             self.connection = None;
@@ -70,61 +73,70 @@ impl PostgresReader {
         }
         let (connection, _) = self.connection.as_ref().expect("just connected");
         let select = connections.schema.sql(include_str!("sql/read.sql"));
-        let shards: Vec<i32> = (0..).take(self.after.len()).collect();
-        let after: Vec<i64> = self.after.iter().map(|read| read.index.0.cast_signed()).collect();
-        let values =
-            [(&shards as _, Type::INT4_ARRAY), (&after as _, Type::INT8_ARRAY), (&COUNT as _, Type::INT8)];
-        let rows =
-            connection.query(&select, &values).await.map_err(|failure| connections.handle(&failure))?;
+        let shards: Vec<i32> = (0..).take(self.cursors.len()).collect();
+        let after: Vec<i64> = self.cursors.iter().map(|read| read.index.0.cast_signed()).collect();
+        let values = [
+            (&shards as _, Type::INT4_ARRAY),
+            (&after as _, Type::INT8_ARRAY),
+            (&MAX_ENTRIES_PER_SHARD as _, Type::INT8),
+        ];
+        let rows = connection
+            .query(&select, &values)
+            .await
+            .map_err(|failure| connections.handle_failure(&failure))?;
         let mut entries = Vec::with_capacity(rows.len());
-        let mut is_verified: Vec<bool> = self.after.iter().map(|read| read.index == Index(0)).collect();
+        let mut is_verified: Vec<bool> = self.cursors.iter().map(|read| read.index == Index(0)).collect();
         for row in &rows {
             let (number, time): (i32, i64) = (row.get(0), row.get(2));
             let index = Index(row.get::<_, i64>(1).cast_unsigned());
             let shard = usize::try_from(number).expect("the statement asked for this shard");
-            let read = &mut self.after[shard];
+            let read = &mut self.cursors[shard];
             match row.get::<_, Option<Vec<u8>>>(3) {
                 Some(payload) if is_verified[shard] => {
-                    *read = Read { index, time: Some(time) };
+                    *read = ReadCursor { index, time_us: Some(time) };
                     let shard = ShardId(u16::try_from(shard).expect("shards are numbered by u16"));
                     let time_ms = (time / 1000).cast_unsigned();
                     entries.push(StoredEntry { shard, index, time_ms, payload });
                 }
-                None if index == read.index && read.time.is_none_or(|known| known == time) => {
-                    read.time = Some(time);
+                None if index == read.index && read.time_us.is_none_or(|known| known == time) => {
+                    read.time_us = Some(time);
                     is_verified[shard] = true;
                 }
                 _ => break,
             }
         }
-        self.is_behind = entries.len() + 1 >= usize::try_from(COUNT).expect("a small number");
+        self.may_have_more =
+            entries.len() + 1 >= usize::try_from(MAX_ENTRIES_PER_SHARD).expect("a small number");
         match is_verified.iter().position(|is_verified| !is_verified) {
             Some(shard) => Err(StoreError::Fatal(format!(
                 "the database at {} no longer holds entry {} of shard {shard} as this node received it: the database \
                  came back with another history (restored, failed over with data loss, or crashed before a flush), \
                  or this node was disconnected for too long. The node restarts with the database's current data",
                 connections.address(),
-                self.after[shard].index
+                self.cursors[shard].index
             ))),
             None => Ok(entries),
         }
     }
 
-    fn is_notified(&self) -> bool {
+    fn receives_notifications(&self) -> bool {
         self.connection
             .as_ref()
-            .is_some_and(|(connection, _)| connection.was_notified_within(NOTIFIED_WITHIN))
+            .is_some_and(|(connection, _)| connection.was_notified_within(NOTIFICATION_TIMEOUT))
     }
 
     async fn listen_for(&mut self, hinted: Option<Incarnation>) -> Result<(), StoreError> {
-        if std::mem::replace(&mut self.hinted, hinted) != hinted
+        if std::mem::replace(&mut self.hint_recipient, hinted) != hinted
             && let Some((connection, _)) =
                 self.connection.as_ref().filter(|(connection, _)| !connection.is_pooled)
         {
-            let listen = listen(&self.connections.schema, hinted);
-            connection.run(&listen).await.map_err(|failure| self.connections.handle(&failure))?;
+            let listen = listen_statements(&self.connections.schema, hinted);
+            connection
+                .execute_batch(&listen)
+                .await
+                .map_err(|failure| self.connections.handle_failure(&failure))?;
             // Notifications sent before the switch are lost, so read without waiting.
-            self.is_behind = true;
+            self.may_have_more = true;
         }
         Ok(())
     }
@@ -138,13 +150,13 @@ impl PostgresReader {
             self.listen_for(hinted).await?;
             // Any entry that this node needs and that was appended since the last read has already triggered
             // a wake-up, or will trigger one.
-            let is_by_timer =
-                !self.is_behind && timeout(max_wait, self.connections.news.wake.notified()).await.is_err();
-            Ok(Batch { entries: self.read().await?, is_by_timer })
+            let is_by_timer = !self.may_have_more
+                && timeout(max_wait, self.connections.reader_waker.wake.notified()).await.is_err();
+            Ok(Batch { entries: self.read_new_entries().await?, wait_timed_out: is_by_timer })
         };
         reading.await.inspect_err(|_| {
             self.connection = None;
-            self.is_behind = true;
+            self.may_have_more = true;
         })
     }
 }
@@ -152,7 +164,7 @@ impl PostgresReader {
 impl Reader for PostgresReader {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         loop {
-            let interval = if self.is_notified() { POLL_NOTIFIED } else { POLL };
+            let interval = if self.receives_notifications() { FALLBACK_POLL_INTERVAL } else { POLL_INTERVAL };
             let Batch { entries, .. } = self.wait_and_read(None, interval).await?;
             if !entries.is_empty() {
                 return Ok(entries);
@@ -161,7 +173,7 @@ impl Reader for PostgresReader {
     }
 
     async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
-        if self.is_notified() {
+        if self.receives_notifications() {
             self.wait_and_read(Some(node), timeout).await
         } else {
             // Hints do not pass through a connection pooler, so fall back to polling.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chat_log::{
-    log::Reason,
+    log::RejectReason,
     shared::{opening::OpenError, store::StoreError},
 };
 use tokio_postgres::types::Type;
@@ -15,13 +15,13 @@ const LAST_INDEX: &str =
     "greatest(s.last, (SELECT index FROM ROOM.entries WHERE shard = s.shard ORDER BY index DESC LIMIT 1))";
 
 /// Maximum length of a PostgreSQL identifier. The server truncates longer names.
-const MAX_NAME: usize = 63;
+const MAX_IDENTIFIER_BYTES: usize = 63;
 
 /// The dedicated PostgreSQL schema that holds a room's tables.
 pub(crate) struct Schema {
     name: String,
     room: String,
-    has_second_format: AtomicBool,
+    is_format_v2: AtomicBool,
 }
 
 impl Schema {
@@ -31,11 +31,11 @@ impl Schema {
             .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' })
             .collect();
         let mut name = format!("chatroom_{sanitized}");
-        if sanitized != room || name.len() > MAX_NAME {
-            name.truncate(MAX_NAME - 9);
+        if sanitized != room || name.len() > MAX_IDENTIFIER_BYTES {
+            name.truncate(MAX_IDENTIFIER_BYTES - 9);
             name = format!("{name}_{:08x}", crc32c::crc32c(room.as_bytes()));
         }
-        Self { name, room: room.to_owned(), has_second_format: AtomicBool::new(false) }
+        Self { name, room: room.to_owned(), is_format_v2: AtomicBool::new(false) }
     }
 
     /// Returns the name of the schema, which is also the name of the room's `NOTIFY` channel.
@@ -45,13 +45,13 @@ impl Schema {
 
     /// Returns the latest table format that this node has observed.
     pub(crate) fn format(&self) -> Format {
-        if self.has_second_format.load(Ordering::Relaxed) { Format::Second } else { Format::First }
+        if self.is_format_v2.load(Ordering::Relaxed) { Format::V2 } else { Format::V1 }
     }
 
     /// Records the table format version reported by the database. The recorded version never decreases,
     /// because responses may arrive late.
     pub(crate) fn observe_format(&self, number: i32) {
-        self.has_second_format.fetch_or(number == Format::Second as i32, Ordering::Relaxed);
+        self.is_format_v2.fetch_or(number == Format::V2 as i32, Ordering::Relaxed);
     }
 
     /// Expands the placeholders in an SQL statement.
@@ -90,10 +90,10 @@ impl Schema {
                 "{tables} INSERT INTO {}.room (name, format, shards) VALUES ('{room}', {}, {shards}) ON CONFLICT \
                  DO NOTHING; {fill} ON CONFLICT DO NOTHING",
                 self.name,
-                Format::First as i32
+                Format::V1 as i32
             );
-            connection.run(&tables).await.map_err(|failure| match classify(&failure, address) {
-                StoreError::Refused(Reason::StoreReadOnly, message) => OpenError::Unavailable(format!(
+            connection.execute_batch(&tables).await.map_err(|failure| match classify(&failure, address) {
+                StoreError::Refused(RejectReason::StoreReadOnly, message) => OpenError::Unavailable(format!(
                     "{message}. Chat nodes create the room's tables. Make their user the owner of the database, or create \
                      the schema for that user: CREATE SCHEMA {} AUTHORIZATION …",
                     self.name
@@ -101,20 +101,25 @@ impl Schema {
                 error => error.into(),
             })?;
         }
-        self.check(connection, shards, address).await?;
-        match connection.run(&self.sql(include_str!("sql/autovacuum.sql"))).await {
-            Err(failure) if !failure.is_answer() => Err(failed(failure)),
+        self.validate_room(connection, shards, address).await?;
+        match connection.execute_batch(&self.sql(include_str!("sql/autovacuum.sql"))).await {
+            Err(failure) if !failure.is_db_error() => Err(failed(failure)),
             // The room works without the autovacuum settings, and the next start tries again.
             _ => Ok(()),
         }
     }
 
-    async fn check(&self, connection: &Connection, shards: u16, address: &str) -> Result<(), OpenError> {
+    async fn validate_room(
+        &self,
+        connection: &Connection,
+        shards: u16,
+        address: &str,
+    ) -> Result<(), OpenError> {
         let name = &self.name;
         let unusable = |what: String| Err(OpenError::Unusable(what));
         let select = self.sql("SELECT name, format, shards FROM ROOM.room");
         let rows = connection.query(&select, &[]).await.map_err(|failure| match classify(&failure, address) {
-            StoreError::Refused(Reason::StoreReadOnly, message) => OpenError::Unavailable(format!(
+            StoreError::Refused(RejectReason::StoreReadOnly, message) => OpenError::Unavailable(format!(
                 "{message}. It belongs to another user: put that user in the URL, or make the current user its owner"
             )),
             error => error.into(),
@@ -132,8 +137,8 @@ impl Schema {
                 self.room
             ));
         }
-        let newest = Format::Second as i32;
-        if !(Format::First as i32..=newest).contains(&format) {
+        let newest = Format::V2 as i32;
+        if !(Format::V1 as i32..=newest).contains(&format) {
             return unusable(format!(
                 "the database at {address} holds this room in format {format}, but this binary knows formats up to \
                  {newest}. Start the version of the binary that wrote it"
@@ -161,7 +166,7 @@ mod tests {
         let uid = "6f8c2f4e-9d1b-4c55-8a53-0f6b0c1a2b3d";
         let names = [uid, "a/b", "a_b", "a-b", "A_b", &"x".repeat(80), &"x".repeat(81)].map(name);
         for (n, one) in names.iter().enumerate() {
-            assert!(one.len() <= MAX_NAME, "{one}");
+            assert!(one.len() <= MAX_IDENTIFIER_BYTES, "{one}");
             assert!(one.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_'), "{one}");
             assert!(!names[n + 1..].contains(one), "{one} twice");
         }

@@ -4,43 +4,44 @@ use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
-        ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot,
+        ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot,
+        encode_snapshot,
     },
 };
 use tokio_postgres::types::Type;
 
-use crate::{connection::Connection, connections::Connections, error::Failure};
+use crate::{connection::Connection, connections::Connections, error::QueryError};
 
 /// Maximum size of one piece (table row) of a stored file. Files are split because the server holds several
 /// copies of a row in memory.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
 /// Maximum number of attempts to load a snapshot, which other nodes may replace concurrently.
-const TRIES: usize = 5;
+const MAX_LOAD_ATTEMPTS: usize = 5;
 
 pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
     let shard = new.meta.shard;
     let failed =
         |error: &StoreError| SnapshotError::Store { place: connections.address(), reason: error.to_string() };
-    let connection = connections.main().await.map_err(|error| failed(&error.into()))?;
+    let connection = connections.main_connection().await.map_err(|error| failed(&error.into()))?;
     let mut chunks = new.kept_chunks.clone();
     for chunk in &new.new_chunks {
-        let reference = chunk.reference();
+        let reference = chunk.to_ref();
         let uploaded = upload(connections, &connection, shard, &reference.name(), &chunk.bytes).await;
-        uploaded.map_err(|failure| failed(&connections.handle(&failure)))?;
+        uploaded.map_err(|failure| failed(&connections.handle_failure(&failure)))?;
         chunks.push(reference);
     }
     chunks.sort();
-    let bytes = encode_snapshot(&new.meta, &chunks, &new.place, &new.state);
+    let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
     let name = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
     let uploaded = upload(connections, &connection, shard, &name, &bytes).await;
-    uploaded.map_err(|failure| failed(&connections.handle(&failure)))?;
+    uploaded.map_err(|failure| failed(&connections.handle_failure(&failure)))?;
     let names: Vec<String> = chunks.iter().map(ChunkRef::name).chain([name]).collect();
     activate(connections, &connection, new, &names).await.map_err(|error| match error {
-        NotActivated::Failed(failure) => failed(&connections.handle(&failure)),
-        NotActivated::Refused(error) => error,
+        ActivationError::Failed(failure) => failed(&connections.handle_failure(&failure)),
+        ActivationError::Rejected(error) => error,
     })?;
-    Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
+    Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, log_metadata: new.log_metadata.clone() })
 }
 
 /// Uploads a file to the `files` table in pieces. File names include a checksum, so an existing file with the
@@ -51,7 +52,7 @@ pub(crate) async fn upload(
     shard: ShardId,
     name: &str,
     bytes: &[u8],
-) -> Result<(), Failure> {
+) -> Result<(), QueryError> {
     let insert = connections.schema.sql(
         "INSERT INTO ROOM.files (shard, name, piece, content) VALUES ($1, $2, $3, $4) ON CONFLICT (shard, name, \
          piece) DO UPDATE SET uploaded = now()",
@@ -69,13 +70,13 @@ pub(crate) async fn upload(
     Ok(())
 }
 
-enum NotActivated {
-    Failed(Failure),
-    Refused(SnapshotError),
+enum ActivationError {
+    Failed(QueryError),
+    Rejected(SnapshotError),
 }
 
-impl From<Failure> for NotActivated {
-    fn from(failure: Failure) -> Self {
+impl From<QueryError> for ActivationError {
+    fn from(failure: QueryError) -> Self {
         Self::Failed(failure)
     }
 }
@@ -89,7 +90,7 @@ async fn activate(
     connection: &Connection,
     new: &NewSnapshot,
     file_names: &[String],
-) -> Result<(), NotActivated> {
+) -> Result<(), ActivationError> {
     let (shard, index) = (i32::from(new.meta.shard.0), new.meta.index.0.cast_signed());
     let lineage = connections.lineage(new.meta.shard).unwrap_or(-1);
     let snapshot = file_names.last().expect("at least the snapshot");
@@ -103,11 +104,11 @@ async fn activate(
     ];
     // Even if no response arrives, the server may complete the statement, so schedule a cleanup.
     let rows =
-        connection.query(&activate, &values).await.inspect_err(|_| connections.sweep.request_later())?;
+        connection.query(&activate, &values).await.inspect_err(|_| connections.cleanup.request_later())?;
     let Some(previous) = rows.first().map(|row| row.get::<_, i64>(0)) else {
-        return Err(why_not(connections, connection, new).await?);
+        return Err(diagnose_activation_failure(connections, connection, new).await?);
     };
-    connections.sweep.request();
+    connections.cleanup.request();
     // Trim in a separate statement, because activation blocks appends. Entries from the previous snapshot on
     // are retained for nodes that lag by less than one snapshot. The latest entry always remains, so that
     // readers can verify the log.
@@ -120,17 +121,17 @@ async fn activate(
 }
 
 /// Determines why the database did not activate a snapshot.
-async fn why_not(
+async fn diagnose_activation_failure(
     connections: &Connections,
     connection: &Connection,
     new: &NewSnapshot,
-) -> Result<NotActivated, Failure> {
+) -> Result<ActivationError, QueryError> {
     let (shard, given) = (new.meta.shard, new.meta.index);
     let select = connections.schema.sql("SELECT snapshot, LAST_INDEX FROM ROOM.shards s WHERE shard = $1");
     let rows = connection.query(&select, &[(&i32::from(shard.0), Type::INT4)]).await?;
     let (present, last) = rows.first().map_or((0, 0), |row| (row.get::<_, i64>(0), row.get::<_, i64>(1)));
     let (present, last) = (Index(present.cast_unsigned()), Index(last.cast_unsigned()));
-    Ok(NotActivated::Refused(if present >= given {
+    Ok(ActivationError::Rejected(if present >= given {
         SnapshotError::NotNewer { shard, given, present }
     } else if last < given {
         SnapshotError::BeyondEnd { shard, given, last }
@@ -148,11 +149,11 @@ pub(crate) async fn load(
     connections: &Connections,
     shard: ShardId,
 ) -> Result<Option<(Snapshot, Vec<Vec<u8>>)>, StoreError> {
-    let connection = connections.main().await?;
-    let handle = |failure| connections.handle(&failure);
+    let connection = connections.main_connection().await?;
+    let handle = |failure| connections.handle_failure(&failure);
     let select = connections.schema.sql("SELECT snapshot_name FROM ROOM.shards WHERE shard = $1");
     let mut damage = String::new();
-    for _ in 0..TRIES {
+    for _ in 0..MAX_LOAD_ATTEMPTS {
         let rows = connection.query(&select, &[(&i32::from(shard.0), Type::INT4)]).await.map_err(handle)?;
         let name: &str = rows.first().map_or("", |row| row.get(0));
         if name.is_empty() {
@@ -170,20 +171,20 @@ pub(crate) async fn load(
     )))
 }
 
-type Loaded = (Snapshot, Vec<Vec<u8>>);
+type SnapshotWithChunks = (Snapshot, Vec<Vec<u8>>);
 
 async fn load_named(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
     name: &str,
-) -> Result<Result<Loaded, String>, Failure> {
+) -> Result<Result<SnapshotWithChunks, String>, QueryError> {
     let snapshot = match decode_snapshot(&download(connections, connection, shard, name).await?) {
         Ok(snapshot) => snapshot,
         Err(what) => return Ok(Err(what.to_owned())),
     };
     let mut chunks = Vec::new();
-    for chunk in chunks_for_start(&snapshot.chunks) {
+    for chunk in chunks_needed_at_startup(&snapshot.chunks) {
         let bytes = download(connections, connection, shard, &chunk.name()).await?;
         if crc32c::crc32c(&bytes) != chunk.crc {
             return Ok(Err("one of its history chunks is missing or has a wrong checksum".to_owned()));
@@ -200,7 +201,7 @@ async fn download(
     connection: &Connection,
     shard: ShardId,
     name: &str,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, QueryError> {
     let select = connections
         .schema
         .sql("SELECT content FROM ROOM.files WHERE shard = $1 AND name = $2 AND piece = $3");

@@ -13,11 +13,11 @@ use chat_entry::{
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
         leader_election::LeaderElection,
-        opening::{OpenError, Opened},
-        store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
+        opening::{OpenError, OpenedStore},
+        store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
@@ -26,62 +26,62 @@ use tokio_postgres::{Row, types::Type};
 use crate::{
     connection::{Connection, Parameter},
     connections::{Connections, Options},
-    error::Failure,
-    format::{Format, Upgrade},
-    heartbeat::{self, RollCall},
+    error::QueryError,
+    format::{Format, FormatUpgrade},
+    heartbeat::{self, HeartbeatCounters},
     lineage,
-    notifications::announce,
-    obsolete::sweep_if_due,
-    reader::{PostgresReader, Read},
+    notifications::notify_readers,
+    obsolete::spawn_cleanup_if_due,
+    reader::{PostgresReader, ReadCursor},
     snapshots,
 };
 
 pub struct PostgresStore {
     pub(crate) connections: Arc<Connections>,
     pub(crate) leader_election: Mutex<LeaderElection>,
-    pub(crate) roll_call: Mutex<RollCall>,
-    pub(crate) upgrade: Upgrade,
-    pub(crate) started: Instant,
+    pub(crate) heartbeat_counters: Mutex<HeartbeatCounters>,
+    pub(crate) upgrade: FormatUpgrade,
+    pub(crate) started_at: Instant,
     /// Whether the database has rejected an append for lack of space, and no space has been freed since.
     pub(crate) is_full: AtomicBool,
     /// The index and timestamp of each shard's last entry, as of the latest call to `extents`. A reader that
     /// starts at such an entry verifies that the database still holds it.
-    ends: Mutex<Vec<Read>>,
+    last_entries: Mutex<Vec<ReadCursor>>,
 }
 
 /// Maximum number of attempts to load the snapshots and the log range that follows them. Other nodes may
 /// replace both concurrently.
-const TRIES: usize = 5;
+const MAX_OPEN_ATTEMPTS: usize = 5;
 
 impl PostgresStore {
     /// Connects to the database, creates the room's tables if necessary, and loads the latest snapshots and
     /// entry ranges.
-    pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
+    pub async fn open(options: Options) -> Result<OpenedStore<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
         let store = Self {
             connections,
             leader_election: Mutex::default(),
-            roll_call: Mutex::default(),
-            upgrade: Upgrade::default(),
-            started: Instant::now(),
+            heartbeat_counters: Mutex::default(),
+            upgrade: FormatUpgrade::default(),
+            started_at: Instant::now(),
             is_full: AtomicBool::new(false),
-            ends: Mutex::default(),
+            last_entries: Mutex::default(),
         };
         let connections = &store.connections;
-        let connection = connections.main().await?;
+        let connection = connections.main_connection().await?;
         let address = connections.address();
         connections.schema.create(&connection, connections.options.shards, &address).await?;
-        lineage::open(connections, &connection).await?;
-        for _ in 0..TRIES {
+        lineage::load_or_start(connections, &connection).await?;
+        for _ in 0..MAX_OPEN_ATTEMPTS {
             let mut snapshots = Snapshots::default();
             for shard in connections.shards() {
                 if let Some(snapshot) = snapshots::load(connections, shard).await? {
-                    snapshots.of.insert(shard, snapshot);
+                    snapshots.by_shard.insert(shard, snapshot);
                 }
             }
             let extents = store.extents().await?;
-            if snapshots.lead_to(&extents) {
-                return Ok(Opened { store, extents, snapshots });
+            if snapshots.are_contiguous_with(&extents) {
+                return Ok(OpenedStore { store, extents, snapshots });
             }
         }
         Err(OpenError::Unavailable(format!(
@@ -97,18 +97,18 @@ impl PostgresStore {
         &self,
         connection: &Connection,
         values: &[Parameter<'_>],
-    ) -> Result<Vec<Row>, Failure> {
+    ) -> Result<Vec<Row>, QueryError> {
         let schema = &self.connections.schema;
-        if schema.format() == Format::First {
+        if schema.format() == Format::V1 {
             let inserted = connection.query(&schema.sql(include_str!("sql/append.sql")), values).await;
-            if !inserted.as_ref().is_err_and(Failure::is_duplicate) {
+            if !inserted.as_ref().is_err_and(QueryError::is_unique_violation) {
                 return inserted;
             }
             let rows = connection.query(&schema.sql("SELECT format FROM ROOM.room"), &[]).await?;
             for row in &rows {
                 schema.observe_format(row.get(0));
             }
-            if schema.format() == Format::First {
+            if schema.format() == Format::V1 {
                 return inserted;
             }
         }
@@ -119,14 +119,14 @@ impl PostgresStore {
 impl Store for PostgresStore {
     type Reader = PostgresReader;
 
-    const HAS_HINTS: bool = true;
+    const SUPPORTS_HINTS: bool = true;
 
     fn durability(&self) -> Durability {
-        self.connections.promise().0
+        self.connections.guarantee().0
     }
 
     fn durability_caveat(&self) -> Option<String> {
-        self.connections.promise().1
+        self.connections.guarantee().1
     }
 
     fn set_feature_level(&self, level: FeatureLevel) {
@@ -134,10 +134,12 @@ impl Store for PostgresStore {
     }
 
     async fn extents(&self) -> Result<Vec<Extent>, StoreError> {
-        let connection = self.connections.main().await?;
+        let connection = self.connections.main_connection().await?;
         let select = self.connections.schema.sql(include_str!("sql/extents.sql"));
-        let rows =
-            connection.query(&select, &[]).await.map_err(|failure| self.connections.handle(&failure))?;
+        let rows = connection
+            .query(&select, &[])
+            .await
+            .map_err(|failure| self.connections.handle_failure(&failure))?;
         if rows.len() != usize::from(self.connections.options.shards) + 1 {
             return Err(StoreError::Fatal(format!(
                 "the table {}.shards in the database at {} has {} rows instead of {}: another program changed it, or a \
@@ -149,8 +151,8 @@ impl Store for PostgresStore {
             )));
         }
         let index = |row: &Row, column: usize| Index(row.get::<_, i64>(column).cast_unsigned());
-        let ends = rows.iter().map(|row| Read { index: index(row, 0), time: row.get(3) }).collect();
-        *self.ends.lock().expect("no thread panics while it holds the ends") = ends;
+        let ends = rows.iter().map(|row| ReadCursor { index: index(row, 0), time_us: row.get(3) }).collect();
+        *self.last_entries.lock().expect("no thread panics while it holds the ends") = ends;
         let extent =
             |row: &Row| Extent { last: index(row, 0), snapshot: index(row, 1), first: index(row, 2) };
         Ok(rows.iter().map(extent).collect())
@@ -169,13 +171,13 @@ impl Store for PostgresStore {
             ))
         };
         let lineage = self.connections.lineage(shard).ok_or_else(verification_pending)?;
-        let connection = self.connections.appending(shard).await?;
+        let connection = self.connections.append_connection(shard).await?;
         let number = i32::from(shard.0);
         let payload = &payload[..];
         let values = [(&number as _, Type::INT4), (&lineage as _, Type::INT8), (&payload as _, Type::BYTEA)];
         let rows = self.insert_entry(&connection, &values).await.map_err(|failure| {
-            let error = self.connections.handle(&failure);
-            if matches!(error, StoreError::Refused(Reason::StoreFull, _)) {
+            let error = self.connections.handle_failure(&failure);
+            if matches!(error, StoreError::Refused(RejectReason::StoreFull, _)) {
                 self.is_full.store(true, Ordering::Relaxed);
             }
             error
@@ -184,34 +186,34 @@ impl Store for PostgresStore {
             self.connections.require_verification();
             return Err(verification_pending());
         };
-        announce(&self.connections, &hint);
+        notify_readers(&self.connections, &hint);
         Ok(Index(row.get::<_, i64>(0).cast_unsigned()))
     }
 
     fn reader(&self, after: Vec<Index>) -> PostgresReader {
-        let ends = self.ends.lock().expect("no thread panics while it holds the ends");
+        let ends = self.last_entries.lock().expect("no thread panics while it holds the ends");
         let known = |(shard, index): (usize, Index)| {
             let end = ends.get(shard).filter(|end| end.index == index);
-            Read { index, time: end.and_then(|end| end.time) }
+            ReadCursor { index, time_us: end.and_then(|end| end.time_us) }
         };
         let after = after.into_iter().enumerate().map(known).collect();
         PostgresReader::new(Arc::clone(&self.connections), after)
     }
 
-    async fn range(
+    async fn read_range(
         &self,
         shard: ShardId,
         after: Index,
         bytes: usize,
     ) -> Result<Vec<StoredEntry>, StoreError> {
-        let connection = self.connections.main().await?;
+        let connection = self.connections.main_connection().await?;
         let select = self.connections.schema.sql(include_str!("sql/range.sql"));
         let number = i32::from(shard.0);
         let after = after.0.cast_signed();
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let values = [(&number as _, Type::INT4), (&after as _, Type::INT8), (&bytes as _, Type::INT8)];
         let rows = connection.query(&select, &values).await;
-        let rows = rows.map_err(|failure| self.connections.handle(&failure))?;
+        let rows = rows.map_err(|failure| self.connections.handle_failure(&failure))?;
         let entry = |row: &Row| StoredEntry {
             shard,
             index: Index(row.get::<_, i64>(0).cast_unsigned()),
@@ -221,13 +223,13 @@ impl Store for PostgresStore {
         Ok(rows.iter().map(entry).collect())
     }
 
-    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let saved = snapshots::save(&self.connections, &snapshot).await;
-        sweep_if_due(&self.connections);
+        spawn_cleanup_if_due(&self.connections);
         saved
     }
 
-    async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
+    async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         heartbeat::send(self, incarnation).await
     }
 

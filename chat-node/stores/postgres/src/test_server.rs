@@ -13,8 +13,8 @@ use std::{
     sync::LazyLock,
 };
 
-use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, StoreServer, StoreSetup, copy_folder, in_time, run, until};
+use chat_log::shared::opening::{OpenError, OpenedStore};
+use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, copy_directory, run, wait_until, with_timeout};
 use harness::process::{self, Process, find_program};
 use host::root::is_root;
 use rustix::process::getuid;
@@ -25,21 +25,21 @@ use crate::{Options, PostgresStore};
 
 /// The ID of the user `nobody`. PostgreSQL refuses to run as root, so tests running as root start it as this
 /// user.
-const NOBODY: u32 = 65_534;
+const NOBODY_ID: u32 = 65_534;
 
 /// The contents of `pg_hba.conf`. The tests' `admin` user needs no password, and all other users do.
-const RULES: &str = "host all,replication admin 127.0.0.0/8 trust\nhost all,replication admin samehost trust\n\
+const PG_HBA_CONF: &str = "host all,replication admin 127.0.0.0/8 trust\nhost all,replication admin samehost trust\n\
                      host all all all scram-sha-256\n";
 
 /// SQL that creates the test users: `chat`, which owns its database as on a hosted server, and the
 /// unprivileged `guest`.
-const USER: &str = "CREATE ROLE chat LOGIN PASSWORD 'sesame';\nCREATE DATABASE chat OWNER chat;\n\
+const CREATE_USERS_SQL: &str = "CREATE ROLE chat LOGIN PASSWORD 'sesame';\nCREATE DATABASE chat OWNER chat;\n\
                     CREATE ROLE guest LOGIN PASSWORD 'sesame';\n";
 
 /// Path of an initialized data directory that new servers copy, which is faster than running `initdb`. The
 /// directory is kept for later test runs.
-static TEMPLATE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let parts = format!("{USER}{RULES}{:?}", program("postgres").get_program());
+static TEMPLATE_DATA_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
+    let parts = format!("{CREATE_USERS_SQL}{PG_HBA_CONF}{:?}", postgres_command("postgres").get_program());
     let name = format!("chat-postgres-{}-{:08x}", getuid().as_raw(), crc32c::crc32c(parts.as_bytes()));
     let template = env::temp_dir().join(name);
     if !template.exists() {
@@ -51,16 +51,17 @@ static TEMPLATE: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 
 fn make_template() -> TempDir {
-    let directory = owned_directory();
+    let directory = create_server_directory();
     let data = directory.path().join("data");
-    run(program("initdb")
+    run(postgres_command("initdb")
         .arg("--pgdata")
         .arg(&data)
         .args(["--username=admin", "--auth=trust", "--no-sync", "--encoding=UTF8", "--locale=C"])
         .arg("--wal-segsize=1"));
-    fs::write(data.join("pg_hba.conf"), RULES).expect("the rules can be written");
-    let mut single_user = program("postgres");
-    process::run(single_user.args(["--single", "-D"]).arg(&data).arg("postgres"), USER).expect("the users");
+    fs::write(data.join("pg_hba.conf"), PG_HBA_CONF).expect("the rules can be written");
+    let mut single_user = postgres_command("postgres");
+    process::run(single_user.args(["--single", "-D"]).arg(&data).arg("postgres"), CREATE_USERS_SQL)
+        .expect("the users");
     directory
 }
 
@@ -86,19 +87,19 @@ impl TestServer {
 
     /// Starts a server with the given settings that listens on `address`.
     pub fn start_at(address: SocketAddr, settings: &[&str]) -> Self {
-        Self::on(owned_directory(), address, settings)
+        Self::start_in(create_server_directory(), address, settings)
     }
 
     /// Starts a standby of this server. This server's `wal_level` and `max_wal_senders` must allow
     /// replication.
-    pub fn standby(&self, name: &str) -> Self {
-        let directory = owned_directory();
+    pub fn start_standby(&self, name: &str) -> Self {
+        let directory = create_server_directory();
         let source = format!(
             "host={} port={} user=admin application_name={name}",
             self.address.ip(),
             self.address.port()
         );
-        run(program("pg_basebackup")
+        run(postgres_command("pg_basebackup")
             .args([
                 "--write-recovery-conf",
                 "--no-sync",
@@ -108,40 +109,40 @@ impl TestServer {
                 "--pgdata",
             ])
             .arg(directory.path().join("data")));
-        Self::on(directory, harness::reserve(), &[])
+        Self::start_in(directory, harness::reserve(), &[])
     }
 
-    fn on(directory: TempDir, address: SocketAddr, settings: &[&str]) -> Self {
+    fn start_in(directory: TempDir, address: SocketAddr, settings: &[&str]) -> Self {
         let arguments = settings.iter().flat_map(|setting| ["-c".to_owned(), (*setting).to_owned()]);
         let mut server = Self { directory, address, arguments: arguments.collect(), process: None };
         server.write_url(&server.url());
-        server.run();
+        server.start_and_wait();
         server
     }
 
     /// Writes a file to the data directory, readable only by the server's user.
-    pub fn write_data(&self, name: &str, text: &str) {
-        let path = self.data().join(name);
+    pub fn write_data_file(&self, name: &str, text: &str) {
+        let path = self.data_dir().join(name);
         fs::write(&path, text).expect("the directory can be written");
         fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("just written");
         if is_root() {
-            chown(&path, Some(NOBODY), Some(NOBODY)).expect("root may do this");
+            chown(&path, Some(NOBODY_ID), Some(NOBODY_ID)).expect("root may do this");
         }
     }
 
     /// Returns store options for a room named `lounge` on this server.
     pub fn options(&self, shards: u16) -> Options {
-        let options = Options::new(self.files(), "lounge".to_owned(), shards);
-        Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
+        let options = Options::new(self.credential_files(), "lounge".to_owned(), shards);
+        Options { connect_timeout: PROCESS_TIMEOUT, statement_timeout: PROCESS_TIMEOUT, ..options }
     }
 
     fn start_process(&self) -> Process {
         let log = self.directory.path().join("log");
         let log = File::options().create(true).append(true).open(log).expect("the directory can be written");
-        let mut command = program("postgres");
+        let mut command = postgres_command("postgres");
         command
             .arg("-D")
-            .arg(self.data())
+            .arg(self.data_dir())
             .args(["-c", "unix_socket_directories=", "-c", "shared_buffers=16MB", "-c", "max_connections=60"])
             .args(["-c", &format!("listen_addresses={}", self.address.ip())])
             .args(["-c", &format!("port={}", self.address.port())])
@@ -151,12 +152,15 @@ impl TestServer {
 
     /// Dumps `schema` to `file` as the schema's owner, using the `pg_dump` command from `docs/backup.md`.
     pub fn dump(&self, schema: &str, file: &Path) {
-        run(program("pg_dump").args(["--schema", schema, "--file"]).arg(file).arg(self.url()));
+        run(postgres_command("pg_dump").args(["--schema", schema, "--file"]).arg(file).arg(self.url()));
     }
 
     /// Restores a dump by executing the SQL statements in `file`.
-    pub fn load(&self, file: &Path) {
-        run(program("psql").args(["--quiet", "--set=ON_ERROR_STOP=1", "--file"]).arg(file).arg(self.url()));
+    pub fn restore_dump(&self, file: &Path) {
+        run(postgres_command("psql")
+            .args(["--quiet", "--set=ON_ERROR_STOP=1", "--file"])
+            .arg(file)
+            .arg(self.url()));
     }
 
     /// Executes statements as the administrator, and returns the first column of every result row.
@@ -177,7 +181,7 @@ impl TestServer {
             };
             Ok(answer.iter().filter_map(row).collect())
         };
-        runtime.block_on(in_time(&format!("the server answers {statements}"), answer))
+        runtime.block_on(with_timeout(&format!("the server answers {statements}"), answer))
     }
 }
 
@@ -197,7 +201,7 @@ impl StoreServer for TestServer {
         self.directory.path()
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.directory().join("data")
     }
 
@@ -205,11 +209,11 @@ impl StoreServer for TestServer {
         self.process.as_ref().map(Process::id)
     }
 
-    fn run(&mut self) {
-        if !self.data().exists() {
-            copy_folder(&TEMPLATE, &self.data());
+    fn start_and_wait(&mut self) {
+        if !self.data_dir().exists() {
+            copy_directory(&TEMPLATE_DATA_DIR, &self.data_dir());
         }
-        until("the server answers", || {
+        wait_until("the server answers", || {
             // The server refuses to start until all processes of the previous server have exited.
             if self.process.as_mut().is_none_or(|process| process.exit_status().is_some()) {
                 self.process = Some(self.start_process());
@@ -223,20 +227,20 @@ impl StoreServer for TestServer {
     }
 
     /// Returns `false`, because simulating a full disk would need a separate file system for the data.
-    fn fill(&self, _bytes: u64) -> bool {
+    fn limit_free_space(&self, _bytes: u64) -> bool {
         false
     }
 
-    fn drain(&self) {}
+    fn remove_space_limit(&self) {}
 
-    fn damage_history(&self) {
+    fn corrupt_history(&self) {
         self.execute(
             "UPDATE chatroom_lounge.files SET content = set_byte(content, 10, get_byte(content, 10) # 1) \
              WHERE name ~ '^chunk-[1-9]'",
         );
     }
 
-    fn values(&self) -> Vec<Vec<u8>> {
+    fn stored_values(&self) -> Vec<Vec<u8>> {
         let values = self.execute(
             "SELECT encode(payload, 'escape') FROM chatroom_lounge.entries UNION ALL \
              SELECT encode(content, 'escape') FROM chatroom_lounge.files",
@@ -252,7 +256,7 @@ impl StoreSetup for TestServer {
         Self::start()
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<PostgresStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<PostgresStore>, OpenError> {
         PostgresStore::open(self.options(shards)).await
     }
 
@@ -262,24 +266,24 @@ impl StoreSetup for TestServer {
 }
 
 /// Creates a temporary directory owned by the user that the server runs as.
-fn owned_directory() -> TempDir {
+fn create_server_directory() -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     if is_root() {
-        chown(directory.path(), Some(NOBODY), Some(NOBODY)).expect("root may do this");
+        chown(directory.path(), Some(NOBODY_ID), Some(NOBODY_ID)).expect("root may do this");
     }
     directory
 }
 
 /// Returns a command that runs the PostgreSQL binary `name`. Also searches Debian's per-version directories,
 /// which are not in `PATH`.
-fn program(name: &str) -> Command {
-    let mut installed = installed().into_iter().map(|version| version.join("bin").join(name));
+fn postgres_command(name: &str) -> Command {
+    let mut installed = installed_version_dirs().into_iter().map(|version| version.join("bin").join(name));
     let found = find_program(name).or_else(|| installed.find(|file| file.is_file()));
     let program =
         found.unwrap_or_else(|| panic!("{name} of PostgreSQL; on Debian: apt-get install postgresql"));
     let mut command = Command::new(program);
     if is_root() {
-        command.uid(NOBODY).gid(NOBODY);
+        command.uid(NOBODY_ID).gid(NOBODY_ID);
     }
     // Use a working directory that the server's user can access.
     command.current_dir("/");
@@ -287,7 +291,7 @@ fn program(name: &str) -> Command {
 }
 
 /// Returns the directories of the installed PostgreSQL versions, highest version first.
-fn installed() -> Vec<PathBuf> {
+fn installed_version_dirs() -> Vec<PathBuf> {
     let directories = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut directories: Vec<_> = directories.map(|directory| directory.path()).collect();
     let number = |directory: &PathBuf| directory.file_name()?.to_str()?.parse::<u32>().ok();

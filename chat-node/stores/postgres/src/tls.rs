@@ -8,7 +8,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// contains no certificate.
 pub(crate) fn connector(verification: Verification, ca: Option<&[u8]>) -> Option<MakeRustlsConnect> {
     // These may include the server's own certificate instead of a CA's.
-    let known = chat_trust::certificates_in(ca.unwrap_or_default());
+    let known = chat_trust::parse_pem_certificates(ca.unwrap_or_default());
     let trust = if ca.is_some() { Trust::Only(&known) } else { Trust::System };
     // If no CA is trusted, every server is rejected with an error about its certificate.
     let roots = match (verification != Verification::None).then(|| trust.roots()) {

@@ -6,13 +6,13 @@ use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::{ChunkError, ChunkStore},
     shared::store::StoreError,
-    snapshot::{ChunkRef, NewChunk, SNAPSHOT_START_BYTES, catalog_of},
+    snapshot::{ChunkRef, NewChunk, SNAPSHOT_START_BYTES, decode_catalog_ref},
 };
 
 use crate::{
     keys::Keys,
     scripts::READ,
-    snapshots::{active_key, patient_writer, upload},
+    snapshots::{active_snapshot_key, upload, writer_with_snapshot_timeout},
     store::ValkeyStore,
 };
 
@@ -25,16 +25,18 @@ impl ValkeyStore {
             .arg(range.end.saturating_sub(1))
             .invoke_async::<Option<_>>(&mut connection)
             .await;
-        bytes.map_err(|error| self.connections.writer_failed(&error))?.ok_or(ChunkError::Missing)
+        bytes.map_err(|error| self.connections.handle_writer_error(&error))?.ok_or(ChunkError::Missing)
     }
 }
 
 impl ChunkStore for ValkeyStore {
     async fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         let (mut connection, _) = self.connections.writer().await.map_err(StoreError::from)?;
-        let Some(key) = active_key(&self.connections, &mut connection, shard).await? else { return Ok(None) };
-        let first = if Keys::is_in_pieces(&key) { Keys::piece(&key, 0) } else { key };
-        catalog_of(&self.read_value(&first, 0..SNAPSHOT_START_BYTES).await?)
+        let Some(key) = active_snapshot_key(&self.connections, &mut connection, shard).await? else {
+            return Ok(None);
+        };
+        let first = if Keys::is_piece_count_key(&key) { Keys::piece_key(&key, 0) } else { key };
+        decode_catalog_ref(&self.read_value(&first, 0..SNAPSHOT_START_BYTES).await?)
     }
 
     async fn read_chunk(
@@ -47,10 +49,10 @@ impl ChunkStore for ValkeyStore {
     }
 
     async fn write_chunk(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
-        let (keys, written) = (&self.connections.keys, chunk.reference());
-        let mut connection = patient_writer(&self.connections).await?;
+        let (keys, written) = (&self.connections.keys, chunk.to_ref());
+        let mut connection = writer_with_snapshot_timeout(&self.connections).await?;
         let uploaded = upload(&mut connection, keys, shard, &keys.chunk(shard, &written), &chunk.bytes).await;
-        uploaded.map_err(|error| self.connections.writer_failed(&error))?;
+        uploaded.map_err(|error| self.connections.handle_writer_error(&error))?;
         Ok(written)
     }
 }

@@ -17,12 +17,12 @@ use redis::RedisError;
 
 use crate::{
     credentials::{Endpoint, parse},
-    durability::Settings,
-    error::classify,
-    identity::Identity,
+    durability::DurabilitySettings,
+    error::classify_error,
+    identity::ServerIdentity,
     keys::Keys,
-    primary::{Primary, Search, cluster_nodes},
-    replication::{Confirmations, Copies},
+    primary::{Primary, PrimaryLocator, cluster_nodes},
+    replication::{Confirmations, RequiredReplicas},
     sentinel, server,
     transport::Connection,
     url::Address,
@@ -38,9 +38,9 @@ pub struct Options {
     /// Name of the room. It keeps the keys of different rooms in one store apart.
     pub room: String,
     pub shards: u16,
-    pub connect_within: Duration,
+    pub connect_timeout: Duration,
     /// Timeout for each command. A command that times out may still have been executed.
-    pub answer_within: Duration,
+    pub request_timeout: Duration,
     /// Interval between background checks of the server's settings and of the primary's address in Sentinel.
     pub check_interval: Duration,
 }
@@ -51,8 +51,8 @@ impl Options {
             files,
             room,
             shards,
-            connect_within: Duration::from_secs(2),
-            answer_within: Duration::from_secs(3),
+            connect_timeout: Duration::from_secs(2),
+            request_timeout: Duration::from_secs(3),
             check_interval: Duration::from_secs(5),
         }
     }
@@ -65,21 +65,21 @@ pub struct Connections {
     /// Tracks which entries the replicas have confirmed. Relevant only if the URL requires confirmation by
     /// replicas.
     pub(crate) confirmations: Confirmations,
-    endpoint: opening::Endpoint<Endpoint>,
+    endpoint: opening::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     /// The shared connection for all commands except the reader's.
-    writer: Option<Connected>,
+    writer: Option<ServerConnection>,
     /// Identity of the server that was last verified to contain all entries that this chat node has read.
-    verified: Option<Identity>,
+    verified_identity: Option<ServerIdentity>,
     /// The last known lineage of each shard, indexed by shard ID. The lineage changes when entries may have
     /// been lost.
     lineages: Vec<u64>,
     /// The server's durability settings, as last read.
-    settings: Option<Settings>,
+    settings: Option<DurabilitySettings>,
     /// The connection settings of the latest connection attempt.
     endpoint: Option<Arc<Endpoint>>,
     /// Addresses of the nodes of the Valkey cluster. Empty if the server is not part of a cluster.
@@ -97,16 +97,16 @@ enum BackgroundCheck {
 }
 
 /// An open connection, together with the identity of its server.
-pub(crate) struct Connected {
+pub(crate) struct ServerConnection {
     pub(crate) connection: Connection,
-    pub(crate) identity: Identity,
+    pub(crate) identity: ServerIdentity,
     pub(crate) epoch: u64,
 }
 
 impl Connections {
     pub fn new(options: Options) -> Self {
         let keys = Arc::new(Keys::new(&options.room));
-        let endpoint = opening::Endpoint::new(options.files.clone(), parse);
+        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
         Self { options, keys, confirmations: Confirmations::new(), endpoint, state: Mutex::default() }
     }
 
@@ -115,7 +115,7 @@ impl Connections {
     }
 
     pub fn durability(&self) -> Durability {
-        self.state().settings.as_ref().map_or(Durability::Memory, Settings::durability)
+        self.state().settings.as_ref().map_or(Durability::Memory, DurabilitySettings::durability)
     }
 
     pub fn durability_caveat(&self) -> Option<String> {
@@ -127,14 +127,14 @@ impl Connections {
     }
 
     /// Converts a command's error into a [`StoreError`].
-    pub(crate) fn classify(&self, error: &RedisError) -> StoreError {
-        classify(error, &self.address())
+    pub(crate) fn classify_error(&self, error: &RedisError) -> StoreError {
+        classify_error(error, &self.address())
     }
 
     /// Converts an error on the writer connection into a [`StoreError`], and discards connections that are no
     /// longer usable.
-    pub(crate) fn writer_failed(&self, error: &RedisError) -> StoreError {
-        let classified = self.classify(error);
+    pub(crate) fn handle_writer_error(&self, error: &RedisError) -> StoreError {
+        let classified = self.classify_error(error);
         match error.code() {
             Some("LINEAGE") => self.require_verification(),
             // The server was demoted to a replica. Reconnecting finds the new primary, through the same
@@ -159,17 +159,20 @@ impl Connections {
     }
 
     /// Returns how many replicas must confirm an entry before it is acknowledged.
-    pub(crate) fn copies(&self) -> Copies {
-        self.state().endpoint.as_ref().map_or_else(Copies::default, |endpoint| endpoint.copies)
+    pub(crate) fn required_replicas(&self) -> RequiredReplicas {
+        self.state()
+            .endpoint
+            .as_ref()
+            .map_or_else(RequiredReplicas::default, |endpoint| endpoint.required_replicas)
     }
 
     /// Returns the shared connection for non-blocking commands, and the identity of its server. Connects if
     /// necessary.
-    pub(crate) async fn writer(&self) -> Result<(Connection, Identity), OpenError> {
+    pub(crate) async fn writer(&self) -> Result<(Connection, ServerIdentity), OpenError> {
         if let Some(writer) = self.current_writer() {
             return Ok(writer);
         }
-        let connected = self.connect(self.options.answer_within).await?;
+        let connected = self.connect(self.options.request_timeout).await?;
         let writer = (connected.connection.clone(), connected.identity.clone());
         self.state().writer = Some(connected);
         Ok(writer)
@@ -178,9 +181,9 @@ impl Connections {
     /// Returns the existing writer connection, or `None` if there is none or it is outdated.
     ///
     /// A connection is outdated once the URL or CA file changes or a reconnect is requested.
-    fn current_writer(&self) -> Option<(Connection, Identity)> {
+    fn current_writer(&self) -> Option<(Connection, ServerIdentity)> {
         let state = self.state();
-        let writer = state.writer.as_ref().filter(|writer| self.is_current(writer.epoch))?;
+        let writer = state.writer.as_ref().filter(|writer| self.is_current_epoch(writer.epoch))?;
         Some((writer.connection.clone(), writer.identity.clone()))
     }
 
@@ -188,7 +191,7 @@ impl Connections {
     /// lost entries.
     pub(crate) async fn verified_writer(&self) -> Result<Connection, OpenError> {
         let (connection, identity) = self.writer().await?;
-        let verified = self.state().verified.clone();
+        let verified = self.state().verified_identity.clone();
         if verified.as_ref() == Some(&identity) {
             return Ok(connection);
         }
@@ -223,22 +226,22 @@ impl Connections {
 
     /// Reconnects and blocks appends until the store has been checked for lost entries again.
     fn require_verification(&self) {
-        self.state().verified = None;
+        self.state().verified_identity = None;
         self.reconnect();
     }
 
     /// Marks all existing connections as outdated, so that they are reopened on their next use.
     fn reconnect(&self) {
-        self.endpoint.begin_epoch();
+        self.endpoint.invalidate_connections();
     }
 
-    pub(crate) fn verified(&self, identity: Identity) {
-        self.state().verified = Some(identity);
+    pub(crate) fn set_verified(&self, identity: ServerIdentity) {
+        self.state().verified_identity = Some(identity);
     }
 
     /// Returns whether a connection that was opened in `epoch` is still usable. The epoch advances when the
     /// URL or CA file changes or a reconnect is requested.
-    pub(crate) fn is_current(&self, epoch: u64) -> bool {
+    pub(crate) fn is_current_epoch(&self, epoch: u64) -> bool {
         self.endpoint.is_current(epoch)
     }
 
@@ -248,7 +251,7 @@ impl Connections {
     }
 
     /// Opens a new connection to the primary that stores the room's keys.
-    pub(crate) async fn connect(&self, request_timeout: Duration) -> Result<Connected, OpenError> {
+    pub(crate) async fn connect(&self, request_timeout: Duration) -> Result<ServerConnection, OpenError> {
         let (endpoint, epoch) = self.endpoint.read()?;
         let endpoint = Arc::new(endpoint);
         let (nodes, was_connected) = {
@@ -256,11 +259,11 @@ impl Connections {
             state.endpoint = Some(Arc::clone(&endpoint));
             (state.cluster_nodes.clone(), state.settings.is_some())
         };
-        let search = Search {
+        let search = PrimaryLocator {
             endpoint: Arc::clone(&endpoint),
             keys: Arc::clone(&self.keys),
-            connect_within: self.options.connect_within,
-            answer_within: request_timeout,
+            connect_timeout: self.options.connect_timeout,
+            request_timeout,
         };
         let Primary { mut connection, server, identity, address } =
             search.find(nodes).await.map_err(|error| match error {
@@ -270,7 +273,7 @@ impl Connections {
                 }
                 error => error,
             })?;
-        let nodes = if self.keys.are_in_cluster() {
+        let nodes = if self.keys.is_in_cluster() {
             cluster_nodes(&mut connection, &address).await
         } else {
             Vec::new()
@@ -281,7 +284,7 @@ impl Connections {
             state.cluster_nodes = nodes;
         }
         self.record_settings(&address, server.settings);
-        Ok(Connected { connection, identity, epoch })
+        Ok(ServerConnection { connection, identity, epoch })
     }
 
     /// Starts a background check, if due, that refreshes the server's settings and confirms that it is still
@@ -304,12 +307,12 @@ impl Connections {
         }
         let connections = Arc::clone(self);
         tokio::spawn(async move {
-            connections.check().await;
+            connections.check_server().await;
             connections.state().last_check = Some(BackgroundCheck::FinishedAt(Instant::now()));
         });
     }
 
-    async fn check(&self) {
+    async fn check_server(&self) {
         let writer = self.current_writer();
         let (endpoint, address) = {
             let state = self.state();
@@ -318,7 +321,7 @@ impl Connections {
         let Some(endpoint) = endpoint else { return };
         if let Some(sentinels) = &endpoint.sentinels
             && let Ok(primary) =
-                sentinel::find_primary(&endpoint, sentinels, self.options.connect_within).await
+                sentinel::find_primary(&endpoint, sentinels, self.options.connect_timeout).await
             && primary.to_string() != address
         {
             tracing::info!(
@@ -339,7 +342,7 @@ impl Connections {
 
     /// Stores the server's durability settings. Logs a warning if they allow data loss and the warning has
     /// changed.
-    fn record_settings(&self, address: &str, settings: Settings) {
+    fn record_settings(&self, address: &str, settings: DurabilitySettings) {
         let caveat = settings.caveat();
         let before = self.state().settings.replace(settings);
         if let Some(caveat) = caveat

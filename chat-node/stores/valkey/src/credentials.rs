@@ -8,8 +8,8 @@ use redis::{Client, ConnectionAddr, RedisConnectionInfo, RedisError};
 use rustls::ClientConfig;
 
 use crate::{
-    replication::Copies,
-    url::{self, Address, Sentinels, StoreUrl, UrlError},
+    replication::RequiredReplicas,
+    url::{self, Address, SentinelConfig, StoreUrl, UrlError},
 };
 
 /// The address of the store, with the login and TLS settings for connecting to it.
@@ -18,12 +18,12 @@ pub(crate) struct Endpoint {
     /// primary's address.
     client: Client,
     /// Additional cluster nodes listed in the URL.
-    pub(crate) more_nodes: Vec<Address>,
-    pub(crate) sentinels: Option<Sentinels>,
-    pub(crate) copies: Copies,
+    pub(crate) additional_nodes: Vec<Address>,
+    pub(crate) sentinels: Option<SentinelConfig>,
+    pub(crate) required_replicas: RequiredReplicas,
     pub(crate) tls: bool,
     /// TLS configuration that trusts the configured CA file, or `None` if there is no CA file.
-    pub(crate) with_ca: Option<Arc<ClientConfig>>,
+    pub(crate) custom_tls_config: Option<Arc<ClientConfig>>,
 }
 
 impl Endpoint {
@@ -71,10 +71,10 @@ impl Endpoint {
 
 pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Result<Endpoint, OpenError> {
     let url_file = files.url.display();
-    let StoreUrl { server, more_nodes, sentinels, copies } =
+    let StoreUrl { server, additional_nodes: more_nodes, sentinels, required_replicas: copies } =
         url::parse(&credentials.url).map_err(|error| match error {
-            UrlError::Unknown => invalid_url(files),
-            UrlError::Problem(what) => OpenError::Unusable(format!("the URL in {url_file} {what}")),
+            UrlError::UnknownFormat => invalid_url_error(files),
+            UrlError::Invalid(what) => OpenError::Unusable(format!("the URL in {url_file} {what}")),
         })?;
     // Skip `CLIENT SETINFO`. Restricted users are not allowed to send it, and the server would log every
     // rejection.
@@ -100,8 +100,15 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         }
         None => None,
     };
-    let client = Client::open(server).map_err(|_| invalid_url(files))?;
-    Ok(Endpoint { client, more_nodes, sentinels, copies, tls, with_ca })
+    let client = Client::open(server).map_err(|_| invalid_url_error(files))?;
+    Ok(Endpoint {
+        client,
+        additional_nodes: more_nodes,
+        sentinels,
+        required_replicas: copies,
+        tls,
+        custom_tls_config: with_ca,
+    })
 }
 
 /// Parses the URL and returns the address shown in error messages, and the password. Used by the fuzz
@@ -117,7 +124,7 @@ pub fn address_and_password(
 }
 
 fn tls_with_ca(ca: &[u8], files: &CredentialFiles) -> Result<Arc<ClientConfig>, OpenError> {
-    let given = chat_trust::certificates_in(ca);
+    let given = chat_trust::parse_pem_certificates(ca);
     let trust = Some(Trust::Only(&given)).filter(|trust| !trust.roots().is_empty());
     trust.map(|trust| Arc::new(trust.client_config().with_no_client_auth())).ok_or_else(|| {
         let file = files.ca.as_deref().unwrap_or(Path::new("")).display();
@@ -128,7 +135,7 @@ fn tls_with_ca(ca: &[u8], files: &CredentialFiles) -> Result<Arc<ClientConfig>, 
     })
 }
 
-fn invalid_url(files: &CredentialFiles) -> OpenError {
+fn invalid_url_error(files: &CredentialFiles) -> OpenError {
     OpenError::Unusable(format!(
         "{} does not hold the URL of a store. Write redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS, in \
          one line (special characters of the password as %XX)",

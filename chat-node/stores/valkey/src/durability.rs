@@ -2,12 +2,12 @@
 
 use chat_log::log::Durability;
 
-use crate::replication::Copies;
+use crate::replication::RequiredReplicas;
 
 /// The server settings that determine whether acknowledged entries can be lost. A field is `None` if the
 /// server does not report the setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct DurabilitySettings {
     /// Whether the server keeps an append-only file.
     pub(crate) appendonly: Option<bool>,
     pub(crate) appendfsync: Option<String>,
@@ -16,20 +16,20 @@ pub(crate) struct Settings {
     ///
     /// Writes by scripts are stored as transactions in that file. During replay, many server versions skip
     /// the writes that the user `default` has no permission for.
-    pub(crate) can_replay: bool,
+    pub(crate) can_replay_aof: bool,
     pub(crate) maxmemory_policy: Option<String>,
     /// Number of replicas that are connected to the server.
-    pub(crate) replicas: u32,
+    pub(crate) connected_replicas: u32,
     /// How many replicas must confirm an entry before it is acknowledged.
-    pub(crate) copies: Copies,
+    pub(crate) required_replicas: RequiredReplicas,
 }
 
-impl Settings {
+impl DurabilitySettings {
     pub(crate) fn durability(&self) -> Durability {
-        if self.appendonly != Some(true) || !self.can_replay {
+        if self.appendonly != Some(true) || !self.can_replay_aof {
             return Durability::Memory;
         }
-        if self.copies.flushed > 0 {
+        if self.required_replicas.on_disk > 0 {
             return Durability::QuorumFsync;
         }
         let flushes_always = self.appendfsync.as_deref() == Some("always")
@@ -61,21 +61,21 @@ impl Settings {
                 "acknowledged messages may be lost when the store restarts, because it does not report whether it keeps \
                  an append-only file: ask its provider for appendonly yes and appendfsync always"
             }
-            _ if !self.can_replay => {
+            _ if !self.can_replay_aof => {
                 "all messages are lost when the store restarts, because it replays its append-only file as the user \
                  `default`, which has no permission to write: protect that user with a password instead of removing its \
                  permissions"
             }
-            (_, Some("no")) if self.copies.flushed > 0 => {
+            (_, Some("no")) if self.required_replicas.on_disk > 0 => {
                 "the room accepts no messages, because the store does not confirm that it flushes them: set appendfsync \
                  always or everysec in the store and its replicas"
             }
-            _ if self.copies.flushed > 0 && self.no_appendfsync_on_rewrite == Some(true) => {
+            _ if self.required_replicas.on_disk > 0 && self.no_appendfsync_on_rewrite == Some(true) => {
                 "the room accepts no messages while the store writes a snapshot or rewrites its append-only file: set \
                  no-appendfsync-on-rewrite no in the store and its replicas"
             }
             // Entries are acknowledged only after a confirmed fsync, so the remaining settings do not matter.
-            _ if self.copies.flushed > 0 => return None,
+            _ if self.required_replicas.on_disk > 0 => return None,
             (_, None) => {
                 "messages acknowledged in the last seconds may be lost when the store's host fails, because the store \
                  does not report how it flushes them: give its user the permission +config|get, or ask its provider for \
@@ -107,7 +107,7 @@ impl Settings {
     }
 
     fn failover_caveat(&self) -> Option<&'static str> {
-        (self.replicas > 0 && !self.copies.are_wanted()).then_some(
+        (self.connected_replicas > 0 && !self.required_replicas.is_enabled()).then_some(
             "a failover of the store can lose the latest acknowledged messages: add ?replicas=1 to its URL to wait for a \
              replica",
         )
@@ -118,15 +118,15 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn durable() -> Settings {
-        Settings {
+    fn durable() -> DurabilitySettings {
+        DurabilitySettings {
             appendonly: Some(true),
             appendfsync: Some("always".to_owned()),
             no_appendfsync_on_rewrite: Some(false),
-            can_replay: true,
+            can_replay_aof: true,
             maxmemory_policy: Some("noeviction".to_owned()),
-            replicas: 0,
-            copies: Copies::default(),
+            connected_replicas: 0,
+            required_replicas: RequiredReplicas::default(),
         }
     }
 
@@ -135,23 +135,43 @@ mod tests {
         assert_eq!((durable().durability(), durable().caveat()), (Durability::LocalFsync, None));
         let appendfsync = |value: &str| Some(value.to_owned());
         for (settings, durability, remedy) in [
-            (Settings { appendonly: Some(false), ..durable() }, Durability::Memory, "set appendonly yes"),
-            (Settings { appendonly: None, ..durable() }, Durability::Memory, "ask its provider"),
-            (Settings { can_replay: false, ..durable() }, Durability::Memory, "with a password"),
-            (Settings { appendfsync: None, ..durable() }, Durability::BestEffort, "+config|get"),
-            (Settings { appendfsync: appendfsync("no"), ..durable() }, Durability::BestEffort, "half minute"),
             (
-                Settings { appendfsync: appendfsync("everysec"), ..durable() },
+                DurabilitySettings { appendonly: Some(false), ..durable() },
+                Durability::Memory,
+                "set appendonly yes",
+            ),
+            (DurabilitySettings { appendonly: None, ..durable() }, Durability::Memory, "ask its provider"),
+            (
+                DurabilitySettings { can_replay_aof: false, ..durable() },
+                Durability::Memory,
+                "with a password",
+            ),
+            (DurabilitySettings { appendfsync: None, ..durable() }, Durability::BestEffort, "+config|get"),
+            (
+                DurabilitySettings { appendfsync: appendfsync("no"), ..durable() },
+                Durability::BestEffort,
+                "half minute",
+            ),
+            (
+                DurabilitySettings { appendfsync: appendfsync("everysec"), ..durable() },
                 Durability::BestEffort,
                 "last second",
             ),
             (
-                Settings { no_appendfsync_on_rewrite: Some(true), ..durable() },
+                DurabilitySettings { no_appendfsync_on_rewrite: Some(true), ..durable() },
                 Durability::BestEffort,
                 "set no-appendfsync-on-rewrite no",
             ),
-            (Settings { maxmemory_policy: None, ..durable() }, Durability::LocalFsync, "is noeviction"),
-            (Settings { replicas: 1, ..durable() }, Durability::LocalFsync, "a failover of the store"),
+            (
+                DurabilitySettings { maxmemory_policy: None, ..durable() },
+                Durability::LocalFsync,
+                "is noeviction",
+            ),
+            (
+                DurabilitySettings { connected_replicas: 1, ..durable() },
+                Durability::LocalFsync,
+                "a failover of the store",
+            ),
         ] {
             let caveat = settings.caveat().expect("a weakness");
             assert!(caveat.contains(remedy), "{caveat}");
@@ -161,13 +181,16 @@ mod tests {
 
     #[test]
     fn confirmations_of_replicas_count() {
-        let copies =
-            |replicas, flushed| Settings { replicas: 2, copies: Copies { replicas, flushed }, ..durable() };
+        let copies = |replicas, flushed| DurabilitySettings {
+            connected_replicas: 2,
+            required_replicas: RequiredReplicas { in_memory: replicas, on_disk: flushed },
+            ..durable()
+        };
         assert_eq!((copies(1, 0).durability(), copies(1, 0).caveat()), (Durability::LocalFsync, None));
-        let lazy = Settings { appendfsync: Some("everysec".to_owned()), ..copies(0, 1) };
+        let lazy = DurabilitySettings { appendfsync: Some("everysec".to_owned()), ..copies(0, 1) };
         assert_eq!((lazy.durability(), lazy.caveat()), (Durability::QuorumFsync, None));
-        let never = Settings { appendfsync: Some("no".to_owned()), ..copies(0, 1) };
-        let paused = Settings { no_appendfsync_on_rewrite: Some(true), ..copies(0, 1) };
+        let never = DurabilitySettings { appendfsync: Some("no".to_owned()), ..copies(0, 1) };
+        let paused = DurabilitySettings { no_appendfsync_on_rewrite: Some(true), ..copies(0, 1) };
         for (settings, remedy) in [(never, "set appendfsync"), (paused, "set no-appendfsync-on-rewrite no")] {
             let caveat = settings.caveat().expect("the room is read-only");
             assert!(caveat.contains(remedy), "{caveat}");

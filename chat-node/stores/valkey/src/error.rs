@@ -3,7 +3,7 @@
 use std::{error::Error, io, sync::Arc};
 
 use chat_log::{
-    log::Reason,
+    log::RejectReason,
     shared::{opening::OpenError, store::StoreError, tls_error},
 };
 use redis::{ErrorKind, RedisError};
@@ -14,25 +14,25 @@ use crate::url::Address;
 ///
 /// Only an explicit error reply from the server counts as a rejection. After any other error, the command may
 /// or may not have been executed.
-pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
+pub(crate) fn classify_error(error: &RedisError, address: &str) -> StoreError {
     let server_message = server_message(error);
-    if let Some(cause) = cause_in_tls(error) {
+    if let Some(cause) = find_tls_error(error) {
         return StoreError::Unavailable(format!("the store at {address} {}", describe_tls_error(cause)));
     }
     if error.kind() == ErrorKind::AuthenticationFailed {
-        return authentication_refused(address);
+        return authentication_error(address);
     }
     if error.kind() == ErrorKind::Parse {
         return StoreError::Unavailable(format!(
             "the server at {address} is neither Valkey nor Redis. Correct the host and port in the store's URL"
         ));
     }
-    match code(error).as_deref() {
-        Some("WRONGTYPE") => foreign_keys(address),
-        Some("OOM") => StoreError::Refused(Reason::StoreFull, server_message),
-        Some("MISCONF") => StoreError::Refused(Reason::StoreBroken, server_message),
+    match error_code(error).as_deref() {
+        Some("WRONGTYPE") => key_conflict_error(address),
+        Some("OOM") => StoreError::Refused(RejectReason::StoreFull, server_message),
+        Some("MISCONF") => StoreError::Refused(RejectReason::StoreBroken, server_message),
         Some("READONLY" | "NOPERM" | "NOREPLICAS") => {
-            StoreError::Refused(Reason::StoreReadOnly, server_message)
+            StoreError::Refused(RejectReason::StoreReadOnly, server_message)
         }
         // The reader will check whether the store has lost entries.
         Some("LINEAGE") => StoreError::Unavailable(format!(
@@ -41,13 +41,13 @@ pub(crate) fn classify(error: &RedisError, address: &str) -> StoreError {
         Some("MOVED" | "ASK" | "TRYAGAIN") => StoreError::Unavailable(format!(
             "the store at {address} is handing this room over to another node of its cluster"
         )),
-        Some("NOAUTH" | "WRONGPASS") => authentication_refused(address),
+        Some("NOAUTH" | "WRONGPASS") => authentication_error(address),
         _ => StoreError::Unavailable(format!("the store at {address}: {server_message}")),
     }
 }
 
 /// Returns the fatal error for a store in which another application uses the room's keys.
-pub(crate) fn foreign_keys(address: &str) -> StoreError {
+pub(crate) fn key_conflict_error(address: &str) -> StoreError {
     StoreError::Fatal(format!(
         "another program uses the keys of this room in the store at {address} (chatroom:*). Remove them, or select another \
          database in the store's URL"
@@ -55,14 +55,14 @@ pub(crate) fn foreign_keys(address: &str) -> StoreError {
 }
 
 /// Returns the server's error code. For a pipeline, returns the code of the first command that failed.
-fn code(error: &RedisError) -> Option<String> {
+fn error_code(error: &RedisError) -> Option<String> {
     error.code().map(str::to_owned).or_else(|| {
         let errors = error.clone().into_server_errors()?;
         errors.first().map(|(_, error)| error.code().to_owned())
     })
 }
 
-fn authentication_refused(address: &str) -> StoreError {
+fn authentication_error(address: &str) -> StoreError {
     StoreError::Unavailable(format!("the store at {address} refuses the user or password of its URL"))
 }
 
@@ -70,8 +70,8 @@ fn authentication_refused(address: &str) -> StoreError {
 ///
 /// Adds a hint about TLS to timeouts and connection resets, which are the only symptoms when just one side
 /// uses TLS.
-pub(crate) fn cannot_connect(error: &RedisError, address: &str, tls: bool) -> OpenError {
-    match classify(error, address) {
+pub(crate) fn explain_connect_error(error: &RedisError, address: &str, tls: bool) -> OpenError {
+    match classify_error(error, address) {
         StoreError::Unavailable(server_message) if tls && error.is_timeout() => OpenError::Unavailable(
             format!("{server_message}. Is this a TLS port? If not, the URL must begin with redis://"),
         ),
@@ -87,15 +87,15 @@ pub(crate) fn cannot_connect(error: &RedisError, address: &str, tls: bool) -> Op
 }
 
 /// Converts a failed request to a sentinel into an [`OpenError`] that describes the cause.
-pub(crate) fn sentinel_silent(error: &RedisError, address: &Address) -> OpenError {
-    OpenError::Unavailable(match cause_in_tls(error) {
+pub(crate) fn explain_sentinel_error(error: &RedisError, address: &Address) -> OpenError {
+    OpenError::Unavailable(match find_tls_error(error) {
         Some(error) => format!("the sentinel at {address} {}", describe_tls_error(error)),
         None => format!("the sentinel at {address}: {}", server_message(error)),
     })
 }
 
 /// Returns the TLS error that caused `error`, if any.
-fn cause_in_tls(error: &RedisError) -> Option<&rustls::Error> {
+fn find_tls_error(error: &RedisError) -> Option<&rustls::Error> {
     let inner = error.source()?.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
     inner.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()
 }

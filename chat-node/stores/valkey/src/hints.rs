@@ -11,10 +11,10 @@ use chat_entry::{hint::Hint, ids::Incarnation};
 use chat_log::shared::store::StoreError;
 use redis::{Cmd, Value};
 
-use crate::{keys::Keys, reader::unexpected};
+use crate::{keys::Keys, reader::unexpected_reply};
 
 /// Returns the keys of the streams that an append writes to in order to wake the chat nodes in `hint`.
-pub(crate) fn streams(keys: &Keys, hint: &Hint) -> Vec<String> {
+pub(crate) fn stream_keys(keys: &Keys, hint: &Hint) -> Vec<String> {
     match hint {
         Hint::Nodes(nodes) => nodes.iter().map(|node| keys.hints_for(*node)).collect(),
         Hint::All => vec![keys.hints_for_all()],
@@ -32,7 +32,7 @@ impl HintCursor {
     }
 
     /// Returns an `XREAD` command that blocks until a new notification arrives or `timeout` elapses.
-    pub(crate) fn wait(&self, timeout: Duration) -> Cmd {
+    pub(crate) fn wait_command(&self, timeout: Duration) -> Cmd {
         let [(own, own_id), (all, all_id)] = &self.0;
         let mut command = redis::cmd("XREAD");
         command.arg("BLOCK").arg(timeout.as_millis().to_string()).arg("STREAMS");
@@ -45,14 +45,14 @@ impl HintCursor {
     ///
     /// The reply has the form `[[key, [[id, fields]]], …]`.
     pub(crate) fn advance(&mut self, reply: &Value) -> Result<bool, StoreError> {
-        let streams = reply.as_sequence().ok_or_else(|| unexpected("XREAD"))?;
+        let streams = reply.as_sequence().ok_or_else(|| unexpected_reply("XREAD"))?;
         for stream in streams {
-            self.advance_in(stream).ok_or_else(|| unexpected("XREAD"))?;
+            self.advance_stream(stream).ok_or_else(|| unexpected_reply("XREAD"))?;
         }
         Ok(!streams.is_empty())
     }
 
-    fn advance_in(&mut self, stream: &Value) -> Option<()> {
+    fn advance_stream(&mut self, stream: &Value) -> Option<()> {
         let [Value::BulkString(key), Value::Array(hints)] = stream.as_sequence()? else { return None };
         let [Value::BulkString(id), _] = hints.last()?.as_sequence()? else { return None };
         let (_, last) = self.0.iter_mut().find(|(known, _)| known.as_bytes() == key)?;

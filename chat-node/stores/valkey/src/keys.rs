@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use chat_entry::ids::{Incarnation, Index, ShardId};
 use chat_log::snapshot::ChunkRef;
 
-const IN_PIECES: &str = ":pieces";
+const PIECES_SUFFIX: &str = ":pieces";
 
 #[derive(Debug)]
 pub(crate) struct Keys {
@@ -29,18 +29,18 @@ impl Keys {
         self.in_cluster.store(in_cluster, Ordering::Relaxed);
     }
 
-    pub(crate) fn are_in_cluster(&self) -> bool {
+    pub(crate) fn is_in_cluster(&self) -> bool {
         self.in_cluster.load(Ordering::Relaxed)
     }
 
     /// Returns two keys that hash to different cluster slots.
-    pub(crate) fn in_two_slots() -> [&'static str; 2] {
+    pub(crate) fn cross_slot_keys() -> [&'static str; 2] {
         ["chatroom:{a}", "chatroom:{b}"]
     }
 
-    fn of(&self, shard: ShardId, suffix: &str) -> String {
+    fn shard_key(&self, shard: ShardId, suffix: &str) -> String {
         let room = &self.room;
-        if self.are_in_cluster() {
+        if self.is_in_cluster() {
             format!("chatroom:{{{room}}}/{shard}:{suffix}")
         } else {
             format!("chatroom:{{{room}/{shard}}}:{suffix}")
@@ -50,55 +50,55 @@ impl Keys {
     /// Returns the key of the hash that stores the shard's metadata, such as its last index and its active
     /// snapshot.
     pub(crate) fn head(&self, shard: ShardId) -> String {
-        self.of(shard, "head")
+        self.shard_key(shard, "head")
     }
 
     pub(crate) fn log(&self, shard: ShardId) -> String {
-        self.of(shard, "log")
+        self.shard_key(shard, "log")
     }
 
     /// Returns the key of the set that lists all keys used by the shard's active snapshot.
-    pub(crate) fn in_use(&self, shard: ShardId) -> String {
-        self.of(shard, "kept")
+    pub(crate) fn active_snapshot_keys(&self, shard: ShardId) -> String {
+        self.shard_key(shard, "kept")
     }
 
     pub(crate) fn snapshot(&self, shard: ShardId, index: Index, crc: u32) -> String {
-        self.of(shard, &format!("snapshot:{index}-{crc:08x}"))
+        self.shard_key(shard, &format!("snapshot:{index}-{crc:08x}"))
     }
 
     /// Returns the main key of a snapshot that is split into pieces. That key stores the number of pieces.
-    pub(crate) fn in_pieces(snapshot_key: &str) -> String {
-        format!("{snapshot_key}{IN_PIECES}")
+    pub(crate) fn piece_count_key(snapshot_key: &str) -> String {
+        format!("{snapshot_key}{PIECES_SUFFIX}")
     }
 
-    pub(crate) fn is_in_pieces(key: &str) -> bool {
-        key.ends_with(IN_PIECES)
+    pub(crate) fn is_piece_count_key(key: &str) -> bool {
+        key.ends_with(PIECES_SUFFIX)
     }
 
     /// Returns the key of one piece of a split snapshot. Pieces are numbered from 0.
-    pub(crate) fn piece(snapshot_key: &str, number: usize) -> String {
+    pub(crate) fn piece_key(snapshot_key: &str, number: usize) -> String {
         format!("{snapshot_key}:{number}")
     }
 
     pub(crate) fn chunk(&self, shard: ShardId, chunk: &ChunkRef) -> String {
-        self.of(shard, &format!("chunk:{}-{}-{:08x}", chunk.first, chunk.last, chunk.crc))
+        self.shard_key(shard, &format!("chunk:{}-{}-{:08x}", chunk.first, chunk.last, chunk.crc))
     }
 
     /// Returns the key of an empty value that is touched before `WAIT`, so that the connection has a write to
     /// wait for.
-    pub(crate) fn marker(&self) -> String {
-        self.of(ShardId::DIRECTORY, "marker")
+    pub(crate) fn replication_marker(&self) -> String {
+        self.shard_key(ShardId::DIRECTORY, "marker")
     }
 
     pub(crate) fn hints_for(&self, node: Incarnation) -> String {
-        self.of(ShardId::DIRECTORY, &format!("hints:{node}"))
+        self.shard_key(ShardId::DIRECTORY, &format!("hints:{node}"))
     }
 
     pub(crate) fn hints_for_all(&self) -> String {
-        self.of(ShardId::DIRECTORY, "hints:all")
+        self.shard_key(ShardId::DIRECTORY, "hints:all")
     }
 
     pub(crate) fn nodes(&self) -> String {
-        self.of(ShardId::DIRECTORY, "nodes")
+        self.shard_key(ShardId::DIRECTORY, "nodes")
     }
 }

@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 
 use crate::{
     credentials::Endpoint,
-    error::{cannot_connect, classify},
-    identity::{Identity, name_process},
+    error::{classify_error, explain_connect_error},
+    identity::{ServerIdentity, get_or_create_run_id},
     keys::Keys,
     sentinel,
-    server::{self, Server},
+    server::{self, ServerInfo},
     transport::Connection,
     url::Address,
 };
@@ -28,28 +28,28 @@ const MAX_REDIRECTIONS: usize = 5;
 /// A connection to the primary that stores the room's keys, with information about that server.
 pub(crate) struct Primary {
     pub(crate) connection: Connection,
-    pub(crate) server: Server,
-    pub(crate) identity: Identity,
+    pub(crate) server: ServerInfo,
+    pub(crate) identity: ServerIdentity,
     /// Host and port of the server, for use in log and error messages.
     pub(crate) address: String,
 }
 
 /// Locates and connects to the primary that stores the room's keys.
 #[derive(Clone)]
-pub(crate) struct Search {
+pub(crate) struct PrimaryLocator {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) keys: Arc<Keys>,
-    pub(crate) connect_within: Duration,
-    pub(crate) answer_within: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) request_timeout: Duration,
 }
 
 /// The result of asking a server whether it stores the room's keys.
-enum Answer {
-    Here(Box<Primary>),
+enum ProbeResult {
+    Found(Box<Primary>),
     Moved(Address),
 }
 
-impl Search {
+impl PrimaryLocator {
     /// Connects to the primary that stores the room's keys.
     ///
     /// `known_nodes` are cluster nodes discovered earlier. They are tried as well, because the nodes in the
@@ -57,15 +57,15 @@ impl Search {
     pub(crate) async fn find(&self, known_nodes: Vec<Address>) -> Result<Primary, OpenError> {
         let mut result = match &self.endpoint.sentinels {
             Some(sentinels) => {
-                let primary = sentinel::find_primary(&self.endpoint, sentinels, self.connect_within).await?;
-                self.ask_at(&primary).await?
+                let primary = sentinel::find_primary(&self.endpoint, sentinels, self.connect_timeout).await?;
+                self.probe_address(&primary).await?
             }
-            None => self.ask_any(known_nodes).await?,
+            None => self.probe_any(known_nodes).await?,
         };
         for _ in 0..MAX_REDIRECTIONS {
             match result {
-                Answer::Here(primary) => return Ok(*primary),
-                Answer::Moved(address) => result = self.ask_at(&address).await?,
+                ProbeResult::Found(primary) => return Ok(*primary),
+                ProbeResult::Moved(address) => result = self.probe_address(&address).await?,
             }
         }
         Err(OpenError::Unavailable(
@@ -75,14 +75,14 @@ impl Search {
 
     /// Probes the servers in the URL and `nodes` concurrently, and returns the first successful result. A
     /// node that is partitioned from its cluster returns an error.
-    async fn ask_any(&self, mut nodes: Vec<Address>) -> Result<Answer, OpenError> {
-        nodes.extend(self.endpoint.more_nodes.iter().cloned());
+    async fn probe_any(&self, mut nodes: Vec<Address>) -> Result<ProbeResult, OpenError> {
+        nodes.extend(self.endpoint.additional_nodes.iter().cloned());
         let mut probes = JoinSet::new();
         let search = self.clone();
-        probes.spawn(async move { search.ask(search.endpoint.client()).await });
+        probes.spawn(async move { search.probe(search.endpoint.client()).await });
         for node in nodes {
             let search = self.clone();
-            probes.spawn(async move { search.ask_at(&node).await });
+            probes.spawn(async move { search.probe_address(&node).await });
         }
         let mut failure = None;
         while let Some(result) = probes.join_next().await {
@@ -95,35 +95,35 @@ impl Search {
         Err(failure.expect("at least the server of the URL was asked"))
     }
 
-    async fn ask_at(&self, address: &Address) -> Result<Answer, OpenError> {
+    async fn probe_address(&self, address: &Address) -> Result<ProbeResult, OpenError> {
         let client = self.endpoint.client_at(address).map_err(|error| {
             OpenError::Unavailable(format!("cannot connect to the store at {address}: {error}"))
         })?;
-        self.ask(client).await
+        self.probe(client).await
     }
 
     /// Connects to a server, checks that it is suitable for the log, and determines whether it stores the
     /// room's keys.
-    async fn ask(&self, client: Client) -> Result<Answer, OpenError> {
+    async fn probe(&self, client: Client) -> Result<ProbeResult, OpenError> {
         let address = client.get_connection_info().addr().to_string();
         let mut connection = Connection::open(
             &client,
-            self.endpoint.with_ca.as_ref(),
-            self.connect_within,
-            self.answer_within,
+            self.endpoint.custom_tls_config.as_ref(),
+            self.connect_timeout,
+            self.request_timeout,
         )
         .await
-        .map_err(|error| cannot_connect(&error, &address, self.endpoint.tls))?;
+        .map_err(|error| explain_connect_error(&error, &address, self.endpoint.tls))?;
         let key = self.keys.log(ShardId::DIRECTORY);
         let server = server::inspect(&mut connection, &address, &key, &self.endpoint).await?;
-        let failed = |error: &RedisError| OpenError::from(classify(error, &address));
+        let failed = |error: &RedisError| OpenError::from(classify_error(error, &address));
         let is_in_cluster = is_in_cluster(&mut connection).await.map_err(|error| failed(&error))?;
         self.keys.set_in_cluster(is_in_cluster);
         if is_in_cluster {
-            if let Some(owner) = self.owner(&mut connection, &address).await? {
-                return Ok(Answer::Moved(owner));
+            if let Some(owner) = self.find_slot_owner(&mut connection, &address).await? {
+                return Ok(ProbeResult::Moved(owner));
             }
-        } else if !self.endpoint.more_nodes.is_empty() {
+        } else if !self.endpoint.additional_nodes.is_empty() {
             return Err(OpenError::Unusable(format!(
                 "the store's URL names several servers, but the one at {address} is not part of a cluster. Name only \
                  the primary, or its sentinels: redis-sentinel://HOST:26379,HOST:26379/NAME"
@@ -136,15 +136,21 @@ impl Search {
         }
         let run = match &server.run_id {
             Some(run) => Arc::clone(run),
-            None => name_process(&mut connection, &self.keys).await.map_err(|error| failed(&error))?,
+            None => {
+                get_or_create_run_id(&mut connection, &self.keys).await.map_err(|error| failed(&error))?
+            }
         };
-        let identity = Identity { run, history: Arc::clone(&server.replication_id) };
-        Ok(Answer::Here(Box::new(Primary { connection, server, identity, address })))
+        let identity = ServerIdentity { run_id: run, replication_id: Arc::clone(&server.replication_id) };
+        Ok(ProbeResult::Found(Box::new(Primary { connection, server, identity, address })))
     }
 
     /// Returns the address of the cluster node that owns the room's hash slot, or `None` if the connected
     /// node owns it.
-    async fn owner(&self, connection: &mut Connection, address: &str) -> Result<Option<Address>, OpenError> {
+    async fn find_slot_owner(
+        &self,
+        connection: &mut Connection,
+        address: &str,
+    ) -> Result<Option<Address>, OpenError> {
         let mut command = redis::cmd("EXISTS");
         command.arg(self.keys.head(ShardId::DIRECTORY));
         let Err(error) = command.query_async::<u64>(connection).await else { return Ok(None) };
@@ -152,7 +158,7 @@ impl Search {
         let moved = error.redirect_node().filter(|_| error.code() == Some("MOVED"));
         match moved.and_then(|(owner, _)| Address::parse_redirection(owner, asked)) {
             Some(owner) => Ok(Some(owner)),
-            None => Err(classify(&error, address).into()),
+            None => Err(classify_error(&error, address).into()),
         }
     }
 }
@@ -163,7 +169,7 @@ impl Search {
 /// `EXISTS` across shards but none splits `XREAD`.
 async fn is_in_cluster(connection: &mut Connection) -> Result<bool, RedisError> {
     let mut command = redis::cmd("XREAD");
-    command.arg("COUNT").arg(1).arg("STREAMS").arg(&Keys::in_two_slots()).arg(0).arg(0);
+    command.arg("COUNT").arg(1).arg("STREAMS").arg(&Keys::cross_slot_keys()).arg(0).arg(0);
     match command.query_async::<Value>(connection).await {
         Ok(_) => Ok(false),
         Err(error) if matches!(error.code(), Some("CROSSSLOT" | "MOVED")) => Ok(true),

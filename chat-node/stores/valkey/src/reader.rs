@@ -7,7 +7,7 @@ use chat_entry::{
     ids::{Incarnation, Index, Lineage, ShardId},
 };
 use chat_log::{
-    log::Reason,
+    log::RejectReason,
     shared::{
         opening::OpenError,
         store::{Batch, Reader, StoreError, StoredEntry},
@@ -16,19 +16,19 @@ use chat_log::{
 use redis::{Cmd, Value};
 
 use crate::{
-    connections::{Connected, Connections},
+    connections::{Connections, ServerConnection},
     hints::HintCursor,
-    identity::Identity,
+    identity::ServerIdentity,
     replication,
     scripts::LINEAGE,
     transport::Connection,
 };
 
 /// Time in milliseconds for which `XREAD` waits for new entries before it returns an empty reply.
-const BLOCK_MS: usize = 1_000;
+const READ_BLOCK_MS: usize = 1_000;
 
 /// Maximum number of entries that one `XREAD` returns for each stream.
-const COUNT: usize = 128;
+const MAX_ENTRIES_PER_READ: usize = 128;
 
 /// An entry's payload checksum and its timestamp in milliseconds, which together identify the entry.
 ///
@@ -38,36 +38,43 @@ pub(crate) type Fingerprint = (u32, u64);
 pub struct ValkeyReader {
     connections: Arc<Connections>,
     /// Index of the last entry read from each shard, with the entry's fingerprint if it is known.
-    after: Vec<(Index, Option<Fingerprint>)>,
+    last_read: Vec<(Index, Option<Fingerprint>)>,
     connection: Option<(Connection, u64)>,
     /// The key of each shard's stream.
-    logs: Vec<String>,
+    log_keys: Vec<String>,
     /// Read position in the streams that notify this chat node of new entries. It is reset on reconnect,
     /// because stream IDs differ between servers.
-    hints: Option<HintCursor>,
+    hint_cursor: Option<HintCursor>,
     /// Whether the store may contain unread entries for which no further notification will arrive.
     is_behind: bool,
 }
 
 impl ValkeyReader {
     pub(crate) fn new(connections: Arc<Connections>, after: Vec<(Index, Option<Fingerprint>)>) -> Self {
-        Self { connections, after, connection: None, logs: Vec::new(), hints: None, is_behind: true }
+        Self {
+            connections,
+            last_read: after,
+            connection: None,
+            log_keys: Vec::new(),
+            hint_cursor: None,
+            is_behind: true,
+        }
     }
 
     async fn connection(&mut self) -> Result<Connection, StoreError> {
         if let Some((connection, epoch)) = &self.connection
-            && self.connections.is_current(*epoch)
+            && self.connections.is_current_epoch(*epoch)
         {
             return Ok(connection.clone());
         }
-        let timeout = self.connections.options.answer_within + Duration::from_millis(BLOCK_MS as u64);
-        let Connected { mut connection, identity, epoch } = self.connections.connect(timeout).await?;
+        let timeout = self.connections.options.request_timeout + Duration::from_millis(READ_BLOCK_MS as u64);
+        let ServerConnection { mut connection, identity, epoch } = self.connections.connect(timeout).await?;
         self.verify_history(&mut connection).await?;
-        self.open_lineages(&mut connection, &identity).await?;
-        self.connections.verified(identity);
-        self.logs =
-            (0..).map(|shard| self.connections.keys.log(ShardId(shard))).take(self.after.len()).collect();
-        self.hints = None;
+        self.resolve_lineages(&mut connection, &identity).await?;
+        self.connections.set_verified(identity);
+        self.log_keys =
+            (0..).map(|shard| self.connections.keys.log(ShardId(shard))).take(self.last_read.len()).collect();
+        self.hint_cursor = None;
         self.is_behind = true;
         self.connection = Some((connection.clone(), epoch));
         Ok(connection)
@@ -77,17 +84,19 @@ impl ValkeyReader {
     /// the entry is unchanged.
     async fn verify_history(&mut self, connection: &mut Connection) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
-        for (shard, (index, _)) in (0..).map(ShardId).zip(&self.after) {
+        for (shard, (index, _)) in (0..).map(ShardId).zip(&self.last_read) {
             let id = format!("{index}-0");
             pipeline.cmd("XRANGE").arg(self.connections.keys.log(shard)).arg(&id).arg(&id);
         }
-        let found: Vec<Value> =
-            pipeline.query_async(connection).await.map_err(|error| self.connections.classify(&error))?;
-        for ((shard, (index, known)), found) in (0..).map(ShardId).zip(&mut self.after).zip(found) {
+        let found: Vec<Value> = pipeline
+            .query_async(connection)
+            .await
+            .map_err(|error| self.connections.classify_error(&error))?;
+        for ((shard, (index, known)), found) in (0..).map(ShardId).zip(&mut self.last_read).zip(found) {
             if *index == Index(0) {
                 continue;
             }
-            let entry = entries(shard, found)?.into_iter().next();
+            let entry = parse_entries(shard, found)?.into_iter().next();
             let found = entry.as_ref().map(fingerprint);
             match (found, *known) {
                 (Some(found), None) => *known = Some(found),
@@ -109,12 +118,12 @@ impl ValkeyReader {
     ///
     /// Such a server may have lost entries that no running chat node has read. The new lineage ensures that
     /// positions in the lost part of the log are never confused with new positions.
-    async fn open_lineages(
+    async fn resolve_lineages(
         &self,
         connection: &mut Connection,
-        identity: &Identity,
+        identity: &ServerIdentity,
     ) -> Result<(), StoreError> {
-        for shard in (0..).map(ShardId).take(self.after.len()) {
+        for shard in (0..).map(ShardId).take(self.last_read.len()) {
             let head: Vec<Option<String>> = redis::cmd("HMGET")
                 .arg(self.connections.keys.head(shard))
                 .arg("run")
@@ -122,10 +131,11 @@ impl ValkeyReader {
                 .arg("history")
                 .query_async(connection)
                 .await
-                .map_err(|error| self.connections.classify(&error))?;
+                .map_err(|error| self.connections.classify_error(&error))?;
             let [Some(run), Some(current), history] = &head[..] else { return Err(self.emptied_error()) };
-            let current: u32 = current.parse().map_err(|_| unexpected("HMGET"))?;
-            let is_same_server = **run == *identity.run && history.as_deref() == Some(&*identity.history);
+            let current: u32 = current.parse().map_err(|_| unexpected_reply("HMGET"))?;
+            let is_same_server =
+                **run == *identity.run_id && history.as_deref() == Some(&*identity.replication_id);
             let lineage = if is_same_server {
                 u64::from(current)
             } else {
@@ -133,14 +143,14 @@ impl ValkeyReader {
                 LINEAGE
                     .key(self.connections.keys.head(shard))
                     .key(self.connections.keys.log(shard))
-                    .arg(&*identity.run)
+                    .arg(&*identity.run_id)
                     .arg(current)
                     .arg(next)
-                    .arg(Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(next))]))
-                    .arg(&*identity.history)
+                    .arg(Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(next))]))
+                    .arg(&*identity.replication_id)
                     .invoke_async(connection)
                     .await
-                    .map_err(|error| self.connections.classify(&error))?
+                    .map_err(|error| self.connections.classify_error(&error))?
             };
             self.connections.set_lineage(shard, lineage);
         }
@@ -155,7 +165,7 @@ impl ValkeyReader {
         let time: Vec<u64> = redis::cmd("TIME")
             .query_async(connection)
             .await
-            .map_err(|error| self.connections.classify(&error))?;
+            .map_err(|error| self.connections.classify_error(&error))?;
         let now_ms = time.first().map_or(0, |seconds| seconds.saturating_mul(1000));
         Ok(Lineage(current).next(now_ms).0)
     }
@@ -169,9 +179,9 @@ impl ValkeyReader {
 
     async fn read(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let mut connection = self.connection().await?;
-        let reply = self.read_command(Some(BLOCK_MS)).query_async(&mut connection).await;
-        let reply = reply.map_err(|error| self.connections.classify(&error))?;
-        self.take_entries(&connection, reply).await
+        let reply = self.read_command(Some(READ_BLOCK_MS)).query_async(&mut connection).await;
+        let reply = reply.map_err(|error| self.connections.classify_error(&error))?;
+        self.process_read_reply(&connection, reply).await
     }
 
     /// Waits up to `timeout` for a notification of new entries, then reads them. Both commands are pipelined
@@ -179,30 +189,35 @@ impl ValkeyReader {
     async fn read_after_hint(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
         let mut connection = self.connection().await?;
         let read = self.read_command(None);
-        let failed = |error| self.connections.classify(&error);
+        let failed = |error| self.connections.classify_error(&error);
         let (is_by_timer, reply) = if self.is_behind {
             (false, read.query_async(&mut connection).await.map_err(failed)?)
         } else {
-            let hints = self.hints.get_or_insert_with(|| HintCursor::new(&self.connections.keys, node));
+            let hints = self.hint_cursor.get_or_insert_with(|| HintCursor::new(&self.connections.keys, node));
             let mut pipeline = redis::pipe();
-            pipeline.add_command(hints.wait(timeout)).add_command(read);
+            pipeline.add_command(hints.wait_command(timeout)).add_command(read);
             let (hint, reply): (Value, Value) =
                 pipeline.query_async(&mut connection).await.map_err(failed)?;
             (!hints.advance(&hint)?, reply)
         };
-        Ok(Batch { entries: self.take_entries(&connection, reply).await?, is_by_timer })
+        Ok(Batch { entries: self.process_read_reply(&connection, reply).await?, wait_timed_out: is_by_timer })
     }
 
     fn read_command(&self, block_ms: Option<usize>) -> Cmd {
         let mut command = redis::cmd("XREAD");
-        command.arg("COUNT").arg(COUNT).arg(block_ms.map(|ms| ("BLOCK", ms))).arg("STREAMS").arg(&self.logs);
-        for (index, _) in &self.after {
+        command
+            .arg("COUNT")
+            .arg(MAX_ENTRIES_PER_READ)
+            .arg(block_ms.map(|ms| ("BLOCK", ms)))
+            .arg("STREAMS")
+            .arg(&self.log_keys);
+        for (index, _) in &self.last_read {
             command.arg(format!("{index}-0"));
         }
         command
     }
 
-    async fn take_entries(
+    async fn process_read_reply(
         &mut self,
         connection: &Connection,
         reply: Value,
@@ -211,39 +226,39 @@ impl ValkeyReader {
         let streams = match reply {
             Value::Nil => {
                 // There are no new entries, so none is waiting for confirmation by replicas.
-                self.connections.confirmations.record(self.after.iter().map(|(index, _)| *index), None);
+                self.connections.confirmations.record(self.last_read.iter().map(|(index, _)| *index), None);
                 return Ok(Vec::new());
             }
             Value::Array(streams) => streams,
-            _ => return Err(unexpected("XREAD")),
+            _ => return Err(unexpected_reply("XREAD")),
         };
         let mut all = Vec::new();
-        let mut after = self.after.clone();
+        let mut after = self.last_read.clone();
         for stream in streams {
-            let Value::Array(stream) = stream else { return Err(unexpected("XREAD")) };
+            let Value::Array(stream) = stream else { return Err(unexpected_reply("XREAD")) };
             let [Value::BulkString(key), found] =
-                <[Value; 2]>::try_from(stream).map_err(|_| unexpected("XREAD"))?
+                <[Value; 2]>::try_from(stream).map_err(|_| unexpected_reply("XREAD"))?
             else {
-                return Err(unexpected("XREAD"));
+                return Err(unexpected_reply("XREAD"));
             };
-            let mut logs = (0..).map(ShardId).zip(&self.logs);
+            let mut logs = (0..).map(ShardId).zip(&self.log_keys);
             let (shard, _) =
-                logs.find(|(_, log)| log.as_bytes() == key).ok_or_else(|| unexpected("XREAD"))?;
-            let found = entries(shard, found)?;
-            self.is_behind |= found.len() == COUNT;
+                logs.find(|(_, log)| log.as_bytes() == key).ok_or_else(|| unexpected_reply("XREAD"))?;
+            let found = parse_entries(shard, found)?;
+            self.is_behind |= found.len() == MAX_ENTRIES_PER_READ;
             if let Some(last) = found.last() {
                 after[usize::from(shard.0)] = (last.index, Some(fingerprint(last)));
             }
             all.extend(found);
         }
         self.wait_for_replicas(connection, &after).await?;
-        self.after = after;
+        self.last_read = after;
         Ok(all)
     }
 
     fn disconnect(&mut self) {
         self.connection = None;
-        self.connections.confirmations.interrupt();
+        self.connections.confirmations.record_disconnect();
     }
 
     /// Waits until the required replicas have confirmed the entries up to `last_read`. Returns immediately if
@@ -256,15 +271,15 @@ impl ValkeyReader {
         last_read: &[(Index, Option<Fingerprint>)],
     ) -> Result<(), StoreError> {
         let connections = &self.connections;
-        let copies = connections.copies();
-        if !copies.are_wanted() {
+        let copies = connections.required_replicas();
+        if !copies.is_enabled() {
             return Ok(());
         }
-        let shortage = replication::shortage(connection, &connections.keys, copies)
+        let shortage = replication::wait_for_replication(connection, &connections.keys, copies)
             .await
-            .map_err(|error| connections.classify(&error))?;
+            .map_err(|error| connections.classify_error(&error))?;
         connections.confirmations.record(last_read.iter().map(|(index, _)| *index), shortage.clone());
-        shortage.map_or(Ok(()), |shortage| Err(StoreError::Refused(Reason::StoreReadOnly, shortage)))
+        shortage.map_or(Ok(()), |shortage| Err(StoreError::Refused(RejectReason::StoreReadOnly, shortage)))
     }
 }
 
@@ -288,12 +303,15 @@ pub(crate) fn fingerprint(entry: &StoredEntry) -> Fingerprint {
 }
 
 /// Parses log entries from an `XRANGE` or `XREAD` reply of the form `[[id, [name, value, …]], …]`.
-pub(crate) fn entries(shard: ShardId, reply: Value) -> Result<Vec<StoredEntry>, StoreError> {
-    let Value::Array(reply) = reply else { return Err(unexpected("XRANGE")) };
-    reply.into_iter().map(|value| entry(shard, value).ok_or_else(|| unexpected("XRANGE"))).collect()
+pub(crate) fn parse_entries(shard: ShardId, reply: Value) -> Result<Vec<StoredEntry>, StoreError> {
+    let Value::Array(reply) = reply else { return Err(unexpected_reply("XRANGE")) };
+    reply
+        .into_iter()
+        .map(|value| parse_entry(shard, value).ok_or_else(|| unexpected_reply("XRANGE")))
+        .collect()
 }
 
-fn entry(shard: ShardId, value: Value) -> Option<StoredEntry> {
+fn parse_entry(shard: ShardId, value: Value) -> Option<StoredEntry> {
     let Value::Array(pair) = value else { return None };
     let [Value::BulkString(id), Value::Array(fields)] = <[Value; 2]>::try_from(pair).ok()? else {
         return None;
@@ -308,7 +326,7 @@ fn entry(shard: ShardId, value: Value) -> Option<StoredEntry> {
     Some(StoredEntry { shard, index, time_ms, payload })
 }
 
-pub(crate) fn unexpected(command: &str) -> StoreError {
+pub(crate) fn unexpected_reply(command: &str) -> StoreError {
     OpenError::Unusable(format!(
         "the store's reply to {command} has an unexpected format: another program uses the keys of this room"
     ))

@@ -16,53 +16,54 @@ use crate::{keys::Keys, scripts::UPLOAD, transport::Connection};
 
 /// Timeout in milliseconds for replicas to confirm an entry. It is long enough for replicas that fsync once
 /// per second.
-const CONFIRM_WITHIN_MS: u64 = 2_000;
+const CONFIRMATION_TIMEOUT_MS: u64 = 2_000;
 
 /// Response timeout for the pipeline that runs `WAIT` and `WAITAOF`, both of which may block.
-const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+const WAIT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time to live, in seconds, of the marker key that is touched before each `WAIT` (ten years).
-const MARKER_SECONDS: u64 = 315_360_000;
+const MARKER_TTL_SECONDS: u64 = 315_360_000;
 
 /// The server settings that `WAITAOF` requires, as text for error messages.
 ///
 /// With other settings, the server never confirms an fsync, or does not confirm it while rewriting its
 /// append-only file.
-const FLUSHING: &str = "appendonly yes, appendfsync always (or everysec) and no-appendfsync-on-rewrite no";
+const REQUIRED_FSYNC_SETTINGS: &str =
+    "appendonly yes, appendfsync always (or everysec) and no-appendfsync-on-rewrite no";
 
 /// The number of replicas that must confirm an entry before it is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Copies {
+pub(crate) struct RequiredReplicas {
     /// Number of replicas that must have received the entry in memory.
-    pub(crate) replicas: u16,
+    pub(crate) in_memory: u16,
     /// Number of replicas that must have fsynced the entry. If this is not 0, the primary must fsync the
     /// entry too.
-    pub(crate) flushed: u16,
+    pub(crate) on_disk: u16,
 }
 
-impl Copies {
-    pub(crate) fn are_wanted(self) -> bool {
+impl RequiredReplicas {
+    pub(crate) fn is_enabled(self) -> bool {
         self != Self::default()
     }
 }
 
 /// Tracks which log entries the store's replicas have confirmed. The reader updates it, and appends wait on
 /// it.
-pub(crate) struct Confirmations(watch::Sender<Confirmed>);
+pub(crate) struct Confirmations(watch::Sender<ConfirmationState>);
 
 #[derive(Default)]
-struct Confirmed {
+struct ConfirmationState {
     /// Index of the last confirmed entry of each shard, ordered by shard ID.
-    to: Vec<Index>,
+    last_confirmed: Vec<Index>,
     /// The reason why the replicas have not confirmed the latest entries, or `None` if they have.
-    shortage: Option<String>,
+    failure: Option<String>,
     /// Number of times that the reader has lost its connection.
-    interruptions: u64,
+    disconnect_count: u64,
 }
 
 impl Confirmations {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(Confirmed::default()))
+        Self(watch::Sender::new(ConfirmationState::default()))
     }
 
     /// Records the result of waiting for replicas to confirm each shard's entries up to `last_indexes`.
@@ -70,9 +71,9 @@ impl Confirmations {
     pub(crate) fn record(&self, last_indexes: impl Iterator<Item = Index>, failure: Option<String>) {
         self.0.send_modify(|confirmed| {
             if failure.is_none() {
-                confirmed.to = last_indexes.collect();
+                confirmed.last_confirmed = last_indexes.collect();
             }
-            confirmed.shortage = failure;
+            confirmed.failure = failure;
         });
     }
 
@@ -80,32 +81,33 @@ impl Confirmations {
     /// confirmation.
     ///
     /// A failover may be in progress, so it is unknown whether the unconfirmed entries will survive.
-    pub(crate) fn interrupt(&self) {
-        self.0.send_modify(|confirmed| confirmed.interruptions += 1);
+    pub(crate) fn record_disconnect(&self) {
+        self.0.send_modify(|confirmed| confirmed.disconnect_count += 1);
     }
 
-    pub(crate) fn shortage(&self) -> Option<String> {
-        self.0.borrow().shortage.clone()
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.0.borrow().failure.clone()
     }
 
     /// Waits until the replicas have confirmed the entry at `index`. Fails if too few replicas confirm it or
     /// the reader loses its connection.
     pub(crate) async fn wait_for(&self, shard: ShardId, index: Index) -> Result<(), StoreError> {
-        let is_confirmed =
-            |confirmed: &Confirmed| confirmed.to.get(usize::from(shard.0)).is_some_and(|to| *to >= index);
+        let is_confirmed = |confirmed: &ConfirmationState| {
+            confirmed.last_confirmed.get(usize::from(shard.0)).is_some_and(|to| *to >= index)
+        };
         let mut receiver = self.0.subscribe();
-        let interruptions = receiver.borrow().interruptions;
-        let is_interrupted = |confirmed: &Confirmed| confirmed.interruptions != interruptions;
+        let interruptions = receiver.borrow().disconnect_count;
+        let is_interrupted = |confirmed: &ConfirmationState| confirmed.disconnect_count != interruptions;
         let confirmed = receiver
             .wait_for(|confirmed| {
-                is_confirmed(confirmed) || confirmed.shortage.is_some() || is_interrupted(confirmed)
+                is_confirmed(confirmed) || confirmed.failure.is_some() || is_interrupted(confirmed)
             })
             .await
             .expect("the sender is borrowed");
         if is_confirmed(&confirmed) {
             return Ok(());
         }
-        let reason = confirmed.shortage.clone();
+        let reason = confirmed.failure.clone();
         Err(StoreError::Unavailable(
             reason.unwrap_or_else(|| "the connection to the store was lost".to_owned()),
         ))
@@ -115,27 +117,27 @@ impl Confirmations {
 /// Waits until the required replicas have confirmed everything that the primary has written so far.
 ///
 /// Returns `None` on success, or a description of the missing confirmations.
-pub(crate) async fn shortage(
+pub(crate) async fn wait_for_replication(
     connection: &Connection,
     keys: &Keys,
-    required: Copies,
+    required: RequiredReplicas,
 ) -> Result<Option<String>, RedisError> {
-    if !required.are_wanted() {
+    if !required.is_enabled() {
         return Ok(None);
     }
     let mut connection = connection.clone();
-    connection.set_response_timeout(ANSWER_WITHIN);
-    let marker = keys.marker();
+    connection.set_response_timeout(WAIT_RESPONSE_TIMEOUT);
+    let marker = keys.replication_marker();
     loop {
         // `WAIT` only covers this connection's own writes, so the connection must write something after the
         // entries. Changing an expiry is allowed even when the server is out of memory.
         let mut pipeline = redis::pipe();
-        pipeline.cmd("EXPIRE").arg(&marker).arg(MARKER_SECONDS);
+        pipeline.cmd("EXPIRE").arg(&marker).arg(MARKER_TTL_SECONDS);
         // Send `WAIT` before `WAITAOF` too. Replicas respond to the second request right after their fsync.
         // With a single request they respond before the fsync, and report it up to a second later.
-        pipeline.cmd("WAIT").arg(required.replicas.max(required.flushed)).arg(CONFIRM_WITHIN_MS);
-        if required.flushed > 0 {
-            pipeline.cmd("WAITAOF").arg(1).arg(required.flushed).arg(CONFIRM_WITHIN_MS);
+        pipeline.cmd("WAIT").arg(required.in_memory.max(required.on_disk)).arg(CONFIRMATION_TIMEOUT_MS);
+        if required.on_disk > 0 {
+            pipeline.cmd("WAITAOF").arg(1).arg(required.on_disk).arg(CONFIRMATION_TIMEOUT_MS);
         }
         let replies: Vec<Value> = pipeline.query_async(&mut connection).await?;
         let count = |reply: Option<&Value>| match reply {
@@ -144,7 +146,7 @@ pub(crate) async fn shortage(
         };
         if count(replies.first()) == 0 {
             let mut call = UPLOAD.key(marker.clone());
-            call.key(keys.head(ShardId::DIRECTORY)).arg("").arg(MARKER_SECONDS);
+            call.key(keys.head(ShardId::DIRECTORY)).arg("").arg(MARKER_TTL_SECONDS);
             let _: u64 = call.invoke_async(&mut connection).await?;
             continue;
         }
@@ -153,19 +155,19 @@ pub(crate) async fn shortage(
             Some(Value::Array(counts)) => (count(counts.first()), count(counts.get(1))),
             _ => (1, 0),
         };
-        return Ok(if confirmed < required.replicas {
+        return Ok(if confirmed < required.in_memory {
             Some(format!(
                 "only {confirmed} of {} replicas of the store confirm new messages",
-                required.replicas
+                required.in_memory
             ))
         } else if flushed_on_primary == 0 {
             Some(format!(
-                "the primary of the store does not flush new messages to disk: set {FLUSHING} there"
+                "the primary of the store does not flush new messages to disk: set {REQUIRED_FSYNC_SETTINGS} there"
             ))
-        } else if flushed < required.flushed {
+        } else if flushed < required.on_disk {
             Some(format!(
-                "only {flushed} of {} replicas of the store flush new messages to disk: set {FLUSHING} in each of them",
-                required.flushed
+                "only {flushed} of {} replicas of the store flush new messages to disk: set {REQUIRED_FSYNC_SETTINGS} in each of them",
+                required.on_disk
             ))
         } else {
             None

@@ -8,9 +8,9 @@ use redis::{FromRedisValue, RedisError, ToRedisArgs};
 use crate::transport::Connection;
 
 /// Version of the format of keys and entries. A store with an unknown version is rejected.
-pub(crate) const FORMAT: u64 = 1;
+pub(crate) const FORMAT_VERSION: u64 = 1;
 /// Format version of a shard whose active snapshot is split across several keys.
-pub(crate) const FORMAT_WITH_PIECES: u64 = 2;
+pub(crate) const FORMAT_VERSION_WITH_PIECES: u64 = 2;
 
 macro_rules! script {
     ($name:ident, $file:literal) => {
@@ -39,11 +39,11 @@ impl Script {
         Self { source: source.to_owned(), hash: redis::Script::new(source).get_hash().to_owned() }
     }
 
-    pub(crate) fn call(&self) -> Call<'_> {
-        Call { script: self, keys: Vec::new(), arguments: Vec::new() }
+    pub(crate) fn call(&self) -> ScriptCall<'_> {
+        ScriptCall { script: self, keys: Vec::new(), arguments: Vec::new() }
     }
 
-    pub(crate) fn key(&self, key: String) -> Call<'_> {
+    pub(crate) fn key(&self, key: String) -> ScriptCall<'_> {
         let mut call = self.call();
         call.key(key);
         call
@@ -51,7 +51,7 @@ impl Script {
 
     /// Returns whether this script is in the server's script cache. The check runs the script if it is
     /// cached.
-    pub(crate) async fn is_known(&self, connection: &mut Connection) -> Result<bool, RedisError> {
+    pub(crate) async fn is_cached(&self, connection: &mut Connection) -> Result<bool, RedisError> {
         match self.call().run::<redis::Value>("EVALSHA", &self.hash, connection).await {
             Ok(_) => Ok(true),
             Err(error) if error.code() == Some("NOSCRIPT") => Ok(false),
@@ -61,13 +61,13 @@ impl Script {
 }
 
 /// A script invocation with its keys and arguments.
-pub(crate) struct Call<'a> {
+pub(crate) struct ScriptCall<'a> {
     script: &'a Script,
     keys: Vec<String>,
     arguments: Vec<Vec<u8>>,
 }
 
-impl Call<'_> {
+impl ScriptCall<'_> {
     pub(crate) fn key(&mut self, key: String) -> &mut Self {
         self.keys.push(key);
         self

@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 
 use crate::{
     credentials::Endpoint,
-    error::sentinel_silent,
+    error::explain_sentinel_error,
     transport::Connection,
-    url::{Address, Sentinels},
+    url::{Address, SentinelConfig},
 };
 
 /// Queries all sentinels and returns the primary address that most of them report.
@@ -22,13 +22,13 @@ use crate::{
 /// A single sentinel is not enough, because it may be partitioned and still report the previous primary.
 pub(crate) async fn find_primary(
     endpoint: &Arc<Endpoint>,
-    sentinels: &Sentinels,
+    sentinels: &SentinelConfig,
     timeout: Duration,
 ) -> Result<Address, OpenError> {
     let mut queries = JoinSet::new();
     for sentinel in sentinels.addresses.clone() {
         let (endpoint, sentinels) = (Arc::clone(endpoint), sentinels.clone());
-        queries.spawn(async move { ask(&endpoint, &sentinels, &sentinel, timeout).await });
+        queries.spawn(async move { query_sentinel(&endpoint, &sentinels, &sentinel, timeout).await });
     }
     let mut votes: BTreeMap<Address, usize> = BTreeMap::new();
     let mut failure: Option<OpenError> = None;
@@ -52,9 +52,9 @@ pub(crate) async fn find_primary(
 }
 
 /// Asks the sentinel at `address` for the primary's address.
-async fn ask(
+async fn query_sentinel(
     endpoint: &Endpoint,
-    sentinels: &Sentinels,
+    sentinels: &SentinelConfig,
     address: &Address,
     timeout: Duration,
 ) -> Result<Address, OpenError> {
@@ -65,16 +65,16 @@ async fn ask(
     };
     let mut refusal = None;
     for login in logins {
-        match ask_as(endpoint, sentinels, address, login, timeout).await {
+        match query_sentinel_with_login(endpoint, sentinels, address, login, timeout).await {
             Ok(result) => return result,
-            Err(error) if refuses_login(&error) => refusal = Some(error),
+            Err(error) if is_auth_error(&error) => refusal = Some(error),
             Err(error) if error.code() == Some("ERR") => {
                 return Err(OpenError::Unusable(format!(
                     "{address} is not a sentinel, but the store's URL names it as one. To use the server there \
                      directly, write redis://USER:PASSWORD@{address}"
                 )));
             }
-            Err(error) => return Err(sentinel_silent(&error, address)),
+            Err(error) => return Err(explain_sentinel_error(&error, address)),
         }
     }
     let own = "sentinel_username and sentinel_password";
@@ -89,20 +89,21 @@ async fn ask(
     }))
 }
 
-fn refuses_login(error: &RedisError) -> bool {
+fn is_auth_error(error: &RedisError) -> bool {
     error.kind() == ErrorKind::AuthenticationFailed
         || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
 }
 
-async fn ask_as(
+async fn query_sentinel_with_login(
     endpoint: &Endpoint,
-    sentinels: &Sentinels,
+    sentinels: &SentinelConfig,
     address: &Address,
     login: RedisConnectionInfo,
     timeout: Duration,
 ) -> Result<Result<Address, OpenError>, RedisError> {
     let client = endpoint.sentinel_client(address, login)?;
-    let mut connection = Connection::open(&client, endpoint.with_ca.as_ref(), timeout, timeout).await?;
+    let mut connection =
+        Connection::open(&client, endpoint.custom_tls_config.as_ref(), timeout, timeout).await?;
     let mut command = redis::cmd("SENTINEL");
     command.arg("GET-MASTER-ADDR-BY-NAME").arg(&sentinels.master);
     let found: Option<(String, u16)> = command.query_async(&mut connection).await?;
@@ -111,14 +112,14 @@ async fn ask_as(
         None => Err(OpenError::Unusable(format!(
             "the sentinel at {address} does not monitor a primary named {:?}{}. Correct the name in the store's URL",
             sentinels.master,
-            known_names(&mut connection).await
+            describe_monitored_primaries(&mut connection).await
         ))),
     })
 }
 
 /// Returns an error message suffix that lists the primaries monitored by the sentinel, such as `, but a, b`.
 /// The suffix is empty if no primaries are known.
-async fn known_names(connection: &mut Connection) -> String {
+async fn describe_monitored_primaries(connection: &mut Connection) -> String {
     let masters: Result<Vec<HashMap<String, String>>, _> =
         redis::cmd("SENTINEL").arg("MASTERS").query_async(connection).await;
     let names: Vec<_> = masters.iter().flatten().filter_map(|master| master.get("name")).cloned().collect();

@@ -7,31 +7,31 @@ use redis::RedisError;
 
 use crate::{
     credentials::Endpoint,
-    durability::Settings,
-    error::{cannot_connect, classify},
-    replication::Copies,
+    durability::DurabilitySettings,
+    error::{classify_error, explain_connect_error},
+    replication::RequiredReplicas,
     transport::Connection,
 };
 
 /// Minimum Redis version, as (major, minor), that supports all commands used by the Lua scripts.
-const MIN_REDIS: (u32, u32) = (6, 2);
+const MIN_REDIS_VERSION: (u32, u32) = (6, 2);
 /// Minimum Redis version that supports `WAITAOF`, which reports what the replicas have fsynced.
-const MIN_REDIS_WAITAOF: (u32, u32) = (7, 2);
+const MIN_WAITAOF_VERSION: (u32, u32) = (7, 2);
 
 /// The identity, role and durability settings that a server reports.
-pub(crate) struct Server {
+pub(crate) struct ServerInfo {
     /// ID of the server process, or `None` if the server does not report it.
     pub(crate) run_id: Option<Arc<str>>,
     /// The server's replication ID, or an empty string if the server does not report it.
     pub(crate) replication_id: Arc<str>,
     pub(crate) is_replica: bool,
-    pub(crate) settings: Settings,
+    pub(crate) settings: DurabilitySettings,
 }
 
 /// The reply to the `INFO` command. Hosted services may omit some fields.
-struct Info(String);
+struct InfoReply(String);
 
-impl Info {
+impl InfoReply {
     fn field(&self, name: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
@@ -46,12 +46,14 @@ pub(crate) async fn inspect(
     address: &str,
     key: &str,
     endpoint: &Endpoint,
-) -> Result<Server, OpenError> {
-    let copies = endpoint.copies;
+) -> Result<ServerInfo, OpenError> {
+    let copies = endpoint.required_replicas;
     let info = match redis::cmd("INFO").query_async(connection).await {
         // The first command on a connection also reveals a TLS mismatch.
-        Err(error) if !is_refusal(&error) => return Err(cannot_connect(&error, address, endpoint.tls)),
-        info => Info(info.unwrap_or_default()),
+        Err(error) if !is_unsupported_command(&error) => {
+            return Err(explain_connect_error(&error, address, endpoint.tls));
+        }
+        info => InfoReply(info.unwrap_or_default()),
     };
     if info.field("loading") == Some("1") {
         return Err(OpenError::Unavailable(format!("the store at {address} is still loading its data")));
@@ -66,7 +68,7 @@ pub(crate) async fn inspect(
     check_version(&info, address, copies)?;
     let maxmemory_policy = match info.field("maxmemory_policy") {
         Some(policy) => Some(policy.to_owned()),
-        None => setting(connection, address, "maxmemory-policy").await?,
+        None => get_config_value(connection, address, "maxmemory-policy").await?,
     };
     if let Some(policy) = maxmemory_policy.as_ref().filter(|policy| *policy != "noeviction") {
         return Err(OpenError::Unusable(format!(
@@ -76,19 +78,23 @@ pub(crate) async fn inspect(
     }
     let appendonly = match info.field("aof_enabled") {
         Some(enabled) => Some(enabled == "1"),
-        None => setting(connection, address, "appendonly").await?.map(|value| value == "yes"),
+        None => get_config_value(connection, address, "appendonly").await?.map(|value| value == "yes"),
     };
-    let no_appendfsync_on_rewrite = setting(connection, address, "no-appendfsync-on-rewrite").await?;
-    let settings = Settings {
+    let no_appendfsync_on_rewrite =
+        get_config_value(connection, address, "no-appendfsync-on-rewrite").await?;
+    let settings = DurabilitySettings {
         appendonly,
-        appendfsync: setting(connection, address, "appendfsync").await?,
+        appendfsync: get_config_value(connection, address, "appendfsync").await?,
         no_appendfsync_on_rewrite: no_appendfsync_on_rewrite.map(|value| value == "yes"),
-        can_replay: appendonly != Some(true) || can_replay(connection, address, key).await?,
+        can_replay_aof: appendonly != Some(true) || can_replay_aof(connection, address, key).await?,
         maxmemory_policy,
-        replicas: info.field("connected_slaves").and_then(|count| count.parse().ok()).unwrap_or_default(),
-        copies,
+        connected_replicas: info
+            .field("connected_slaves")
+            .and_then(|count| count.parse().ok())
+            .unwrap_or_default(),
+        required_replicas: copies,
     };
-    if copies.flushed > 0 && appendonly == Some(false) {
+    if copies.on_disk > 0 && appendonly == Some(false) {
         return Err(OpenError::Unusable(format!(
             "the store's URL asks for flushedReplicas, but the store at {address} keeps no append-only file. Set \
              appendonly yes there and on its replicas"
@@ -96,7 +102,7 @@ pub(crate) async fn inspect(
     }
     // A hosted service that hides an ID may report it as all zeros.
     let id = |name| info.field(name).filter(|id| id.bytes().any(|byte| byte != b'0'));
-    Ok(Server {
+    Ok(ServerInfo {
         run_id: id("run_id").map(Into::into),
         replication_id: id("master_replid").unwrap_or_default().into(),
         is_replica: info.field("role") == Some("slave"),
@@ -104,17 +110,17 @@ pub(crate) async fn inspect(
     })
 }
 
-fn check_version(info: &Info, address: &str, copies: Copies) -> Result<(), OpenError> {
+fn check_version(info: &InfoReply, address: &str, copies: RequiredReplicas) -> Result<(), OpenError> {
     // In this field, Valkey reports the Redis version that it is compatible with.
     let Some(version) = info.field("redis_version") else { return Ok(()) };
     let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
     let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else { return Ok(()) };
-    if (major, minor) < MIN_REDIS {
+    if (major, minor) < MIN_REDIS_VERSION {
         return Err(OpenError::Unusable(format!(
             "the store at {address} is Redis {version}, which is too old: at least Valkey 7.2 or Redis 6.2 is required"
         )));
     }
-    if copies.flushed > 0 && (major, minor) < MIN_REDIS_WAITAOF {
+    if copies.on_disk > 0 && (major, minor) < MIN_WAITAOF_VERSION {
         return Err(OpenError::Unusable(format!(
             "the store's URL asks for flushedReplicas, which Redis {version} at {address} does not support: at least \
              Valkey 7.2 or Redis 7.2 is required. With ?replicas=1 replicas confirm messages in their memory"
@@ -125,38 +131,38 @@ fn check_version(info: &Info, address: &str, copies: Copies) -> Result<(), OpenE
 
 /// Reads a setting with `CONFIG GET`. Returns `None` if the server does not report it, as is common for
 /// hosted services.
-async fn setting(
+async fn get_config_value(
     connection: &mut Connection,
     address: &str,
     name: &str,
 ) -> Result<Option<String>, OpenError> {
     let pair = redis::cmd("CONFIG").arg("GET").arg(name).query_async::<Vec<String>>(connection).await;
-    Ok(unless_refused(pair, address)?.and_then(|pair| pair.into_iter().nth(1)))
+    Ok(none_if_unsupported(pair, address)?.and_then(|pair| pair.into_iter().nth(1)))
 }
 
 /// Returns whether the user `default` has the write permission that is needed to replay the append-only file.
 /// Returns `true` if this cannot be determined.
 ///
 /// See [`DurabilitySettings::can_replay_aof`].
-async fn can_replay(connection: &mut Connection, address: &str, key: &str) -> Result<bool, OpenError> {
+async fn can_replay_aof(connection: &mut Connection, address: &str, key: &str) -> Result<bool, OpenError> {
     let mut command = redis::cmd("ACL");
     command.arg("DRYRUN").arg("default").arg("XADD").arg(key).arg("*").arg("field").arg("value");
     // The command is rejected if the server is too old or this user has no permission to run it.
-    let reply = unless_refused(command.query_async::<String>(connection).await, address)?;
+    let reply = none_if_unsupported(command.query_async::<String>(connection).await, address)?;
     Ok(reply.is_none_or(|reply| reply == "OK"))
 }
 
 /// Converts the result of an optional command, mapping an unknown or forbidden command to `Ok(None)`.
-fn unless_refused<T>(result: Result<T, RedisError>, address: &str) -> Result<Option<T>, StoreError> {
+fn none_if_unsupported<T>(result: Result<T, RedisError>, address: &str) -> Result<Option<T>, StoreError> {
     match result {
         Ok(reply) => Ok(Some(reply)),
-        Err(error) if is_refusal(&error) => Ok(None),
-        Err(error) => Err(classify(&error, address)),
+        Err(error) if is_unsupported_command(&error) => Ok(None),
+        Err(error) => Err(classify_error(&error, address)),
     }
 }
 
 /// Returns whether the error means that the command is unknown to the server or forbidden for this user.
-fn is_refusal(error: &RedisError) -> bool {
+fn is_unsupported_command(error: &RedisError) -> bool {
     matches!(error.code(), Some("ERR" | "NOPERM"))
 }
 
@@ -167,8 +173,9 @@ mod tests {
     #[test]
     fn servers_that_are_too_old_are_refused() {
         let check = |version: &str, flushed| {
-            let info = Info(format!("# Server\r\nredis_version:{version}\r\n"));
-            let refusal = check_version(&info, "host:6379", Copies { replicas: 0, flushed }).err();
+            let info = InfoReply(format!("# Server\r\nredis_version:{version}\r\n"));
+            let refusal =
+                check_version(&info, "host:6379", RequiredReplicas { in_memory: 0, on_disk: flushed }).err();
             refusal.map_or_else(String::new, |error| error.to_string())
         };
         assert!(check("6.0.16", 0).contains("is Redis 6.0.16, which is too old"));

@@ -5,23 +5,25 @@ use std::borrow::Cow;
 use chat_entry::ids::{FeatureLevel, Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
-    snapshot::{NewSnapshot, Snapshot, SnapshotError, chunks_for_start, decode_snapshot, encode_snapshot},
+    snapshot::{
+        NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot, encode_snapshot,
+    },
 };
 use redis::RedisError;
 
 use crate::{
     connections::Connections,
     keys::Keys,
-    scripts::{EXTEND, FORMAT, FORMAT_WITH_PIECES, SAVE, UPLOAD},
+    scripts::{EXTEND, FORMAT_VERSION, FORMAT_VERSION_WITH_PIECES, SAVE, UPLOAD},
     transport::Connection,
 };
 
 /// Time in seconds after which an uploaded snapshot expires if it was never activated.
-const UPLOAD_SECONDS: u64 = 3_600;
+const UPLOAD_TTL_SECONDS: u64 = 3_600;
 
 /// Factor by which the request timeout is multiplied for snapshot transfers, which can be tens of megabytes
 /// in size.
-const PATIENCE: u32 = 10;
+const SNAPSHOT_TIMEOUT_FACTOR: u32 = 10;
 
 /// Size in bytes of the pieces into which a large snapshot is split. Some hosted services limit requests to
 /// 10 MB.
@@ -34,10 +36,10 @@ const PATIENCE: u32 = 10;
 const PIECE_BYTES: usize = (4 << 20) - 1024;
 
 /// The lowest feature level at which all chat nodes can read a snapshot that is split into pieces.
-const PIECES_SINCE: FeatureLevel = FeatureLevel(4);
+const MIN_LEVEL_FOR_PIECES: FeatureLevel = FeatureLevel(4);
 
 /// Maximum number of attempts to load a snapshot when other chat nodes replace it concurrently.
-const TRIES: usize = 5;
+const MAX_LOAD_ATTEMPTS: usize = 5;
 
 pub(crate) async fn save(
     connections: &Connections,
@@ -47,11 +49,11 @@ pub(crate) async fn save(
     let shard = new.meta.shard;
     let failed = |error: &RedisError| snapshot_error(connections, new, error);
     let mut connection =
-        patient_writer(connections).await.map_err(|error| store_error(connections, &error))?;
+        writer_with_snapshot_timeout(connections).await.map_err(|error| store_error(connections, &error))?;
     let mut chunks = new.kept_chunks.clone();
     let mut is_full = false;
     for chunk in &new.new_chunks {
-        let kept = chunk.reference();
+        let kept = chunk.to_ref();
         let key = connections.keys.chunk(shard, &kept);
         is_full |= upload(&mut connection, &connections.keys, shard, &key, &chunk.bytes)
             .await
@@ -59,12 +61,12 @@ pub(crate) async fn save(
         chunks.push(kept);
     }
     chunks.sort();
-    let bytes = encode_snapshot(&new.meta, &chunks, &new.place, &new.state);
+    let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
     let key = connections.keys.snapshot(shard, new.meta.index, crc32c::crc32c(&bytes));
-    let (format, values) = if level >= PIECES_SINCE && bytes.len() > PIECE_BYTES {
-        (FORMAT_WITH_PIECES, in_pieces(&key, &bytes))
+    let (format, values) = if level >= MIN_LEVEL_FOR_PIECES && bytes.len() > PIECE_BYTES {
+        (FORMAT_VERSION_WITH_PIECES, split_into_pieces(&key, &bytes))
     } else {
-        (FORMAT, vec![(key, Cow::from(&bytes))])
+        (FORMAT_VERSION, vec![(key, Cow::from(&bytes))])
     };
     for (key, value) in &values {
         is_full |=
@@ -72,7 +74,7 @@ pub(crate) async fn save(
     }
 
     let mut call = SAVE.key(connections.keys.head(shard));
-    call.key(connections.keys.log(shard)).key(connections.keys.in_use(shard));
+    call.key(connections.keys.log(shard)).key(connections.keys.active_snapshot_keys(shard));
     call.arg(connections.lineage(shard)).arg(new.meta.index.0).arg(format);
     for (key, _) in &values {
         call.arg(key);
@@ -93,17 +95,19 @@ pub(crate) async fn save(
             .await
             .map_err(|e| failed(&e))?;
     }
-    Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, place: new.place.clone() })
+    Ok(Snapshot { meta: new.meta, state: Vec::new(), chunks, log_metadata: new.log_metadata.clone() })
 }
 
-pub(crate) async fn patient_writer(connections: &Connections) -> Result<Connection, StoreError> {
+pub(crate) async fn writer_with_snapshot_timeout(
+    connections: &Connections,
+) -> Result<Connection, StoreError> {
     let (mut connection, _) = connections.writer().await?;
-    connection.set_response_timeout(connections.options.answer_within * PATIENCE);
+    connection.set_response_timeout(connections.options.request_timeout * SNAPSHOT_TIMEOUT_FACTOR);
     Ok(connection)
 }
 
 /// Returns the key of the shard's active snapshot, or `None` if the shard has no snapshot.
-pub(crate) async fn active_key(
+pub(crate) async fn active_snapshot_key(
     connections: &Connections,
     connection: &mut Connection,
     shard: ShardId,
@@ -111,15 +115,15 @@ pub(crate) async fn active_key(
     let mut get = redis::cmd("HGET");
     let key =
         get.arg(connections.keys.head(shard)).arg("snapshotKey").query_async::<Option<String>>(connection);
-    Ok(key.await.map_err(|error| connections.writer_failed(&error))?.filter(|key| !key.is_empty()))
+    Ok(key.await.map_err(|error| connections.handle_writer_error(&error))?.filter(|key| !key.is_empty()))
 }
 
 /// Splits an encoded snapshot into key-value pairs. The first pair is the snapshot's main key, whose value is
 /// the number of pieces.
-fn in_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
-    let (key, pieces) = (Keys::in_pieces(key), bytes.chunks(PIECE_BYTES));
+fn split_into_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
+    let (key, pieces) = (Keys::piece_count_key(key), bytes.chunks(PIECE_BYTES));
     let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
-    values.extend(pieces.enumerate().map(|(number, piece)| (Keys::piece(&key, number), piece.into())));
+    values.extend(pieces.enumerate().map(|(number, piece)| (Keys::piece_key(&key, number), piece.into())));
     values
 }
 
@@ -136,19 +140,27 @@ pub(crate) async fn upload(
     bytes: &[u8],
 ) -> Result<bool, RedisError> {
     let mut set = redis::cmd("SET");
-    set.arg(key).arg(bytes).arg("EX").arg(UPLOAD_SECONDS).arg("NX");
+    set.arg(key).arg(bytes).arg("EX").arg(UPLOAD_TTL_SECONDS).arg("NX");
     let added: Option<String> = match set.query_async(connection).await {
         Err(error) if error.code() == Some("OOM") => {
             let mut call = UPLOAD.key(key.to_owned());
-            let _: u64 =
-                call.key(keys.head(shard)).arg(bytes).arg(UPLOAD_SECONDS).invoke_async(connection).await?;
+            let _: u64 = call
+                .key(keys.head(shard))
+                .arg(bytes)
+                .arg(UPLOAD_TTL_SECONDS)
+                .invoke_async(connection)
+                .await?;
             return Ok(true);
         }
         added => added?,
     };
     if added.is_none() {
         let mut call = EXTEND.key(key.to_owned());
-        let _: u64 = call.key(keys.in_use(shard)).arg(UPLOAD_SECONDS).invoke_async(connection).await?;
+        let _: u64 = call
+            .key(keys.active_snapshot_keys(shard))
+            .arg(UPLOAD_TTL_SECONDS)
+            .invoke_async(connection)
+            .await?;
     }
     Ok(false)
 }
@@ -162,7 +174,7 @@ fn snapshot_error(connections: &Connections, new: &NewSnapshot, error: &RedisErr
         Some("MISSING") => {
             SnapshotError::UnknownChunk { file: error.detail().unwrap_or_default().to_owned() }
         }
-        _ => store_error(connections, &connections.writer_failed(error)),
+        _ => store_error(connections, &connections.handle_writer_error(error)),
     }
 }
 
@@ -176,10 +188,12 @@ pub(crate) async fn load(
     connections: &Connections,
     shard: ShardId,
 ) -> Result<Option<(Snapshot, Vec<Vec<u8>>)>, StoreError> {
-    let mut connection = patient_writer(connections).await?;
+    let mut connection = writer_with_snapshot_timeout(connections).await?;
     let mut damage = String::new();
-    for _ in 0..TRIES {
-        let Some(key) = active_key(connections, &mut connection, shard).await? else { return Ok(None) };
+    for _ in 0..MAX_LOAD_ATTEMPTS {
+        let Some(key) = active_snapshot_key(connections, &mut connection, shard).await? else {
+            return Ok(None);
+        };
         match load_key(connections, &mut connection, shard, &key).await? {
             Ok(found) => return Ok(Some(found)),
             // The snapshot was either replaced concurrently or is corrupt. A retry succeeds only in the first
@@ -193,24 +207,24 @@ pub(crate) async fn load(
     )))
 }
 
-type Loaded = (Snapshot, Vec<Vec<u8>>);
+type LoadedSnapshot = (Snapshot, Vec<Vec<u8>>);
 
 async fn load_key(
     connections: &Connections,
     connection: &mut Connection,
     shard: ShardId,
     key: &str,
-) -> Result<Result<Loaded, String>, StoreError> {
+) -> Result<Result<LoadedSnapshot, String>, StoreError> {
     let Some(mut bytes) = get(connections, connection, key).await? else {
         return Ok(Err("it is missing".to_owned()));
     };
-    if Keys::is_in_pieces(key) {
+    if Keys::is_piece_count_key(key) {
         let Ok(pieces) = String::from_utf8_lossy(&bytes).parse() else {
             return Ok(Err("the number of its pieces cannot be decoded".to_owned()));
         };
         bytes.clear();
         for number in 0..pieces {
-            match get(connections, connection, &Keys::piece(key, number)).await? {
+            match get(connections, connection, &Keys::piece_key(key, number)).await? {
                 Some(piece) => bytes.extend(piece),
                 None => return Ok(Err("a piece of it is missing".to_owned())),
             }
@@ -221,7 +235,7 @@ async fn load_key(
         Err(what) => return Ok(Err(what.to_owned())),
     };
     let mut chunks = Vec::new();
-    for chunk in chunks_for_start(&snapshot.chunks) {
+    for chunk in chunks_needed_at_startup(&snapshot.chunks) {
         match get(connections, connection, &connections.keys.chunk(shard, chunk)).await? {
             Some(bytes) if crc32c::crc32c(&bytes) == chunk.crc => chunks.push(bytes),
             Some(_) => return Ok(Err("a chunk of its history has a wrong checksum".to_owned())),
@@ -240,5 +254,5 @@ async fn get(
         .arg(key)
         .query_async(connection)
         .await
-        .map_err(|error| connections.writer_failed(&error))
+        .map_err(|error| connections.handle_writer_error(&error))
 }

@@ -15,11 +15,11 @@ use chat_entry::{
     ids::{FeatureLevel, Incarnation, Index, ShardId},
 };
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
         leader_election::LeaderElection,
-        opening::{OpenError, Opened},
-        store::{Extent, Heartbeat, Snapshots, Store, StoreError, StoredEntry},
+        opening::{OpenError, OpenedStore},
+        store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
@@ -27,11 +27,11 @@ use redis::Value;
 
 use crate::{
     connections::{Connections, Options},
-    error::foreign_keys,
+    error::key_conflict_error,
     hints,
-    reader::{Fingerprint, ValkeyReader, entries, fingerprint, unexpected},
+    reader::{Fingerprint, ValkeyReader, fingerprint, parse_entries, unexpected_reply},
     replication,
-    scripts::{APPEND, CREATE, FORMAT, FORMAT_WITH_PIECES, HEARTBEAT, LEAVE},
+    scripts::{APPEND, CREATE, FORMAT_VERSION, FORMAT_VERSION_WITH_PIECES, HEARTBEAT, LEAVE},
     snapshots,
     transport::Connection,
 };
@@ -43,30 +43,30 @@ pub struct ValkeyStore {
     feature_level: AtomicU16,
     /// Index and fingerprint of each shard's last entry, recorded by [`Store::extents`]. A new reader uses
     /// them to verify that the store has not lost those entries.
-    ends: Mutex<Vec<(Index, Option<Fingerprint>)>>,
+    last_entries: Mutex<Vec<(Index, Option<Fingerprint>)>>,
 }
 
 /// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
 /// both concurrently.
-const TRIES: usize = 5;
+const MAX_LOAD_ATTEMPTS: usize = 5;
 
 impl ValkeyStore {
     /// Connects, creates the room's shards if they do not exist, and loads each shard's snapshot and range of
     /// log indexes.
-    pub async fn open(options: Options) -> Result<Opened<Self>, OpenError> {
+    pub async fn open(options: Options) -> Result<OpenedStore<Self>, OpenError> {
         let connections = Arc::new(Connections::new(options));
         let store = Self {
             connections,
             leader_election: Mutex::default(),
             started: Instant::now(),
             feature_level: AtomicU16::new(FeatureLevel::FIRST.0),
-            ends: Mutex::default(),
+            last_entries: Mutex::default(),
         };
-        for _ in 0..TRIES {
-            let snapshots = store.load().await?;
+        for _ in 0..MAX_LOAD_ATTEMPTS {
+            let snapshots = store.load_snapshots().await?;
             let extents = store.extents().await?;
-            if snapshots.lead_to(&extents) {
-                return Ok(Opened { store, extents, snapshots });
+            if snapshots.are_contiguous_with(&extents) {
+                return Ok(OpenedStore { store, extents, snapshots });
             }
             store.connections.drop_writer();
         }
@@ -80,38 +80,38 @@ impl ValkeyStore {
         (0..=self.connections.options.shards).map(ShardId)
     }
 
-    async fn load(&self) -> Result<Snapshots, OpenError> {
-        self.create().await?;
+    async fn load_snapshots(&self) -> Result<Snapshots, OpenError> {
+        self.create_shards().await?;
         let mut found = Snapshots::default();
         for shard in self.shards() {
             if let Some(snapshot) = snapshots::load(&self.connections, shard).await? {
-                found.of.insert(shard, snapshot);
+                found.by_shard.insert(shard, snapshot);
             }
         }
         Ok(found)
     }
 
-    async fn create(&self) -> Result<(), OpenError> {
+    async fn create_shards(&self) -> Result<(), OpenError> {
         let (mut connection, identity) = self.connections.writer().await?;
         let (address, shards) = (self.connections.address(), self.connections.options.shards);
         for shard in self.shards() {
             let head: Vec<Option<String>> = CREATE
                 .key(self.connections.keys.head(shard))
-                .arg(FORMAT)
+                .arg(FORMAT_VERSION)
                 .arg(shards)
-                .arg(&*identity.run)
-                .arg(&*identity.history)
+                .arg(&*identity.run_id)
+                .arg(&*identity.replication_id)
                 .invoke_async(&mut connection)
                 .await
-                .map_err(|error| self.connections.writer_failed(&error))?;
+                .map_err(|error| self.connections.handle_writer_error(&error))?;
             let field = |n: usize| head.get(n).and_then(Option::as_deref).unwrap_or_default();
             if field(0).is_empty() {
-                return Err(foreign_keys(&address).into());
+                return Err(key_conflict_error(&address).into());
             }
-            if !matches!(field(0).parse(), Ok(FORMAT | FORMAT_WITH_PIECES)) {
+            if !matches!(field(0).parse(), Ok(FORMAT_VERSION | FORMAT_VERSION_WITH_PIECES)) {
                 return Err(OpenError::Unusable(format!(
                     "the store at {address} holds this room in format {}, but this binary knows formats up to \
-                     {FORMAT_WITH_PIECES}. Start the version of the binary that wrote it",
+                     {FORMAT_VERSION_WITH_PIECES}. Start the version of the binary that wrote it",
                     field(0)
                 )));
             }
@@ -124,7 +124,7 @@ impl ValkeyStore {
                     field(1)
                 )));
             }
-            let lineage = field(2).parse().map_err(|_| OpenError::from(unexpected("HMGET")))?;
+            let lineage = field(2).parse().map_err(|_| OpenError::from(unexpected_reply("HMGET")))?;
             self.connections.set_lineage(shard, lineage);
         }
         Ok(())
@@ -135,33 +135,39 @@ impl ValkeyStore {
     ///
     /// `connection` must be the connection on which `extents` were read, so that both come from the same
     /// server process.
-    async fn note_ends(&self, connection: &mut Connection, extents: &[Extent]) -> Result<(), StoreError> {
+    async fn record_last_entries(
+        &self,
+        connection: &mut Connection,
+        extents: &[Extent],
+    ) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
         for (shard, extent) in self.shards().zip(extents) {
             let id = format!("{}-0", extent.last);
             pipeline.cmd("XRANGE").arg(self.connections.keys.log(shard)).arg(&id).arg(&id);
         }
-        let found: Vec<Value> =
-            pipeline.query_async(connection).await.map_err(|error| self.connections.writer_failed(&error))?;
+        let found: Vec<Value> = pipeline
+            .query_async(connection)
+            .await
+            .map_err(|error| self.connections.handle_writer_error(&error))?;
         let mut ends = Vec::with_capacity(extents.len());
         for ((shard, extent), found) in self.shards().zip(extents).zip(found) {
-            ends.push((extent.last, entries(shard, found)?.first().map(fingerprint)));
+            ends.push((extent.last, parse_entries(shard, found)?.first().map(fingerprint)));
         }
-        *self.ends.lock().expect("no thread panics while it holds the ends") = ends;
+        *self.last_entries.lock().expect("no thread panics while it holds the ends") = ends;
         Ok(())
     }
 }
 
 /// Returns whether any of the encoded proposals in `payload` may free space by deleting message history.
-fn makes_space(payload: &[u8]) -> bool {
+fn may_free_space(payload: &[u8]) -> bool {
     let entry = Entry::decode_proposals(Index(0), 0, payload);
-    entry.is_ok_and(|entry| entry.proposals.iter().any(|proposal| proposal.command.makes_space()))
+    entry.is_ok_and(|entry| entry.proposals.iter().any(|proposal| proposal.command.may_free_space()))
 }
 
 impl Store for ValkeyStore {
     type Reader = ValkeyReader;
 
-    const HAS_HINTS: bool = true;
+    const SUPPORTS_HINTS: bool = true;
 
     fn durability(&self) -> Durability {
         self.connections.durability()
@@ -191,24 +197,28 @@ impl Store for ValkeyStore {
         let replies: Vec<Value> = pipeline
             .query_async(&mut connection)
             .await
-            .map_err(|error| self.connections.writer_failed(&error))?;
+            .map_err(|error| self.connections.handle_writer_error(&error))?;
         let mut replies = replies.into_iter();
         let mut extents = Vec::new();
         for shard in self.shards() {
             let (Some(head), Some(oldest)) = (replies.next(), replies.next()) else {
-                return Err(unexpected("HMGET"));
+                return Err(unexpected_reply("HMGET"));
             };
-            let head: Vec<u64> = redis::from_redis_value(head).map_err(|_| unexpected("HMGET"))?;
-            let [last, snapshot] = head[..] else { return Err(unexpected("HMGET")) };
-            let first = entries(shard, oldest)?.first().map_or(Index(last + 1), |entry| entry.index);
+            let head: Vec<u64> = redis::from_redis_value(head).map_err(|_| unexpected_reply("HMGET"))?;
+            let [last, snapshot] = head[..] else { return Err(unexpected_reply("HMGET")) };
+            let first = parse_entries(shard, oldest)?.first().map_or(Index(last + 1), |entry| entry.index);
             extents.push(Extent { first, last: Index(last), snapshot: Index(snapshot) });
         }
-        self.note_ends(&mut connection, &extents).await?;
+        self.record_last_entries(&mut connection, &extents).await?;
         // A starting chat node delivers these entries without going through the reader, so wait for the
         // replicas here.
-        let shortage = replication::shortage(&connection, &self.connections.keys, self.connections.copies())
-            .await
-            .map_err(|error| self.connections.writer_failed(&error))?;
+        let shortage = replication::wait_for_replication(
+            &connection,
+            &self.connections.keys,
+            self.connections.required_replicas(),
+        )
+        .await
+        .map_err(|error| self.connections.handle_writer_error(&error))?;
         if let Some(shortage) = shortage {
             return Err(StoreError::Unavailable(shortage));
         }
@@ -223,33 +233,33 @@ impl Store for ValkeyStore {
     ) -> Result<Index, StoreError> {
         let mut connection = self.connections.verified_writer().await?;
         let confirmations = &self.connections.confirmations;
-        if let Some(shortage) = confirmations.shortage() {
-            return Err(StoreError::Refused(Reason::StoreReadOnly, shortage));
+        if let Some(shortage) = confirmations.failure() {
+            return Err(StoreError::Refused(RejectReason::StoreReadOnly, shortage));
         }
         let call = |ignores_limit: bool| {
             let mut call = APPEND.key(self.connections.keys.head(shard));
             call.key(self.connections.keys.log(shard));
-            for stream in hints::streams(&self.connections.keys, &hint) {
+            for stream in hints::stream_keys(&self.connections.keys, &hint) {
                 call.key(stream);
             }
             call.arg(self.connections.lineage(shard)).arg(&payload[..]).arg(u8::from(ignores_limit));
             call
         };
         let appended: Result<u64, _> = match call(false).invoke_async(&mut connection).await {
-            Err(error) if error.code() == Some("OOM") && makes_space(&payload) => {
+            Err(error) if error.code() == Some("OOM") && may_free_space(&payload) => {
                 call(true).invoke_async(&mut connection).await
             }
             appended => appended,
         };
-        let index = appended.map_err(|error| self.connections.writer_failed(&error))?;
-        if self.connections.copies().are_wanted() {
+        let index = appended.map_err(|error| self.connections.handle_writer_error(&error))?;
+        if self.connections.required_replicas().is_enabled() {
             confirmations.wait_for(shard, Index(index)).await?;
         }
         Ok(Index(index))
     }
 
     fn reader(&self, after: Vec<Index>) -> ValkeyReader {
-        let ends = self.ends.lock().expect("no thread panics while it holds the ends");
+        let ends = self.last_entries.lock().expect("no thread panics while it holds the ends");
         let known = |(shard, index): (usize, Index)| {
             let end = ends.get(shard).filter(|(end, _)| *end == index);
             (index, end.and_then(|(_, fingerprint)| *fingerprint))
@@ -257,7 +267,7 @@ impl Store for ValkeyStore {
         ValkeyReader::new(Arc::clone(&self.connections), after.into_iter().enumerate().map(known).collect())
     }
 
-    async fn range(
+    async fn read_range(
         &self,
         shard: ShardId,
         after: Index,
@@ -275,16 +285,16 @@ impl Store for ValkeyStore {
             .arg(count)
             .query_async(&mut connection)
             .await
-            .map_err(|error| self.connections.writer_failed(&error))?;
-        entries(shard, found)
+            .map_err(|error| self.connections.handle_writer_error(&error))?;
+        parse_entries(shard, found)
     }
 
-    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+    async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
         let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
         snapshots::save(&self.connections, &snapshot, level).await
     }
 
-    async fn heartbeat(&self, incarnation: Incarnation) -> Result<Heartbeat, StoreError> {
+    async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         self.connections.reload();
         self.connections.check_in_background();
         let mut connection = self.connections.verified_writer().await?;
@@ -304,8 +314,8 @@ impl Store for ValkeyStore {
         let reply: Vec<String> = call
             .invoke_async(&mut connection)
             .await
-            .map_err(|error| self.connections.writer_failed(&error))?;
-        let (leader, nodes) = reply.split_first().ok_or_else(|| unexpected("HGETALL"))?;
+            .map_err(|error| self.connections.handle_writer_error(&error))?;
+        let (leader, nodes) = reply.split_first().ok_or_else(|| unexpected_reply("HGETALL"))?;
         let counts: BTreeMap<Incarnation, u64> = nodes
             .chunks_exact(2)
             .filter_map(|pair| Some((Incarnation(pair[0].parse().ok()?), pair[1].parse().ok()?)))
@@ -313,9 +323,9 @@ impl Store for ValkeyStore {
         let is_full = nodes.iter().any(|field| field == "full");
         let heartbeat =
             self.leader_election().on_heartbeat_reply(incarnation, leader, &counts, self.started.elapsed());
-        match self.connections.confirmations.shortage() {
-            Some(shortage) => Err(StoreError::Refused(Reason::StoreReadOnly, shortage)),
-            None => Ok(Heartbeat { is_full, ..heartbeat }),
+        match self.connections.confirmations.failure() {
+            Some(shortage) => Err(StoreError::Refused(RejectReason::StoreReadOnly, shortage)),
+            None => Ok(HeartbeatResponse { is_full, ..heartbeat }),
         }
     }
 
@@ -327,7 +337,7 @@ impl Store for ValkeyStore {
             .arg(incarnation.0)
             .invoke_async(&mut connection)
             .await
-            .map_err(|error| self.connections.writer_failed(&error))?;
+            .map_err(|error| self.connections.handle_writer_error(&error))?;
         Ok(())
     }
 }

@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
-use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::{PATIENCE, StoreServer, StoreSetup, until};
+use chat_log::shared::opening::{OpenError, OpenedStore};
+use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, wait_until};
 use harness::{process::Process, valkey};
 
 use crate::{Options, ValkeyStore};
@@ -38,14 +38,14 @@ impl TestServer {
         let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
         let mut server = Self { directory, address, arguments, process: None };
         server.write_url(&server.url());
-        server.run();
+        server.start_and_wait();
         server
     }
 
     /// Returns store options for the test room `lounge` on this server.
     pub fn options(&self, shards: u16) -> Options {
-        let options = Options::new(self.files(), "lounge".to_owned(), shards);
-        Options { connect_within: PATIENCE, answer_within: PATIENCE, ..options }
+        let options = Options::new(self.credential_files(), "lounge".to_owned(), shards);
+        Options { connect_timeout: PROCESS_TIMEOUT, request_timeout: PROCESS_TIMEOUT, ..options }
     }
 
     pub fn client(&self) -> Option<redis::Connection> {
@@ -62,31 +62,31 @@ impl TestServer {
         answer.unwrap_or_else(|error| panic!("{command} {arguments:?}: {error}"))
     }
 
-    pub fn set(&self, name: &str, value: &str) {
+    pub fn set_config(&self, name: &str, value: &str) {
         let () = self.execute("CONFIG", &["SET", name, value]);
     }
 
     /// Returns the value of a server setting, read with `CONFIG GET`.
-    pub fn setting(&self, name: &str) -> String {
+    pub fn get_config(&self, name: &str) -> String {
         let (_, value): (String, String) = self.execute("CONFIG", &["GET", name]);
         value
     }
 
     /// Returns the value of a field in the server's `INFO` output, or `None` if it is unavailable.
-    pub fn report(&self, section: &str, name: &str) -> Option<String> {
+    pub fn info_field(&self, section: &str, name: &str) -> Option<String> {
         let report: String = redis::cmd("INFO").arg(section).query(&mut self.client()?).ok()?;
         let line = report.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.map(|value| value.trim().to_owned())
     }
 
     pub fn is_replica(&self) -> bool {
-        self.report("replication", "role").as_deref() == Some("slave")
+        self.info_field("replication", "role").as_deref() == Some("slave")
     }
 
     /// Returns whether the server is new enough for `WAITAOF`, which the URL option `flushedReplicas`
     /// requires.
-    pub fn reports_flushes(&self) -> bool {
-        let version = self.report("server", "redis_version").expect("its version");
+    pub fn supports_waitaof(&self) -> bool {
+        let version = self.info_field("server", "redis_version").expect("its version");
         ["7.2", "7.4", "8."].iter().any(|new| version.starts_with(new))
     }
 
@@ -96,23 +96,25 @@ impl TestServer {
     }
 
     /// Makes this server a replica of `primary`.
-    pub fn follow(&self, primary: &Self) {
+    pub fn replicate_from(&self, primary: &Self) {
         let (ip, port) = (primary.address.ip().to_string(), primary.address.port().to_string());
         let () = self.execute("REPLICAOF", &[&ip, &port]);
     }
 
     /// Waits until this replica has received everything that `primary` has written so far.
-    pub fn wait_for_data(&self, primary: &Self) {
+    pub fn wait_until_caught_up(&self, primary: &Self) {
         let offset = |server: &Self, name| {
-            server.report("replication", name).and_then(|offset| offset.parse::<u64>().ok())
+            server.info_field("replication", name).and_then(|offset| offset.parse::<u64>().ok())
         };
         let written = offset(primary, "master_repl_offset");
-        until("the replica has the data of its primary", || offset(self, "slave_repl_offset") >= written);
+        wait_until("the replica has the data of its primary", || {
+            offset(self, "slave_repl_offset") >= written
+        });
     }
 
     /// Promotes this replica to primary after it has caught up with `primary`.
-    pub fn replace(&self, primary: &Self) {
-        self.wait_for_data(primary);
+    pub fn take_over_from(&self, primary: &Self) {
+        self.wait_until_caught_up(primary);
         let () = self.execute("REPLICAOF", &["NO", "ONE"]);
     }
 
@@ -136,7 +138,7 @@ impl StoreServer for TestServer {
         self.directory.path()
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.directory().join("appendonlydir")
     }
 
@@ -144,7 +146,7 @@ impl StoreServer for TestServer {
         self.process.as_ref().map(Process::id)
     }
 
-    fn run(&mut self) {
+    fn start_and_wait(&mut self) {
         let ip = self.address.ip().to_string();
         // Without these options, other servers would see the source address that the kernel chooses.
         let mut arguments = vec!["--replica-announce-ip", &ip, "--cluster-announce-ip", &ip];
@@ -154,20 +156,20 @@ impl StoreServer for TestServer {
         arguments.extend(["--logfile", "log"]);
         arguments.extend(self.arguments.iter().map(String::as_str));
         self.process = Some(valkey::start(self.address, self.directory(), &arguments).expect("a server"));
-        until("the server answers", || self.client().is_some());
+        wait_until("the server answers", || self.client().is_some());
     }
 
     fn kill(&mut self) {
         self.process = None;
     }
 
-    fn fill(&self, bytes: u64) -> bool {
-        let used = self.report("memory", "used_memory").and_then(|used| used.parse::<u64>().ok());
-        self.set("maxmemory", &(used.expect("the memory that it uses") + bytes).to_string());
+    fn limit_free_space(&self, bytes: u64) -> bool {
+        let used = self.info_field("memory", "used_memory").and_then(|used| used.parse::<u64>().ok());
+        self.set_config("maxmemory", &(used.expect("the memory that it uses") + bytes).to_string());
         true
     }
 
-    fn values(&self) -> Vec<Vec<u8>> {
+    fn stored_values(&self) -> Vec<Vec<u8>> {
         // Read streams with `XRANGE`, because their `DUMP` still contains trimmed entries.
         const READ_ALL: &str = "local values = {}
             for _, key in ipairs(redis.call('KEYS', '*')) do
@@ -180,19 +182,19 @@ impl StoreServer for TestServer {
                 end
             end
             return values";
-        self.set("rdbcompression", "no");
+        self.set_config("rdbcompression", "no");
         self.execute("EVAL", &[READ_ALL, "0"])
     }
 
-    fn damage_history(&self) {
+    fn corrupt_history(&self) {
         const FLIP: &str = "for _, key in ipairs(redis.call('KEYS', '*:chunk:[1-9]*')) do
                 redis.call('SETBIT', key, 80, 1 - redis.call('GETBIT', key, 80))
             end";
         self.execute::<()>("EVAL", &[FLIP, "0"]);
     }
 
-    fn drain(&self) {
-        self.set("maxmemory", "0");
+    fn remove_space_limit(&self) {
+        self.set_config("maxmemory", "0");
     }
 }
 
@@ -203,7 +205,7 @@ impl StoreSetup for TestServer {
         Self::start()
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<ValkeyStore>, OpenError> {
         ValkeyStore::open(self.options(shards)).await
     }
 
@@ -216,7 +218,7 @@ impl StoreSetup for TestServer {
 fn connect(url: &str) -> Option<redis::Connection> {
     let connection =
         redis::Client::open(url).ok()?.get_connection_with_timeout(Duration::from_secs(1)).ok()?;
-    connection.set_read_timeout(Some(PATIENCE)).ok()?;
-    connection.set_write_timeout(Some(PATIENCE)).ok()?;
+    connection.set_read_timeout(Some(PROCESS_TIMEOUT)).ok()?;
+    connection.set_write_timeout(Some(PROCESS_TIMEOUT)).ok()?;
     Some(connection)
 }

@@ -42,7 +42,7 @@ impl Connection {
             return Ok(Self { multiplexed, _driver: None });
         };
         let connecting = async {
-            let stream = handshake(host, *port, tls).await?;
+            let stream = connect_tls(host, *port, tls).await?;
             MultiplexedConnection::new_with_config(info.redis_settings(), stream, config).await
         };
         let connected = time::timeout(connect_timeout, connecting).await;
@@ -59,7 +59,7 @@ impl Connection {
 
 /// Opens a TLS connection to `host`. Like the `redis` crate, it tries all resolved addresses concurrently and
 /// uses the first that succeeds.
-async fn handshake(host: &str, port: u16, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
+async fn connect_tls(host: &str, port: u16, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let attempt = |address| {
         let (connector, name) = (TlsConnector::from(Arc::clone(tls)), name.clone());

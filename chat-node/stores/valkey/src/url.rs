@@ -3,27 +3,27 @@
 
 use redis::{ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo};
 
-use crate::replication::Copies;
+use crate::replication::RequiredReplicas;
 
 /// Server port to use if the URL specifies none.
-const SERVER_PORT: u16 = 6_379;
-const SENTINEL_PORT: u16 = 26_379;
+const DEFAULT_SERVER_PORT: u16 = 6_379;
+const DEFAULT_SENTINEL_PORT: u16 = 26_379;
 
 /// Maximum number of replicas that the URL may require. It is higher than any realistic deployment needs.
-const MAX_COPIES: u16 = 100;
+const MAX_REQUIRED_REPLICAS: u16 = 100;
 
 pub(crate) struct StoreUrl {
     /// The server's address and login. With Sentinel, the address is a placeholder.
     pub(crate) server: ConnectionInfo,
     /// Additional nodes of the server's cluster that the URL lists.
-    pub(crate) more_nodes: Vec<Address>,
-    pub(crate) sentinels: Option<Sentinels>,
-    pub(crate) copies: Copies,
+    pub(crate) additional_nodes: Vec<Address>,
+    pub(crate) sentinels: Option<SentinelConfig>,
+    pub(crate) required_replicas: RequiredReplicas,
 }
 
 /// The addresses and login of the sentinels, and the name under which they monitor the primary.
 #[derive(Clone)]
-pub(crate) struct Sentinels {
+pub(crate) struct SentinelConfig {
     pub(crate) addresses: Vec<Address>,
     pub(crate) master: String,
     /// The login for the sentinels, or `None` if the URL specifies no separate login for them.
@@ -70,15 +70,15 @@ impl Address {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum UrlError {
     /// The text does not match any supported URL format.
-    Unknown,
+    UnknownFormat,
     /// The URL has a specific problem. The text completes the sentence "the URL in FILE …".
-    Problem(String),
+    Invalid(String),
 }
 
 /// URL schemes of other services that users may configure by mistake.
 ///
 /// Error messages quote only these schemes, because a file that contains just a password may look like a URL.
-const OTHER_SCHEMES: [&str; 12] = [
+const OTHER_SERVICE_SCHEMES: [&str; 12] = [
     "amqp",
     "etcd",
     "http",
@@ -94,10 +94,10 @@ const OTHER_SCHEMES: [&str; 12] = [
 ];
 
 pub(crate) fn parse(url: &str) -> Result<StoreUrl, UrlError> {
-    let (scheme, rest) = url.split_once("://").ok_or(UrlError::Unknown)?;
+    let (scheme, rest) = url.split_once("://").ok_or(UrlError::UnknownFormat)?;
     let scheme = scheme.to_ascii_lowercase();
-    if OTHER_SCHEMES.contains(&&*scheme) {
-        return Err(UrlError::Problem(format!(
+    if OTHER_SERVICE_SCHEMES.contains(&&*scheme) {
+        return Err(UrlError::Invalid(format!(
             "begins with {scheme}://, but a store needs redis:// or rediss://"
         )));
     }
@@ -109,34 +109,45 @@ pub(crate) fn parse(url: &str) -> Result<StoreUrl, UrlError> {
         }
         "rediss-sentinel" | "rediss+sentinel" | "valkeys-sentinel" | "valkeys+sentinel" => (true, true),
         // Unix sockets and unknown schemes are left to the `redis` crate.
-        _ => return server_only(url),
+        _ => return parse_single_server(url),
     };
-    let parts = Parts::split(rest, is_sentinel);
-    let copies = parts.copies()?;
+    let parts = UrlParts::split(rest, is_sentinel);
+    let copies = parts.required_replicas()?;
     let master = parts.option(&["master", "mastername", "servicename", "sentinelmasterid"]);
     let url = if is_sentinel || master.is_some() {
-        sentinels(&parts, master, is_tls)
+        parse_sentinel(&parts, master, is_tls)
     } else if parts.hosts.len() > 1 {
-        cluster(&parts, is_tls)
+        parse_cluster(&parts, is_tls)
     } else {
-        server_only(url)
+        parse_single_server(url)
     };
-    Ok(StoreUrl { copies, ..url? })
+    Ok(StoreUrl { required_replicas: copies, ..url? })
 }
 
-fn server_only(url: &str) -> Result<StoreUrl, UrlError> {
-    let server = url.into_connection_info().map_err(|_| UrlError::Unknown)?;
-    Ok(StoreUrl { server, more_nodes: Vec::new(), sentinels: None, copies: Copies::default() })
+fn parse_single_server(url: &str) -> Result<StoreUrl, UrlError> {
+    let server = url.into_connection_info().map_err(|_| UrlError::UnknownFormat)?;
+    Ok(StoreUrl {
+        server,
+        additional_nodes: Vec::new(),
+        sentinels: None,
+        required_replicas: RequiredReplicas::default(),
+    })
 }
 
-fn cluster(parts: &Parts<'_>, is_tls: bool) -> Result<StoreUrl, UrlError> {
-    let mut nodes = parts.addresses(SERVER_PORT)?;
-    let server = parts.server(&nodes.remove(0), parts.path.first().copied().unwrap_or("0"), is_tls)?;
-    Ok(StoreUrl { server, more_nodes: nodes, sentinels: None, copies: Copies::default() })
+fn parse_cluster(parts: &UrlParts<'_>, is_tls: bool) -> Result<StoreUrl, UrlError> {
+    let mut nodes = parts.addresses(DEFAULT_SERVER_PORT)?;
+    let server =
+        parts.connection_info(&nodes.remove(0), parts.path.first().copied().unwrap_or("0"), is_tls)?;
+    Ok(StoreUrl {
+        server,
+        additional_nodes: nodes,
+        sentinels: None,
+        required_replicas: RequiredReplicas::default(),
+    })
 }
 
 /// The components of a URL that may list several hosts, which standard URL parsers reject.
-struct Parts<'a> {
+struct UrlParts<'a> {
     login: &'a str,
     hosts: Vec<&'a str>,
     path: Vec<&'a str>,
@@ -146,7 +157,7 @@ struct Parts<'a> {
     fragment: Option<&'a str>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> UrlParts<'a> {
     fn split(rest: &'a str, is_sentinel: bool) -> Self {
         let (rest, fragment) =
             rest.split_once('#').map_or((rest, None), |(rest, fragment)| (rest, Some(fragment)));
@@ -166,26 +177,31 @@ impl<'a> Parts<'a> {
             login,
             hosts,
             path,
-            options: options(query),
+            options: parse_query(query),
             fragment: fragment.filter(|text| !text.is_empty()),
         }
     }
 
     fn option(&self, names: &[&str]) -> Option<&str> {
-        names.iter().find_map(|name| self.all(name).next())
+        names.iter().find_map(|name| self.option_values(name).next())
     }
 
     /// Returns the addresses of all hosts in the URL, including those in the Go client's `addr` parameters.
     fn addresses(&self, default_port: u16) -> Result<Vec<Address>, UrlError> {
-        let hosts = self.hosts.iter().copied().chain(self.all("addr"));
+        let hosts = self.hosts.iter().copied().chain(self.option_values("addr"));
         let addresses: Option<Vec<_>> = hosts.map(|host| Address::parse(host, default_port)).collect();
-        addresses.filter(|addresses| !addresses.is_empty()).ok_or(UrlError::Unknown)
+        addresses.filter(|addresses| !addresses.is_empty()).ok_or(UrlError::UnknownFormat)
     }
 
     /// Returns the connection settings for the server at `address`, with the login from the URL.
-    fn server(&self, address: &Address, database: &str, is_tls: bool) -> Result<ConnectionInfo, UrlError> {
+    fn connection_info(
+        &self,
+        address: &Address,
+        database: &str,
+        is_tls: bool,
+    ) -> Result<ConnectionInfo, UrlError> {
         if !is_number(database) {
-            return Err(UrlError::Problem("specifies a database that is not a number".to_owned()));
+            return Err(UrlError::Invalid("specifies a database that is not a number".to_owned()));
         }
         let scheme = if is_tls { "rediss" } else { "redis" };
         let login = match self.login {
@@ -199,42 +215,42 @@ impl<'a> Parts<'a> {
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
         let fragment = if is_tls && self.is_insecure() { "#insecure" } else { "" };
         let url = format!("{scheme}://{login}{host}:{port}/{database}{fragment}");
-        url.into_connection_info().map_err(|_| UrlError::Unknown)
+        url.into_connection_info().map_err(|_| UrlError::UnknownFormat)
     }
 
     /// Parses the options `replicas` and `flushedReplicas`, which set how many replicas must confirm each
     /// entry.
-    fn copies(&self) -> Result<Copies, UrlError> {
+    fn required_replicas(&self) -> Result<RequiredReplicas, UrlError> {
         // Unknown options are normally ignored, since they may be meant for other clients. A misspelled
         // replica option is rejected, because the mistake would only show after a failover.
         let is_misspelt =
             |name: &str| name.contains("replica") && !["replicas", "flushedreplicas"].contains(&name);
         if self.options.iter().any(|(name, _)| is_misspelt(name)) {
-            return Err(UrlError::Problem(
+            return Err(UrlError::Invalid(
                 "has an unknown option about replicas. Write ?replicas=1 or ?flushedReplicas=1".to_owned(),
             ));
         }
         let number = |name: &str| match self.option(&[name]).map(str::parse::<u16>) {
             None => Ok(0),
-            Some(Ok(number)) if number <= MAX_COPIES => Ok(number),
-            Some(_) => Err(UrlError::Problem(format!(
-                "asks for a number of replicas that is not between 0 and {MAX_COPIES}"
+            Some(Ok(number)) if number <= MAX_REQUIRED_REPLICAS => Ok(number),
+            Some(_) => Err(UrlError::Invalid(format!(
+                "asks for a number of replicas that is not between 0 and {MAX_REQUIRED_REPLICAS}"
             ))),
         };
-        Ok(Copies { replicas: number("replicas")?, flushed: number("flushedreplicas")? })
+        Ok(RequiredReplicas { in_memory: number("replicas")?, on_disk: number("flushedreplicas")? })
     }
 
     fn is_insecure(&self) -> bool {
         self.fragment == Some("insecure")
     }
 
-    fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+    fn option_values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.options.iter().filter(move |(known, _)| known == name).map(|(_, value)| &**value)
     }
 }
 
 /// Parses a query string into name-value pairs. Names are lowercased and stripped of hyphens and underscores.
-fn options(query: &str) -> Vec<(String, String)> {
+fn parse_query(query: &str) -> Vec<(String, String)> {
     // A plus sign is more likely to be part of a password than an encoded space.
     let url = redis::parse_redis_url(&format!("redis://host/?{}", query.replace('+', "%2B")));
     let normalize = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
@@ -248,14 +264,14 @@ fn is_number(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn sentinels(parts: &Parts<'_>, master: Option<&str>, is_tls: bool) -> Result<StoreUrl, UrlError> {
+fn parse_sentinel(parts: &UrlParts<'_>, master: Option<&str>, is_tls: bool) -> Result<StoreUrl, UrlError> {
     let named = master.or(parts.fragment.filter(|_| !parts.is_insecure()));
     let (master, database) = match (named, &parts.path[..]) {
         (Some(master), path) => (master, path.first().copied()),
         (None, [master, database, ..]) => (*master, Some(*database)),
         (None, [master]) if !is_number(master) => (*master, None),
         (None, _) => {
-            return Err(UrlError::Problem(
+            return Err(UrlError::Invalid(
                 "lists sentinels, but not the primary that they monitor. Write its name after the hosts: \
                  redis-sentinel://USER:PASSWORD@HOST:26379,HOST:26379/NAME"
                     .to_owned(),
@@ -263,8 +279,8 @@ fn sentinels(parts: &Parts<'_>, master: Option<&str>, is_tls: bool) -> Result<St
         }
     };
     let database = parts.option(&["db", "database"]).or(database).unwrap_or("0");
-    let addresses = parts.addresses(SENTINEL_PORT)?;
-    let server = parts.server(&addresses[0], database, is_tls)?;
+    let addresses = parts.addresses(DEFAULT_SENTINEL_PORT)?;
+    let server = parts.connection_info(&addresses[0], database, is_tls)?;
     let login = parts.option(&["sentinelpassword"]).map(|password| {
         let login = RedisConnectionInfo::default().set_password(password);
         match parts.option(&["sentinelusername"]) {
@@ -272,8 +288,13 @@ fn sentinels(parts: &Parts<'_>, master: Option<&str>, is_tls: bool) -> Result<St
             None => login,
         }
     });
-    let sentinels = Some(Sentinels { addresses, master: master.to_owned(), login });
-    Ok(StoreUrl { server, more_nodes: Vec::new(), sentinels, copies: Copies::default() })
+    let sentinels = Some(SentinelConfig { addresses, master: master.to_owned(), login });
+    Ok(StoreUrl {
+        server,
+        additional_nodes: Vec::new(),
+        sentinels,
+        required_replicas: RequiredReplicas::default(),
+    })
 }
 
 #[cfg(test)]
@@ -283,7 +304,7 @@ mod tests {
     use super::*;
 
     fn described(url: &str) -> String {
-        let StoreUrl { server, more_nodes, sentinels, .. } = match parse(url) {
+        let StoreUrl { server, additional_nodes: more_nodes, sentinels, .. } = match parse(url) {
             Ok(url) => url,
             Err(error) => return format!("{error:?}"),
         };
@@ -357,8 +378,8 @@ mod tests {
             "redis://a,b?replicas=2",
             "redis-sentinel://a/lounge?replicas=2",
         ] {
-            let copies = parse(url).unwrap_or_else(|error| panic!("{error:?}")).copies;
-            assert_eq!(copies, Copies { replicas: 2, flushed: 0 }, "{url}");
+            let copies = parse(url).unwrap_or_else(|error| panic!("{error:?}")).required_replicas;
+            assert_eq!(copies, RequiredReplicas { in_memory: 2, on_disk: 0 }, "{url}");
         }
     }
 }

@@ -9,17 +9,19 @@ use std::{
 use age::secrecy::ExposeSecret;
 
 use super::{
-    Witness,
-    commands::{LOCAL, Original, backup, fails_with, files, outcome, restore},
+    BackupWitness,
+    commands::{
+        LOCAL, SourceNode, assert_fails_with, backup_command, file_names, restore_command, run_command,
+    },
 };
 use crate::node::{NO_RATE_LIMIT, Node};
 
-pub(crate) struct Key {
+pub(crate) struct KeyPair {
     pub(crate) public: String,
     pub(crate) private: String,
 }
 
-impl Key {
+impl KeyPair {
     #[allow(deprecated, reason = "`age-keygen` makes classic keys by default")]
     pub(crate) fn classic() -> Self {
         let key = age::x25519::Identity::generate();
@@ -32,8 +34,8 @@ impl Key {
     }
 }
 
-impl Original {
-    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+impl SourceNode {
+    pub(super) fn write_file(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
         let path = self.directory.path().join(name);
         fs::write(&path, content).expect("written");
         path
@@ -41,14 +43,15 @@ impl Original {
 
     /// Takes a backup that is encrypted to `recipient`, and returns its path. The backup directory must have
     /// been empty.
-    fn back_up_to(&self, recipient: &str) -> PathBuf {
-        outcome(backup(&self.node, self.folder()).args(["--recipient", recipient])).expect("a backup");
-        let [name] = files(&self.folder()).try_into().expect("one file");
-        self.folder().join(name)
+    fn back_up_encrypted(&self, recipient: &str) -> PathBuf {
+        run_command(backup_command(&self.node, self.backup_dir()).args(["--recipient", recipient]))
+            .expect("a backup");
+        let [name] = file_names(&self.backup_dir()).try_into().expect("one file");
+        self.backup_dir().join(name)
     }
 
     fn restore_with(&self, key_file: &Path) -> Command {
-        let mut command = restore(self.folder(), &self.directory.path().join("new"), LOCAL);
+        let mut command = restore_command(self.backup_dir(), &self.directory.path().join("new"), LOCAL);
         command.arg("--private-key-file").arg(key_file);
         command
     }
@@ -56,14 +59,16 @@ impl Original {
 
 #[test]
 fn each_private_key_opens_a_backup() {
-    for new_key in [Key::classic, Key::post_quantum] {
-        let (original, [ann, bob, stranger]) = (Original::start(), [(); 3].map(|()| new_key()));
-        let recipients = original.write("recipients", format!("# Bob\r\n{}\r\n", bob.public));
-        let mut command = backup(&original.node, original.folder());
+    for new_key in [KeyPair::classic, KeyPair::post_quantum] {
+        let (original, [ann, bob, stranger]) = (SourceNode::start(), [(); 3].map(|()| new_key()));
+        let recipients = original.write_file("recipients", format!("# Bob\r\n{}\r\n", bob.public));
+        let mut command = backup_command(&original.node, original.backup_dir());
         command.args(["--recipient", &ann.public, "--recipients-file"]).arg(recipients);
-        let (witness, printed) = Witness::of(&original.node, || outcome(&mut command).expect("a backup"));
-        let [name] = files(&original.folder()).try_into().expect("one file");
-        let stored = fs::read(original.folder().join(&name)).unwrap();
+        let (witness, printed) = BackupWitness::write_around_backup(&original.node, || {
+            run_command(&mut command).expect("a backup")
+        });
+        let [name] = file_names(&original.backup_dir()).try_into().expect("one file");
+        let stored = fs::read(original.backup_dir().join(&name)).unwrap();
         assert!(name.ends_with(".tar.gz.age") && stored.starts_with(b"age-encryption.org/v1\n"), "{name}");
         assert!(printed.contains(&format!("({} bytes)", stored.len())), "{printed}");
 
@@ -74,20 +79,23 @@ fn each_private_key_opens_a_backup() {
         let from_windows: Vec<_> =
             format!("\u{feff}{}\r\n", ann.private).encode_utf16().flat_map(u16::to_le_bytes).collect();
         for key_file in [several.into_bytes(), from_windows] {
-            outcome(&mut original.restore_with(&original.write("key", key_file))).expect("restored");
+            run_command(&mut original.restore_with(&original.write_file("key", key_file))).expect("restored");
         }
         let data = original.directory.path().join("new");
-        witness.resumes(&Node::start_with(&data, &format!("{NO_RATE_LIMIT}{LOCAL}")));
+        witness.assert_resumes(&Node::start_with(&data, &format!("{NO_RATE_LIMIT}{LOCAL}")));
     }
 }
 
 #[test]
-fn a_missing_or_wrong_key_and_damage_are_named() {
-    let (original, key, other) = (Original::start(), Key::classic(), Key::classic());
-    let file = original.back_up_to(&key.public);
+fn a_missing_key_a_wrong_key_and_corruption_are_reported() {
+    let (original, key, other) = (SourceNode::start(), KeyPair::classic(), KeyPair::classic());
+    let file = original.back_up_encrypted(&key.public);
     let data = original.directory.path().join("new");
-    fails_with(restore(&file, &data, LOCAL).arg("--optional"), &["is encrypted", "no key", "privateKeyFrom"]);
-    fails_with(
+    assert_fails_with(
+        restore_command(&file, &data, LOCAL).arg("--optional"),
+        &["is encrypted", "no key", "privateKeyFrom"],
+    );
+    assert_fails_with(
         original.restore_with(&data.join("typo")).arg("--optional"),
         &["is encrypted", "typo is missing"],
     );
@@ -98,27 +106,28 @@ fn a_missing_or_wrong_key_and_damage_are_named() {
         ("# nothing\n", "has no key"),
         ("age-encryption.org/v1\n", "is itself encrypted"),
     ] {
-        let error = outcome(&mut original.restore_with(&original.write("key", content))).unwrap_err();
+        let error =
+            run_command(&mut original.restore_with(&original.write_file("key", content))).unwrap_err();
         assert!(error.contains(problem) && !error.contains("AGE-SECRET-KEY-1"), "{error}");
     }
-    let error = outcome(&mut original.restore_with(Path::new(&key.private))).unwrap_err();
+    let error = run_command(&mut original.restore_with(Path::new(&key.private))).unwrap_err();
     assert!(error.contains("in place of a file's name") && !error.contains(&key.private), "{error}");
 
-    let (key_file, whole) = (original.write("key", &key.private), fs::read(&file).unwrap());
+    let (key_file, whole) = (original.write_file("key", &key.private), fs::read(&file).unwrap());
     let mut changed = whole.clone();
     *changed.last_mut().unwrap() ^= 1;
     for damaged in [&whole[..40], &whole[..whole.len() - 1], &changed[..]] {
         fs::write(&file, damaged).unwrap();
-        fails_with(&mut original.restore_with(&key_file), &["is damaged"]);
+        assert_fails_with(&mut original.restore_with(&key_file), &["is damaged"]);
     }
-    assert_eq!(files(&data), ["lock"]);
+    assert_eq!(file_names(&data), ["lock"]);
 }
 
 #[test]
-fn a_bad_recipient_is_not_repeated_and_nothing_is_stored() {
-    let (original, key) = (Original::start(), Key::classic());
-    let key_file = original.write("key", format!("# public key: {}\n{}\n", key.public, key.private));
-    let no_keys = original.write("none", "# nobody\n");
+fn an_invalid_recipient_is_not_echoed_and_nothing_is_stored() {
+    let (original, key) = (SourceNode::start(), KeyPair::classic());
+    let key_file = original.write_file("key", format!("# public key: {}\n{}\n", key.public, key.private));
+    let no_keys = original.write_file("none", "# nobody\n");
     for (flag, value, problem) in [
         ("--recipient", key.private.as_str(), "has a private key"),
         ("--recipient", &key.public[..50], "has a typo"),
@@ -127,22 +136,23 @@ fn a_bad_recipient_is_not_repeated_and_nothing_is_stored() {
         ("--recipients-file", no_keys.to_str().unwrap(), "has no key"),
         ("--recipients-file", &key.private, "in place of a file's name"),
     ] {
-        let error = outcome(backup(&original.node, original.folder()).args([flag, value])).unwrap_err();
+        let error = run_command(backup_command(&original.node, original.backup_dir()).args([flag, value]))
+            .unwrap_err();
         assert!(error.contains(problem) && !error.contains(&key.private), "{error}");
     }
-    assert!(!original.folder().exists());
+    assert!(!original.backup_dir().exists());
 }
 
 #[test]
-fn plain_backups_expire_behind_encrypted_ones() {
-    let original = Original::start();
+fn encrypted_backups_expire_older_unencrypted_backups() {
+    let original = SourceNode::start();
     let plain = original.back_up();
     let name = plain.file_name().unwrap().to_str().unwrap();
     let older = format!("20200101T000000Z-{}", name.split_once('-').expect("a data ID").1);
-    fs::rename(&plain, original.folder().join(older)).unwrap();
-    let mut command = backup(&original.node, original.folder());
-    outcome(command.args(["--keep", "1", "--recipient", &Key::classic().public])).expect("a backup");
-    let left = files(&original.folder());
+    fs::rename(&plain, original.backup_dir().join(older)).unwrap();
+    let mut command = backup_command(&original.node, original.backup_dir());
+    run_command(command.args(["--keep", "1", "--recipient", &KeyPair::classic().public])).expect("a backup");
+    let left = file_names(&original.backup_dir());
     assert!(left.len() == 1 && left[0].ends_with(".age"), "{left:?}");
 }
 
@@ -152,16 +162,20 @@ mod age_tool {
 
     #[test]
     fn the_tool_makes_the_key_and_opens_the_backup() {
-        let original = Original::start();
+        let original = SourceNode::start();
         let [key_file, plain] = ["key.txt", "plain.tar.gz"].map(|name| original.directory.path().join(name));
-        outcome(Command::new("age-keygen").arg("--output").arg(&key_file)).expect("a key");
-        let public = outcome(Command::new("age-keygen").arg("-y").arg(&key_file)).expect("its public key");
-        let file = original.back_up_to(&public);
-        outcome(&mut original.restore_with(&key_file)).expect("restored");
+        run_command(Command::new("age-keygen").arg("--output").arg(&key_file)).expect("a key");
+        let public =
+            run_command(Command::new("age-keygen").arg("-y").arg(&key_file)).expect("its public key");
+        let file = original.back_up_encrypted(&public);
+        run_command(&mut original.restore_with(&key_file)).expect("restored");
 
         let mut age = Command::new("age");
-        outcome(age.args(["--decrypt", "--identity"]).arg(key_file).arg("--output").arg(&plain).arg(file))
-            .expect("decrypted");
-        outcome(&mut restore(plain, &original.directory.path().join("second"), LOCAL)).expect("restored");
+        run_command(
+            age.args(["--decrypt", "--identity"]).arg(key_file).arg("--output").arg(&plain).arg(file),
+        )
+        .expect("decrypted");
+        run_command(&mut restore_command(plain, &original.directory.path().join("second"), LOCAL))
+            .expect("restored");
     }
 }

@@ -15,13 +15,13 @@ use std::{
 use contract::status::NodeState;
 use fixtures::StoreServer;
 
-use super::{Client, End, tag};
-use crate::{node::until, store};
+use super::{Client, Disconnect, tag};
+use crate::{node::wait_until, store};
 
 const PAUSE_BEFORE_RETRY: Duration = Duration::from_millis(100);
 /// Token of the PING that is used as a barrier. Its PONG shows that the node has replied to all earlier
 /// commands.
-const BARRIER: &str = "retry-barrier";
+const BARRIER_TOKEN: &str = "retry-barrier";
 /// Placeholder that a FAIL reply has instead of a command name if it does not identify the rejected command.
 const ANY_COMMAND: &str = "*";
 
@@ -51,12 +51,12 @@ impl RetryState {
     /// # Panics
     ///
     /// Panics if no line matches, or if the line is part of a batch and cannot be resent alone.
-    fn refused_lines(&self, refusals: &[String]) -> Vec<String> {
+    fn rejected_lines(&self, refusals: &[String]) -> Vec<String> {
         let was_echoed = |line: &&String| self.unread.iter().any(|echo| echo.ends_with(without_tags(line)));
         let mut newest_first = self.sent.iter().rev().filter(|line| !was_echoed(line));
         let mut refused = Vec::new();
         for refusal in refusals.iter().rev() {
-            let command = refused_command(refusal).expect("it is a refusal");
+            let command = rejected_command(refusal).expect("it is a refusal");
             let has_command = |line: &&String| {
                 let name = without_tags(line).split(' ').next().unwrap_or_default();
                 name == command || (command == ANY_COMMAND && !["PING", "PONG"].contains(&name))
@@ -88,17 +88,17 @@ impl Client {
     /// Returns the next line, and retries the command if the line is a temporary rejection.
     ///
     /// Returns `None` after a retry or at the deadline.
-    pub(super) fn next_line(&mut self, deadline: Instant) -> Result<Option<String>, End> {
+    pub(super) fn next_line(&mut self, deadline: Instant) -> Result<Option<String>, Disconnect> {
         if let Some(line) = self.retry.unread.pop_front() {
             return Ok(Some(line));
         }
-        let Some(line) = self.read_from_wire(deadline)? else { return Ok(None) };
+        let Some(line) = self.read_from_transport(deadline)? else { return Ok(None) };
         self.retry.is_registered |= line.contains(" 001 ") || line.contains(" RESUME SUCCESS ");
-        if self.retry.is_disabled || refused_command(&line).is_none() {
+        if self.retry.is_disabled || rejected_command(&line).is_none() {
             return Ok(Some(line));
         }
         match self.retry.address {
-            _ if self.retry.is_registered => self.resend_refused_commands(line, deadline)?,
+            _ if self.retry.is_registered => self.resend_rejected_commands(line, deadline)?,
             Some(address) => self.register_again(address, &line),
             None => return Ok(Some(line)),
         }
@@ -110,35 +110,39 @@ impl Client {
     fn register_again(&mut self, address: SocketAddr, refusal: &str) {
         eprintln!("reconnecting after: {refusal}");
         thread::sleep(PAUSE_BEFORE_RETRY);
-        self.wire = Self::connect(address).wire;
+        self.transport = Self::connect(address).transport;
         self.write(&self.retry.sent.join("\r\n"));
     }
 
     /// Resends the rejected commands until the node has accepted all of them.
-    fn resend_refused_commands(&mut self, first_refusal: String, deadline: Instant) -> Result<(), End> {
+    fn resend_rejected_commands(
+        &mut self,
+        first_refusal: String,
+        deadline: Instant,
+    ) -> Result<(), Disconnect> {
         eprintln!("retrying after: {first_refusal}");
         let mut refusals = vec![first_refusal];
-        refusals.extend(self.read_remaining_refusals(deadline)?);
-        let mut commands = self.retry.refused_lines(&refusals);
+        refusals.extend(self.read_remaining_rejections(deadline)?);
+        let mut commands = self.retry.rejected_lines(&refusals);
         while !commands.is_empty() {
             assert!(Instant::now() < deadline, "the node still refuses: {}", refusals[0]);
             thread::sleep(PAUSE_BEFORE_RETRY);
             commands.iter().for_each(|line| self.send(line));
-            refusals = self.read_remaining_refusals(deadline)?;
-            commands = self.retry.refused_lines(&refusals);
+            refusals = self.read_remaining_rejections(deadline)?;
+            commands = self.retry.rejected_lines(&refusals);
         }
         Ok(())
     }
 
     /// Reads the replies to all commands sent so far. Returns the rejections, and queues the other lines for
     /// the test.
-    fn read_remaining_refusals(&mut self, deadline: Instant) -> Result<Vec<String>, End> {
-        self.write(&format!("PING {BARRIER}"));
+    fn read_remaining_rejections(&mut self, deadline: Instant) -> Result<Vec<String>, Disconnect> {
+        self.write(&format!("PING {BARRIER_TOKEN}"));
         let mut refusals = Vec::new();
-        while let Some(line) = self.read_from_wire(deadline)? {
-            if line.ends_with(BARRIER) {
+        while let Some(line) = self.read_from_transport(deadline)? {
+            if line.ends_with(BARRIER_TOKEN) {
                 break;
-            } else if refused_command(&line).is_some() {
+            } else if rejected_command(&line).is_some() {
                 refusals.push(line);
             } else {
                 self.retry.unread.push_back(line);
@@ -155,7 +159,7 @@ fn without_tags(line: &str) -> &str {
 /// Returns the name of the rejected command if `line` is a temporary rejection.
 ///
 /// A client without the `standard-replies` capability receives the rejection as a NOTICE.
-fn refused_command(line: &str) -> Option<&str> {
+fn rejected_command(line: &str) -> Option<&str> {
     let words: Vec<_> = without_tags(line).splitn(7, ' ').collect();
     match words[..] {
         [_, "FAIL", command, "READ_ONLY" | "TRY_AGAIN", ..] => Some(command),
@@ -172,7 +176,7 @@ fn an_accepted_message_of_a_burst_is_not_sent_again() {
     state.record_sent("PRIVMSG #a :1\r\nPRIVMSG #a :2\r\nPRIVMSG #b :3\r\nPING x");
     state.unread.push_back(":ann!a@host PRIVMSG #b :3".to_owned());
     assert_eq!(
-        state.refused_lines(&[":chat.local FAIL PRIVMSG READ_ONLY :busy".to_owned()]),
+        state.rejected_lines(&[":chat.local FAIL PRIVMSG READ_ONLY :busy".to_owned()]),
         ["PRIVMSG #a :2"]
     );
 }
@@ -180,14 +184,14 @@ fn an_accepted_message_of_a_burst_is_not_sent_again() {
 #[test]
 fn refused_messages_and_registrations_are_retried() {
     let mut room = store::Room::new();
-    let node = room.node();
+    let node = room.start_node();
     let mut ann = Client::tcp(&node).register("ann", "echo-message");
     let mut bob = Client::tcp(&node).register("bob", "standard-replies");
     ann.join("#lounge");
     ann.send("PRIVMSG #lounge :0");
     ann.wait("PRIVMSG #lounge :0");
     room.server.kill();
-    until("the node is read-only", || node.status().state == NodeState::ReadOnly);
+    wait_until("the node is read-only", || node.status().state == NodeState::ReadOnly);
 
     let mut newcomer = Client::tcp(&node);
     newcomer.send("NICK cyd\r\nUSER cyd 0 * :Cyd");
@@ -195,12 +199,12 @@ fn refused_messages_and_registrations_are_retried() {
     bob.send("JOIN #other");
     for client in [&mut newcomer, &mut ann, &mut bob] {
         let mut received = [0; 4096];
-        until("the refusal has arrived", || {
+        wait_until("the refusal has arrived", || {
             let length = client.stream().peek(&mut received).expect("an answer");
             String::from_utf8_lossy(&received[..length]).contains("READ_ONLY")
         });
     }
-    room.server.run();
+    room.server.start_and_wait();
 
     newcomer.wait(" 001 cyd ");
     bob.wait(" 366 bob #other ");

@@ -2,11 +2,11 @@
 
 use std::{fs, net::SocketAddr, path::Path};
 
-use fixtures::{copy_folder, run};
+use fixtures::{copy_directory, run};
 use tempfile::TempDir;
 
-use super::rooms::{Local, Program, Room};
-use crate::{backup::encryption::Key, node::temp_dir};
+use super::rooms::{LocalRoom, NodeBinary, SampleRoom};
+use crate::{backup::encryption::KeyPair, node::temp_dir};
 
 /// Extension of the file that holds the private key of an encrypted sample. The file is next to the sample's
 /// directory.
@@ -14,7 +14,7 @@ const KEY_EXTENSION: &str = "age-key";
 
 /// Restores the backup in `backup_dir` for a node with the data directory `data` and the configuration
 /// `yaml`.
-pub(super) fn restore(program: Program, backup_dir: &Path, data: &Path, yaml: &str) {
+pub(super) fn restore(program: NodeBinary, backup_dir: &Path, data: &Path, yaml: &str) {
     let config = data.with_extension("yaml");
     fs::write(&config, yaml).expect("written");
     let mut command = program.command();
@@ -28,26 +28,26 @@ pub(super) fn restore(program: Program, backup_dir: &Path, data: &Path, yaml: &s
 
 /// A single-node room whose sample is a backup. Killing the room takes the backup and discards the data
 /// directory.
-pub(super) struct BackedUp {
-    room: Local,
+pub(super) struct BackupRoom {
+    room: LocalRoom,
     backups: TempDir,
     /// The settings with which the node was last started.
     settings: String,
     /// The key to which the backup is encrypted, if any.
-    key: Option<Key>,
+    key: Option<KeyPair>,
 }
 
-impl BackedUp {
-    pub(super) fn new(program: Program) -> Self {
-        Self { room: Local::new(program), backups: temp_dir(), settings: String::new(), key: None }
+impl BackupRoom {
+    pub(super) fn new(program: NodeBinary) -> Self {
+        Self { room: LocalRoom::new(program), backups: temp_dir(), settings: String::new(), key: None }
     }
 
-    pub(super) fn encrypted(program: Program) -> Self {
-        Self { key: Some(Key::classic()), ..Self::new(program) }
+    pub(super) fn encrypted(program: NodeBinary) -> Self {
+        Self { key: Some(KeyPair::classic()), ..Self::new(program) }
     }
 }
 
-impl Room for BackedUp {
+impl SampleRoom for BackupRoom {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
         settings.clone_into(&mut self.settings);
         self.room.start(&format!("{settings}listeners: {{backupsOnAdmin: true}}\n"))
@@ -63,11 +63,11 @@ impl Room for BackedUp {
         backup.args(["backup", &admin.to_string(), "--to"]).arg(self.backups.path());
         run(backup.args(self.key.iter().flat_map(|key| ["--recipient", &key.public])));
         self.room.kill();
-        self.room = Local::new(program);
+        self.room = LocalRoom::new(program);
     }
 
     fn save(&self, sample: &Path) {
-        copy_folder(self.backups.path(), sample);
+        copy_directory(self.backups.path(), sample);
         if let Some(key) = &self.key {
             let text = format!("# This key protects nothing but the test data beside it.\n{}\n", key.private);
             fs::write(sample.with_extension(KEY_EXTENSION), text).expect("written");

@@ -6,18 +6,18 @@
 use std::{fs, path::Path};
 
 /// Minimum number of trailing zero bytes for which a file is saved without them.
-const MIN_ZEROS: usize = 1 << 10;
+const MIN_TRIMMED_ZEROS: usize = 1 << 10;
 
 /// Name of the data directory's lock file. It is not saved, because the next process recreates it.
-const LOCK: &str = "lock";
+const LOCK_FILE: &str = "lock";
 
 /// Copies the data directory `data` to `sample`, without the files' trailing zeros.
 pub(super) fn pack(data: &Path, sample: &Path) {
     fs::create_dir_all(sample).expect("a directory");
-    for (name, bytes) in files(data).filter(|(name, _)| name != LOCK) {
+    for (name, bytes) in read_files(data).filter(|(name, _)| name != LOCK_FILE) {
         let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let zeros = bytes.len() - length;
-        let written = if zeros < MIN_ZEROS {
+        let written = if zeros < MIN_TRIMMED_ZEROS {
             fs::write(sample.join(name), bytes)
         } else {
             fs::write(sample.join(format!("{name}+{zeros}")), &bytes[..length])
@@ -29,7 +29,7 @@ pub(super) fn pack(data: &Path, sample: &Path) {
 /// Recreates the data directory `data` from `sample`, including the files' trailing zeros.
 pub(super) fn unpack(sample: &Path, data: &Path) {
     fs::create_dir_all(data).expect("a directory");
-    for (name, bytes) in files(sample) {
+    for (name, bytes) in read_files(sample) {
         let (name, zeros) = name.split_once('+').unwrap_or((&name, "0"));
         let path = data.join(name);
         fs::write(&path, &bytes).expect("written");
@@ -43,7 +43,7 @@ pub(super) fn unpack(sample: &Path, data: &Path) {
 }
 
 /// Returns the names and contents of the files in a directory.
-pub(super) fn files(directory: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
+pub(super) fn read_files(directory: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
     fs::read_dir(directory).expect("a directory").map(|file| {
         let file = file.expect("a file");
         (file.file_name().into_string().expect("a plain name"), fs::read(file.path()).expect("read"))

@@ -27,7 +27,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns the IRC commands that resume this session.
-    pub(super) fn resume(&self) -> [String; 4] {
+    pub(super) fn resume_commands(&self) -> [String; 4] {
         let seen: Vec<_> =
             self.seen.iter().map(|(stream, position)| format!("{stream}-{position}")).collect();
         [
@@ -44,14 +44,14 @@ impl Session {
 }
 
 /// Returns the text of a PRIVMSG line.
-pub(super) fn text(line: &str) -> Option<&str> {
+pub(super) fn privmsg_text(line: &str) -> Option<&str> {
     Some(line.split_once(" PRIVMSG ")?.1.split_once(" :")?.1)
 }
 
 impl ResumableClient {
     /// Connects and registers a new client.
     pub(super) fn register(address: SocketAddr, nick: &str, capabilities: &str) -> Self {
-        Self::registered(Client::connect(address).register(nick, capabilities), nick)
+        Self::from_registered(Client::connect(address).register(nick, capabilities), nick)
     }
 
     /// Connects and signs in to the account named `nick`.
@@ -62,32 +62,32 @@ impl ResumableClient {
     pub(super) fn sign_in_with(address: SocketAddr, nick: &str, password: &str, capabilities: &str) -> Self {
         let mut client = Client::connect(address);
         client.send(&format!("PASS {password}"));
-        Self::registered(client.register(nick, capabilities), nick)
+        Self::from_registered(client.register(nick, capabilities), nick)
     }
 
-    pub(super) fn registered(client: Client, nick: &str) -> Self {
+    pub(super) fn from_registered(client: Client, nick: &str) -> Self {
         let session = Session { nick: nick.to_owned(), ..Session::default() };
         let mut this = Self { client, session, received: Vec::new() };
-        this.settle();
+        this.sync();
         this
     }
 
     /// Resumes a session on a new connection, and reads the missed messages.
     pub(super) fn resume(address: SocketAddr, session: Session) -> Self {
         let mut this = Self { client: Client::connect(address), session, received: Vec::new() };
-        for line in this.session.resume() {
+        for line in this.session.resume_commands() {
             this.client.send(&line);
         }
         this.wait("RESUME SUCCESS");
         // The client's PONG invalidates the previous token.
         this.wait("PING ");
-        this.settle();
+        this.sync();
         this
     }
 
-    pub(super) fn leave(mut self, reason: &str) {
+    pub(super) fn quit(mut self, reason: &str) {
         self.client.send(&format!("QUIT :{reason}"));
-        self.client.rest();
+        self.client.read_until_closed();
     }
 
     /// Closes the connection without a QUIT.
@@ -103,17 +103,17 @@ impl ResumableClient {
     pub(super) fn run<'a>(&mut self, commands: impl IntoIterator<Item = &'a str>) {
         for command in commands {
             self.client.send(command);
-            self.settle();
+            self.sync();
         }
     }
 
     /// Sends `command`, and reads until a line contains `expected`.
-    pub(super) fn ask(&mut self, command: &str, expected: &str) {
-        self.ask_any(command, &[expected]);
+    pub(super) fn send_and_wait(&mut self, command: &str, expected: &str) {
+        self.send_and_wait_any(command, &[expected]);
     }
 
     /// Sends `command`, reads until a line contains any of the `expected` texts, and returns that line.
-    pub(super) fn ask_any(&mut self, command: &str, expected: &[&str]) -> String {
+    pub(super) fn send_and_wait_any(&mut self, command: &str, expected: &[&str]) -> String {
         self.client.send(command);
         self.wait_any(expected)
     }
@@ -122,7 +122,7 @@ impl ResumableClient {
     pub(super) fn history(&mut self, target: &str) -> Vec<String> {
         self.request(&format!("CHATHISTORY LATEST {target} * 100"))
             .iter()
-            .filter_map(|line| text(line))
+            .filter_map(|line| privmsg_text(line))
             .map(str::to_owned)
             .collect()
     }
@@ -135,13 +135,13 @@ impl ResumableClient {
     }
 
     /// Returns the latest received line that contains `part`. Waits for such a line if none has arrived yet.
-    pub(super) fn has_received(&mut self, part: &str) -> String {
+    pub(super) fn find_or_wait(&mut self, part: &str) -> String {
         let found = self.received.iter().rfind(|line| line.contains(part)).cloned();
         found.unwrap_or_else(|| self.wait(part))
     }
 
     /// Sends a PING and reads until its PONG, so that the server has replied to all earlier commands.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn sync(&mut self) {
         self.client.send("PING settled");
         self.wait("PONG");
     }
@@ -154,13 +154,13 @@ impl ResumableClient {
     fn wait_any(&mut self, parts: &[&str]) -> String {
         let is_last = |line: &str| parts.iter().any(|part| line.contains(part));
         let mut lines = self.client.read_until(&format!("a line with any of {parts:?}"), is_last);
-        lines.iter().for_each(|line| self.note(line));
+        lines.iter().for_each(|line| self.record_line(line));
         let last = lines.pop().expect("the awaited line");
-        self.client.answer_ping(&last);
+        self.client.reply_to_ping(&last);
         last
     }
 
-    fn note(&mut self, line: &str) {
+    fn record_line(&mut self, line: &str) {
         self.received.push(line.to_owned());
         if let Some((_, token)) = line.split_once(" RESUME TOKEN ") {
             token.clone_into(&mut self.session.token);

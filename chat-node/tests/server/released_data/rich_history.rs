@@ -6,8 +6,8 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use super::{
-    members::{PASSWORD, member},
-    resumable_client::{ResumableClient, text},
+    members::{PASSWORD, connect_with_new_account},
+    resumable_client::{ResumableClient, privmsg_text},
 };
 use crate::client::tag;
 
@@ -30,11 +30,11 @@ const MULTILINE_TEXT: [&str; 3] = ["thread 'main' panicked", "", "    at 部署/
 /// Writes the history of one day.
 pub(super) fn write_day(node: SocketAddr, day: u32) {
     if day == 1 {
-        member(node, COLLEAGUE).leave("");
-        let mut desk = member(node, HELP_DESK);
+        connect_with_new_account(node, COLLEAGUE).quit("");
+        let mut desk = connect_with_new_account(node, HELP_DESK);
         desk.run([&*format!("JOIN {CHANNEL}")]);
-        desk.ask(&format!("CHANSERV REGISTER {CHANNEL}"), "you are its founder");
-        desk.leave("");
+        desk.send_and_wait(&format!("CHANSERV REGISTER {CHANNEL}"), "you are its founder");
+        desk.quit("");
     }
     let mut desk = join_channel(node, HELP_DESK);
     let mut colleague = join_channel(node, COLLEAGUE);
@@ -60,8 +60,8 @@ pub(super) fn write_day(node: SocketAddr, day: u32) {
     }
     desk.run([&*format!("MARKREAD {CHANNEL} {}", read_marker(day)), &format!("SILENCE +troll{day}")]);
     desk.run([&*format!("MUTE #noise{day}")]);
-    colleague.leave("");
-    desk.leave("");
+    colleague.quit("");
+    desk.quit("");
 }
 
 /// Checks that the help desk finds everything that [`write_day`] wrote, and nothing that it deleted.
@@ -70,7 +70,7 @@ pub(super) fn check(node: SocketAddr) {
     let channel_history = read_history(&mut desk, CHANNEL);
     let alerts: Vec<_> = channel_history
         .iter()
-        .filter_map(|line| text(line))
+        .filter_map(|line| privmsg_text(line))
         .filter(|text| text.starts_with("alert "))
         .collect();
     let expected = DAYS.map(|day| (0..ALERTS_PER_DAY).map(|number| alert(day, number)).collect::<Vec<_>>());
@@ -79,12 +79,12 @@ pub(super) fn check(node: SocketAddr) {
     check_rich_messages(&read_history(&mut desk, COLLEAGUE));
     check_conversations(&mut desk);
     check_search(&mut desk);
-    desk.has_received(&format!("MARKREAD {CHANNEL} {}", read_marker(2)));
+    desk.find_or_wait(&format!("MARKREAD {CHANNEL} {}", read_marker(2)));
     let preferences = [desk.request("SILENCE"), desk.request("MUTE")].concat().join("\n");
     for entry in DAYS.into_iter().flat_map(|day| [format!("troll{day}!*@*"), format!("#noise{day}")]) {
         assert!(preferences.contains(&entry), "{entry} is missing from:\n{preferences}");
     }
-    desk.leave("");
+    desk.quit("");
 }
 
 fn join_channel(node: SocketAddr, account: &str) -> ResumableClient {
@@ -116,7 +116,7 @@ fn write_rich_messages(desk: &mut ResumableClient, colleague: &mut ResumableClie
     let mut send = |text: &str| {
         let line = format!("PRIVMSG {target} :{text} on day {day}");
         desk.run([&*line]);
-        msgid(&colleague.has_received(&line))
+        msgid(&colleague.find_or_wait(&line))
     };
     let (mistake, resolved) = (send("hunter2"), send("resolved"));
     desk.run([&*format!("REDACT {target} {mistake} :wrong window")]);
@@ -127,7 +127,7 @@ fn write_rich_messages(desk: &mut ResumableClient, colleague: &mut ResumableClie
 }
 
 fn check_rich_messages(history: &[String]) {
-    let texts: Vec<_> = history.iter().filter_map(|line| text(line)).collect();
+    let texts: Vec<_> = history.iter().filter_map(|line| privmsg_text(line)).collect();
     let multiline_messages = texts.windows(MULTILINE_TEXT.len()).filter(|lines| *lines == MULTILINE_TEXT);
     assert_eq!(multiline_messages.count(), DAYS.len(), "{texts:?}");
     let is_deleted = |text: &&str| text.contains("hunter2") || text.contains("outdated");
@@ -148,15 +148,18 @@ fn check_rich_messages(history: &[String]) {
 fn answer_ticket(node: SocketAddr, desk: &mut ResumableClient, day: u32, number: u32) {
     let nick = customer(day, number);
     let has_account = number.is_multiple_of(10);
-    let mut client =
-        if has_account { member(node, &nick) } else { ResumableClient::register(node, &nick, "") };
+    let mut client = if has_account {
+        connect_with_new_account(node, &nick)
+    } else {
+        ResumableClient::register(node, &nick, "")
+    };
     client.run([&*format!("PRIVMSG {HELP_DESK} :question of {nick}.")]);
-    desk.has_received(&format!("question of {nick}."));
+    desk.find_or_wait(&format!("question of {nick}."));
     desk.run([
         &*format!("PRIVMSG {nick} :answer to {nick}."),
         &format!("MARKREAD {nick} {}", read_marker(day)),
     ]);
-    client.leave("");
+    client.quit("");
 }
 
 fn check_conversations(desk: &mut ResumableClient) {
@@ -172,7 +175,7 @@ fn check_conversations(desk: &mut ResumableClient) {
             let mut texts = desk.history(&nick);
             texts.sort();
             assert_eq!(texts, [format!("answer to {nick}."), format!("question of {nick}.")]);
-            let marker = desk.ask_any(&format!("MARKREAD {nick}"), &[&format!("MARKREAD {nick} ")]);
+            let marker = desk.send_and_wait_any(&format!("MARKREAD {nick}"), &[&format!("MARKREAD {nick} ")]);
             assert!(marker.ends_with(&read_marker(day)), "{marker}");
         }
     }
@@ -180,7 +183,7 @@ fn check_conversations(desk: &mut ResumableClient) {
 
 fn check_search(desk: &mut ResumableClient) {
     let mut texts_with = |query: &str| -> Vec<String> {
-        search(desk, query).iter().filter_map(|line| text(line)).map(str::to_owned).collect()
+        search(desk, query).iter().filter_map(|line| privmsg_text(line)).map(str::to_owned).collect()
     };
     for day in DAYS {
         for number in [0, ALERTS_PER_DAY / 2, ALERTS_PER_DAY - 1] {
@@ -201,7 +204,7 @@ fn search(client: &mut ResumableClient, query: &str) -> Vec<String> {
     let mut command = format!("SEARCH {query}");
     loop {
         let page = client.request(&command);
-        found.splice(..0, page.iter().filter(|line| text(line).is_some()).cloned());
+        found.splice(..0, page.iter().filter(|line| privmsg_text(line).is_some()).cloned());
         let Some(before) = page.iter().find_map(|line| tag(line, "chatroom.dev/more")) else { return found };
         command = format!("SEARCH {query};before={before}");
     }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::{backups, files};
 use crate::{
-    node::{NO_RATE_LIMIT, Node, Signal, Starting, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, Signal, StartingNode, temp_dir, wait_until},
     room::{self, config_with},
 };
 
@@ -30,13 +30,13 @@ const SPLIT_HISTORY_NODES: usize = VOTERS + 1;
 
 /// A `chat-node` binary: either the binary under test, or the released binary that creates a sample.
 #[derive(Clone, Copy)]
-pub(super) struct Program {
+pub(super) struct NodeBinary {
     pub(super) binary: fn() -> Command,
     /// Address of the HTTP proxy through which the node reaches the identity provider.
     pub(super) proxy: SocketAddr,
 }
 
-impl Program {
+impl NodeBinary {
     pub(super) fn command(self) -> Command {
         let mut command = (self.binary)();
         for name in ["ALL_PROXY", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"] {
@@ -48,7 +48,7 @@ impl Program {
 }
 
 /// A room whose data can be saved as a sample and restored from one.
-pub(super) trait Room {
+pub(super) trait SampleRoom {
     /// Starts the nodes with the existing data; returns their IRC addresses.
     fn start(&mut self, settings: &str) -> Vec<SocketAddr>;
 
@@ -76,14 +76,14 @@ pub(super) fn stop(nodes: &mut Vec<Node>) {
 }
 
 /// A single node with a local log.
-pub(super) struct Local {
-    pub(super) program: Program,
+pub(super) struct LocalRoom {
+    pub(super) program: NodeBinary,
     temp_dir: TempDir,
     pub(super) nodes: Vec<Node>,
 }
 
-impl Local {
-    pub(super) fn new(program: Program) -> Self {
+impl LocalRoom {
+    pub(super) fn new(program: NodeBinary) -> Self {
         Self { program, temp_dir: temp_dir(), nodes: Vec::new() }
     }
 
@@ -96,7 +96,7 @@ impl Local {
     }
 }
 
-impl Room for Local {
+impl SampleRoom for LocalRoom {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
         let node = Node::spawn(self.program.command(), &self.data(), &Self::config(settings));
         let address = node.irc;
@@ -127,16 +127,16 @@ impl Room for Local {
 
 /// A room whose log is replicated with Raft. It starts as a single node with a local log, and is bootstrapped
 /// from that node's data.
-pub(super) struct Raft {
-    lone: Local,
+pub(super) struct RaftRoom {
+    local: LocalRoom,
     room: room::Room,
-    next: Start,
+    next_start: StartMode,
     splits_history: bool,
 }
 
 /// The way in which the room is started next.
 #[derive(Clone, Copy)]
-enum Start {
+enum StartMode {
     /// Starts a single node with a local log.
     SingleNode,
     /// Starts all nodes, and bootstraps the room on the first one.
@@ -145,19 +145,19 @@ enum Start {
     Restart,
 }
 
-impl Raft {
-    pub(super) fn new(program: Program) -> Self {
+impl RaftRoom {
+    pub(super) fn new(program: NodeBinary) -> Self {
         Self::with_nodes(program, NODES)
     }
 
-    pub(super) fn with_split_history(program: Program) -> Self {
+    pub(super) fn with_split_history(program: NodeBinary) -> Self {
         Self { splits_history: true, ..Self::with_nodes(program, SPLIT_HISTORY_NODES) }
     }
 
-    fn with_nodes(program: Program, nodes: usize) -> Self {
-        let (lone, mut room) = (Local::new(program), room::Room::new(nodes));
+    fn with_nodes(program: NodeBinary, nodes: usize) -> Self {
+        let (lone, mut room) = (LocalRoom::new(program), room::Room::new(nodes));
         room.node_specs[0].data = lone.data();
-        Self { lone, room, next: Start::SingleNode, splits_history: false }
+        Self { local: lone, room, next_start: StartMode::SingleNode, splits_history: false }
     }
 
     /// Assigns fixed peer addresses, for creating a sample.
@@ -178,12 +178,12 @@ impl Raft {
 
     /// Waits until only the voters of each shard have its history.
     fn wait_until_split(&self) {
-        until("each shard's history is on its voters only", || {
+        wait_until("each shard's history is on its voters only", || {
             let stored_shards = |node: &Node| {
                 let stored = node.status().cluster.and_then(|cluster| cluster.history);
                 stored.map_or(usize::from(SHARDS), |stored| stored.shards_with(HistoryExtent::Whole).len())
             };
-            self.lone.nodes.iter().map(stored_shards).sum::<usize>() == usize::from(SHARDS) * VOTERS
+            self.local.nodes.iter().map(stored_shards).sum::<usize>() == usize::from(SHARDS) * VOTERS
         });
     }
 
@@ -192,7 +192,7 @@ impl Raft {
     }
 
     fn config(&mut self, n: usize, settings: &str) -> NodeConfig {
-        self.room.shared = config_with(settings);
+        self.room.shared_config = config_with(settings);
         let mut config = self.room.config(n);
         let (LogConfig::Raft(log), Some(peer)) = (&mut config.log, &mut config.listeners.peer) else {
             unreachable!("the room replicates its log")
@@ -207,37 +207,37 @@ impl Raft {
     }
 }
 
-impl Room for Raft {
+impl SampleRoom for RaftRoom {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
-        let mode = self.next;
-        self.next = Start::Restart;
-        if matches!(mode, Start::SingleNode) {
-            self.next = Start::Bootstrap;
-            return self.lone.start(settings);
+        let mode = self.next_start;
+        self.next_start = StartMode::Restart;
+        if matches!(mode, StartMode::SingleNode) {
+            self.next_start = StartMode::Bootstrap;
+            return self.local.start(settings);
         }
         let numbers = self.node_numbers();
-        let start = |n| Starting::with_config(self.lone.program.command(), &self.config(n, settings));
+        let start = |n| StartingNode::with_config(self.local.program.command(), &self.config(n, settings));
         let starting: Vec<_> = numbers.map(start).collect();
-        if matches!(mode, Start::Bootstrap) {
+        if matches!(mode, StartMode::Bootstrap) {
             self.room.bootstrap(0);
         }
-        self.lone.nodes = if self.splits_history {
-            starting.into_iter().map(Starting::ready).collect()
+        self.local.nodes = if self.splits_history {
+            starting.into_iter().map(StartingNode::wait_until_ready).collect()
         } else {
-            self.room.ready(starting)
+            self.room.wait_until_ready(starting)
         };
-        self.lone.nodes.iter().map(|node| node.irc).collect()
+        self.local.nodes.iter().map(|node| node.irc).collect()
     }
 
     fn stop(&mut self) {
-        self.lone.stop();
+        self.local.stop();
     }
 
     fn kill(&mut self) {
         if self.splits_history {
             self.wait_until_split();
         }
-        self.lone.kill();
+        self.local.kill();
     }
 
     fn save(&self, sample: &Path) {
@@ -250,12 +250,12 @@ impl Room for Raft {
         for n in self.node_numbers() {
             files::unpack(&sample.join(n.to_string()), self.data(n));
         }
-        self.next = Start::Restart;
+        self.next_start = StartMode::Restart;
     }
 
     fn restore_backup(&mut self, backup_dir: &Path, settings: &str) {
         let config = serde_yaml::to_string(&self.config(0, settings)).expect("plain data");
-        backups::restore(self.lone.program, backup_dir, self.data(0), &config);
-        self.next = Start::Bootstrap;
+        backups::restore(self.local.program, backup_dir, self.data(0), &config);
+        self.next_start = StartMode::Bootstrap;
     }
 }

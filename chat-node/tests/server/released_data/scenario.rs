@@ -4,9 +4,9 @@
 use std::{net::SocketAddr, thread, time::Duration};
 
 use super::{
-    company::Company,
     members,
     resumable_client::{RESUMABLE, ResumableClient, Session},
+    sample_provider::SampleProvider,
 };
 
 /// The set of features that a release supports. Each variant includes all earlier variants.
@@ -23,7 +23,7 @@ pub(super) enum Features {
 }
 
 impl Features {
-    pub(super) fn of(version: &str) -> Self {
+    pub(super) fn of_version(version: &str) -> Self {
         match version {
             "0.1.0" => Self::First,
             "0.2.0" => Self::Accounts,
@@ -37,8 +37,8 @@ impl Features {
 ///
 /// The resume window is set to its maximum, so that no session expires while the sample is read. The managed
 /// accounts are in a directory of this package.
-pub(super) fn settings(features: Features, provider: &Company) -> String {
-    let oidc = provider.setting();
+pub(super) fn settings(features: Features, provider: &SampleProvider) -> String {
+    let oidc = provider.oidc_yaml();
     let (channel, accounts) = if features >= Features::Accounts {
         (
             ", {name: '#staff', operators: [mod], modes: m, key: sesame, flood: '50:60'}",
@@ -63,13 +63,14 @@ chat:
 }
 
 /// Settings for [`first_hour`], with a short resume window so that sessions expire quickly.
-pub(super) const FIRST_SETTINGS: &str = "network: lounge\nserverName: chat.example.org\nresumeWindow: 1s\n";
+pub(super) const FIRST_HOUR_SETTINGS: &str =
+    "network: lounge\nserverName: chat.example.org\nresumeWindow: 1s\n";
 
 /// Idle time after which the nodes have finished their background jobs.
-const BACKGROUND_JOBS: Duration = Duration::from_secs(3);
+const BACKGROUND_JOBS_WAIT: Duration = Duration::from_secs(3);
 
 /// Capabilities of the guests, who cannot resume.
-pub(super) const TAGS: &str = "message-tags echo-message setname";
+pub(super) const GUEST_CAPABILITIES: &str = "message-tags echo-message setname";
 
 /// Runs the first part of the scenario, in which a detached session expires. Returns a client that is still
 /// connected.
@@ -88,7 +89,7 @@ pub(super) fn first_hour(addresses: &[SocketAddr]) -> ResumableClient {
 ///
 /// Ann and then Bob lose their connections, and both miss later messages. `provider` is `Some` if the release
 /// supports accounts.
-pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&Company>) -> [Session; 2] {
+pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&SampleProvider>) -> [Session; 2] {
     let (first, last) = (addresses[0], addresses[addresses.len() - 1]);
     let mut bob = ResumableClient::register(last, "bob", RESUMABLE);
     let mut ann = ResumableClient::register(first, "ann", RESUMABLE);
@@ -97,7 +98,7 @@ pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&Company>) ->
         members::register_account(&mut ann);
         members::become_server_operator(&mut bob);
     }
-    let guests = day(&mut ann, addresses, 1, provider);
+    let guests = run_day(&mut ann, addresses, 1, provider);
     for channel in ["#work-1", "#Café-1"] {
         ann.run([&*format!("INVITE bob {channel}")]);
         bob.wait(" INVITE ");
@@ -111,8 +112,8 @@ pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&Company>) ->
     let ann = ann.drop_connection();
     talk_without_ann(&mut bob, "in the evening");
     drop(guests);
-    thread::sleep(BACKGROUND_JOBS);
-    bob.settle();
+    thread::sleep(BACKGROUND_JOBS_WAIT);
+    bob.sync();
     [ann, bob.drop_connection()]
 }
 
@@ -121,13 +122,13 @@ pub(super) fn first_day(addresses: &[SocketAddr], provider: Option<&Company>) ->
 pub(super) fn second_day(
     addresses: &[SocketAddr],
     bob: Session,
-    provider: Option<&Company>,
+    provider: Option<&SampleProvider>,
 ) -> (Session, Vec<ResumableClient>) {
     let mut bob = ResumableClient::resume(addresses[0], bob);
-    let mut everybody = day(&mut bob, addresses, 2, provider);
+    let mut everybody = run_day(&mut bob, addresses, 2, provider);
     talk_without_ann(&mut bob, "the next day");
-    thread::sleep(BACKGROUND_JOBS);
-    bob.settle();
+    thread::sleep(BACKGROUND_JOBS_WAIT);
+    bob.sync();
     let session = bob.session().clone();
     everybody.push(bob);
     (session, everybody)
@@ -151,11 +152,11 @@ fn talk_without_ann(bob: &mut ResumableClient, when: &str) {
 
 /// Runs the commands that both days share, in which `host` creates channels and guests join them. Returns the
 /// guests that are still connected.
-fn day(
+fn run_day(
     host: &mut ResumableClient,
     addresses: &[SocketAddr],
     day: u32,
-    provider: Option<&Company>,
+    provider: Option<&SampleProvider>,
 ) -> Vec<ResumableClient> {
     let last = addresses[addresses.len() - 1];
     let (work, cafe) = (format!("#work-{day}"), format!("#Café-{day}"));
@@ -164,11 +165,11 @@ fn day(
 
     say(host, &["JOIN #lounge".to_owned(), format!("JOIN {work},{cafe}")]);
     let [mut cyd, mut dan, mut eve, mut fay] = ["cyd", "dan", "eve", "fay"]
-        .map(|name| ResumableClient::register(last, &format!("{name}{day}"), TAGS));
+        .map(|name| ResumableClient::register(last, &format!("{name}{day}"), GUEST_CAPABILITIES));
     for guest in [&mut cyd, &mut dan, &mut eve] {
         say(guest, &[format!("JOIN {work}"), format!("JOIN {cafe}")]);
         let nick = format!(":{}!", guest.session().nick);
-        fixtures::until("the host sees the guest join", || {
+        fixtures::wait_until("the host sees the guest join", || {
             host.wait(&format!(" JOIN {cafe}")).contains(&nick)
         });
     }
@@ -217,13 +218,13 @@ fn day(
     );
     say(&mut dan, &[format!("PRIVMSG {own} :I have to go"), format!("PART {work} :so long")]);
     say(&mut fay, &["AWAY :back soon".to_owned(), "AWAY".to_owned(), format!("PRIVMSG {own} :later")]);
-    dan.leave("that was it");
+    dan.quit("that was it");
     // Eve's client cannot resume, so her session is closed.
     eve.drop_connection();
     let mut connected = vec![cyd, fay];
     if let Some(provider) = provider {
-        connected.extend(members::day(host, last, day, provider));
+        connected.extend(members::run_day(host, last, day, provider));
     }
-    host.settle();
+    host.sync();
     connected
 }

@@ -17,7 +17,7 @@ use chat_state::{
 
 /// Replays the log in the data directory `data` from its first entry, and compares the state with each
 /// snapshot in that directory. Returns the number of snapshots.
-pub(super) fn compare(data: &Path) -> usize {
+pub(super) fn compare_with_snapshots(data: &Path) -> usize {
     let mut snapshots: BTreeMap<_, _> = fs::read_dir(data)
         .expect("a data directory")
         .map(|file| file.expect("a file"))
@@ -68,7 +68,7 @@ fn compare_history(log: &LocalLog, snapshot: &Snapshot, machine: &ChannelShard) 
     let shard = snapshot.meta.shard;
     for chunk in snapshot.chunks.iter().filter(|chunk| chunk.last == snapshot.meta.position) {
         let released = log.snapshots().read_chunk(shard, chunk).expect("a chunk");
-        let current = machine.snapshot().encode_early_history(Position(chunk.first.0 - 1), usize::MAX);
+        let current = machine.snapshot().encode_legacy_history(Position(chunk.first.0 - 1), usize::MAX);
         // Earlier releases also wrote chunks without messages.
         let Some((_, current)) = current.into_iter().next() else { continue };
         assert_same(&format!("the history of shard {shard}"), &released, &current);

@@ -12,7 +12,7 @@ use std::{
 use chat_jetstream::{JetStreamStore, test_server::TestServer as JetStream};
 use chat_log::{
     shared::{
-        opening::Opened,
+        opening::OpenedStore,
         store::{Reader, Store as _},
     },
     snapshot::{NewSnapshot, SnapshotMeta},
@@ -32,10 +32,10 @@ use tempfile::TempDir;
 use super::{
     backups,
     resumable_client::{RESUMABLE, ResumableClient},
-    rooms::{Program, Room, SHARDS, stop},
+    rooms::{NodeBinary, SHARDS, SampleRoom, stop},
 };
 use crate::{
-    node::{NO_RATE_LIMIT, Node, temp_dir, until},
+    node::{NO_RATE_LIMIT, Node, temp_dir, wait_until},
     store::Store,
 };
 
@@ -43,13 +43,13 @@ use crate::{
 const SNAPSHOT_BYTES: usize = 16 << 20;
 
 /// A store whose contents can be saved as a sample and loaded from one.
-pub(super) trait Sampled: Store {
+pub(super) trait SampleStore: Store {
     /// State size in bytes from which the store uses a different snapshot format, or 0 if the store has only
     /// one format.
     const LARGE_STATE_BYTES: usize = 0;
 
     /// Returns a counter for each channel shard that increases with every snapshot of the shard.
-    fn snapshots(&self) -> [u64; SHARDS as usize];
+    fn snapshot_counters(&self) -> [u64; SHARDS as usize];
 
     /// Saves the contents of the running server.
     fn save(&self, sample: &Path);
@@ -59,19 +59,19 @@ pub(super) trait Sampled: Store {
 }
 
 /// A room of two nodes whose log is in a shared store.
-pub(super) struct Shared<S> {
-    program: Program,
+pub(super) struct SharedStoreRoom<S> {
+    program: NodeBinary,
     temp_dir: TempDir,
     server: S,
     nodes: Vec<Node>,
 }
 
-impl<S: Sampled> Shared<S> {
-    pub(super) fn new(program: Program) -> Self {
-        Self::on(S::start(), program)
+impl<S: SampleStore> SharedStoreRoom<S> {
+    pub(super) fn new(program: NodeBinary) -> Self {
+        Self::with_server(S::start(), program)
     }
 
-    pub(super) fn on(server: S, program: Program) -> Self {
+    pub(super) fn with_server(server: S, program: NodeBinary) -> Self {
         Self { program, temp_dir: temp_dir(), server, nodes: Vec::new() }
     }
 
@@ -90,7 +90,7 @@ impl<S: Sampled> Shared<S> {
     ///
     /// The entries repeat a message that is already stored, so they do not change the state. Only the first
     /// shard's state is made large.
-    fn grow(&self) {
+    fn write_until_snapshots(&self) {
         let mut bot = ResumableClient::register(self.nodes[0].irc, "bot", RESUMABLE);
         let padding = "x".repeat(4000);
         for shard in 1..=SHARDS {
@@ -112,9 +112,9 @@ impl<S: Sampled> Shared<S> {
             }
             // Stop right after the snapshot: the store keeps all entries after it, and those should
             // be few.
-            let before = self.server.snapshots();
-            until("the store has a new snapshot", || {
-                let is_new = self.server.snapshots() != before;
+            let before = self.server.snapshot_counters();
+            wait_until("the store has a new snapshot", || {
+                let is_new = self.server.snapshot_counters() != before;
                 if !is_new {
                     bot.run([&*same]);
                     thread::sleep(Duration::from_millis(10));
@@ -125,11 +125,11 @@ impl<S: Sampled> Shared<S> {
             bot.run([&*same, &same, &same]);
             bot.run([&*format!("PART {channel}")]);
         }
-        bot.leave("done");
+        bot.quit("done");
     }
 }
 
-impl<S: Sampled> Room for Shared<S> {
+impl<S: SampleStore> SampleRoom for SharedStoreRoom<S> {
     fn start(&mut self, settings: &str) -> Vec<SocketAddr> {
         self.nodes = ["one", "two"].map(|name| self.node(name, settings)).into();
         self.nodes.iter().map(|node| node.irc).collect()
@@ -141,16 +141,16 @@ impl<S: Sampled> Room for Shared<S> {
     /// covered. Both nodes count entries, so the second node writes the next snapshot as soon as the first
     /// node is killed.
     fn stop(&mut self) {
-        self.grow();
-        let before = self.server.snapshots();
+        self.write_until_snapshots();
+        let before = self.server.snapshot_counters();
         self.nodes.remove(0).kill();
-        until("the other node writes snapshots", || {
-            self.server.snapshots().iter().zip(before).all(|(now, before)| *now > before)
+        wait_until("the other node writes snapshots", || {
+            self.server.snapshot_counters().iter().zip(before).all(|(now, before)| *now > before)
         });
         stop(&mut self.nodes);
         // After a restart the store may have lost data, so the next nodes open a new lineage.
         self.server.kill();
-        self.server.run();
+        self.server.start_and_wait();
     }
 
     fn kill(&mut self) {
@@ -176,23 +176,23 @@ impl<S: Sampled> Room for Shared<S> {
     }
 }
 
-impl Sampled for Valkey {
+impl SampleStore for Valkey {
     /// Valkey stores a snapshot of this size in several pieces.
     const LARGE_STATE_BYTES: usize = 4 << 20;
 
-    fn snapshots(&self) -> [u64; SHARDS as usize] {
+    fn snapshot_counters(&self) -> [u64; SHARDS as usize] {
         [1, 2].map(|shard| self.execute("HGET", &[&format!("chatroom:{{lounge/{shard}}}:head"), "snapshot"]))
     }
 
     /// Saves the append-only file, compressed with gzip because the large state is mostly padding.
     fn save(&self, sample: &Path) {
-        self.set("aof-use-rdb-preamble", "no");
+        self.set_config("aof-use-rdb-preamble", "no");
         let _: String = self.execute("BGREWRITEAOF", &[]);
-        until("the server has written its data", || {
+        wait_until("the server has written its data", || {
             let state: String = self.execute("INFO", &["persistence"]);
             state.contains("aof_rewrite_in_progress:0") && state.contains("aof_rewrite_scheduled:0")
         });
-        let mut files = fs::read_dir(self.data()).expect("the server's files");
+        let mut files = fs::read_dir(self.data_dir()).expect("the server's files");
         let base = files.find_map(|file| {
             Some(file.ok()?.path()).filter(|path| path.to_string_lossy().contains(".base."))
         });
@@ -204,7 +204,7 @@ impl Sampled for Valkey {
 
     fn load(&mut self, sample: &Path) {
         self.kill();
-        fs::remove_dir_all(self.data()).expect("it was there");
+        fs::remove_dir_all(self.data_dir()).expect("it was there");
         let file = self.directory().join("appendonly.aof");
         let copied = match fs::File::open(sample.join("appendonly.aof.gz")) {
             Ok(compressed) => {
@@ -213,15 +213,15 @@ impl Sampled for Valkey {
             Err(_) => fs::copy(sample.join("appendonly.aof"), file),
         };
         copied.expect("copied");
-        self.run();
+        self.start_and_wait();
     }
 }
 
 /// Name of the schema that has the room's tables.
 const SCHEMA: &str = "chatroom_lounge";
 
-impl Sampled for Postgres {
-    fn snapshots(&self) -> [u64; SHARDS as usize] {
+impl SampleStore for Postgres {
+    fn snapshot_counters(&self) -> [u64; SHARDS as usize] {
         let rows =
             self.execute(&format!("SELECT snapshot FROM {SCHEMA}.shards WHERE shard > 0 ORDER BY shard"));
         let numbers: Vec<u64> = rows.iter().map(|row| row.parse().expect("a number")).collect();
@@ -244,12 +244,12 @@ impl Sampled for Postgres {
         self.execute(&format!("DROP SCHEMA IF EXISTS {SCHEMA} CASCADE"));
         let file = self.directory().join("room.sql");
         fs::copy(sample.join("room.sql"), &file).expect("copied");
-        Postgres::load(self, &file);
+        Postgres::restore_dump(self, &file);
     }
 }
 
-impl Sampled for JetStream {
-    fn snapshots(&self) -> [u64; SHARDS as usize] {
+impl SampleStore for JetStream {
+    fn snapshot_counters(&self) -> [u64; SHARDS as usize] {
         [1, 2].map(|shard| self.last_sequence(&format!("chatroom.lounge.store.log.{shard}")))
     }
 
@@ -267,17 +267,17 @@ impl Sampled for JetStream {
 ///
 /// The server timestamps messages, and its clock cannot be set. However, time in a log never goes backwards,
 /// so the room keeps the time of its first snapshots.
-pub(super) fn jetstream_room_since(time: Duration, program: Program) -> Shared<JetStream> {
+pub(super) fn jetstream_room_starting_at(time: Duration, program: NodeBinary) -> SharedStoreRoom<JetStream> {
     let server = JetStream::start();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let time_ms = u64::try_from(time.as_millis()).expect("a time");
-    runtime.block_on(begin(&server, time_ms));
-    Shared::on(server, program)
+    runtime.block_on(write_initial_snapshots(&server, time_ms));
+    SharedStoreRoom::with_server(server, program)
 }
 
 /// Writes an empty entry and a snapshot with the time `time_ms` to each shard of a new room.
-async fn begin(server: &JetStream, time_ms: u64) {
-    let Opened { store, .. } = JetStreamStore::open(server.options(SHARDS)).await.expect("a new room");
+async fn write_initial_snapshots(server: &JetStream, time_ms: u64) {
+    let OpenedStore { store, .. } = JetStreamStore::open(server.options(SHARDS)).await.expect("a new room");
     // An append waits for the reader.
     let mut reader = store.reader(vec![Index(0); usize::from(SHARDS) + 1]);
     let reading = tokio::spawn(async move { while reader.next().await.is_ok() {} });
@@ -296,7 +296,7 @@ async fn begin(server: &JetStream, time_ms: u64) {
         };
         let meta = SnapshotMeta { shard, lineage, index, position };
         let snapshot = NewSnapshot::new(meta, state);
-        store.save(snapshot).await.expect("the first snapshot");
+        store.save_snapshot(snapshot).await.expect("the first snapshot");
     }
     reading.abort();
 }

@@ -10,9 +10,9 @@ use std::{fmt::Write, net::SocketAddr};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::{
-    company::Company,
-    members::{PASSWORD, member, register_account},
+    members::{PASSWORD, connect_with_new_account, register_account},
     resumable_client::ResumableClient,
+    sample_provider::SampleProvider,
 };
 use crate::client::Client;
 
@@ -20,61 +20,61 @@ const DAYS: [u32; 2] = [1, 2];
 const VISITS: [u32; 2] = [1, 2];
 
 /// Capabilities of a client that requests history itself.
-const READER: &str = "message-tags batch server-time draft/chathistory";
+const READER_CAPABILITIES: &str = "message-tags batch server-time draft/chathistory";
 /// Capabilities of a client that requests history itself and stays signed in with a device token.
-const DEVICE: &str = "message-tags batch server-time draft/chathistory chatroom.dev/sign-in";
+const DEVICE_CAPABILITIES: &str = "message-tags batch server-time draft/chathistory chatroom.dev/sign-in";
 const NEW_PASSWORD: &str = "battery-staple";
 
 /// Runs one day of the scenario. Returns a line `DEVICE TOKEN` for each device that has signed in.
 ///
 /// The accounts `una` and `vic` are active on both days.
-pub(super) fn day(node: SocketAddr, day: u32, provider: &Company) -> String {
+pub(super) fn run_day(node: SocketAddr, day: u32, provider: &SampleProvider) -> String {
     if day == 1 {
-        found_channels(node);
+        register_channels(node);
     }
     for visit in VISITS {
-        talk(node, provider, &when(day, visit));
+        exchange_direct_messages(node, provider, &visit_label(day, visit));
     }
-    renamed_guest(node, day);
-    name_changes_hands(node, day);
-    leave_messages(node, day);
+    message_from_renamed_guest(node, day);
+    reuse_account_name(node, day);
+    send_offline_messages(node, day);
     let mut tokens = String::new();
     let mut keep = |device: &str, token: String| {
         writeln!(tokens, "{device}{day} {token}").expect("writing to memory does not fail");
     };
-    use_devices(node, day, &mut keep);
-    keep("erased", erase(node, day));
-    let mut ike = provider.sign_in(node, "ike", "ike", DEVICE);
-    keep("office", token(&mut ike));
-    ike.leave("");
+    create_device_tokens(node, day, &mut keep);
+    keep("erased", create_and_erase_account(node, day));
+    let mut ike = provider.sign_in(node, "ike", "ike", DEVICE_CAPABILITIES);
+    keep("office", device_token(&mut ike));
+    ike.quit("");
     tokens
 }
 
 /// Checks the data that [`run_day`] created on both days. `tokens` is the concatenated output of those calls.
-pub(super) fn check(node: SocketAddr, provider: &Company, tokens: &str) {
-    check_accounts_talk(node);
-    check_guests_talk(node);
+pub(super) fn check(node: SocketAddr, provider: &SampleProvider, tokens: &str) {
+    check_account_conversations(node);
+    check_guest_conversations(node);
     check_identity(node, provider);
     for day in DAYS {
         check_new_owner(node, day);
-        check_waiting_messages(node, day);
+        check_offline_messages(node, day);
         check_devices(node, day, tokens);
         check_erased(node, day);
     }
 }
 
-fn when(day: u32, visit: u32) -> String {
+fn visit_label(day: u32, visit: u32) -> String {
     format!("day {day}, visit {visit}")
 }
 
 /// Returns the texts of the messages that `speakers` sent, for all visits of both days.
-fn on_every_visit(speakers: &[&str]) -> Vec<String> {
-    let visits = DAYS.into_iter().flat_map(|day| VISITS.map(|visit| when(day, visit)));
+fn expected_messages(speakers: &[&str]) -> Vec<String> {
+    let visits = DAYS.into_iter().flat_map(|day| VISITS.map(|visit| visit_label(day, visit)));
     visits.flat_map(|when| speakers.iter().map(move |speaker| format!("{speaker}, {when}"))).collect()
 }
 
-fn returning(node: SocketAddr, account: &str) -> ResumableClient {
-    ResumableClient::sign_in_with(node, account, PASSWORD, READER)
+fn sign_in(node: SocketAddr, account: &str) -> ResumableClient {
+    ResumableClient::sign_in_with(node, account, PASSWORD, READER_CAPABILITIES)
 }
 
 /// Sends a message that begins with the sender's nick.
@@ -83,8 +83,8 @@ fn say(client: &mut ResumableClient, target: &str, text: &str) {
     client.run([&*command]);
 }
 
-fn token(client: &mut ResumableClient) -> String {
-    client.has_received(" SIGNIN TOKEN ").rsplit(' ').next().expect("a token").to_owned()
+fn device_token(client: &mut ResumableClient) -> String {
+    client.find_or_wait(" SIGNIN TOKEN ").rsplit(' ').next().expect("a token").to_owned()
 }
 
 /// Asserts that `history` contains all `expected` messages, in any order.
@@ -92,158 +92,160 @@ fn token(client: &mut ResumableClient) -> String {
 /// Only the time orders messages from different visits, and all messages in a JetStream sample have the same
 /// time.
 #[track_caller]
-fn assert_has(history: &[String], expected: &[String]) {
+fn assert_contains_all(history: &[String], expected: &[String]) {
     let missing: Vec<_> = expected.iter().filter(|text| !history.contains(text)).collect();
     assert!(missing.is_empty(), "the history lacks {missing:?}; it has {history:?}");
 }
 
 /// Creates the accounts `una` and `vic`, and registers a public channel and an invite-only channel that
 /// admits both.
-fn found_channels(node: SocketAddr) {
-    member(node, "vic").leave("");
-    let mut una = member(node, "una");
+fn register_channels(node: SocketAddr) {
+    connect_with_new_account(node, "vic").quit("");
+    let mut una = connect_with_new_account(node, "una");
     for channel in ["#square", "#inner"] {
         una.run([&*format!("JOIN {channel}")]);
-        una.ask(&format!("CHANSERV REGISTER {channel}"), "you are its founder");
+        una.send_and_wait(&format!("CHANSERV REGISTER {channel}"), "you are its founder");
     }
-    una.ask("CHANSERV ACCESS #inner ADD vic VOICE", "vic becomes");
+    una.send_and_wait("CHANSERV ACCESS #inner ADD vic VOICE", "vic becomes");
     una.run(["MODE #inner +isII ~a:una ~a:vic"]);
-    una.leave("");
+    una.quit("");
 }
 
 /// Runs one visit, in which Una exchanges direct messages with an account, a guest, and a user of the
 /// identity provider.
-fn talk(node: SocketAddr, provider: &Company, when: &str) {
-    let (mut una, mut vic) = (returning(node, "una"), returning(node, "vic"));
-    vic.ask("JOIN #inner", " 366 ");
+fn exchange_direct_messages(node: SocketAddr, provider: &SampleProvider, when: &str) {
+    let (mut una, mut vic) = (sign_in(node, "una"), sign_in(node, "vic"));
+    vic.send_and_wait("JOIN #inner", " 366 ");
     say(&mut vic, "#inner", when);
-    let gwen = ResumableClient::register(node, "gwen", READER);
-    for mut other in [vic, gwen, provider.sign_in(node, "ike", "ike", READER)] {
+    let gwen = ResumableClient::register(node, "gwen", READER_CAPABILITIES);
+    for mut other in [vic, gwen, provider.sign_in(node, "ike", "ike", READER_CAPABILITIES)] {
         let nick = other.session().nick.clone();
         say(&mut other, "una", when);
-        una.has_received(&format!(":{nick}, {when}"));
+        una.find_or_wait(&format!(":{nick}, {when}"));
         say(&mut una, &nick, when);
-        other.has_received(&format!(":una, {when}"));
-        other.leave("");
+        other.find_or_wait(&format!(":una, {when}"));
+        other.quit("");
     }
-    una.leave("");
+    una.quit("");
 }
 
-fn check_accounts_talk(node: SocketAddr) {
-    let both = on_every_visit(&["vic", "una"]);
-    let mut una = returning(node, "una");
-    assert_has(&una.history("vic"), &both);
-    una.leave("");
-    let mut vic = returning(node, "vic");
-    assert_has(&vic.history("una"), &both);
+fn check_account_conversations(node: SocketAddr) {
+    let both = expected_messages(&["vic", "una"]);
+    let mut una = sign_in(node, "una");
+    assert_contains_all(&una.history("vic"), &both);
+    una.quit("");
+    let mut vic = sign_in(node, "vic");
+    assert_contains_all(&vic.history("una"), &both);
     vic.run(["JOIN #inner"]);
-    assert_eq!(vic.history("#inner"), on_every_visit(&["vic"]));
-    vic.leave("");
+    assert_eq!(vic.history("#inner"), expected_messages(&["vic"]));
+    vic.quit("");
 }
 
-fn renamed_guest(node: SocketAddr, day: u32) {
-    let mut una = returning(node, "una");
-    let mut otto = ResumableClient::register(node, &format!("otto{day}"), READER);
+fn message_from_renamed_guest(node: SocketAddr, day: u32) {
+    let mut una = sign_in(node, "una");
+    let mut otto = ResumableClient::register(node, &format!("otto{day}"), READER_CAPABILITIES);
     say(&mut otto, "una", "before lunch");
-    una.has_received("before lunch");
+    una.find_or_wait("before lunch");
     otto.run([&*format!("NICK otto{day}_lunch")]);
-    otto.leave("");
-    una.leave("");
+    otto.quit("");
+    una.quit("");
 }
 
 /// Checks Una's conversations with guests.
 ///
 /// The sample contains every visit of the guest, but version 0.3.0 shows only one. That version also shows a
 /// renamed guest only under the nick of the last message.
-fn check_guests_talk(node: SocketAddr) {
-    let mut una = returning(node, "una");
+fn check_guest_conversations(node: SocketAddr) {
+    let mut una = sign_in(node, "una");
     let history = una.history("gwen");
     let has_visit = |visit: &[String]| visit.iter().all(|text| history.contains(text));
-    assert!(on_every_visit(&["gwen", "una"]).chunks(2).any(has_visit), "no visit of gwen in {history:?}");
+    assert!(expected_messages(&["gwen", "una"]).chunks(2).any(has_visit), "no visit of gwen in {history:?}");
     for day in DAYS {
         let history = [una.history(&format!("otto{day}")), una.history(&format!("otto{day}_lunch"))];
-        assert_has(&history.concat(), &[format!("otto{day}, before lunch")]);
+        assert_contains_all(&history.concat(), &[format!("otto{day}, before lunch")]);
     }
-    una.leave("");
-    let mut stranger = ResumableClient::register(node, "gwen", READER);
+    una.quit("");
+    let mut stranger = ResumableClient::register(node, "gwen", READER_CAPABILITIES);
     assert_eq!(stranger.history("una"), [""; 0], "another guest with the same nick reads the conversation");
-    stranger.leave("");
+    stranger.quit("");
 }
 
-fn check_identity(node: SocketAddr, provider: &Company) {
-    let reply = provider.reply_to_namesake(node, "ike");
+fn check_identity(node: SocketAddr, provider: &SampleProvider) {
+    let reply = provider.sign_in_as_other_subject(node, "ike");
     assert!(reply.contains(" 904 "), "somebody else gets the account ike: {reply}");
-    let mut ike = provider.sign_in(node, "ike", "renamed", READER);
-    assert_has(&ike.history("una"), &on_every_visit(&["ike", "una"]));
-    ike.leave("");
+    let mut ike = provider.sign_in(node, "ike", "renamed", READER_CAPABILITIES);
+    assert_contains_all(&ike.history("una"), &expected_messages(&["ike", "una"]));
+    ike.quit("");
 }
 
 /// Deletes an account but not its messages, and then registers the same name for another user.
-fn name_changes_hands(node: SocketAddr, day: u32) {
-    let (mut una, rex) = (returning(node, "una"), format!("rex{day}"));
-    let mut first = member(node, &rex);
+fn reuse_account_name(node: SocketAddr, day: u32) {
+    let (mut una, rex) = (sign_in(node, "una"), format!("rex{day}"));
+    let mut first = connect_with_new_account(node, &rex);
     una.run(["JOIN #inner", &format!("MODE #inner +I ~a:{rex}")]);
     say(&mut first, "una", "the first owner");
-    una.has_received("the first owner");
-    first.ask(&format!("NICKSERV DROP {rex}"), "is deleted");
-    first.leave("");
-    let mut second = member(node, &rex);
+    una.find_or_wait("the first owner");
+    first.send_and_wait(&format!("NICKSERV DROP {rex}"), "is deleted");
+    first.quit("");
+    let mut second = connect_with_new_account(node, &rex);
     say(&mut second, "una", "the second owner");
-    una.has_received("the second owner");
-    second.leave("");
-    una.leave("");
+    una.find_or_wait("the second owner");
+    second.quit("");
+    una.quit("");
 }
 
 fn check_new_owner(node: SocketAddr, day: u32) {
-    let mut rex = returning(node, &format!("rex{day}"));
+    let mut rex = sign_in(node, &format!("rex{day}"));
     assert_eq!(rex.history("una"), [format!("rex{day}, the second owner")]);
-    rex.leave("");
+    rex.quit("");
 }
 
 /// Creates an account that stays offline, and sends it offline messages from an account and from a guest.
 ///
 /// The guest also writes to the offline accounts of earlier days, once per visit.
-fn leave_messages(node: SocketAddr, day: u32) {
-    member(node, &format!("wes{day}")).leave("");
+fn send_offline_messages(node: SocketAddr, day: u32) {
+    connect_with_new_account(node, &format!("wes{day}")).quit("");
     for visit in VISITS {
-        let mut hugo = ResumableClient::register(node, "hugo", READER);
-        (1..=day).for_each(|owner| say(&mut hugo, &format!("wes{owner}"), &when(day, visit)));
-        hugo.leave("");
+        let mut hugo = ResumableClient::register(node, "hugo", READER_CAPABILITIES);
+        (1..=day).for_each(|owner| say(&mut hugo, &format!("wes{owner}"), &visit_label(day, visit)));
+        hugo.quit("");
     }
-    let mut vic = returning(node, "vic");
+    let mut vic = sign_in(node, "vic");
     say(&mut vic, &format!("wes{day}"), "call me");
-    vic.leave("");
+    vic.quit("");
 }
 
 /// Checks that a client without the `draft/chathistory` capability receives its offline messages when it
 /// signs in.
-fn check_waiting_messages(node: SocketAddr, owner: u32) {
+fn check_offline_messages(node: SocketAddr, owner: u32) {
     let mut wes = ResumableClient::sign_in(node, &format!("wes{owner}"), PASSWORD);
-    wes.has_received(":vic, call me");
+    wes.find_or_wait(":vic, call me");
     for day in DAYS.into_iter().filter(|day| *day >= owner) {
-        VISITS.into_iter().for_each(|visit| drop(wes.has_received(&format!(":hugo, {}", when(day, visit)))));
+        VISITS
+            .into_iter()
+            .for_each(|visit| drop(wes.find_or_wait(&format!(":hugo, {}", visit_label(day, visit)))));
     }
     assert_eq!(wes.history("vic"), ["vic, call me"]);
-    wes.leave("");
+    wes.quit("");
 }
 
 /// Creates four device tokens, and passes each device's name and token to `keep`.
 ///
 /// Two tokens stay valid. One is revoked by SIGNOUT, and one by a password change.
-fn use_devices(node: SocketAddr, day: u32, keep: &mut impl FnMut(&str, String)) {
+fn create_device_tokens(node: SocketAddr, day: u32, keep: &mut impl FnMut(&str, String)) {
     let pia = format!("pia{day}");
-    let mut laptop = ResumableClient::register(node, &pia, DEVICE);
+    let mut laptop = ResumableClient::register(node, &pia, DEVICE_CAPABILITIES);
     register_account(&mut laptop);
-    keep("outdated", token(&mut laptop));
-    laptop.ask(&format!("NICKSERV PASSWD {NEW_PASSWORD}"), " SIGNIN TOKEN ");
-    keep("laptop", token(&mut laptop));
+    keep("outdated", device_token(&mut laptop));
+    laptop.send_and_wait(&format!("NICKSERV PASSWD {NEW_PASSWORD}"), " SIGNIN TOKEN ");
+    keep("laptop", device_token(&mut laptop));
     let [mut phone, mut borrowed] =
-        [(); 2].map(|()| ResumableClient::sign_in_with(node, &pia, NEW_PASSWORD, DEVICE));
-    keep("phone", token(&mut phone));
-    let void = token(&mut borrowed);
-    borrowed.ask(&format!("SIGNOUT {void}"), "SIGNOUT SUCCESS");
+        [(); 2].map(|()| ResumableClient::sign_in_with(node, &pia, NEW_PASSWORD, DEVICE_CAPABILITIES));
+    keep("phone", device_token(&mut phone));
+    let void = device_token(&mut borrowed);
+    borrowed.send_and_wait(&format!("SIGNOUT {void}"), "SIGNOUT SUCCESS");
     keep("borrowed", void);
-    [laptop, phone, borrowed].into_iter().for_each(|device| device.leave(""));
+    [laptop, phone, borrowed].into_iter().for_each(|device| device.quit(""));
 }
 
 fn check_devices(node: SocketAddr, day: u32, tokens: &str) {
@@ -275,36 +277,36 @@ fn authenticate(node: SocketAddr, mechanism: &str, message: &str) -> Option<Stri
 
 /// Creates an account that sends messages on several visits, and then deletes it with its messages. Returns
 /// the account's device token.
-fn erase(node: SocketAddr, day: u32) -> String {
-    let (mut una, name) = (returning(node, "una"), format!("zed{day}"));
+fn create_and_erase_account(node: SocketAddr, day: u32) -> String {
+    let (mut una, name) = (sign_in(node, "una"), format!("zed{day}"));
     una.run(["JOIN #square"]);
-    member(node, &name).leave("");
+    connect_with_new_account(node, &name).quit("");
     for visit in VISITS {
-        let (mut zed, when) = (returning(node, &name), when(day, visit));
+        let (mut zed, when) = (sign_in(node, &name), visit_label(day, visit));
         zed.run(["JOIN #square"]);
         say(&mut zed, "#square", &when);
         say(&mut zed, "una", &format!("in private, {when}"));
-        una.has_received(&format!("in private, {when}"));
+        una.find_or_wait(&format!("in private, {when}"));
         say(&mut una, "#square", &when);
-        zed.leave("");
+        zed.quit("");
     }
-    let mut zed = ResumableClient::sign_in_with(node, &name, PASSWORD, DEVICE);
-    let token = token(&mut zed);
-    zed.ask(&format!("NICKSERV DROP {name} EVERYTHING"), "is deleted");
-    zed.leave("");
-    una.leave("");
+    let mut zed = ResumableClient::sign_in_with(node, &name, PASSWORD, DEVICE_CAPABILITIES);
+    let token = device_token(&mut zed);
+    zed.send_and_wait(&format!("NICKSERV DROP {name} EVERYTHING"), "is deleted");
+    zed.quit("");
+    una.quit("");
     token
 }
 
 fn check_erased(node: SocketAddr, day: u32) {
     let name = format!("zed{day}");
     assert_eq!(authenticate(node, "PLAIN", &format!("\0{name}\0{PASSWORD}")), None, "{name} still exists");
-    let mut una = returning(node, "una");
+    let mut una = sign_in(node, "una");
     una.run(["JOIN #square"]);
-    assert_eq!(una.history("#square"), on_every_visit(&["una"]));
+    assert_eq!(una.history("#square"), expected_messages(&["una"]));
     assert_eq!(una.history(&name), [""; 0]);
-    una.leave("");
-    let mut newcomer = member(node, &name);
+    una.quit("");
+    let mut newcomer = connect_with_new_account(node, &name);
     assert_eq!(newcomer.history("una"), [""; 0]);
-    newcomer.leave("");
+    newcomer.quit("");
 }

@@ -5,19 +5,19 @@ use released::name_lists;
 
 use crate::{
     client::Client,
-    node::{Node, until},
+    node::{Node, wait_until},
 };
 
 #[test]
 fn capabilities_tokens_and_commands_are_still_there() {
     let node = Node::temporary();
     // A new room offers the modes of its feature level once every shard has reached it.
-    until("the room reaches its feature level", || {
+    wait_until("the room reaches its feature level", || {
         let mut client = Client::tcp(&node);
         client.send("NICK early\r\nUSER early 0 * :Early");
         let tokens = client.wait(" 005 early ");
         client.send("QUIT");
-        client.rest();
+        client.read_until_closed();
         tokens.contains(",CMRimnst ")
     });
     let mut client = Client::tcp(&node);
@@ -40,5 +40,5 @@ fn capabilities_tokens_and_commands_are_still_there() {
     for (_, names) in lines.iter().filter_map(|line| line.split_once(" 705 ann * :")) {
         names.split_whitespace().for_each(|name| offered += &format!("command {name}\n"));
     }
-    released::check("protocol.txt", &offered, name_lists::narrower);
+    released::check("protocol.txt", &offered, name_lists::breaking_changes);
 }

@@ -4,24 +4,24 @@ use contract::status::{Failover, QuorumLoss, ShardLoss};
 use harness::reserve;
 use released::name_lists;
 
-use super::status::{check, code};
+use super::status::{check_status, status_code};
 use crate::{
-    node::{self, Starting, eventually, program, temp_dir},
-    room::status,
+    node::{self, StartingNode, eventually, node_command, temp_dir},
+    room::try_status,
 };
 
 #[test]
 fn a_node_accepts_the_control_requests_of_every_release() {
     let (data, admin, peer) = (temp_dir(), reserve(), reserve());
-    let mut command = program();
+    let mut command = node_command();
     command.args(["--name", "lounge-0", "--advertise", &peer.to_string(), "--host", "h", "--zone", "z"]);
     let yaml = format!("log: {{raft: {{shards: 1}}}}\nlisteners: {{peer: {{address: '{peer}'}}}}\n");
-    let node = Starting::new(command, &data.path().join("node"), &yaml, admin);
-    let member = eventually("the status has the node's member id", || node::admin(admin).member());
+    let node = StartingNode::new(command, &data.path().join("node"), &yaml, admin);
+    let member = eventually("the status has the node's member id", || node::admin_client(admin).member_id());
     let named = |text: &str, cluster: &str| text.replace("MEMBER", &member).replace("CLUSTER", cluster);
     let mut answers = String::new();
     let mut request = |method: &str, path: &str, body: &str, cluster: &str| {
-        let code = code(admin, method, &named(path, cluster), &named(body, cluster));
+        let code = status_code(admin, method, &named(path, cluster), &named(body, cluster));
         answers += &format!("{method} {path} {body} -> {code}\n");
     };
     // The node waits for its bootstrap.
@@ -30,15 +30,15 @@ fn a_node_accepts_the_control_requests_of_every_release() {
     request("POST", "/v1/found", "{}", "");
     request("POST", "/v1/found", r#"{"member":"beef"}"#, "");
     request("POST", "/v1/found", r#"{"member":"MEMBER"}"#, "");
-    let node = node.ready();
+    let node = node.wait_until_ready();
     let mut status = eventually("the node leads all shards", || {
-        let status = status(admin)?;
+        let status = try_status(admin)?;
         let leads = status
             .cluster
             .as_ref()?
             .groups
             .iter()
-            .all(|group| group.leader == status.member && !group.current.is_empty());
+            .all(|group| group.leader == status.member && !group.caught_up.is_empty());
         leads.then_some(status)
     });
     let cluster = status.cluster.as_mut().expect("a replicated log");
@@ -50,17 +50,17 @@ fn a_node_accepts_the_control_requests_of_every_release() {
     request("DELETE", "/v1/members/MEMBER", "", &id);
     request("POST", "/v1/rescue", r#"{"member":"MEMBER","givesUp":"CLUSTER"}"#, &id);
     request("POST", "/v1/rescue", "{}", &id);
-    released::check("pages/raft.txt", &answers, name_lists::removed);
+    released::check("pages/raft.txt", &answers, name_lists::removed_lines);
     drop(node);
 
     // The status has these fields only after other members were lost.
     cluster.loss = Some(Box::new(QuorumLoss {
         history_elsewhere: Vec::new(),
         history_lost: Vec::new(),
-        silent: vec!["beef".into()],
-        better: "beef".into(),
+        unreachable_members: vec!["beef".into()],
+        preferred_member: "beef".into(),
         shards: vec![ShardLoss { shard: 0, last_ms: 1 }],
     }));
     cluster.groups[0].failover = Some(Failover { from: "beef".into(), at_ms: 1, leaderless_ms: 1 });
-    check("raft", &serde_json::to_value(status).expect("plain data"));
+    check_status("raft", &serde_json::to_value(status).expect("plain data"));
 }

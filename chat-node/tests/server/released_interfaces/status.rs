@@ -10,43 +10,47 @@ use contract::status::{Durability, Membership, NodeState};
 use fixtures::StoreServer;
 use released::{
     data, name_lists,
-    programs::{PROGRAMS, variant_names},
+    parsers::{RELEASE_PARSERS, variant_names},
 };
 use serde_json::Value;
 
 use crate::{
-    node::{Node, Signal, admin, program, temp_dir},
-    pki::{Authority, Mount},
+    node::{Node, Signal, admin_client, node_command, temp_dir},
+    pki::{CertificateAuthority, SecretMount},
 };
 
 /// Checks that a node's status has every key of the released `sample`, and that the operator of every release
 /// can parse it.
-pub(super) fn check(sample: &str, status: &Value) {
+pub(super) fn check_status(sample: &str, status: &Value) {
     let text = serde_json::to_string_pretty(status).expect("plain data") + "\n";
     released::check(&format!("status/{sample}.json"), &text, |released, _| {
-        data::missing_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
+        data::incompatible_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
     });
-    for programs in PROGRAMS {
+    for programs in RELEASE_PARSERS {
         let version = programs.version;
-        let read = (programs.read_status)(&text);
+        let read = (programs.parse_status)(&text);
         assert_eq!(read, Ok(()), "the operator of {version} cannot read the status `{sample}`: {text}");
     }
 }
 
 /// Sends a request to the admin port, and returns the HTTP status code. The body is not read, because some
 /// responses are endless streams.
-pub(super) fn code(address: SocketAddr, method: &str, path: &str, body: &str) -> u16 {
-    admin(address).send(method.parse().expect("a method"), path, body).expect("an answer").status().as_u16()
+pub(super) fn status_code(address: SocketAddr, method: &str, path: &str, body: &str) -> u16 {
+    admin_client(address)
+        .send(method.parse().expect("a method"), path, body)
+        .expect("an answer")
+        .status()
+        .as_u16()
 }
 
 fn status(node: &Node) -> Value {
-    serde_json::from_str(&node.ask("/v1/status").1).expect("a status")
+    serde_json::from_str(&node.admin_get("/v1/status").1).expect("a status")
 }
 
 #[test]
-fn a_lone_node_answers_as_in_every_release() {
+fn a_standalone_node_responds_as_in_every_release() {
     let node = Node::temporary();
-    check("lone", &status(&node));
+    check_status("lone", &status(&node));
     let pages = [
         ("GET", "/livez"),
         ("HEAD", "/livez"),
@@ -57,9 +61,9 @@ fn a_lone_node_answers_as_in_every_release() {
         ("GET", "/v1/status?watch=1"),
         ("POST", "/v1/status"),
     ];
-    let codes =
-        pages.map(|(method, path)| format!("{method} {path} -> {}\n", code(node.admin, method, path, "")));
-    released::check("pages/lone.txt", &codes.concat(), name_lists::removed);
+    let codes = pages
+        .map(|(method, path)| format!("{method} {path} -> {}\n", status_code(node.admin, method, path, "")));
+    released::check("pages/lone.txt", &codes.concat(), name_lists::removed_lines);
 }
 
 #[test]
@@ -69,19 +73,19 @@ fn a_node_sends_backups_as_in_every_release() {
         let yaml = format!("listeners: {{backupsOnAdmin: {on_admin}}}\n");
         let node = Node::temporary_with(&yaml);
         for method in ["GET", "POST"] {
-            let code = code(node.admin, method, "/v1/backup", "");
+            let code = status_code(node.admin, method, "/v1/backup", "");
             codes += &format!("backupsOnAdmin={on_admin} {method} /v1/backup -> {code}\n");
         }
     }
-    released::check("pages/backup.txt", &codes, name_lists::removed);
+    released::check("pages/backup.txt", &codes, name_lists::removed_lines);
 }
 
 #[test]
-fn a_node_over_a_store_answers_as_in_every_release() {
+fn a_node_with_a_store_responds_as_in_every_release() {
     let (server, data) = (TestServer::start(), temp_dir());
     let yaml =
         format!("log: {{valkey: {{shards: 1, room: lounge, urlFile: {}}}}}\n", server.url_file().display());
-    check("store", &status(&Node::start_with(&data.path().join("node"), &yaml)));
+    check_status("store", &status(&Node::start_with(&data.path().join("node"), &yaml)));
 }
 
 /// An earlier operator treats a node as unreachable if its status has an unknown value.
@@ -97,8 +101,8 @@ fn operators_of_every_release_know_all_values_of_a_status() {
     for (key, value) in values {
         let mut status = status.clone();
         status[key] = value;
-        for programs in PROGRAMS {
-            let read = (programs.read_status)(&status.to_string());
+        for programs in RELEASE_PARSERS {
+            let read = (programs.parse_status)(&status.to_string());
             assert_eq!(
                 read,
                 Ok(()),
@@ -112,8 +116,8 @@ fn operators_of_every_release_know_all_values_of_a_status() {
 
 #[test]
 fn metrics_keep_their_names_types_and_labels() {
-    let (data, authority) = (temp_dir(), Authority::default());
-    let keys = Mount::new(data.path().join("secret"), &authority.issue("chat.test")).keys();
+    let (data, authority) = (temp_dir(), CertificateAuthority::default());
+    let keys = SecretMount::new(data.path().join("secret"), &authority.issue("chat.test")).listener_yaml();
     let ca = data.path().join("ca.crt");
     fs::write(&ca, &authority.certificate).expect("written");
     let listener = format!("address: '127.0.0.1:0', {keys}");
@@ -125,8 +129,8 @@ fn metrics_keep_their_names_types_and_labels() {
     let node = Node::start_with(&data.path().join("node"), &yaml);
     released::check(
         "metrics/chat-node.txt",
-        &name_lists::metrics(&node.ask("/metrics").1),
-        name_lists::removed,
+        &name_lists::metric_names(&node.admin_get("/metrics").1),
+        name_lists::removed_lines,
     );
 }
 
@@ -147,9 +151,9 @@ fn exit_codes_stay_as_they_are() {
         &["--config", "no/such/file.yaml"],
         &["check", "--timeout", "5", &address],
     ] {
-        let output = fixtures::output(program().args(arguments));
+        let output = fixtures::output(node_command().args(arguments));
         let code = output.status.code().expect("it was not killed");
         codes += &format!("{} -> {code}\n", arguments.join(" ").replace(&address, "NO-SERVER"));
     }
-    released::check("exit-codes.txt", &codes, name_lists::removed);
+    released::check("exit-codes.txt", &codes, name_lists::removed_lines);
 }

@@ -4,11 +4,11 @@
 use std::net::Ipv4Addr;
 
 #[derive(Default)]
-pub(super) struct Addresses(Vec<(String, Ipv4Addr)>);
+pub(super) struct HostAddresses(Vec<(String, Ipv4Addr)>);
 
-impl Addresses {
+impl HostAddresses {
     /// Returns the address for `host`, and assigns an unused address on the first call for that host.
-    pub(super) fn of(&mut self, host: &str) -> Ipv4Addr {
+    pub(super) fn address_of(&mut self, host: &str) -> Ipv4Addr {
         if let Ok(address) = host.parse() {
             return address;
         }
@@ -16,26 +16,26 @@ impl Addresses {
             return *address;
         }
         let is_free = |address: &Ipv4Addr| self.0.iter().all(|(_, taken)| taken != address);
-        let address = (0..9).map(|number| similar(host.len(), number)).find(is_free);
+        let address = (0..9).map(|number| address_with_length(host.len(), number)).find(is_free);
         let address = address.expect("at most nine hosts have the same length");
         self.0.push((host.to_owned(), address));
         address
     }
 
     /// Replaces each assigned address in `line` with its host name.
-    pub(super) fn named(&self, line: &str) -> String {
+    pub(super) fn addresses_to_hosts(&self, line: &str) -> String {
         self.0.iter().fold(line.to_owned(), |line, (host, address)| line.replace(&address.to_string(), host))
     }
 
     /// Replaces each known host name in `line` with its address.
-    pub(super) fn numbered(&self, line: &str) -> String {
+    pub(super) fn hosts_to_addresses(&self, line: &str) -> String {
         self.0.iter().fold(line.to_owned(), |line, (host, address)| line.replace(host, &address.to_string()))
     }
 }
 
 /// Returns an IPv4 address whose text is as close as possible to `length` characters. `number` is added to
 /// the last octet.
-fn similar(length: usize, number: u8) -> Ipv4Addr {
+fn address_with_length(length: usize, number: u8) -> Ipv4Addr {
     // Each part has from one to three digits, and there are three dots.
     let digits = length.saturating_sub(3).clamp(5, 12);
     let (first, mut left) = if digits > 11 { (100, 9) } else { (10, digits - 2) };
@@ -51,10 +51,13 @@ fn similar(length: usize, number: u8) -> Ipv4Addr {
 
 #[test]
 fn hosts_have_addresses_of_the_same_length() {
-    let mut addresses = Addresses::default();
+    let mut addresses = HostAddresses::default();
     for host in ["ann.example", "alice.example", "bob.example", "somebody.example"] {
-        let address = addresses.of(host).to_string();
+        let address = addresses.address_of(host).to_string();
         assert_eq!(address.len(), host.len().min(15), "{host}: {address}");
-        assert_eq!(addresses.named(&format!("ann!a@{address} QUIT")), format!("ann!a@{host} QUIT"));
+        assert_eq!(
+            addresses.addresses_to_hosts(&format!("ann!a@{address} QUIT")),
+            format!("ann!a@{host} QUIT")
+        );
     }
 }

@@ -7,7 +7,7 @@ use chat_state::ids::channel_shard;
 
 use crate::{
     client::Client,
-    node::{Node, until},
+    node::{Node, wait_until},
 };
 
 /// Number of channel shards in a room that runs a transcript.
@@ -50,12 +50,12 @@ impl Probes {
                 client.wait(" JOIN ");
             }
         }
-        probes.round();
+        probes.sync_nodes();
         probes
     }
 
     /// Waits until every node has applied all entries that were committed or proposed before this call.
-    pub(super) fn round(&mut self) {
+    pub(super) fn sync_nodes(&mut self) {
         self.rounds += 1;
         let round = format!("round {}", self.rounds);
         for client in &mut self.clients {
@@ -74,7 +74,7 @@ impl Probes {
     pub(super) fn wait_until_alone(&mut self) {
         let alone = format!("There are 0 users and {} invisible", self.clients.len());
         for client in &mut self.clients {
-            until(&format!("LUSERS says: {alone}"), || {
+            wait_until(&format!("LUSERS says: {alone}"), || {
                 client.send("LUSERS");
                 client.wait(" 251 ").contains(&alone)
             });
@@ -85,7 +85,7 @@ impl Probes {
     /// is no longer signed in.
     pub(super) fn wait_for_account(&mut self, name: &str, password: &str) {
         let probe = &mut self.clients[0];
-        until(&format!("the room has the change of the account {name}"), || {
+        wait_until(&format!("the room has the change of the account {name}"), || {
             let is_done = if password.is_empty() {
                 probe.send(&format!("WHOIS {name}"));
                 let answer = probe.read_until("the end of WHOIS", |line| line.contains(" 318 "));

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tungstenite::{Message, WebSocket, client::IntoClientRequest, http::HeaderValue};
 
 use super::{
-    addresses::Addresses,
+    addresses::HostAddresses,
     probe::{Probes, SHARDS},
     settings,
 };
@@ -33,7 +33,7 @@ const QUIET_ROUNDS: usize = 2;
 const BARRIER_TOKEN: &str = "everything-is-answered";
 
 /// A kind of room to run transcripts in: its nodes, and the transport that clients use.
-pub(super) trait Connections: Sized {
+pub(super) trait Topology: Sized {
     const OVER_WEBSOCKET: bool = false;
 
     /// Starts the room's nodes, with the YAML in `lines` added to each node's configuration.
@@ -60,13 +60,13 @@ fn one_node(dir: &Path, lines: &str) -> Vec<Node> {
     vec![Node::start_with(&dir.join("node"), &format!("{NO_RATE_LIMIT}{lines}{log}"))]
 }
 
-impl Connections for OneNode {
+impl Topology for OneNode {
     fn start(dir: &Path, lines: &str) -> (Self, Vec<Node>) {
         (Self, one_node(dir, lines))
     }
 }
 
-impl Connections for WebSockets {
+impl Topology for WebSockets {
     const OVER_WEBSOCKET: bool = true;
 
     fn start(dir: &Path, lines: &str) -> (Self, Vec<Node>) {
@@ -74,31 +74,32 @@ impl Connections for WebSockets {
     }
 }
 
-impl Connections for StatelessRoom {
+impl Topology for StatelessRoom {
     fn start(_: &Path, lines: &str) -> (Self, Vec<Node>) {
         let mut room = store::Room::new();
         let lines = format!("{lines}network: TestNet\nlisteners: {{{LISTENERS}}}\n");
-        let nodes = (0..2).map(|_| room.node_with(&lines)).collect();
+        let nodes = (0..2).map(|_| room.start_node_with(&lines)).collect();
         (Self { _room: room }, nodes)
     }
 }
 
-impl Connections for StatefulRoom {
+impl Topology for StatefulRoom {
     fn start(_: &Path, lines: &str) -> (Self, Vec<Node>) {
         let mut room = room::Room::new(3);
-        room.shared = room::config_with(&format!("{lines}network: TestNet\nlisteners: {{{LISTENERS}}}\n"));
+        room.shared_config =
+            room::config_with(&format!("{lines}network: TestNet\nlisteners: {{{LISTENERS}}}\n"));
         let nodes = room.run();
         (Self { _room: room }, nodes)
     }
 }
 
-pub(super) struct Network<C> {
-    _connections: C,
+pub(super) struct TranscriptServer<C> {
+    _topology: C,
     nodes: Vec<Node>,
     dir: TempDir,
     probes: Probes,
     clients: Vec<Client>,
-    addresses: Addresses,
+    addresses: HostAddresses,
     /// Whether anything has happened since the room was last idle.
     is_active: bool,
     /// Index of the client that has sent a line since the room was last idle, if any.
@@ -106,16 +107,16 @@ pub(super) struct Network<C> {
 }
 
 struct Client {
-    wire: Wire,
+    transport: Transport,
     lines: Vec<String>,
     /// The WebSocket close code once the server has closed the connection, or 0 if it sent no code. `None`
     /// while the connection is open.
-    end: Option<u16>,
+    close_code: Option<u16>,
     /// Whether the client has sent RESUME and has not yet received the PING that completes the resume.
     is_resuming: bool,
 }
 
-enum Wire {
+enum Transport {
     Tcp(TcpStream, Vec<u8>),
     WebSocket(Box<WebSocket<TcpStream>>),
 }
@@ -124,19 +125,19 @@ impl Client {
     /// Reads all available input without blocking. Returns whether a line arrived or the connection was
     /// closed.
     fn read(&mut self) -> bool {
-        let before = (self.lines.len(), self.end);
-        match &mut self.wire {
-            Wire::Tcp(stream, partial) => {
+        let before = (self.lines.len(), self.close_code);
+        match &mut self.transport {
+            Transport::Tcp(stream, partial) => {
                 let mut bytes = [0; 16 * 1024];
                 loop {
                     match stream.read(&mut bytes) {
-                        Ok(0) => self.end = self.end.or(Some(0)),
+                        Ok(0) => self.close_code = self.close_code.or(Some(0)),
                         Ok(read) => {
                             partial.extend_from_slice(&bytes[..read]);
                             continue;
                         }
                         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                        Err(_) => self.end = self.end.or(Some(0)),
+                        Err(_) => self.close_code = self.close_code.or(Some(0)),
                     }
                     break;
                 }
@@ -145,22 +146,23 @@ impl Client {
                     self.lines.push(String::from_utf8(line[..end].to_vec()).expect("UTF-8"));
                 }
             }
-            Wire::WebSocket(socket) => loop {
+            Transport::WebSocket(socket) => loop {
                 match socket.read() {
                     Ok(Message::Text(text)) => self.lines.push(text.to_string()),
                     Ok(Message::Close(frame)) => {
-                        self.end = self.end.or(Some(frame.map_or(0, |frame| frame.code.into())));
+                        self.close_code =
+                            self.close_code.or(Some(frame.map_or(0, |frame| frame.code.into())));
                     }
                     Ok(_) => {}
                     Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => break,
                     Err(_) => {
-                        self.end = self.end.or(Some(0));
+                        self.close_code = self.close_code.or(Some(0));
                         break;
                     }
                 }
             },
         }
-        before != (self.lines.len(), self.end)
+        before != (self.lines.len(), self.close_code)
     }
 
     /// Removes and returns the received lines, without any PING except the one that completes a resume.
@@ -176,10 +178,10 @@ impl Client {
     /// Waits until the server has replied to every line that the client has sent.
     ///
     /// The server processes a client's lines in order, and some lines wait for a password check.
-    fn wait_for_answers(&mut self) {
+    fn wait_for_replies(&mut self) {
         self.write(format!("PING {BARRIER_TOKEN}").as_bytes());
         let since = Instant::now();
-        while self.end.is_none() {
+        while self.close_code.is_none() {
             assert!(
                 since.elapsed() < TIMEOUT,
                 "timed out waiting for the answer to a PING; lines: {:#?}",
@@ -196,9 +198,9 @@ impl Client {
 
     fn write(&mut self, line: &[u8]) {
         // Ignore errors. If the server has closed the connection, the transcript detects that separately.
-        let _ = match &mut self.wire {
-            Wire::Tcp(stream, _) => stream.write_all(&[line, b"\r\n"].concat()).map_err(drop),
-            Wire::WebSocket(socket) => match std::str::from_utf8(line) {
+        let _ = match &mut self.transport {
+            Transport::Tcp(stream, _) => stream.write_all(&[line, b"\r\n"].concat()).map_err(drop),
+            Transport::WebSocket(socket) => match std::str::from_utf8(line) {
                 Ok(text) => socket.send(Message::text(text)).map_err(drop),
                 Err(_) => socket.send(Message::binary(line.to_vec())).map_err(drop),
             },
@@ -214,22 +216,22 @@ fn websocket(stream: TcpStream, address: SocketAddr, client: &str) -> WebSocket<
 
 /// Removes the `chatroom.dev/seen` tag from `line`. The tag holds the directory shard's position, which the
 /// probe clients advance.
-fn without_seen(line: &str) -> String {
+fn without_seen_tag(line: &str) -> String {
     let Some((before, rest)) = line.split_once(";chatroom.dev/seen=") else { return line.to_owned() };
     let end = rest.find([';', ' ']).unwrap_or(rest.len());
     format!("{before}{}", &rest[end..])
 }
 
-impl<C: Connections> Network<C> {
+impl<C: Topology> TranscriptServer<C> {
     /// Waits until no more output is pending for any client.
-    fn settle(&mut self) {
+    fn wait_until_idle(&mut self) {
         if let Some(sender) = self.sender.take() {
-            self.clients[sender].wait_for_answers();
+            self.clients[sender].wait_for_replies();
         }
         let (mut quiet, since) = (0, Instant::now());
         while self.is_active && quiet < QUIET_ROUNDS {
             assert!(since.elapsed() < TIMEOUT, "timed out waiting until the clients get no more lines");
-            self.probes.round();
+            self.probes.sync_nodes();
             let is_quiet =
                 self.clients.iter_mut().map(Client::read).filter(|has_read| *has_read).count() == 0;
             quiet = if is_quiet { quiet + 1 } else { 0 };
@@ -238,16 +240,16 @@ impl<C: Connections> Network<C> {
     }
 }
 
-impl<C: Connections> Server for Network<C> {
+impl<C: Topology> Server for TranscriptServer<C> {
     fn start(given: &[(String, String)]) -> Result<Self, String> {
         let dir = temp_dir();
         let accounts = dir.path().join("accounts");
         fs::create_dir(&accounts).map_err(|error| error.to_string())?;
-        let (connections, nodes) = C::start(dir.path(), &settings::lines(given, &accounts));
+        let (connections, nodes) = C::start(dir.path(), &settings::config_yaml(given, &accounts));
         let probes = Probes::new(&nodes);
-        let addresses = Addresses::default();
+        let addresses = HostAddresses::default();
         Ok(Self {
-            _connections: connections,
+            _topology: connections,
             nodes,
             dir,
             probes,
@@ -262,7 +264,7 @@ impl<C: Connections> Server for Network<C> {
         // A second connection of the same user comes from the same host.
         let own_host = format!("{}.example", name.trim_end_matches(|char: char| char.is_ascii_digit()));
         let host = how.iter().find_map(|word| word.strip_prefix("from=")).unwrap_or(&own_host);
-        let address = self.addresses.of(host).to_string();
+        let address = self.addresses.address_of(host).to_string();
         let node = &self.nodes[self.clients.len() % self.nodes.len()];
         let over_websocket = C::OVER_WEBSOCKET || how.contains(&"websocket");
         let to = if over_websocket { node.web } else { node.irc };
@@ -271,59 +273,66 @@ impl<C: Connections> Server for Network<C> {
         let wire = if over_websocket {
             let socket = websocket(stream, to, &address);
             socket.get_ref().set_nonblocking(true).map_err(|error| error.to_string())?;
-            Wire::WebSocket(Box::new(socket))
+            Transport::WebSocket(Box::new(socket))
         } else {
             let header = format!("PROXY TCP4 {address} 127.0.0.1 1 1\r\n");
             stream.write_all(header.as_bytes()).map_err(|error| error.to_string())?;
             stream.set_nonblocking(true).map_err(|error| error.to_string())?;
-            Wire::Tcp(stream, Vec::new())
+            Transport::Tcp(stream, Vec::new())
         };
-        self.clients.push(Client { wire, lines: Vec::new(), end: None, is_resuming: false });
+        self.clients.push(Client {
+            transport: wire,
+            lines: Vec::new(),
+            close_code: None,
+            is_resuming: false,
+        });
         self.is_active = true;
         Ok(self.clients.len() - 1)
     }
 
     fn send(&mut self, client: usize, line: &[u8]) {
         // Let the room finish all earlier commands first.
-        self.settle();
+        self.wait_until_idle();
         self.clients[client].is_resuming |= line.starts_with(b"RESUME ");
         match std::str::from_utf8(line) {
-            Ok(text) => self.clients[client].write(self.addresses.numbered(text).as_bytes()),
+            Ok(text) => self.clients[client].write(self.addresses.hosts_to_addresses(text).as_bytes()),
             Err(_) => self.clients[client].write(line),
         }
         (self.is_active, self.sender) = (true, Some(client));
     }
 
     fn receive(&mut self, client: usize) -> Vec<String> {
-        self.settle();
+        self.wait_until_idle();
         let version = concat!("chat-node-", env!("CARGO_PKG_VERSION"));
         let lines = self.clients[client].take_lines();
         lines
             .iter()
-            .map(|line| without_seen(&self.addresses.named(line)).replace(version, "chat-node-0.0.0"))
+            .map(|line| {
+                without_seen_tag(&self.addresses.addresses_to_hosts(line)).replace(version, "chat-node-0.0.0")
+            })
             .collect()
     }
 
     fn disconnect(&mut self, client: usize) {
-        self.settle();
-        let stream = match &mut self.clients[client].wire {
-            Wire::Tcp(stream, _) => stream,
-            Wire::WebSocket(socket) => socket.get_mut(),
+        self.wait_until_idle();
+        let stream = match &mut self.clients[client].transport {
+            Transport::Tcp(stream, _) => stream,
+            Transport::WebSocket(socket) => socket.get_mut(),
         };
         // It may be closed already.
         let _ = stream.shutdown(std::net::Shutdown::Both);
         self.is_active = true;
     }
 
-    fn closed(&mut self, client: usize) -> Option<u16> {
-        self.settle();
-        self.clients[client].end
+    fn close_code(&mut self, client: usize) -> Option<u16> {
+        self.wait_until_idle();
+        self.clients[client].close_code
     }
 
-    fn control(&mut self, verb: &str, rest: &str, _: Option<usize>) -> Result<(), String> {
+    fn run_directive(&mut self, verb: &str, rest: &str, _: Option<usize>) -> Result<(), String> {
         match verb {
             "wait" => {
-                self.settle();
+                self.wait_until_idle();
                 thread::sleep(Duration::from_secs(rest.parse().map_err(|_| "`@wait <seconds>`")?));
             }
             "leave" => {

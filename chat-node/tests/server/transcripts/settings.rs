@@ -6,15 +6,15 @@ use serde_json::{Map, Value, json};
 
 /// Returns whether the transcript setting `name` can be applied to a real node. Settings that would stop the
 /// tests from connecting without an account are not supported.
-pub(super) fn is_known(name: &str) -> bool {
-    place(name).is_some()
+pub(super) fn is_supported(name: &str) -> bool {
+    config_key(name).is_some()
         || matches!(name, "motd" | "channel" | "server-operator")
         || name.starts_with("channel-")
 }
 
 /// Returns the configuration section and key for a transcript setting with a scalar value. The section is
 /// empty for a top-level key.
-fn place(name: &str) -> Option<(&'static str, &'static str)> {
+fn config_key(name: &str) -> Option<(&'static str, &'static str)> {
     Some(match name {
         "resume-window" => ("", "resumeWindow"),
         "history-messages" => ("chat.history", "maxMessages"),
@@ -33,7 +33,7 @@ fn place(name: &str) -> Option<(&'static str, &'static str)> {
 
 /// Returns a node configuration for the transcript's `settings`, as YAML with JSON values. `accounts` is the
 /// directory of managed accounts.
-pub(super) fn lines(settings: &[(String, String)], accounts: &Path) -> String {
+pub(super) fn config_yaml(settings: &[(String, String)], accounts: &Path) -> String {
     let mut config = json!({
         "serverName": "irc.test",
         "hideAddresses": false,
@@ -68,7 +68,7 @@ pub(super) fn lines(settings: &[(String, String)], accounts: &Path) -> String {
                 config["accounts"]["operators"].as_array_mut().expect("a list").push(json!(value));
             }
             name => {
-                let (parent, key) = place(name).expect("only known settings are played");
+                let (parent, key) = config_key(name).expect("only known settings are played");
                 let value = match &**value {
                     "yes" => json!(true),
                     "no" => json!(false),

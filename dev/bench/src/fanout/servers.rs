@@ -18,34 +18,34 @@ use harness::{
 use rustls::ClientConfig;
 use tempfile::TempDir;
 
-use super::{Transport, floor, tls};
+use super::{Transport, bare_loop, tls};
 use crate::{
     load::{
-        ANSWERED_WITHIN,
+        RESPONSE_TIMEOUT,
         connection::Connection,
         dialect::Dialect,
         irc::{self, Echo},
-        layer::Payload,
+        layer::Framing,
         open_loop::{Client, Role},
     },
-    room::without_pings,
+    room::config_without_pings,
 };
 
 const CHANNEL: &str = "#bench";
 /// Path of an in-memory file system.
-const TMPFS: &str = "/dev/shm";
+const TMPFS_PATH: &str = "/dev/shm";
 
 const REDIS_SETTINGS: &str = "save \"\"\nappendonly no\nclient-output-buffer-limit pubsub 0 0 0\n";
 const NATS_SETTINGS: &str = "ping_interval: \"24h\"\n";
 /// Maximum size of the TLS records sent to ngircd. ngircd does not read the rest of a longer record until the
 /// next record arrives.
-const NGIRCD_RECORD_BYTES: usize = 2048;
+const NGIRCD_MAX_RECORD_BYTES: usize = 2048;
 const NGIRCD_SETTINGS: &str = "[Limits]\nMaxConnectionsIP = 0\nMaxPenaltyTime = 0\nPingTimeout = 86400\n\
     [Options]\nDNS = no\nIdent = no\nPAM = no\n";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Floor,
+pub(super) enum ServerKind {
+    BareLoop,
     ChatNode { program: PathBuf, storage: Storage },
     Redis,
     Nats(PathBuf),
@@ -60,15 +60,15 @@ pub(super) enum Storage {
     Memory,
 }
 
-impl Kind {
-    pub(super) fn offers(&self, transport: Transport) -> bool {
+impl ServerKind {
+    pub(super) fn supports(&self, transport: Transport) -> bool {
         transport != Transport::WebSocket || !matches!(self, Self::Redis | Self::Ngircd(_))
     }
 
     /// Returns a description of the server's durability, version and settings for the report.
     pub(super) fn describe(&self) -> Result<String> {
         let (mut command, settings, more) = match self {
-            Self::Floor => {
+            Self::BareLoop => {
                 return Ok(
                     "stores nothing. One blocking read, then one write for each reader; in the WebSocket tables, \
                            over plain TCP"
@@ -82,11 +82,11 @@ impl Kind {
                 };
                 return Ok(format!("{class}. `log: local`, one worker, no rate limit"));
             }
-            Self::Redis => (valkey::program()?, REDIS_SETTINGS, "PUBLISH without replies"),
+            Self::Redis => (valkey::server_command()?, REDIS_SETTINGS, "PUBLISH without replies"),
             Self::Nats(program) => (Command::new(program), NATS_SETTINGS, "GOMAXPROCS=1, no replies"),
             Self::Ngircd(program) => (Command::new(program), NGIRCD_SETTINGS, "the publisher has mode +F"),
         };
-        let output = process::output(command.arg("--version"), "", ANSWERED_WITHIN)?;
+        let output = process::output(command.arg("--version"), "", RESPONSE_TIMEOUT)?;
         let version = str::from_utf8(&output.stdout)?.lines().next().unwrap_or_default();
         Ok(format!("stores nothing. {version}; `{}`; {more}", settings.trim().replace('\n', "; ")))
     }
@@ -97,99 +97,109 @@ pub(super) struct Server {
     // Declared first, so that the process is killed before its directory is removed.
     pub(super) process: Process,
     _directory: TempDir,
-    kind: Kind,
+    kind: ServerKind,
     transport: Transport,
     address: SocketAddr,
     tls: Arc<ClientConfig>,
 }
 
 impl Server {
-    pub(super) fn start(kind: Kind, transport: Transport) -> Result<Self> {
+    pub(super) fn start(kind: ServerKind, transport: Transport) -> Result<Self> {
         let directory = match kind {
-            Kind::ChatNode { storage: Storage::Memory, .. } => tempfile::tempdir_in(TMPFS)?,
+            ServerKind::ChatNode { storage: Storage::Memory, .. } => tempfile::tempdir_in(TMPFS_PATH)?,
             _ => tempfile::tempdir()?,
         };
-        let (address, mut tls) = (reserve(), tls::issue(directory.path())?);
-        tls.max_fragment_size = matches!(kind, Kind::Ngircd(_)).then_some(NGIRCD_RECORD_BYTES);
-        let launcher = Place { directory: directory.path(), address, transport };
+        let (address, mut tls) = (reserve(), tls::issue_certificate(directory.path())?);
+        tls.max_fragment_size = matches!(kind, ServerKind::Ngircd(_)).then_some(NGIRCD_MAX_RECORD_BYTES);
+        let launcher = ServerLauncher { directory: directory.path(), address, transport };
         let mut process = match &kind {
-            Kind::Floor => launcher.floor(),
-            Kind::ChatNode { program, .. } => launcher.chat_node(program),
-            Kind::Redis => launcher.start(&mut valkey::program()?, &launcher.redis()),
+            ServerKind::BareLoop => launcher.start_bare_loop(),
+            ServerKind::ChatNode { program, .. } => launcher.start_chat_node(program),
+            ServerKind::Redis => {
+                launcher.start_with_config(&mut valkey::server_command()?, &launcher.redis_config())
+            }
             // With more threads, NATS writes smaller batches and has lower throughput.
-            Kind::Nats(program) => {
-                launcher.start(Command::new(program).env("GOMAXPROCS", "1").arg("--config"), &launcher.nats())
-            }
-            Kind::Ngircd(program) => {
-                launcher.start(Command::new(program).args(["--nodaemon", "--config"]), &launcher.ngircd())
-            }
+            ServerKind::Nats(program) => launcher.start_with_config(
+                Command::new(program).env("GOMAXPROCS", "1").arg("--config"),
+                &launcher.nats_config(),
+            ),
+            ServerKind::Ngircd(program) => launcher.start_with_config(
+                Command::new(program).args(["--nodaemon", "--config"]),
+                &launcher.ngircd_config(),
+            ),
         }?;
         process.wait_until_listening(address)?;
         Ok(Self { process, _directory: directory, kind, transport, address, tls: Arc::new(tls) })
     }
 
     /// Connects `reader_count` readers and one publisher. The publisher is the last client returned.
-    pub(super) fn join(&self, reader_count: u16) -> Result<Vec<Client>> {
-        let reader = |n| self.join_one(&format!("r{n}"), Role::Subscriber);
+    pub(super) fn connect_clients(&self, reader_count: u16) -> Result<Vec<Client>> {
+        let reader = |n| self.connect_client(&format!("r{n}"), Role::Subscriber);
         let mut clients = (0..reader_count).map(reader).collect::<Result<Vec<_>>>()?;
-        clients.push(self.join_one("p", Role::Publisher)?);
+        clients.push(self.connect_client("p", Role::Publisher)?);
         Ok(clients)
     }
 
-    fn join_one(&self, nick: &str, role: Role) -> Result<Client> {
+    fn connect_client(&self, nick: &str, role: Role) -> Result<Client> {
         let mut connection = self.connect()?;
         let dialect = match self.kind {
-            Kind::Floor => Dialect::Irc,
-            Kind::Redis => Dialect::Redis,
-            Kind::Nats(_) => Dialect::Nats,
-            Kind::ChatNode { .. } | Kind::Ngircd(_) => {
-                irc::ask_to_join(&mut connection, nick, CHANNEL, Echo::Off)?;
+            ServerKind::BareLoop => Dialect::Irc,
+            ServerKind::Redis => Dialect::Redis,
+            ServerKind::Nats(_) => Dialect::Nats,
+            ServerKind::ChatNode { .. } | ServerKind::Ngircd(_) => {
+                irc::send_registration_and_join(&mut connection, nick, CHANNEL, Echo::Off)?;
                 irc::wait_joined(&mut connection)?;
                 Dialect::Irc
             }
         };
         let connect = "CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
         let greeting = match (&self.kind, role) {
-            (Kind::Floor, Role::Publisher) => Some((floor::PUBLISHER.to_owned(), floor::WELCOME)),
-            (Kind::Floor, _) => Some((floor::READER.to_owned(), floor::WELCOME)),
-            (Kind::Redis, Role::Publisher) => Some(("PING\r\nCLIENT REPLY OFF\r\n".to_owned(), "PONG")),
-            (Kind::Redis, _) => Some((format!("SUBSCRIBE {CHANNEL}\r\n"), ":1")),
-            (Kind::Nats(_), Role::Publisher) => Some((format!("{connect}PING\r\n"), "PONG")),
-            (Kind::Nats(_), _) => Some((format!("{connect}SUB {CHANNEL} 1\r\nPING\r\n"), "PONG")),
+            (ServerKind::BareLoop, Role::Publisher) => {
+                Some((bare_loop::PUBLISHER_GREETING.to_owned(), bare_loop::WELCOME))
+            }
+            (ServerKind::BareLoop, _) => Some((bare_loop::READER_GREETING.to_owned(), bare_loop::WELCOME)),
+            (ServerKind::Redis, Role::Publisher) => Some(("PING\r\nCLIENT REPLY OFF\r\n".to_owned(), "PONG")),
+            (ServerKind::Redis, _) => Some((format!("SUBSCRIBE {CHANNEL}\r\n"), ":1")),
+            (ServerKind::Nats(_), Role::Publisher) => Some((format!("{connect}PING\r\n"), "PONG")),
+            (ServerKind::Nats(_), _) => Some((format!("{connect}SUB {CHANNEL} 1\r\nPING\r\n"), "PONG")),
             // With mode +F, ngircd processes more of the publisher's commands between two writes.
-            (Kind::Ngircd(_), Role::Publisher) => {
+            (ServerKind::Ngircd(_), Role::Publisher) => {
                 Some((format!("OPER bench bench\r\nMODE {nick} +F\r\n"), "+F"))
             }
-            (Kind::ChatNode { .. } | Kind::Ngircd(_), _) => None,
+            (ServerKind::ChatNode { .. } | ServerKind::Ngircd(_), _) => None,
         };
         if let Some((lines, expected_reply)) = greeting {
             connection.queue(&lines);
-            connection.wait_for_line(expected_reply, ANSWERED_WITHIN)?;
+            connection.wait_for_line(expected_reply, RESPONSE_TIMEOUT)?;
         }
-        Ok(Client::new(connection, CHANNEL, role).speaking(dialect))
+        Ok(Client::new(connection, CHANNEL, role).with_dialect(dialect))
     }
 
     fn connect(&self) -> Result<Connection> {
         match (self.transport, &self.kind) {
-            (Transport::Tcp, _) | (Transport::WebSocket, Kind::Floor) => Connection::open(self.address),
-            (Transport::Tls, _) => Ok(Connection::open(self.address)?.through(tls::client(&self.tls)?)),
-            (Transport::WebSocket, Kind::Nats(_)) => {
-                Connection::open_websocket(self.address, Payload::Stream)
+            (Transport::Tcp, _) | (Transport::WebSocket, ServerKind::BareLoop) => {
+                Connection::open(self.address)
             }
-            (Transport::WebSocket, _) => Connection::open_websocket(self.address, Payload::Line),
+            (Transport::Tls, _) => {
+                Ok(Connection::open(self.address)?.with_layer(tls::client_layer(&self.tls)?))
+            }
+            (Transport::WebSocket, ServerKind::Nats(_)) => {
+                Connection::open_websocket(self.address, Framing::Stream)
+            }
+            (Transport::WebSocket, _) => Connection::open_websocket(self.address, Framing::Line),
         }
     }
 }
 
 /// Starts a server with a given working directory, listen address and transport.
-struct Place<'a> {
+struct ServerLauncher<'a> {
     directory: &'a Path,
     address: SocketAddr,
     transport: Transport,
 }
 
-impl Place<'_> {
-    fn floor(&self) -> Result<Process> {
+impl ServerLauncher<'_> {
+    fn start_bare_loop(&self) -> Result<Process> {
         let mut command = Command::new(env::current_exe()?);
         command.args(["bare-loop", "--listen", &self.address.to_string()]);
         if self.transport == Transport::Tls {
@@ -198,10 +208,10 @@ impl Place<'_> {
         Process::start(&mut command)
     }
 
-    fn chat_node(&self, program: &Path) -> Result<Process> {
-        let mut config = NodeSpec::new(self.directory, "node".to_owned()).config(&without_pings(1));
+    fn start_chat_node(&self, program: &Path) -> Result<Process> {
+        let mut config = NodeSpec::new(self.directory, "node".to_owned()).config(&config_without_pings(1));
         config.log = LogConfig::Local { shards: 4 };
-        let (address, [certificate_file, key_file]) = (self.address, tls::files(self.directory));
+        let (address, [certificate_file, key_file]) = (self.address, tls::certificate_paths(self.directory));
         match self.transport {
             Transport::Tcp => config.listeners.irc = Some(address.into()),
             Transport::WebSocket => config.listeners.web = Some(address.into()),
@@ -215,17 +225,17 @@ impl Place<'_> {
     }
 
     /// Writes `config` to a file, and starts `command` with that file's path as its last argument.
-    fn start(&self, command: &mut Command, config: &str) -> Result<Process> {
+    fn start_with_config(&self, command: &mut Command, config: &str) -> Result<Process> {
         let file = self.directory.join("server.conf");
         fs::write(&file, config)?;
         Process::start(command.arg(file))
     }
 
     fn tls_files(&self) -> [String; 2] {
-        tls::files(self.directory).map(|file| file.display().to_string())
+        tls::certificate_paths(self.directory).map(|file| file.display().to_string())
     }
 
-    fn redis(&self) -> String {
+    fn redis_config(&self) -> String {
         let (ip, port, [certificate, key]) = (self.address.ip(), self.address.port(), self.tls_files());
         let listener = match self.transport {
             Transport::Tls => {
@@ -238,7 +248,7 @@ impl Place<'_> {
         format!("{REDIS_SETTINGS}dir {:?}\nbind {ip}\n{listener}\n", self.directory)
     }
 
-    fn nats(&self) -> String {
+    fn nats_config(&self) -> String {
         let (listen, [certificate, key]) = (format!("listen: \"{}\"", self.address), self.tls_files());
         let listener = match self.transport {
             Transport::Tcp => listen,
@@ -254,7 +264,7 @@ impl Place<'_> {
         format!("{NATS_SETTINGS}{listener}\n")
     }
 
-    fn ngircd(&self) -> String {
+    fn ngircd_config(&self) -> String {
         let (ip, port, [certificate, key]) = (self.address.ip(), self.address.port(), self.tls_files());
         let section = match self.transport {
             Transport::Tls => format!("[SSL]\nCertFile = {certificate}\nKeyFile = {key}\n"),

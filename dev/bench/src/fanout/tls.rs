@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Result;
-use fixtures::Authority;
+use fixtures::CertificateAuthority;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig,
     crypto::{CryptoProvider, ring},
@@ -17,18 +17,18 @@ use rustls::{
 
 use crate::load::layer::Layer;
 
-const NAME: &str = "bench.test";
+const SERVER_NAME: &str = "bench.test";
 
 /// Returns the paths of the certificate and the private key in `directory`.
-pub(super) fn files(directory: &Path) -> [PathBuf; 2] {
+pub(super) fn certificate_paths(directory: &Path) -> [PathBuf; 2] {
     ["tls.crt", "tls.key"].map(|name| directory.join(name))
 }
 
 /// Writes a new server certificate and key to `directory`, and returns a client configuration that trusts the
 /// certificate.
-pub(super) fn issue(directory: &Path) -> Result<ClientConfig> {
-    let authority = Authority::default();
-    let (pair, [certificate, key]) = (authority.issue(NAME), files(directory));
+pub(super) fn issue_certificate(directory: &Path) -> Result<ClientConfig> {
+    let authority = CertificateAuthority::default();
+    let (pair, [certificate, key]) = (authority.issue(SERVER_NAME), certificate_paths(directory));
     fs::write(certificate, pair.certificate)?;
     fs::write(key, pair.key)?;
     let mut roots = RootCertStore::empty();
@@ -37,15 +37,15 @@ pub(super) fn issue(directory: &Path) -> Result<ClientConfig> {
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-pub(super) fn client(config: &Arc<ClientConfig>) -> Result<Layer> {
-    let mut connection = ClientConnection::new(Arc::clone(config), NAME.try_into()?)?;
+pub(super) fn client_layer(config: &Arc<ClientConfig>) -> Result<Layer> {
+    let mut connection = ClientConnection::new(Arc::clone(config), SERVER_NAME.try_into()?)?;
     // Remove the buffer limit, because all messages in flight may be written at once.
     connection.set_buffer_limit(None);
     Ok(Layer::Tls(Box::new(connection)))
 }
 
-pub(super) fn server(directory: &Path) -> Result<Arc<ServerConfig>> {
-    let [certificate, key] = files(directory);
+pub(super) fn server_config(directory: &Path) -> Result<Arc<ServerConfig>> {
+    let [certificate, key] = certificate_paths(directory);
     let (chain, key) =
         (vec![CertificateDer::from_pem_file(certificate)?], PrivateKeyDer::from_pem_file(key)?);
     let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;

@@ -14,80 +14,80 @@ use anyhow::{Context, Result, ensure};
 use clients::server_time;
 use harness::wait_until;
 
-use super::env::{FaultEnv, Proof};
+use super::env::{FaultEffect, FaultEnv};
 use crate::load::channel_in_each_shard;
 
 /// Path of the libfaketime library to preload. The dynamic linker expands `$LIB`.
 ///
 /// The `faketime` wrapper is not used, because it would run the node as a child process that our signals do
 /// not reach.
-const LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
+const LIBFAKETIME_PATH: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
 const DAYS_AHEAD: u64 = 30;
 /// Maximum difference between a message's timestamp and the host's clock that still counts as correct.
-const TOLERATED: Duration = Duration::from_secs(60);
+const MAX_TIMESTAMP_ERROR: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
 enum Clock {
-    Right,
+    Correct,
     Ahead,
 }
 
 /// Sets the clock of the node `victim` ahead, and checks that timestamps stay correct while it leads a shard.
 ///
 /// In a stateful room, a shard's leader assigns the timestamps.
-pub(super) fn leader_ahead<T>(env: &mut FaultEnv<'_, T>, victim: usize) -> Result<Proof> {
-    restart_with(env, &[victim], Clock::Ahead)?;
+pub(super) fn skew_leader_clock<T>(env: &mut FaultEnv<'_, T>, victim: usize) -> Result<FaultEffect> {
+    restart_with_fake_clock(env, &[victim], Clock::Ahead)?;
     wait_until("the node with the wrong clock leads a channel shard", || {
         env.room.leaders()?[1..].contains(&victim).then_some(())
     })?;
-    check_without_effect(env, &[victim])
+    check_timestamps_unaffected(env, &[victim])
 }
 
 /// Sets the clocks of all nodes of a stateless room ahead, and checks that timestamps stay correct.
 ///
 /// The store assigns the timestamps. Changing every clock ensures that the node that runs the background jobs
 /// is affected.
-pub(super) fn ahead_of_store<T>(env: &mut FaultEnv<'_, T>) -> Result<Proof> {
-    let nodes = env.others(&[]);
-    restart_with(env, &nodes, Clock::Ahead)?;
-    check_without_effect(env, &nodes)
+pub(super) fn skew_stateless_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
+    let nodes = env.nodes_except(&[]);
+    restart_with_fake_clock(env, &nodes, Clock::Ahead)?;
+    check_timestamps_unaffected(env, &nodes)
 }
 
 /// Moves the clocks of all running nodes ahead and back again, and checks that timestamps become correct
 /// again.
 ///
 /// A stateful room has no other time source, so its timestamps are expected to jump with the clocks.
-pub(super) fn all_ahead<T>(env: &mut FaultEnv<'_, T>) -> Result<Proof> {
-    let nodes = env.others(&[]);
+pub(super) fn skew_all_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
+    let nodes = env.nodes_except(&[]);
     // A clock jump empties the replay buffers, so a client that is disconnected at that moment would resume
     // with a gap.
     env.load.keep_readers_connected();
-    restart_with(env, &nodes, Clock::Right)?;
+    restart_with_fake_clock(env, &nodes, Clock::Correct)?;
     set_clock(env, Clock::Ahead)?;
     thread::sleep(env.duration);
-    let error = error_of_dates(env, nodes[0])?;
-    set_clock(env, Clock::Right)?;
+    let error = max_timestamp_error(env, nodes[0])?;
+    set_clock(env, Clock::Correct)?;
     // The nodes compare their clocks only every few seconds.
-    wait_until("new messages have the right time again", || check_dates(env, nodes[0]).ok())?;
-    Ok(match error > TOLERATED {
-        true => Proof::Seen(format!("timestamps were {:.0} days ahead, then correct", days(error))),
-        false => Proof::NotSeen("no message had the wrong time".to_owned()),
+    wait_until("new messages have the right time again", || check_timestamps(env, nodes[0]).ok())?;
+    Ok(match error > MAX_TIMESTAMP_ERROR {
+        true => FaultEffect::Observed(format!("timestamps were {:.0} days ahead, then correct", days(error))),
+        false => FaultEffect::NotObserved("no message had the wrong time".to_owned()),
     })
 }
 
 /// Checks that message timestamps are correct while the clocks of `nodes` are ahead, and again after the
 /// clocks are corrected.
-fn check_without_effect<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) -> Result<Proof> {
+fn check_timestamps_unaffected<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) -> Result<FaultEffect> {
     thread::sleep(env.duration);
     let libraries = fs::read_to_string(format!("/proc/{}/maps", env.room.process(nodes[0])?.id()))?;
-    check_dates(env, nodes[0]).context("while the clock is ahead")?;
-    restart_with(env, nodes, Clock::Right)?;
-    check_dates(env, nodes[0]).context("after the clock was corrected")?;
+    check_timestamps(env, nodes[0]).context("while the clock is ahead")?;
+    restart_with_fake_clock(env, nodes, Clock::Correct)?;
+    check_timestamps(env, nodes[0]).context("after the clock was corrected")?;
     Ok(match libraries.contains("libfaketime") {
-        true => Proof::Seen(format!("{DAYS_AHEAD} days ahead, messages had the right time")),
-        false => Proof::NotSeen(format!(
-            "the node did not load {LIBRARY}: the library is missing, or the binary is statically linked"
+        true => FaultEffect::Observed(format!("{DAYS_AHEAD} days ahead, messages had the right time")),
+        false => FaultEffect::NotObserved(format!(
+            "the node did not load {LIBFAKETIME_PATH}: the library is missing, or the binary is statically linked"
         )),
     })
 }
@@ -96,7 +96,7 @@ fn check_without_effect<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) -> Result
 /// libfaketime rereads every second.
 fn set_clock<T>(env: &FaultEnv<'_, T>, clock: Clock) -> Result<PathBuf> {
     let days = match clock {
-        Clock::Right => 0,
+        Clock::Correct => 0,
         Clock::Ahead => DAYS_AHEAD,
     };
     let [next, file] = ["clock.next", "clock"].map(|name| env.room.data_dir(0).with_file_name(name));
@@ -106,21 +106,21 @@ fn set_clock<T>(env: &FaultEnv<'_, T>, clock: Clock) -> Result<PathBuf> {
 }
 
 /// Restarts `nodes` one at a time with libfaketime preloaded and set to `clock`.
-fn restart_with<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize], clock: Clock) -> Result<()> {
+fn restart_with_fake_clock<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize], clock: Clock) -> Result<()> {
     let environment = vec![
-        ("LD_PRELOAD", LIBRARY.to_owned()),
+        ("LD_PRELOAD", LIBFAKETIME_PATH.to_owned()),
         ("FAKETIME_TIMESTAMP_FILE", set_clock(env, clock)?.display().to_string()),
         ("FAKETIME_CACHE_DURATION", "1".to_owned()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
     ];
-    env.affected.extend(nodes);
+    env.affected_nodes.extend(nodes);
     for node in nodes {
         env.room.kill(*node);
         env.room.set_environment(*node, environment.clone());
         env.room.start_node(*node)?;
         env.wait_settled()?;
         remove_shared_memory(env.room.process(*node)?.id());
-        env.wait_progress_at(&env.others(&[]))?;
+        env.wait_progress_at(&env.nodes_except(&[]))?;
     }
     Ok(())
 }
@@ -136,19 +136,23 @@ fn remove_shared_memory(pid: u32) {
     }
 }
 
-fn check_dates<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<()> {
-    let error = error_of_dates(env, node)?;
-    ensure!(error <= TOLERATED, "the time of a new message is wrong by {:.3} days", days(error));
+fn check_timestamps<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<()> {
+    let error = max_timestamp_error(env, node)?;
+    ensure!(error <= MAX_TIMESTAMP_ERROR, "the time of a new message is wrong by {:.3} days", days(error));
     Ok(())
 }
 
 /// Sends a message to each shard, and returns the largest difference between a message's timestamp and the
 /// host's clock.
-fn error_of_dates<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<Duration> {
+fn max_timestamp_error<T>(env: &mut FaultEnv<'_, T>, node: usize) -> Result<Duration> {
     let mut max_error = Duration::ZERO;
     for channel in channel_in_each_shard("#time", env.shards) {
         let name = format!("clock{}", env.random.below(usize::MAX));
-        let time = env.runtime.block_on(server_time::of_new_message(env.room.irc(node), &channel, &name))?;
+        let time = env.runtime.block_on(server_time::probe_timestamp(
+            env.room.irc_address(node),
+            &channel,
+            &name,
+        ))?;
         max_error =
             max_error.max(SystemTime::now().duration_since(time).unwrap_or_else(|ahead| ahead.duration()));
     }

@@ -6,38 +6,38 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clients::{flood::flood, random::Random};
+use clients::{flood::flood_until_read_only, random::Random};
 use tokio::{runtime::Runtime, task::JoinHandle};
 
-use super::load::{Load, LoadSummary};
+use super::load::{LoadSummary, Workload};
 use crate::{
-    process::{descriptors, memory},
+    process::{open_descriptor_count, pss_bytes},
     room::Room,
 };
 
 /// Timeout for writes to be acknowledged on nodes that can reach a quorum.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(15);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for all clients to have writes acknowledged again after a fault is removed.
-const HEALED_WITHIN: Duration = Duration::from_secs(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of clients that write large messages until a disk is full.
-const FLOODERS: usize = 8;
+const FLOOD_CLIENT_COUNT: usize = 8;
 
 /// Maximum memory that a node may use after a scenario, which has only a few dozen clients.
-const MOST_BYTES: u64 = 256 << 20;
-const MORE_DESCRIPTORS: usize = 64;
+const MAX_MEMORY_BYTES: u64 = 256 << 20;
+const MAX_DESCRIPTOR_GROWTH: usize = 64;
 
 /// Whether an injected fault actually took effect, with a description for the report.
-pub(super) enum Proof {
-    Seen(String),
+pub(super) enum FaultEffect {
+    Observed(String),
     /// The fault did not take effect, so the scenario is inconclusive. Contains the reason.
-    NotSeen(String),
+    NotObserved(String),
 }
 
 /// The memory usage and number of open file descriptors of a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ResourceUsage {
-    pub(super) bytes: u64,
+    pub(super) memory_bytes: u64,
     pub(super) descriptors: usize,
 }
 
@@ -45,11 +45,11 @@ impl ResourceUsage {
     /// Fails if memory usage exceeds the limit, or if many more file descriptors are open than `before`.
     ///
     /// The margin for descriptors allows for clients that have moved between nodes.
-    pub(super) fn check(self, before: Self) -> Result<()> {
-        let Self { bytes, descriptors } = self;
-        ensure!(bytes < MOST_BYTES, "C8: a node uses {} MiB of memory", bytes >> 20);
+    pub(super) fn check_limits(self, before: Self) -> Result<()> {
+        let Self { memory_bytes: bytes, descriptors } = self;
+        ensure!(bytes < MAX_MEMORY_BYTES, "C8: a node uses {} MiB of memory", bytes >> 20);
         ensure!(
-            descriptors < before.descriptors + MORE_DESCRIPTORS,
+            descriptors < before.descriptors + MAX_DESCRIPTOR_GROWTH,
             "C8: a node has {descriptors} files and sockets open, but had {} before",
             before.descriptors
         );
@@ -68,26 +68,26 @@ pub(super) struct FaultEnv<'a, T> {
     pub(super) duration: Duration,
     /// Number of channel shards.
     pub(super) shards: u16,
-    pub(super) load: Load,
+    pub(super) load: Workload,
     pub(super) runtime: &'a Runtime,
     /// Indexes of the nodes affected by the fault. Their clients are expected to stall or reconnect.
-    pub(super) affected: BTreeSet<usize>,
+    pub(super) affected_nodes: BTreeSet<usize>,
     /// Number of times that a node exited on its own and was restarted.
-    pub(super) restarted: usize,
+    pub(super) restart_count: usize,
 }
 
 impl<T> FaultEnv<'_, T> {
     /// Returns the indexes of all nodes that are not in `excluded`.
-    pub(super) fn others(&self, excluded: &[usize]) -> Vec<usize> {
-        (0..self.room.nodes()).filter(|node| !excluded.contains(node)).collect()
+    pub(super) fn nodes_except(&self, excluded: &[usize]) -> Vec<usize> {
+        (0..self.room.node_count()).filter(|node| !excluded.contains(node)).collect()
     }
 
     pub(super) fn random_node(&mut self) -> usize {
-        self.random.below(self.room.nodes())
+        self.random.below(self.room.node_count())
     }
 
     /// Returns a random duration in the range of `min_ms..max_ms` milliseconds.
-    pub(super) fn random_time(&mut self, min_ms: usize, max_ms: usize) -> Duration {
+    pub(super) fn random_duration(&mut self, min_ms: usize, max_ms: usize) -> Duration {
         Duration::from_millis((min_ms + self.random.below(max_ms - min_ms)) as u64)
     }
 
@@ -95,56 +95,58 @@ impl<T> FaultEnv<'_, T> {
     pub(super) fn wait_progress_at(&self, nodes: &[usize]) -> Result<()> {
         let names = nodes.iter().map(|node| self.room.name(*node).to_owned()).collect();
         // If all nodes are selected, also wait for clients that are currently reconnecting.
-        let names = Some(names).filter(|_| nodes.len() < self.room.nodes());
-        let progress = self.load.wait_progress(names, PROGRESS_WITHIN);
+        let names = Some(names).filter(|_| nodes.len() < self.room.node_count());
+        let progress = self.load.wait_progress(names, PROGRESS_TIMEOUT);
         self.runtime.block_on(progress).context("writers on unaffected nodes")
     }
 
     /// Spawns clients on `nodes` that send large messages until the log runs out of space.
-    pub(super) fn flood(&self, nodes: &[usize]) -> Vec<JoinHandle<Result<String>>> {
-        let address = |number: usize| self.room.irc(nodes[number % nodes.len()]);
-        (0..FLOODERS).map(|number| self.runtime.spawn(flood(address(number), number))).collect()
+    pub(super) fn spawn_flood_clients(&self, nodes: &[usize]) -> Vec<JoinHandle<Result<String>>> {
+        let address = |number: usize| self.room.irc_address(nodes[number % nodes.len()]);
+        (0..FLOOD_CLIENT_COUNT)
+            .map(|number| self.runtime.spawn(flood_until_read_only(address(number), number)))
+            .collect()
     }
 
     /// Waits until all nodes are serving and caught up, restarting any node that exits.
     pub(super) fn wait_settled(&mut self) -> Result<()> {
-        self.restarted += self.room.supervise_until_settled()?;
+        self.restart_count += self.room.supervise_until_settled()?;
         Ok(())
     }
 
     /// Waits until every writing client receives acknowledgements again, and returns the time that this took.
-    pub(super) fn recover(&mut self) -> Result<Duration> {
+    pub(super) fn wait_for_recovery(&mut self) -> Result<Duration> {
         let healed = Instant::now();
-        let progress = self.load.wait_progress(None, HEALED_WITHIN);
-        wait_restarting_nodes(self.room, self.runtime, &mut self.restarted, progress)
+        let progress = self.load.wait_progress(None, RECOVERY_TIMEOUT);
+        block_on_supervised(self.room, self.runtime, &mut self.restart_count, progress)
             .context("C7: writers did not recover after the fault was removed")?;
         Ok(healed.elapsed())
     }
 
     /// Stops the load, and checks that the history on every node matches what the clients recorded.
-    pub(super) fn verify(self) -> Result<Verification> {
-        let Self { room, load, runtime, affected, mut restarted, .. } = self;
+    pub(super) fn verify(self) -> Result<VerifiedRun> {
+        let Self { room, load, runtime, affected_nodes: affected, restart_count: mut restarted, .. } = self;
         let affected = affected.iter().map(|node| room.name(*node).to_owned()).collect();
-        let summary = wait_restarting_nodes(room, runtime, &mut restarted, load.verify(affected))?;
+        let summary = block_on_supervised(room, runtime, &mut restarted, load.verify(affected))?;
         room.wait_replicas_equal()?;
         room.check_no_panic()?;
-        Ok(Verification { summary, restarted })
+        Ok(VerifiedRun { summary, restarted })
     }
 
     /// Returns the highest memory usage and the highest file descriptor count among all nodes.
-    pub(super) fn resource_usage(&self) -> Result<ResourceUsage> {
+    pub(super) fn max_resource_usage(&self) -> Result<ResourceUsage> {
         let mut max = ResourceUsage::default();
-        for node in 0..self.room.nodes() {
+        for node in 0..self.room.node_count() {
             let id = self.room.process(node)?.id();
-            max.bytes = max.bytes.max(memory(id)?);
-            max.descriptors = max.descriptors.max(descriptors(id)?);
+            max.memory_bytes = max.memory_bytes.max(pss_bytes(id)?);
+            max.descriptors = max.descriptors.max(open_descriptor_count(id)?);
         }
         Ok(max)
     }
 }
 
 /// Statistics of a scenario that passed the final consistency checks.
-pub(super) struct Verification {
+pub(super) struct VerifiedRun {
     pub(super) summary: LoadSummary,
     pub(super) restarted: usize,
 }
@@ -153,7 +155,7 @@ pub(super) struct Verification {
 /// to `restarted`.
 ///
 /// A node that was declared dead exits shortly after it finds out.
-fn wait_restarting_nodes<T: Send + 'static>(
+fn block_on_supervised<T: Send + 'static>(
     room: &mut Room,
     runtime: &Runtime,
     restarted: &mut usize,
@@ -161,7 +163,7 @@ fn wait_restarting_nodes<T: Send + 'static>(
 ) -> Result<T> {
     let task = runtime.spawn(future);
     while !task.is_finished() {
-        *restarted += room.restart_ended()?;
+        *restarted += room.restart_exited_nodes()?;
         std::thread::sleep(Duration::from_millis(20));
     }
     runtime.block_on(task)?

@@ -33,15 +33,15 @@ pub(super) fn catch_panic<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T> {
 
 /// Saves the client transcript, each node's status and the store's files to the room's directory.
 pub(super) fn save_state(room: &mut Room, infrastructure: &impl Infrastructure, transcript: &Transcript) {
-    let directory = room.keep().to_owned();
-    warn(fs::write(directory.join("clients.log"), transcript.text()));
-    for n in 0..room.nodes() {
+    let directory = room.keep_directory().to_owned();
+    warn_if_failed(fs::write(directory.join("clients.log"), transcript.text()));
+    for n in 0..room.node_count() {
         let Some(status) = room.status(n) else { continue };
         let status = serde_json::to_string_pretty(&status).expect("a status has a JSON form");
-        warn(fs::write(room.data_dir(n).with_extension("status.json"), status));
+        warn_if_failed(fs::write(room.data_dir(n).with_extension("status.json"), status));
     }
     for (n, server) in infrastructure.directories().into_iter().enumerate() {
-        warn(run(
+        warn_if_failed(run(
             Command::new("cp").arg("--archive").arg(server).arg(directory.join(format!("store-{n}"))),
             "",
         ));
@@ -51,9 +51,9 @@ pub(super) fn save_state(room: &mut Room, infrastructure: &impl Infrastructure, 
 /// Writes `report` and the current command line to `report.txt` in the room's directory. Returns that
 /// directory.
 pub(super) fn save_report<'r>(room: &'r mut Room, report: &str) -> &'r Path {
-    let directory = room.keep();
+    let directory = room.keep_directory();
     let command: Vec<_> = std::env::args_os().map(|word| word.display().to_string()).collect();
-    warn(fs::write(
+    warn_if_failed(fs::write(
         directory.join("report.txt"),
         format!("{report}\n    command line: {}\n", command.join(" ")),
     ));
@@ -62,7 +62,7 @@ pub(super) fn save_report<'r>(room: &'r mut Room, report: &str) -> &'r Path {
 
 /// Prints a warning if saving a file failed. The error is not propagated, so that the remaining files and the
 /// scenario's outcome are still reported.
-fn warn<T>(saved: Result<T, impl Into<anyhow::Error>>) {
+fn warn_if_failed<T>(saved: Result<T, impl Into<anyhow::Error>>) {
     if let Err(error) = saved {
         eprintln!("warning: the evidence is incomplete: {:#}", error.into());
     }

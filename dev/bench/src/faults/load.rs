@@ -32,27 +32,27 @@ use tokio::{
 use crate::load::channel_in_each_shard;
 
 /// Number of read-only clients in each channel.
-const READERS: usize = 2;
+const READERS_PER_CHANNEL: usize = 2;
 /// Timeout for every writing client to receive its first acknowledgements.
-const FIRST_PROGRESS_WITHIN: Duration = Duration::from_secs(30);
+const INITIAL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for all messages to be acknowledged and present on every node after the room has recovered.
-const EQUAL_WITHIN: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a history request.
-const PAGE_WITHIN: Duration = Duration::from_secs(3);
+const HISTORY_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The history pages read before and during the fault, each paired with the index of its channel.
-type Pages = Arc<Mutex<Vec<(usize, Vec<SeenMessage>)>>>;
+type HistoryPages = Arc<Mutex<Vec<(usize, Vec<SeenMessage>)>>>;
 
-pub(super) struct Load {
+pub(super) struct Workload {
     channels: Vec<String>,
     nodes: Vec<Endpoint>,
     groups: Arc<Vec<ClientGroup>>,
     /// The tasks that reconnect readers and request history. They are aborted on drop.
     background_tasks: JoinSet<()>,
     readers_stay: Arc<AtomicBool>,
-    pages: Pages,
+    pages: HistoryPages,
     /// Maps each client's name to the node that it was connected to before the fault.
-    pods_by_client: BTreeMap<String, String>,
+    initial_node_by_client: BTreeMap<String, String>,
     transcript: Transcript,
 }
 
@@ -62,16 +62,16 @@ pub(super) struct LoadSummary {
     /// Number of messages whose sender temporarily did not know whether they had been stored.
     pub(super) in_doubt: usize,
     /// Number of reconnections, most of which the workload triggers on purpose.
-    pub(super) resumed: usize,
+    pub(super) reconnections: usize,
     /// The longest gap between two acknowledgements of a client on a node that the fault did not affect.
-    pub(super) elsewhere: Option<Pause>,
+    pub(super) longest_unaffected_pause: Option<Pause>,
     /// The longest gap between two acknowledgements of a client on a node that the fault affected.
-    pub(super) affected: Option<Pause>,
+    pub(super) longest_affected_pause: Option<Pause>,
 }
 
-impl Load {
+impl Workload {
     /// Connects the clients, and waits until every writer has received an acknowledgement.
-    pub(super) async fn begin(
+    pub(super) async fn start(
         nodes: &[(String, SocketAddr)],
         shards: u16,
         send_interval: Duration,
@@ -85,36 +85,36 @@ impl Load {
             .collect();
         let mut groups = Vec::new();
         for (n, channel) in channels.iter().enumerate() {
-            let endpoints = Endpoints::known(nodes.clone());
+            let endpoints = Endpoints::from_list(nodes.clone());
             let mut group =
                 ClientGroup::in_channel(channel, endpoints.clone()).with_transcript(transcript.clone());
-            group.join(
+            group.add_clients(
                 &format!("reader{n}-"),
-                READERS,
+                READERS_PER_CHANNEL,
                 &endpoints,
                 ClientBehavior { send_interval: None, resumes: true },
             );
             let writer = ClientBehavior { send_interval: Some(send_interval), resumes: true };
-            group.join(&format!("writer{n}-"), nodes.len(), &endpoints, writer);
+            group.add_clients(&format!("writer{n}-"), nodes.len(), &endpoints, writer);
             groups.push(group);
         }
         for group in &groups {
-            group.wait_progress(FIRST_PROGRESS_WITHIN).await?;
+            group.wait_progress(INITIAL_PROGRESS_TIMEOUT).await?;
             group.reset_longest_pauses();
         }
         let pods_by_client = groups.iter().flat_map(ClientGroup::pods_by_client).collect();
         let groups = Arc::new(groups);
         // Read one page before the fault, because on a busy host all later requests may time out.
-        let first = history::end(nodes[0].address, &channels[0], "historian").await;
-        let pages = Pages::new(Mutex::new(vec![(0, first.context("history before the fault")?)]));
+        let first = history::read_latest_page(nodes[0].address, &channels[0], "historian").await;
+        let pages = HistoryPages::new(Mutex::new(vec![(0, first.context("history before the fault")?)]));
         let mut background_tasks = JoinSet::new();
         let readers_stay = Arc::default();
-        background_tasks.spawn(leave_and_resume(
+        background_tasks.spawn(reconnect_random_readers(
             Arc::clone(&groups),
             Arc::clone(&readers_stay),
             fork_random(random),
         ));
-        background_tasks.spawn(read_history(
+        background_tasks.spawn(sample_history(
             channels.clone(),
             nodes.clone(),
             fork_random(random),
@@ -127,7 +127,7 @@ impl Load {
             background_tasks,
             readers_stay,
             pages,
-            pods_by_client,
+            initial_node_by_client: pods_by_client,
             transcript,
         })
     }
@@ -152,7 +152,7 @@ impl Load {
                 all.spawn(async move {
                     match &nodes {
                         None => groups[n].wait_progress(time_limit).await,
-                        Some(nodes) => groups[n].wait_progress_at(nodes, time_limit).await,
+                        Some(nodes) => groups[n].wait_progress_on_pods(nodes, time_limit).await,
                     }
                 });
             }
@@ -168,13 +168,21 @@ impl Load {
     ///
     /// `affected` holds the names of the nodes that the fault affected.
     pub(super) async fn verify(self, affected: BTreeSet<String>) -> Result<LoadSummary> {
-        let Self { channels, nodes, groups, mut background_tasks, pages, pods_by_client, transcript, .. } =
-            self;
+        let Self {
+            channels,
+            nodes,
+            groups,
+            mut background_tasks,
+            pages,
+            initial_node_by_client: pods_by_client,
+            transcript,
+            ..
+        } = self;
         background_tasks.shutdown().await;
         let mut groups = Arc::into_inner(groups).context("a background task still uses the clients")?;
         let pages = std::mem::take(&mut *pages.lock().unwrap_or_else(PoisonError::into_inner));
         let longest_pause = |is_affected: bool| {
-            let pauses = groups.iter().flat_map(|group| group.pauses(&[]));
+            let pauses = groups.iter().flat_map(|group| group.longest_pauses(&[]));
             let matching = pauses.filter(|pause| {
                 pods_by_client.get(&pause.client).is_some_and(|node| affected.contains(node)) == is_affected
             });
@@ -182,19 +190,19 @@ impl Load {
         };
         let (elsewhere, affected) = (longest_pause(false), longest_pause(true));
         for (n, (group, channel)) in groups.iter_mut().zip(&channels).enumerate() {
-            let history = group.verify(EQUAL_WITHIN).await.with_context(|| format!("in {channel}"))?;
+            let history = group.verify(CONVERGENCE_TIMEOUT).await.with_context(|| format!("in {channel}"))?;
             for (number, node) in nodes.iter().enumerate() {
                 let name = format!("auditor{n}-{number}");
-                let node_history = history::whole(node.address, channel, &name).await?;
+                let node_history = history::read_all(node.address, channel, &name).await?;
                 let name = node.pod.as_deref().unwrap_or_default();
                 if node_history != history {
-                    transcript.note_history(&format!("history of {channel} on {name}"), &node_history);
+                    transcript.log_history(&format!("history of {channel} on {name}"), &node_history);
                     bail!("C2: the history of {channel} on {name} differs from that on the other nodes");
                 }
             }
             for (_, page) in pages.iter().filter(|(of, _)| *of == n) {
                 if let Err(wrong) = checkers::check_page_unchanged(page, &history) {
-                    transcript.note_history(&format!("earlier page of {channel}"), page);
+                    transcript.log_history(&format!("earlier page of {channel}"), page);
                     bail!("in {channel}: {wrong}");
                 }
             }
@@ -204,9 +212,9 @@ impl Load {
         Ok(LoadSummary {
             acknowledged: sum(|record| record.acknowledged.len()),
             in_doubt: sum(|record| record.in_doubt.len()),
-            resumed: sum(|record| record.connection_records.len().saturating_sub(1)),
-            elsewhere,
-            affected,
+            reconnections: sum(|record| record.connection_records.len().saturating_sub(1)),
+            longest_unaffected_pause: elsewhere,
+            longest_affected_pause: affected,
         })
     }
 }
@@ -216,26 +224,35 @@ fn fork_random(random: &mut Random) -> Random {
 }
 
 /// Repeatedly makes a random reader reconnect, until `readers_stay` is set.
-async fn leave_and_resume(groups: Arc<Vec<ClientGroup>>, readers_stay: Arc<AtomicBool>, mut random: Random) {
+async fn reconnect_random_readers(
+    groups: Arc<Vec<ClientGroup>>,
+    readers_stay: Arc<AtomicBool>,
+    mut random: Random,
+) {
     loop {
         sleep(Duration::from_millis(100 + random.below(400) as u64)).await;
         if readers_stay.load(Ordering::Relaxed) {
             return;
         }
         let group = random.below(groups.len());
-        groups[group].reconnect(&format!("reader{group}-{}-", random.below(READERS)));
+        groups[group].reconnect(&format!("reader{group}-{}-", random.below(READERS_PER_CHANNEL)));
     }
 }
 
 /// Repeatedly reads the latest history page of a random channel from a random node, and adds it to `pages`.
-async fn read_history(channels: Vec<String>, nodes: Vec<Endpoint>, mut random: Random, pages: Pages) {
+async fn sample_history(
+    channels: Vec<String>,
+    nodes: Vec<Endpoint>,
+    mut random: Random,
+    pages: HistoryPages,
+) {
     for attempt in 0_u64.. {
         sleep(Duration::from_millis(200)).await;
         let (channel, node) = (random.below(channels.len()), random.below(nodes.len()));
         let name = format!("history{attempt}");
-        let page = history::end(nodes[node].address, &channels[channel], &name);
+        let page = history::read_latest_page(nodes[node].address, &channels[channel], &name);
         // Ignore failures, because the node may be down or partitioned.
-        if let Ok(Ok(page)) = timeout(PAGE_WITHIN, page).await {
+        if let Ok(Ok(page)) = timeout(HISTORY_REQUEST_TIMEOUT, page).await {
             pages.lock().unwrap_or_else(PoisonError::into_inner).push((channel, page));
         }
     }

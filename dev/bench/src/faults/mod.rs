@@ -27,16 +27,17 @@ use clients::{random::Random, transcript::Transcript};
 use tokio::runtime::Runtime;
 
 use self::{
-    env::{FaultEnv, Proof},
+    env::{FaultEffect, FaultEnv},
     evidence::{Infrastructure, catch_panic},
-    load::Load,
-    report::{Outcome, Row},
+    load::Workload,
+    report::{Outcome, ScenarioResult},
 };
 use crate::room::Room;
 
 /// The durations for which a process is frozen: a short pause, longer than an election, and long enough for a
 /// node to be declared dead.
-const STOPS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(10)];
+const FREEZE_DURATIONS: [Duration; 3] =
+    [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(10)];
 
 /// Command-line options shared by the fault tests of stateful and stateless rooms.
 #[derive(Args)]
@@ -63,14 +64,14 @@ struct RunOptions {
 }
 
 /// Runs fault scenarios sequentially and collects their results.
-struct Runner<'a> {
+struct ScenarioRunner<'a> {
     options: &'a RunOptions,
     seed: u64,
     runtime: Runtime,
-    rows: Vec<Row>,
+    rows: Vec<ScenarioResult>,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> ScenarioRunner<'a> {
     fn new(options: &'a RunOptions) -> Result<Self> {
         let runtime = Runtime::new()?;
         // Handle Ctrl+C explicitly. This process may be PID 1 of its namespace, which ignores signals that
@@ -94,21 +95,21 @@ impl<'a> Runner<'a> {
         (name, description): (&str, &'static str),
         repeat_args: &str,
         mut room: Room,
-        inject_fault: impl FnOnce(&Self, &mut Room, &mut Row) -> Result<Proof>,
+        inject_fault: impl FnOnce(&Self, &mut Room, &mut ScenarioResult) -> Result<FaultEffect>,
     ) {
         let began = Instant::now();
-        let mut row = Row::new(description);
+        let mut row = ScenarioResult::new(description);
         room.has_small_segments = self.options.compacting;
         row.outcome = match catch_panic(|| inject_fault(self, &mut room, &mut row)) {
-            Ok(Proof::Seen(seen)) => {
-                row.proof = seen;
+            Ok(FaultEffect::Observed(seen)) => {
+                row.observed_effect = seen;
                 Outcome::Passed
             }
-            Ok(Proof::NotSeen(why)) => Outcome::Inconclusive(why),
-            Err(error) => Outcome::Broken(format!("{error:#}")),
+            Ok(FaultEffect::NotObserved(why)) => Outcome::Inconclusive(why),
+            Err(error) => Outcome::Failed(format!("{error:#}")),
         };
         let mut report = format!("{name} ({} s): {}", began.elapsed().as_secs(), row.outcome);
-        for wait in row.waits() {
+        for wait in row.describe_longest_pauses() {
             report += &format!("\n    {wait}");
         }
         if !matches!(row.outcome, Outcome::Passed) {
@@ -126,20 +127,20 @@ impl<'a> Runner<'a> {
 
     /// Starts the room and injects a fault while clients send messages. Saves diagnostic files if the
     /// scenario does not pass.
-    fn under_load<T: Infrastructure>(
+    fn run_under_load<T: Infrastructure>(
         &self,
         room: &mut Room,
         start: fn(&mut Room) -> Result<()>,
         infrastructure: &mut T,
-        row: &mut Row,
-        inject_fault: impl FnOnce(&mut FaultEnv<'_, T>) -> Result<Proof>,
-    ) -> Result<Proof> {
+        row: &mut ScenarioResult,
+        inject_fault: impl FnOnce(&mut FaultEnv<'_, T>) -> Result<FaultEffect>,
+    ) -> Result<FaultEffect> {
         let transcript = Transcript::in_memory();
         let proof = catch_panic(|| {
             start(room)?;
             self.inject_and_check(room, infrastructure, &transcript, row, inject_fault)
         });
-        if !matches!(proof, Ok(Proof::Seen(_))) {
+        if !matches!(proof, Ok(FaultEffect::Observed(_))) {
             evidence::save_state(room, infrastructure, &transcript);
         }
         proof
@@ -152,14 +153,15 @@ impl<'a> Runner<'a> {
         room: &mut Room,
         infrastructure: &mut T,
         transcript: &Transcript,
-        row: &mut Row,
-        inject_fault: impl FnOnce(&mut FaultEnv<'_, T>) -> Result<Proof>,
-    ) -> Result<Proof> {
+        row: &mut ScenarioResult,
+        inject_fault: impl FnOnce(&mut FaultEnv<'_, T>) -> Result<FaultEffect>,
+    ) -> Result<FaultEffect> {
         let RunOptions { shards, every, seconds, .. } = self.options;
         let mut random = Random::new(self.seed);
-        let nodes: Vec<_> = (0..room.nodes()).map(|n| (room.name(n).to_owned(), room.irc(n))).collect();
+        let nodes: Vec<_> =
+            (0..room.node_count()).map(|n| (room.name(n).to_owned(), room.irc_address(n))).collect();
         let load =
-            Load::begin(&nodes, *shards, Duration::from_millis(*every), &mut random, transcript.clone());
+            Workload::start(&nodes, *shards, Duration::from_millis(*every), &mut random, transcript.clone());
         let load = self.runtime.block_on(load)?;
         let mut env = FaultEnv {
             room,
@@ -169,23 +171,23 @@ impl<'a> Runner<'a> {
             shards: *shards,
             load,
             runtime: &self.runtime,
-            affected: BTreeSet::new(),
-            restarted: 0,
+            affected_nodes: BTreeSet::new(),
+            restart_count: 0,
         };
-        let before = env.resource_usage()?;
-        transcript.note("scenario", "the fault begins");
+        let before = env.max_resource_usage()?;
+        transcript.log("scenario", "the fault begins");
         let proof = inject_fault(&mut env)?;
-        transcript.note("scenario", "the fault has ended");
-        row.recovered_after = Some(env.recover()?);
+        transcript.log("scenario", "the fault has ended");
+        row.recovered_after = Some(env.wait_for_recovery()?);
         env.wait_settled()?;
-        let after = env.resource_usage()?;
-        after.check(before)?;
+        let after = env.max_resource_usage()?;
+        after.check_limits(before)?;
         row.resource_usage = Some(after);
         let verification = env.verify()?;
         row.restarted = verification.restarted;
         row.summary = Some(verification.summary);
         if self.options.compacting && room.segment_bytes(0)? == 0 {
-            return Ok(Proof::NotSeen(
+            return Ok(FaultEffect::NotObserved(
                 "no segment was written: build chat-node with debug assertions, and increase --seconds"
                     .to_owned(),
             ));

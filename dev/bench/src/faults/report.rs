@@ -10,14 +10,14 @@ use clients::group::Pause;
 use super::{env::ResourceUsage, load::LoadSummary};
 
 /// Maximum number of causes listed for a client's stall. Later causes are mostly failed retries.
-const REASONS: usize = 3;
+const MAX_LISTED_CAUSES: usize = 3;
 
 #[derive(Debug)]
 pub(super) enum Outcome {
     Passed,
     /// The fault did not take effect, so the scenario proved nothing. Contains the reason.
     Inconclusive(String),
-    Broken(String),
+    Failed(String),
 }
 
 impl Display for Outcome {
@@ -25,16 +25,16 @@ impl Display for Outcome {
         match self {
             Self::Passed => f.write_str("every guarantee held"),
             Self::Inconclusive(why) => write!(f, "INCONCLUSIVE: {why}"),
-            Self::Broken(what) => write!(f, "FAILED: {what}"),
+            Self::Failed(what) => write!(f, "FAILED: {what}"),
         }
     }
 }
 
-pub(super) struct Row {
-    what: &'static str,
+pub(super) struct ScenarioResult {
+    description: &'static str,
     pub(super) outcome: Outcome,
     /// A description of the observed effect, which shows that the fault was really injected.
-    pub(super) proof: String,
+    pub(super) observed_effect: String,
     /// Time from the removal of the fault until every writing client received acknowledgements again.
     pub(super) recovered_after: Option<Duration>,
     pub(super) restarted: usize,
@@ -42,13 +42,13 @@ pub(super) struct Row {
     pub(super) summary: Option<LoadSummary>,
 }
 
-impl Row {
+impl ScenarioResult {
     pub(super) fn new(what: &'static str) -> Self {
         let outcome = Outcome::Inconclusive("the scenario did not start".to_owned());
         Self {
-            what,
+            description: what,
             outcome,
-            proof: String::new(),
+            observed_effect: String::new(),
             recovered_after: None,
             restarted: 0,
             resource_usage: None,
@@ -58,27 +58,38 @@ impl Row {
 }
 
 /// Renders the scenario results as a Markdown table.
-pub(super) fn render(rows: &[Row]) -> String {
+pub(super) fn render(rows: &[ScenarioResult]) -> String {
     let mut out = String::from(
         "| fault | evidence | acknowledged | in doubt | longest wait on other nodes | on affected nodes | recovered after | \
          resumed | memory | open files |\n|---|---|---|---|---|---|---|---|---|---|\n",
     );
     for row in rows {
-        let cells = [row.happened(), row.talk(), seconds(row.recovered_after), row.end()].join(" | ");
-        writeln!(out, "| {} | {cells} |", row.what).expect("writing to a String does not fail");
+        let cells = [
+            row.evidence_cell(),
+            row.message_cells(),
+            format_seconds(row.recovered_after),
+            row.resource_cells(),
+        ]
+        .join(" | ");
+        writeln!(out, "| {} | {cells} |", row.description).expect("writing to a String does not fail");
     }
     out
 }
 
-impl Row {
+impl ScenarioResult {
     /// Describes the longest client stalls and their causes, with one line each for unaffected and affected
     /// nodes.
-    pub(super) fn waits(&self) -> Vec<String> {
-        let Some(LoadSummary { elsewhere, affected, .. }) = &self.summary else { return Vec::new() };
+    pub(super) fn describe_longest_pauses(&self) -> Vec<String> {
+        let Some(LoadSummary {
+            longest_unaffected_pause: elsewhere, longest_affected_pause: affected, ..
+        }) = &self.summary
+        else {
+            return Vec::new();
+        };
         let describe = |pause: &Pause| {
             let Pause { client, longest, causes, .. } = pause;
             let mut text = format!("{client} waited {:.1} s", longest.as_secs_f64());
-            for cause in causes.iter().take(REASONS) {
+            for cause in causes.iter().take(MAX_LISTED_CAUSES) {
                 text += &format!("; {cause}");
             }
             text
@@ -86,40 +97,48 @@ impl Row {
         [elsewhere, affected].into_iter().flatten().map(describe).collect()
     }
 
-    fn happened(&self) -> String {
+    fn evidence_cell(&self) -> String {
         match self.outcome {
             Outcome::Passed if self.restarted > 0 => {
-                format!("{}; unplanned node exits: {}", self.proof, self.restarted)
+                format!("{}; unplanned node exits: {}", self.observed_effect, self.restarted)
             }
-            Outcome::Passed => self.proof.clone(),
+            Outcome::Passed => self.observed_effect.clone(),
             Outcome::Inconclusive(_) => "**inconclusive**".to_owned(),
-            Outcome::Broken(_) => "**failed**".to_owned(),
+            Outcome::Failed(_) => "**failed**".to_owned(),
         }
     }
 
-    fn talk(&self) -> String {
-        let Some(LoadSummary { acknowledged, in_doubt, elsewhere, affected, .. }) = &self.summary else {
+    fn message_cells(&self) -> String {
+        let Some(LoadSummary {
+            acknowledged,
+            in_doubt,
+            longest_unaffected_pause: elsewhere,
+            longest_affected_pause: affected,
+            ..
+        }) = &self.summary
+        else {
             return "– | – | – | –".to_owned();
         };
         let doubt = *in_doubt as f64 * 100.0 / (*acknowledged).max(1) as f64;
-        format!("{acknowledged} | {doubt:.1} % | {} | {}", wait(elsewhere), wait(affected))
+        format!("{acknowledged} | {doubt:.1} % | {} | {}", format_pause(elsewhere), format_pause(affected))
     }
 
-    fn end(&self) -> String {
-        let resumed = self.summary.as_ref().map_or("–".to_owned(), |summary| summary.resumed.to_string());
+    fn resource_cells(&self) -> String {
+        let resumed =
+            self.summary.as_ref().map_or("–".to_owned(), |summary| summary.reconnections.to_string());
         match self.resource_usage {
             None => format!("{resumed} | – | –"),
-            Some(ResourceUsage { bytes, descriptors }) => {
+            Some(ResourceUsage { memory_bytes: bytes, descriptors }) => {
                 format!("{resumed} | {} MiB | {descriptors}", bytes >> 20)
             }
         }
     }
 }
 
-fn wait(pause: &Option<Pause>) -> String {
-    seconds(pause.as_ref().map(|pause| pause.longest))
+fn format_pause(pause: &Option<Pause>) -> String {
+    format_seconds(pause.as_ref().map(|pause| pause.longest))
 }
 
-fn seconds(time: Option<Duration>) -> String {
+fn format_seconds(time: Option<Duration>) -> String {
     time.map_or_else(|| "–".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()))
 }

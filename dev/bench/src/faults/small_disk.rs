@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use fixtures::copy_folder;
+use fixtures::copy_directory;
 use harness::process::run;
 
 /// A size-limited tmpfs mount that is unmounted on drop.
@@ -28,10 +28,10 @@ impl SmallDisk {
 
     /// Moves the contents of `directory` to a new tmpfs that is mounted at the same path. The directory must
     /// not be in use.
-    pub(super) fn below(directory: &Path, size_mib: u32) -> Result<Self> {
+    pub(super) fn mount_with_contents(directory: &Path, size_mib: u32) -> Result<Self> {
         let copy = tempfile::tempdir()?;
         let disk = Self::mount(copy.path().to_owned(), size_mib)?;
-        copy_folder(&directory.join("."), copy.path());
+        copy_directory(&directory.join("."), copy.path());
         run(Command::new("mount").arg("--bind").arg(copy.path()).arg(directory), "")?;
         drop(disk);
         Ok(Self(directory.to_owned()))
@@ -47,9 +47,9 @@ impl Drop for SmallDisk {
 }
 
 /// A file that uses up all free space of a file system. It is deleted on drop.
-pub(super) struct Filler(PathBuf);
+pub(super) struct FillerFile(PathBuf);
 
-impl Filler {
+impl FillerFile {
     pub(super) fn fill(directory: &Path) -> Result<Self> {
         let filler = Self(directory.join("filler"));
         let mut file = File::create(&filler.0)?;
@@ -58,7 +58,7 @@ impl Filler {
     }
 }
 
-impl Drop for Filler {
+impl Drop for FillerFile {
     fn drop(&mut self) {
         // Ignore errors, because the file system may already be unmounted.
         let _ = fs::remove_file(&self.0);

@@ -13,12 +13,12 @@ use std::{
 use anyhow::{Result, ensure};
 
 use super::{
-    forget_cached_files, peak_memory,
-    writer::{CHANNELS, word},
+    evict_from_page_cache, peak_memory,
+    writer::{CHANNEL_COUNT, vocabulary_word},
 };
 use crate::{
     load::{
-        ANSWERED_WITHIN,
+        RESPONSE_TIMEOUT,
         connection::Connection,
         irc::{self, Echo},
     },
@@ -26,13 +26,13 @@ use crate::{
 };
 
 /// Number of searches of each kind. Each search uses different words.
-const ROUNDS: u64 = 10;
-const GOAL: Duration = Duration::from_millis(300);
+const SEARCHES_PER_KIND: u64 = 10;
+const MAX_SEARCH_LATENCY: Duration = Duration::from_millis(300);
 
 /// A kind of search: its label, and a function that builds the `SEARCH` arguments for a given round.
-type Kind = (&'static str, fn(u64) -> String);
+type SearchKind = (&'static str, fn(u64) -> String);
 
-const KINDS: [Kind; 6] = [
+const SEARCH_KINDS: [SearchKind; 6] = [
     ("a word of the room's first messages only", |round| format!("text=needle{round}x")),
     ("a word that nobody wrote", |round| format!("text={}x", words(round, 1))),
     ("a frequent word", |round| format!("text={}", words(round, 1))),
@@ -42,18 +42,18 @@ const KINDS: [Kind; 6] = [
 ];
 
 fn words(round: u64, count: u64) -> String {
-    let words =
-        (0..count).map(|nth| String::from_utf8_lossy(&word(round * 97 + nth * 1_009 + count)).into_owned());
+    let words = (0..count)
+        .map(|nth| String::from_utf8_lossy(&vocabulary_word(round * 97 + nth * 1_009 + count)).into_owned());
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// Sends messages with unique words for later searches to find. Call this first, so that they are the room's
 /// oldest messages.
-pub(super) fn hide_needles(room: &Room) -> Result<()> {
-    let mut writer = irc::join(room.irc(0), "first", "#room0", Echo::On)?;
-    for round in 0..ROUNDS {
+pub(super) fn write_search_targets(room: &Room) -> Result<()> {
+    let mut writer = irc::join(room.irc_address(0), "first", "#room0", Echo::On)?;
+    for round in 0..SEARCHES_PER_KIND {
         writer.queue(&format!("PRIVMSG #room0 :needle{round}x\r\n"));
-        writer.wait_for_line(":needle", ANSWERED_WITHIN)?;
+        writer.wait_for_line(":needle", RESPONSE_TIMEOUT)?;
     }
     Ok(())
 }
@@ -62,30 +62,38 @@ pub(super) fn hide_needles(room: &Room) -> Result<()> {
 ///
 /// The nodes are restarted and the files in `data_dir` are evicted from the page cache, so that the first
 /// search runs with cold caches.
-pub(super) fn print(room: &mut Room, data_dir: &Path, check: bool) -> Result<()> {
-    room.chat.limits.channels_per_user = u16::try_from(CHANNELS + 1)?;
-    (0..room.nodes()).for_each(|n| room.kill(n));
-    forget_cached_files(data_dir)?;
+pub(super) fn measure_searches(room: &mut Room, data_dir: &Path, check: bool) -> Result<()> {
+    room.chat.limits.channels_per_user = u16::try_from(CHANNEL_COUNT + 1)?;
+    (0..room.node_count()).for_each(|n| room.kill(n));
+    evict_from_page_cache(data_dir)?;
     room.start_nodes()?;
-    let mut reader = irc::join(room.irc(0), &format!("searcher{}", room.nodes()), "#searcher", Echo::Off)?;
-    for channel in 0..CHANNELS {
+    let mut reader =
+        irc::join(room.irc_address(0), &format!("searcher{}", room.node_count()), "#searcher", Echo::Off)?;
+    for channel in 0..CHANNEL_COUNT {
         reader.queue(&format!("JOIN #room{channel}\r\n"));
-        reader.wait_for_line(" 366 ", ANSWERED_WITHIN)?;
+        reader.wait_for_line(" 366 ", RESPONSE_TIMEOUT)?;
     }
     println!(
         "| search | results, median | p50, ms | slowest, ms | concurrent message, p99, ms |\n|---|---|---|---|---|"
     );
-    let (idle, ()) = beside_messages(room.irc(0), &format!("talker{}", room.nodes()), || {
-        thread::sleep(Duration::from_secs(2));
-        Ok(())
-    })?;
+    let (idle, ()) =
+        with_concurrent_writer(room.irc_address(0), &format!("talker{}", room.node_count()), || {
+            thread::sleep(Duration::from_secs(2));
+            Ok(())
+        })?;
     println!("| none | | | | {:.1} |", milliseconds(idle));
     let mut longest = Duration::ZERO;
-    for (nth, (name, attributes)) in KINDS.into_iter().enumerate() {
-        let searches =
-            || (0..ROUNDS).map(|round| search(&mut reader, &attributes(round))).collect::<Result<Vec<_>>>();
-        let (other, rounds) =
-            beside_messages(room.irc(0), &format!("talker{}-{nth}", room.nodes()), searches)?;
+    for (nth, (name, attributes)) in SEARCH_KINDS.into_iter().enumerate() {
+        let searches = || {
+            (0..SEARCHES_PER_KIND)
+                .map(|round| search(&mut reader, &attributes(round)))
+                .collect::<Result<Vec<_>>>()
+        };
+        let (other, rounds) = with_concurrent_writer(
+            room.irc_address(0),
+            &format!("talker{}-{nth}", room.node_count()),
+            searches,
+        )?;
         let (mut times, mut counts): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
         times.sort_unstable();
         counts.sort_unstable();
@@ -96,7 +104,7 @@ pub(super) fn print(room: &mut Room, data_dir: &Path, check: bool) -> Result<()>
         longest = longest.max(slowest);
     }
     println!("\nThe node's peak in these searches: {} MiB\n", peak_memory(room.process(0)?.id())? >> 20);
-    ensure!(!check || longest <= GOAL, "a search exceeds the time limit of --check");
+    ensure!(!check || longest <= MAX_SEARCH_LATENCY, "a search exceeds the time limit of --check");
     Ok(())
 }
 
@@ -108,7 +116,7 @@ fn milliseconds(time: Duration) -> f64 {
 fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
     let (began, mut count) = (Instant::now(), 0);
     write!(reader.unsent, "SEARCH {attributes}\r\nPING end\r\n")?;
-    reader.wait_for("the results", ANSWERED_WITHIN, |line| {
+    reader.wait_for("the results", RESPONSE_TIMEOUT, |line| {
         ensure!(!line.contains("FAIL "), "the node rejected a search: {line}");
         count += usize::from(line.contains(" PRIVMSG "));
         Ok(line.contains(" PONG "))
@@ -118,7 +126,7 @@ fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)
 
 /// Runs `work` while another client sends messages. Returns that client's p99 acknowledgement latency and the
 /// result of `work`.
-fn beside_messages<T>(
+fn with_concurrent_writer<T>(
     server: SocketAddr,
     nick: &str,
     work: impl FnOnce() -> Result<T>,
@@ -130,7 +138,7 @@ fn beside_messages<T>(
         while times.is_empty() || !is_done.load(Ordering::Relaxed) {
             let began = Instant::now();
             talker.queue(&format!("PRIVMSG #{nick} :meanwhile\r\n"));
-            talker.wait_for_line(":meanwhile", ANSWERED_WITHIN)?;
+            talker.wait_for_line(":meanwhile", RESPONSE_TIMEOUT)?;
             times.push(began.elapsed());
             thread::sleep(Duration::from_millis(2));
         }

@@ -4,38 +4,39 @@ use std::{fs, io::Write, net::SocketAddr, ops::Range, path::Path};
 
 use anyhow::{Result, ensure};
 
-use crate::load::{ANSWERED_WITHIN, connection::Connection};
+use crate::load::{RESPONSE_TIMEOUT, connection::Connection};
 
-pub(super) const ACCOUNTS: usize = 10_000;
-pub(super) const CHANNELS: usize = 500;
+pub(super) const ACCOUNT_COUNT: usize = 10_000;
+pub(super) const CHANNEL_COUNT: usize = 500;
 pub(super) const CHANNELS_PER_ACCOUNT: usize = 10;
 
 const WORDS_PER_MESSAGE: usize = 18;
 /// Number of distinct words in the generated messages. This determines how well the messages compress.
-const VOCABULARY: u64 = 5_000;
+const VOCABULARY_SIZE: u64 = 5_000;
 
 const PASSWORD: &str = "benchmark";
 /// The SCRAM hash of [`PASSWORD`], with a single iteration. With the usual iteration count, signing in would
 /// take longer than sending the messages.
-const HASH: &str = "SCRAM-SHA-256$1:YmVuY2htYXJrLXNhbHQtMQ==$ZkIxGirVI9YsM8l7aNJ+vhBn+VndXtJswmP6nPS/qb0=:9GRIzBcJe/6vGsZSAXe5d1EAf3UwWmNXTfhgiVekd6I=";
+const PASSWORD_HASH: &str = "SCRAM-SHA-256$1:YmVuY2htYXJrLXNhbHQtMQ==$ZkIxGirVI9YsM8l7aNJ+vhBn+VndXtJswmP6nPS/qb0=:9GRIzBcJe/6vGsZSAXe5d1EAf3UwWmNXTfhgiVekd6I=";
 
 /// Returns the generated six-character word for `number`, modulo the vocabulary size.
-pub(super) fn word(number: u64) -> [u8; 6] {
-    let word = (number % VOCABULARY).wrapping_mul(0x9e37_79b1);
+pub(super) fn vocabulary_word(number: u64) -> [u8; 6] {
+    let word = (number % VOCABULARY_SIZE).wrapping_mul(0x9e37_79b1);
     std::array::from_fn(|digit| b"0123456789abcdef"[(word >> (4 * digit) & 15) as usize])
 }
 
 /// Creates `directory` and writes a password hash file into it for each account.
 pub(super) fn create_accounts(directory: &Path) -> Result<()> {
     fs::create_dir(directory)?;
-    Ok((0..ACCOUNTS).try_for_each(|account| fs::write(directory.join(format!("person{account}")), HASH))?)
+    Ok((0..ACCOUNT_COUNT)
+        .try_for_each(|account| fs::write(directory.join(format!("person{account}")), PASSWORD_HASH))?)
 }
 
 /// A signed-in client that sends generated messages to its channels in round-robin order.
 pub(super) struct Writer {
     connection: Connection,
     /// The IRC source prefix (`:nick!`) that identifies echoes of this client's own messages.
-    prefix: String,
+    echo_prefix: String,
     channels: Range<usize>,
     sent: usize,
     random: u64,
@@ -47,7 +48,7 @@ impl Writer {
     /// `seed` determines the words of the generated messages.
     pub(super) fn connect(server: SocketAddr, account: usize, seed: u64, is_always_on: bool) -> Result<Self> {
         let (mut connection, nick) = (Connection::open(server)?, format!("person{account}"));
-        let first = account * CHANNELS_PER_ACCOUNT % CHANNELS;
+        let first = account * CHANNELS_PER_ACCOUNT % CHANNEL_COUNT;
         let channels = first..first + CHANNELS_PER_ACCOUNT;
         let names: Vec<_> = channels.clone().map(|channel| format!("#room{channel}")).collect();
         let always_on = if is_always_on { "PRIVMSG NickServ :SET ALWAYS-ON ON\r\n" } else { "" };
@@ -58,12 +59,12 @@ impl Writer {
             names.join(",")
         ));
         connection.flush()?;
-        let random = (seed * ACCOUNTS as u64 + account as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        Ok(Self { connection, prefix: format!(":{nick}!"), channels, sent: 0, random })
+        let random = (seed * ACCOUNT_COUNT as u64 + account as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        Ok(Self { connection, echo_prefix: format!(":{nick}!"), channels, sent: 0, random })
     }
 
     pub(super) fn wait_until_ready(&mut self) -> Result<()> {
-        self.connection.wait_for_line(" PONG ", ANSWERED_WITHIN).map(drop)
+        self.connection.wait_for_line(" PONG ", RESPONSE_TIMEOUT).map(drop)
     }
 
     pub(super) fn send(&mut self, count: usize) -> Result<()> {
@@ -73,7 +74,7 @@ impl Writer {
             self.sent += 1;
             for _ in 0..WORDS_PER_MESSAGE {
                 self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                lines.extend(word(self.random >> 33));
+                lines.extend(vocabulary_word(self.random >> 33));
                 lines.push(b' ');
             }
             lines.extend(b"\r\n");
@@ -81,20 +82,20 @@ impl Writer {
         Ok(self.connection.flush()?)
     }
 
-    pub(super) fn wait_for_own(&mut self, mut count: usize) -> Result<()> {
+    pub(super) fn wait_for_echoes(&mut self, mut count: usize) -> Result<()> {
         let is_last = |line: &str| {
-            if line.starts_with(&self.prefix) {
+            if line.starts_with(&self.echo_prefix) {
                 count -= usize::from(line.contains(" PRIVMSG #"));
             } else if !line.starts_with(":person") {
                 ensure!(!line.contains("FAIL "), "the node rejected a message");
             }
             Ok(count == 0)
         };
-        self.connection.wait_for("acknowledgements", ANSWERED_WITHIN, is_last).map(drop)
+        self.connection.wait_for("acknowledgements", RESPONSE_TIMEOUT, is_last).map(drop)
     }
 
     pub(super) fn quit(mut self) -> Result<()> {
         self.connection.queue("QUIT\r\n");
-        self.connection.wait_for_line("ERROR ", ANSWERED_WITHIN).map(drop)
+        self.connection.wait_for_line("ERROR ", RESPONSE_TIMEOUT).map(drop)
     }
 }

@@ -12,8 +12,8 @@ use mio::{Interest, Poll, Token, unix::SourceFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{
-    ANSWERED_WITHIN,
-    layer::{Layer, Payload},
+    RESPONSE_TIMEOUT,
+    layer::{Framing, Layer},
 };
 
 pub(crate) struct Connection {
@@ -28,36 +28,36 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(server: SocketAddr) -> Result<Self> {
-        let socket = TcpStream::connect_timeout(&server, ANSWERED_WITHIN)
+        let socket = TcpStream::connect_timeout(&server, RESPONSE_TIMEOUT)
             .with_context(|| format!("cannot connect to {server}"))?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
-        Ok(Self::over(socket))
+        Ok(Self::from_socket(socket))
     }
 
-    pub(crate) fn open_websocket(server: SocketAddr, payload: Payload) -> Result<Self> {
+    pub(crate) fn open_websocket(server: SocketAddr, payload: Framing) -> Result<Self> {
         let mut connection = Self::open(server)?;
         connection.queue(&format!(
             "GET / HTTP/1.1\r\nHost: {server}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
         ));
-        let deadline = Instant::now() + ANSWERED_WITHIN;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         // Read one byte at a time, because WebSocket frames may directly follow the HTTP response.
         while !connection.received.ends_with(b"\r\n\r\n") {
             ensure!(Instant::now() < deadline, "{server} did not respond to the WebSocket handshake");
-            connection.exchange(&mut [0], deadline)?;
+            connection.flush_and_read(&mut [0], deadline)?;
         }
         let head = String::from_utf8(std::mem::take(&mut connection.received))?;
         ensure!(head.starts_with("HTTP/1.1 101"), "{server} rejected the WebSocket upgrade: {head}");
-        Ok(connection.through(Layer::WebSocket { payload, partial: Vec::new() }))
+        Ok(connection.with_layer(Layer::WebSocket { payload, partial_frame: Vec::new() }))
     }
 
-    pub(crate) fn through(self, layer: Layer) -> Self {
+    pub(crate) fn with_layer(self, layer: Layer) -> Self {
         Self { layer: Some(layer), ..self }
     }
 
     /// Wraps a non-blocking socket, which may still be connecting.
-    pub(crate) fn over(socket: TcpStream) -> Self {
+    pub(crate) fn from_socket(socket: TcpStream) -> Self {
         Self { socket, layer: None, encoded: Vec::new(), unsent: Vec::new(), received: Vec::new() }
     }
 
@@ -118,7 +118,7 @@ impl Connection {
     /// Removes all complete lines from the receive buffer and passes them to `handle_line`.
     ///
     /// IRC and NATS `PING` lines are not passed on. Instead, a `PONG` is queued for the next flush.
-    pub(crate) fn take_lines(&mut self, mut handle_line: impl FnMut(&str) -> Result<()>) -> Result<()> {
+    pub(crate) fn drain_lines(&mut self, mut handle_line: impl FnMut(&str) -> Result<()>) -> Result<()> {
         let end = self.received.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let lines =
             str::from_utf8(&self.received[..end]).context("the server sent a line that is not UTF-8")?;
@@ -153,8 +153,8 @@ impl Connection {
         let mut wait = || {
             while !is_found {
                 ensure!(Instant::now() < deadline, "timed out after {timeout:?}");
-                self.exchange(&mut buffer, deadline)?;
-                self.take_lines(|line| {
+                self.flush_and_read(&mut buffer, deadline)?;
+                self.drain_lines(|line| {
                     if !is_found {
                         line.clone_into(&mut last);
                         is_found = predicate(line)?;
@@ -169,7 +169,7 @@ impl Connection {
     }
 
     /// Flushes the send buffer, waits until the socket is ready or `deadline` passes, and reads once.
-    fn exchange(&mut self, buffer: &mut [u8], deadline: Instant) -> Result<()> {
+    fn flush_and_read(&mut self, buffer: &mut [u8], deadline: Instant) -> Result<()> {
         self.flush()?;
         let is_sent = self.unsent.is_empty() && self.encoded.is_empty();
         let writable = if is_sent { PollFlags::empty() } else { PollFlags::OUT };

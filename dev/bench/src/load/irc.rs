@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
 
-use super::{ANSWERED_WITHIN, channel_in_shard, closed_loop, connection::Connection, dialect::Dialect};
+use super::{RESPONSE_TIMEOUT, channel_in_shard, closed_loop, connection::Connection, dialect::Dialect};
 
 /// Whether a client requests the IRCv3 `echo-message` capability. The server echoes a message once it is
 /// stored.
@@ -17,12 +17,17 @@ pub(crate) enum Echo {
 /// Connects to `server`, registers as `nick`, and joins `channel`.
 pub(crate) fn join(server: SocketAddr, nick: &str, channel: &str, echo: Echo) -> Result<Connection> {
     let mut connection = Connection::open(server)?;
-    ask_to_join(&mut connection, nick, channel, echo)?;
+    send_registration_and_join(&mut connection, nick, channel, echo)?;
     wait_joined(&mut connection)?;
     Ok(connection)
 }
 
-pub(crate) fn ask_to_join(connection: &mut Connection, nick: &str, channel: &str, echo: Echo) -> Result<()> {
+pub(crate) fn send_registration_and_join(
+    connection: &mut Connection,
+    nick: &str,
+    channel: &str,
+    echo: Echo,
+) -> Result<()> {
     if echo == Echo::On {
         connection.queue("CAP REQ :echo-message\r\nCAP END\r\n");
     }
@@ -31,14 +36,14 @@ pub(crate) fn ask_to_join(connection: &mut Connection, nick: &str, channel: &str
 }
 
 pub(crate) fn wait_joined(connection: &mut Connection) -> Result<()> {
-    connection.wait_for_line(" 366 ", ANSWERED_WITHIN).map(drop)
+    connection.wait_for_line(" 366 ", RESPONSE_TIMEOUT).map(drop)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Line {
     Message(u32),
     /// The server rejected a message that this client sent.
-    Refusal,
+    Rejection,
     Other,
 }
 
@@ -46,12 +51,12 @@ pub(super) enum Line {
 /// connection.
 ///
 /// This also recognizes messages from Redis and NATS, which deliver the message text on a separate line.
-pub(super) fn parse(line: &str) -> Result<Line> {
+pub(super) fn parse_line(line: &str) -> Result<Line> {
     let text = line.rsplit_once('@').filter(|(head, _)| head.is_empty() || head.ends_with(" :"));
     Ok(match text.and_then(|(_, text)| text.split_once(' ')?.0.parse().ok()) {
         Some(number) => Line::Message(number),
         None if line.starts_with("ERROR ") => bail!("the server disconnected a client: {line}"),
-        None if line.contains("FAIL ") => Line::Refusal,
+        None if line.contains("FAIL ") => Line::Rejection,
         None => Line::Other,
     })
 }
@@ -60,15 +65,15 @@ pub(super) fn parse(line: &str) -> Result<Line> {
 ///
 /// The clients are spread over `nodes`. Each client has its own channel, and the channels are spread over the
 /// shards.
-pub(crate) fn measure(
+pub(crate) fn measure_closed_loop(
     nodes: &[SocketAddr],
     shards: u16,
     in_flight: usize,
 ) -> Result<closed_loop::Measurement> {
     let name = |client| format!("f{in_flight}c{client}");
     let channel = |(client, shard)| channel_in_shard(&format!("#{}n", name(client)), shard, shards);
-    let channels = (0..closed_loop::clients(in_flight)).zip((1..=shards).cycle()).map(channel);
-    let mut protocol = Channels(channels.collect());
+    let channels = (0..closed_loop::client_count(in_flight)).zip((1..=shards).cycle()).map(channel);
+    let mut protocol = IrcProtocol(channels.collect());
     let joined = |(n, channel): (usize, &String)| join(nodes[n % nodes.len()], &name(n), channel, Echo::On);
     let connections = protocol.0.iter().enumerate().map(joined).collect::<Result<_>>()?;
     closed_loop::run(connections, &mut protocol, in_flight)
@@ -76,18 +81,23 @@ pub(crate) fn measure(
 
 /// The closed-loop protocol for IRC, which treats a message's echo as its acknowledgement. Holds each
 /// client's channel name.
-struct Channels(Vec<String>);
+struct IrcProtocol(Vec<String>);
 
-impl closed_loop::Protocol for Channels {
-    fn write(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
+impl closed_loop::Protocol for IrcProtocol {
+    fn encode_message(&mut self, client: usize, number: u32, out: &mut Vec<u8>) {
         Dialect::Irc.write_message(&self.0[client], number, out);
     }
 
-    fn read(&mut self, _: usize, connection: &mut Connection, numbers: &mut Vec<u32>) -> Result<()> {
-        connection.take_lines(|line| {
-            match parse(line)? {
+    fn read_acknowledgements(
+        &mut self,
+        _: usize,
+        connection: &mut Connection,
+        numbers: &mut Vec<u32>,
+    ) -> Result<()> {
+        connection.drain_lines(|line| {
+            match parse_line(line)? {
                 Line::Message(number) => numbers.push(number),
-                Line::Refusal => bail!("the server rejected a message: {line}"),
+                Line::Rejection => bail!("the server rejected a message: {line}"),
                 Line::Other => {}
             }
             Ok(())

@@ -5,23 +5,23 @@ use std::io::{self, Read, Write};
 use rustls::ClientConnection;
 
 const FINAL_BINARY_FRAME: u8 = 0x82;
-const CONTROL: u8 = 0x08;
-const MASKED: u8 = 0x80;
+const CONTROL_FRAME_BIT: u8 = 0x08;
+const MASK_BIT: u8 = 0x80;
 
 pub(crate) enum Layer {
     Tls(Box<ClientConnection>),
     /// Minimal WebSocket framing. `tungstenite` is not used because it would spend more time per frame than
     /// the servers under test.
     WebSocket {
-        payload: Payload,
+        payload: Framing,
         /// The received bytes of a frame that is not complete yet.
-        partial: Vec<u8>,
+        partial_frame: Vec<u8>,
     },
 }
 
 /// How application data is divided into WebSocket frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Payload {
+pub(crate) enum Framing {
     /// Each frame contains one line, without the line terminator.
     Line,
     /// Each frame contains an arbitrary part of the byte stream.
@@ -38,11 +38,11 @@ impl Layer {
                     tls.write_tls(wire)?;
                 }
             }
-            Self::WebSocket { payload: Payload::Line, .. } => {
+            Self::WebSocket { payload: Framing::Line, .. } => {
                 let lines = str::from_utf8(plain).map_err(io::Error::other)?.lines();
                 lines.for_each(|line| write_frame(line.as_bytes(), wire));
             }
-            Self::WebSocket { payload: Payload::Stream, .. } => {
+            Self::WebSocket { payload: Framing::Stream, .. } => {
                 plain.chunks(u16::MAX.into()).for_each(|chunk| write_frame(chunk, wire));
             }
         }
@@ -60,13 +60,13 @@ impl Layer {
                     tls.reader().read_exact(&mut plain[start..])?;
                 }
             }
-            Self::WebSocket { payload, partial } => {
+            Self::WebSocket { payload, partial_frame: partial } => {
                 partial.extend_from_slice(wire);
                 let mut rest = &partial[..];
                 while let Some((bytes, after)) = split_frame(rest) {
-                    if rest[0] & CONTROL == 0 {
+                    if rest[0] & CONTROL_FRAME_BIT == 0 {
                         plain.extend_from_slice(bytes);
-                        plain.extend((*payload == Payload::Line).then_some(b'\n'));
+                        plain.extend((*payload == Framing::Line).then_some(b'\n'));
                     }
                     rest = after;
                 }
@@ -79,8 +79,8 @@ impl Layer {
 
 fn write_frame(payload: &[u8], wire: &mut Vec<u8>) {
     match u16::try_from(payload.len()).expect("lines and chunks are short").to_be_bytes() {
-        [0, length @ ..126] => wire.extend([FINAL_BINARY_FRAME, MASKED | length]),
-        [high, low] => wire.extend([FINAL_BINARY_FRAME, MASKED | 126, high, low]),
+        [0, length @ ..126] => wire.extend([FINAL_BINARY_FRAME, MASK_BIT | length]),
+        [high, low] => wire.extend([FINAL_BINARY_FRAME, MASK_BIT | 126, high, low]),
     }
     // An all-zero mask leaves the payload unchanged, and costs the server as much to apply as any other mask.
     wire.extend([0; 4]);

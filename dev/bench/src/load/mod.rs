@@ -26,7 +26,7 @@ use chat_entry::ids::{ShardId, channel_shard};
 pub(crate) const TEXT_BYTES: usize = 128;
 /// Timeout for a server's response. A message counts as lost if it has not arrived this long after the end of
 /// a run.
-pub(crate) const ANSWERED_WITHIN: Duration =
+pub(crate) const RESPONSE_TIMEOUT: Duration =
     if cfg!(test) { Duration::from_secs(5) } else { Duration::from_secs(20) };
 
 /// Appends a message text to `out`: the sequence number `number`, padded to [`TEXT_BYTES`] bytes.
@@ -50,7 +50,7 @@ pub(crate) fn channel_in_each_shard(prefix: &str, shards: u16) -> Vec<String> {
 }
 
 /// Returns the median and the 99th percentile of `latencies`, or `None` if it is empty.
-pub(crate) fn percentiles(mut latencies: Vec<Duration>) -> Option<[Duration; 2]> {
+pub(crate) fn median_and_p99(mut latencies: Vec<Duration>) -> Option<[Duration; 2]> {
     latencies.sort_unstable();
     let last = latencies.len().checked_sub(1)?;
     Some([0.5, 0.99].map(|share| latencies[(last as f64 * share).round() as usize]))

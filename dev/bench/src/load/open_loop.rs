@@ -13,18 +13,18 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use clients::sequence::{Faults, Sequence};
+use clients::sequence::{DeliveryFaults, SequenceTracker};
 use mio::{Events, Poll};
 
 use super::{
-    ANSWERED_WITHIN,
+    RESPONSE_TIMEOUT,
     connection::Connection,
     dialect::Dialect,
     irc::{self, Line},
 };
 
 /// Delay before the first message is sent, during which lines left over from before the run are drained.
-const LEAD: Duration = Duration::from_millis(50);
+const START_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time between two checks of whether the run has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -36,7 +36,7 @@ pub(crate) enum Role {
     Subscriber,
     /// The client sends messages and must receive every message in its channel. The echo of its own message
     /// counts as the acknowledgement.
-    Both,
+    PublisherAndSubscriber,
 }
 
 /// A load generator client that has joined its channel.
@@ -53,7 +53,7 @@ impl Client {
         Self { connection: Mutex::new(connection), channel: channel.to_owned(), role, dialect: Dialect::Irc }
     }
 
-    pub(crate) fn speaking(self, dialect: Dialect) -> Self {
+    pub(crate) fn with_dialect(self, dialect: Dialect) -> Self {
         Self { dialect, ..self }
     }
 
@@ -73,11 +73,11 @@ impl Client {
 pub(crate) struct Outcome {
     pub(crate) sent: u32,
     /// Number of messages that the server rejected and did not store.
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// The latency of each delivery of a message to a client.
     pub(crate) latencies: Vec<Duration>,
     /// For each writing client, the times at which its messages were acknowledged.
-    pub(crate) acknowledged: Vec<Vec<Instant>>,
+    pub(crate) acknowledged_at: Vec<Vec<Instant>>,
 }
 
 /// Sends one message per `interval`, then waits for the outstanding deliveries.
@@ -90,8 +90,13 @@ pub(crate) fn run(
     keep_sending: impl Fn(u32) -> bool + Sync,
 ) -> Result<Outcome> {
     let writers = (0..clients.len()).filter(|n| clients[*n].role != Role::Subscriber).collect();
-    let run =
-        Run { clients, writers, began: Instant::now() + LEAD, apart: interval, sent: AtomicU32::new(0) };
+    let run = RunState {
+        clients,
+        writers,
+        started_at: Instant::now() + START_DELAY,
+        interval,
+        sent: AtomicU32::new(0),
+    };
     let has_ended = AtomicBool::new(false);
     thread::scope(|scope| {
         // Send from a separate thread, because `sleep` is accurate to microseconds whereas `poll` is only
@@ -107,33 +112,33 @@ pub(crate) fn run(
 /// The state of one open-loop run, shared by the sending and receiving threads.
 ///
 /// The writers send in round-robin order: message `n` is sent by writer `n % writers.len()`.
-struct Run<'a> {
+struct RunState<'a> {
     clients: &'a [Client],
     /// Indexes into `clients` of the clients that send messages.
     writers: Vec<usize>,
-    began: Instant,
-    apart: Duration,
+    started_at: Instant,
+    interval: Duration,
     sent: AtomicU32,
 }
 
 /// A record of the messages that one client has received.
 #[derive(Clone)]
-struct Received {
+struct ReceivedMessages {
     /// The sequence numbers received from each writer, used to detect loss, duplication and reordering.
-    sequences: Vec<Sequence>,
+    sequences: Vec<SequenceTracker>,
     acknowledged: Vec<Instant>,
     refused: u64,
 }
 
-impl Run<'_> {
-    fn due(&self, number: u32) -> Instant {
-        self.began + self.apart * number
+impl RunState<'_> {
+    fn scheduled_at(&self, number: u32) -> Instant {
+        self.started_at + self.interval * number
     }
 
     fn send(&self, keep_sending: impl Fn(u32) -> bool) -> Result<()> {
         for (number, writer) in (0..).take_while(|sent| keep_sending(*sent)).zip(self.writers.iter().cycle())
         {
-            sleep(self.due(number).saturating_duration_since(Instant::now()));
+            sleep(self.scheduled_at(number).saturating_duration_since(Instant::now()));
             self.sent.store(number + 1, Ordering::Release);
             self.clients[*writer].send(number..number + 1)?;
         }
@@ -146,8 +151,9 @@ impl Run<'_> {
         for (n, client) in self.clients.iter().enumerate() {
             client.connection().register(&poll, n)?;
         }
-        let sequences = vec![Sequence::default(); self.writers.len()];
-        let mut all = vec![Received { sequences, acknowledged: Vec::new(), refused: 0 }; self.clients.len()];
+        let sequences = vec![SequenceTracker::default(); self.writers.len()];
+        let mut all =
+            vec![ReceivedMessages { sequences, acknowledged: Vec::new(), refused: 0 }; self.clients.len()];
         // Preallocate, because a reallocation would pause the receiver.
         let mut latencies = Vec::with_capacity(1 << 20);
         let mut buffer = vec![0; 64 << 10];
@@ -158,8 +164,8 @@ impl Run<'_> {
                 self.read(n, &mut buffer, &mut all[n], &mut latencies)?;
             }
             if is_all_sent() {
-                let (now, faults) = (Instant::now(), self.faults(&all));
-                if faults.lost == 0 || now > *deadline.get_or_insert(now + ANSWERED_WITHIN) {
+                let (now, faults) = (Instant::now(), self.count_faults(&all));
+                if faults.lost == 0 || now > *deadline.get_or_insert(now + RESPONSE_TIMEOUT) {
                     break faults;
                 }
             }
@@ -167,9 +173,9 @@ impl Run<'_> {
         faults.check()?;
         Ok(Outcome {
             sent: self.sent.load(Ordering::Acquire),
-            refused: all.iter().map(|received| received.refused).sum(),
+            rejected: all.iter().map(|received| received.refused).sum(),
             latencies,
-            acknowledged: self.writers.iter().map(|n| std::mem::take(&mut all[*n].acknowledged)).collect(),
+            acknowledged_at: self.writers.iter().map(|n| std::mem::take(&mut all[*n].acknowledged)).collect(),
         })
     }
 
@@ -178,15 +184,15 @@ impl Run<'_> {
         &self,
         index: usize,
         buffer: &mut [u8],
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         latencies: &mut Vec<Duration>,
     ) -> Result<()> {
         let (client, writers) = (&self.clients[index], self.writers.len());
         let mut connection = client.connection();
         while connection.read(buffer)? {
             let now = Instant::now();
-            connection.take_lines(|line| {
-                match irc::parse(line)? {
+            connection.drain_lines(|line| {
+                match irc::parse_line(line)? {
                     Line::Message(number) if client.role != Role::Publisher => {
                         ensure!(
                             number < self.sent.load(Ordering::Acquire),
@@ -194,11 +200,11 @@ impl Run<'_> {
                         );
                         let (count, writer) = (number as usize / writers, number as usize % writers);
                         if received.sequences[writer].receive(count as u64) {
-                            latencies.push(now.saturating_duration_since(self.due(number)));
+                            latencies.push(now.saturating_duration_since(self.scheduled_at(number)));
                             received.acknowledged.extend((self.writers[writer] == index).then_some(now));
                         }
                     }
-                    Line::Refusal => received.refused += 1,
+                    Line::Rejection => received.refused += 1,
                     Line::Message(_) | Line::Other => {}
                 }
                 Ok(())
@@ -208,7 +214,7 @@ impl Run<'_> {
     }
 
     /// Counts the lost, duplicated and reordered messages over all clients.
-    fn faults(&self, all: &[Received]) -> Faults {
+    fn count_faults(&self, all: &[ReceivedMessages]) -> DeliveryFaults {
         let sent = self.sent.load(Ordering::Acquire) as usize;
         let of_writer = |(writer, n): (usize, &usize)| {
             let written = sent.saturating_sub(writer).div_ceil(self.writers.len()) as u64;
@@ -217,7 +223,7 @@ impl Run<'_> {
             };
             let readers = self.clients.iter().zip(all).filter(|(client, _)| reads(client));
             let faults = readers.map(|(_, reader)| reader.sequences[writer].faults(written));
-            faults.map(|faults| faults.with_refused(all[*n].refused)).sum::<Faults>()
+            faults.map(|faults| faults.with_rejected(all[*n].refused)).sum::<DeliveryFaults>()
         };
         self.writers.iter().enumerate().map(of_writer).sum()
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    ANSWERED_WITHIN,
+    RESPONSE_TIMEOUT,
     closed_loop::Protocol,
     connection::Connection,
     irc::{self, Echo},
@@ -16,7 +16,7 @@ use super::{
     window,
 };
 
-const MISTAKES: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
+const EXPECTED_ERROR: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
 
 impl Connection {
     /// Returns a connection without traffic, for testing protocol parsers.
@@ -29,7 +29,7 @@ impl Connection {
     pub(crate) fn feed(&mut self, protocol: &mut dyn Protocol, bytes: &[u8]) -> Vec<u32> {
         let mut numbers = Vec::new();
         self.received.extend_from_slice(bytes);
-        protocol.read(0, self, &mut numbers).unwrap();
+        protocol.read_acknowledgements(0, self, &mut numbers).unwrap();
         numbers
     }
 }
@@ -47,7 +47,7 @@ fn faulty_server() -> SocketAddr {
                 for line in BufReader::new(socket.try_clone()?).lines() {
                     let line = line?;
                     let echo = format!(":ann!bench@host {line}\r\n");
-                    let answer = match (client, irc::parse(&line)?) {
+                    let answer = match (client, irc::parse_line(&line)?) {
                         (_, irc::Line::Other) if line.starts_with("JOIN") => {
                             ":server 366 ann #a\r\n".to_owned()
                         }
@@ -73,18 +73,19 @@ fn the_open_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
     let server = faulty_server();
     let run = |channels: &[&str]| {
         let join = |channel: &&str| irc::join(server, "ann", channel, Echo::On).unwrap();
-        let clients: Vec<_> = channels.iter().map(|name| Client::new(join(name), name, Role::Both)).collect();
+        let clients: Vec<_> =
+            channels.iter().map(|name| Client::new(join(name), name, Role::PublisherAndSubscriber)).collect();
         open_loop::run(&clients, Duration::from_millis(1), |sent| sent < 7)
     };
-    assert_eq!(run(&["#a"]).unwrap_err().to_string(), MISTAKES);
+    assert_eq!(run(&["#a"]).unwrap_err().to_string(), EXPECTED_ERROR);
     let correct = run(&["#a", "#b"]).unwrap();
-    assert_eq!(correct.acknowledged.iter().map(Vec::len).collect::<Vec<_>>(), [4, 3]);
+    assert_eq!(correct.acknowledged_at.iter().map(Vec::len).collect::<Vec<_>>(), [4, 3]);
     assert_eq!((correct.sent, correct.latencies.len()), (7, 7));
 }
 
 #[test]
 fn the_closed_loop_reports_a_lost_a_duplicated_and_a_reordered_message() {
-    assert_eq!(irc::measure(&[faulty_server()], 1, 128).unwrap_err().to_string(), MISTAKES);
+    assert_eq!(irc::measure_closed_loop(&[faulty_server()], 1, 128).unwrap_err().to_string(), EXPECTED_ERROR);
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn the_window_reports_a_lost_a_duplicated_and_a_reordered_message() {
                 write!(reader, ":ann!bench@127.0.0.1 {}\r\n", lines[number]).unwrap();
             }
         });
-        assert_eq!(window::run(&clients, 5, Duration::ZERO).unwrap_err().to_string(), MISTAKES);
+        assert_eq!(window::run(&clients, 5, Duration::ZERO).unwrap_err().to_string(), EXPECTED_ERROR);
     });
 }
 
@@ -110,7 +111,7 @@ fn pings_do_not_prolong_a_wait() {
     let mut connection = Connection::open(listener.local_addr().unwrap()).unwrap();
     let (mut socket, _) = listener.accept().unwrap();
     thread::spawn(move || {
-        let pings = (0..ANSWERED_WITHIN.as_millis() / 10).map(|_| "PING :there\r\n");
+        let pings = (0..RESPONSE_TIMEOUT.as_millis() / 10).map(|_| "PING :there\r\n");
         for line in pings.chain(["too late\r\n"]) {
             socket.write_all(line.as_bytes())?;
             thread::sleep(Duration::from_millis(10));

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clients::sequence::{Faults, Sequence};
+use clients::sequence::{DeliveryFaults, SequenceTracker};
 use mio::{Events, Poll};
 
-use super::{ANSWERED_WITHIN, TEXT_BYTES, open_loop::Client};
+use super::{RESPONSE_TIMEOUT, TEXT_BYTES, open_loop::Client};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,7 +31,7 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
     for (n, client) in clients.iter().enumerate() {
         client.connection().register(&poll, n)?;
     }
-    let mut sequences = vec![Sequence::default(); readers.len()];
+    let mut sequences = vec![SequenceTracker::default(); readers.len()];
     let mut counts = vec![0; readers.len()];
     let mut buffer = vec![0; 256 << 10];
     let (began, mut sent, mut reads) = (Instant::now(), 0, 0);
@@ -40,7 +40,7 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
         if sent == 0 || began.elapsed() < duration {
             publisher.send(sent..delivered_to_all + window)?;
             sent = delivered_to_all + window;
-        } else if delivered_to_all == sent || began.elapsed() > duration + ANSWERED_WITHIN {
+        } else if delivered_to_all == sent || began.elapsed() > duration + RESPONSE_TIMEOUT {
             break;
         }
         poll.poll(&mut events, Some(POLL_INTERVAL))?;
@@ -48,7 +48,7 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
             let mut connection = clients[n].connection();
             while connection.read(&mut buffer)? {
                 reads += u64::from(n < readers.len());
-                take_numbers(&mut connection.received, |number| {
+                drain_sequence_numbers(&mut connection.received, |number| {
                     ensure!(number < sent, "message {number} was never sent");
                     if let Some(sequence) = sequences.get_mut(n) {
                         counts[n] += u32::from(sequence.receive(number.into()));
@@ -60,7 +60,7 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
         }
     }
     let elapsed = began.elapsed();
-    sequences.iter().map(|sequence| sequence.faults(sent.into())).sum::<Faults>().check()?;
+    sequences.iter().map(|sequence| sequence.faults(sent.into())).sum::<DeliveryFaults>().check()?;
     Ok(Outcome { deliveries: u64::from(sent) * readers.len() as u64, reads, elapsed })
 }
 
@@ -69,7 +69,10 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
 ///
 /// The protocol framing is not parsed, so that the load generator's cost per message is equally low for every
 /// protocol.
-fn take_numbers(received: &mut Vec<u8>, mut on_message: impl FnMut(u32) -> Result<()>) -> Result<()> {
+fn drain_sequence_numbers(
+    received: &mut Vec<u8>,
+    mut on_message: impl FnMut(u32) -> Result<()>,
+) -> Result<()> {
     let end = memchr::memrchr(b'\n', received).map_or(0, |at| at + 1);
     let mut rest = &received[..end];
     while let Some(at) = memchr::memchr(b'@', rest) {

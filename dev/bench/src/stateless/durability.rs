@@ -9,7 +9,7 @@ use fixtures::StoreServer;
 
 use crate::{
     load::{
-        closed_loop::{IN_FLIGHT, MAX_CLIENTS, Measurement},
+        closed_loop::{IN_FLIGHT_COUNTS, MAX_CLIENTS, Measurement},
         irc,
     },
     room::Room,
@@ -18,17 +18,17 @@ use crate::{
 };
 
 /// The URL of a running store, and its servers. Dropping the servers stops them.
-type Store = (String, Vec<Box<dyn StoreServer>>);
+type RunningStore = (String, Vec<Box<dyn StoreServer>>);
 
 /// A store configuration to measure: the kind of store, its label in the table, and a function that starts
 /// it.
-type Setting = (StoreKind, &'static str, fn() -> Store);
+type StoreSetup = (StoreKind, &'static str, fn() -> RunningStore);
 
-const SETTINGS: [Setting; 8] = [
-    (StoreKind::Valkey, "valkey, 1 server, `appendfsync always`", || alone(StoreKind::Valkey.start())),
+const STORE_SETUPS: [StoreSetup; 8] = [
+    (StoreKind::Valkey, "valkey, 1 server, `appendfsync always`", || with_url(StoreKind::Valkey.start())),
     (StoreKind::Valkey, "valkey, `?replicas=1`", || valkey_with_replica("replicas=1")),
     (StoreKind::Valkey, "valkey, `?flushedReplicas=1`", || valkey_with_replica("flushedReplicas=1")),
-    (StoreKind::Postgres, "postgres, 1 server", || alone(StoreKind::Postgres.start())),
+    (StoreKind::Postgres, "postgres, 1 server", || with_url(StoreKind::Postgres.start())),
     (StoreKind::JetStream, "jetstream, 1 server", || jetstream(1, false)),
     (StoreKind::JetStream, "jetstream, 1 server, `sync_interval: always`", || jetstream(1, true)),
     (StoreKind::JetStream, "jetstream, 3 servers", || jetstream(3, false)),
@@ -36,21 +36,22 @@ const SETTINGS: [Setting; 8] = [
 ];
 
 pub(super) fn run(program: &Path, stores: &[StoreKind], rounds: usize) -> Result<()> {
-    let mut settings: Vec<_> = SETTINGS.into_iter().filter(|(kind, ..)| stores.contains(kind)).collect();
-    if stores.contains(&StoreKind::Valkey) && !ValkeyServer::start().reports_flushes() {
+    let mut settings: Vec<_> = STORE_SETUPS.into_iter().filter(|(kind, ..)| stores.contains(kind)).collect();
+    if stores.contains(&StoreKind::Valkey) && !ValkeyServer::start().supports_waitaof() {
         eprintln!("`?flushedReplicas` is skipped: it needs Valkey, or Redis 7.2 or later, in PATH");
         settings.retain(|(_, name, _)| !name.contains("flushedReplicas"));
     }
-    let mut rows = vec![<[Vec<Measurement>; IN_FLIGHT.len()]>::default(); settings.len()];
+    let mut rows = vec![<[Vec<Measurement>; IN_FLIGHT_COUNTS.len()]>::default(); settings.len()];
     for round in 1..=rounds {
         for ((kind, name, start), row) in settings.iter().zip(&mut rows) {
             eprintln!("round {round} of {rounds}, {name}");
             let (url, _servers) = start();
-            let mut room = Room::over_store(program, *kind, 1, 1)?;
-            room.write_url(0, &url)?;
+            let mut room = Room::new_stateless(program, *kind, 1, 1)?;
+            room.write_store_url(0, &url)?;
             room.start_nodes().context(*name)?;
-            for (in_flight, measurements) in IN_FLIGHT.into_iter().zip(row) {
-                measurements.push(irc::measure(&[room.irc(0)], 1, in_flight).context(*name)?);
+            for (in_flight, measurements) in IN_FLIGHT_COUNTS.into_iter().zip(row) {
+                measurements
+                    .push(irc::measure_closed_loop(&[room.irc_address(0)], 1, in_flight).context(*name)?);
             }
         }
     }
@@ -62,17 +63,17 @@ pub(super) fn run(program: &Path, stores: &[StoreKind], rounds: usize) -> Result
     Ok(())
 }
 
-fn alone(server: Box<dyn StoreServer>) -> Store {
+fn with_url(server: Box<dyn StoreServer>) -> RunningStore {
     (server.url(), vec![server])
 }
 
-fn valkey_with_replica(option: &str) -> Store {
+fn valkey_with_replica(option: &str) -> RunningStore {
     let (primary, replica) = (ValkeyServer::start(), ValkeyServer::start());
-    replica.follow(&primary);
-    replica.wait_for_data(&primary);
+    replica.replicate_from(&primary);
+    replica.wait_until_caught_up(&primary);
     (format!("redis://{}?{option}", primary.address()), vec![Box::new(primary), Box::new(replica)])
 }
 
-fn jetstream(servers: usize, flushes_always: bool) -> Store {
-    alone(Box::new(JetStreamServers::start_flushing(servers, flushes_always)))
+fn jetstream(servers: usize, flushes_always: bool) -> RunningStore {
+    with_url(Box::new(JetStreamServers::start_flushing(servers, flushes_always)))
 }

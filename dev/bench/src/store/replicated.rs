@@ -39,7 +39,7 @@ impl Valkey {
 
     pub(super) fn start() -> Self {
         let servers: Vec<_> = (0..=Self::REPLICAS).map(|_| ValkeyServer::start()).collect();
-        servers[1..].iter().for_each(|replica| replica.follow(&servers[0]));
+        servers[1..].iter().for_each(|replica| replica.replicate_from(&servers[0]));
         let sentinels = TestSentinels::start(&servers[0], Self::REPLICAS, None);
         Self { sentinels, servers, primary: 0 }
     }
@@ -53,7 +53,7 @@ impl ReplicatedStore for Valkey {
     fn fail_over(&mut self) -> Result<()> {
         let killed = self.primary;
         self.servers[killed].kill();
-        let role = |server: &ValkeyServer| server.report("replication", "role");
+        let role = |server: &ValkeyServer| server.info_field("replication", "role");
         self.primary = wait_until("the sentinels have promoted a replica", || {
             let promoted = |n: &usize| role(&self.servers[*n]).as_deref() == Some("master");
             (0..self.servers.len()).filter(|n| *n != killed).find(promoted)
@@ -63,10 +63,10 @@ impl ReplicatedStore for Valkey {
 
     fn restore_redundancy(&mut self) -> Result<()> {
         for server in self.servers.iter_mut().filter(|server| server.process_id().is_none()) {
-            server.run();
+            server.start_and_wait();
         }
         let replicas = || {
-            let online = self.servers[self.primary].report("replication", "connected_slaves")?;
+            let online = self.servers[self.primary].info_field("replication", "connected_slaves")?;
             (online == Self::REPLICAS.to_string()).then_some(())
         };
         wait_until("the old primary is a replica of the new one", replicas)
@@ -82,19 +82,19 @@ pub(super) struct Postgres {
     primary: PostgresServer,
     standby: PostgresServer,
     /// The former primaries that were killed. Their data is deleted, but their log files are kept.
-    replaced: Vec<PostgresServer>,
+    former_primaries: Vec<PostgresServer>,
 }
 
 impl Postgres {
     pub(super) fn start() -> Self {
         let primary = PostgresServer::start();
         let standby = Self::synchronous_standby(&primary);
-        Self { primary, standby, replaced: Vec::new() }
+        Self { primary, standby, former_primaries: Vec::new() }
     }
 
     fn synchronous_standby(primary: &PostgresServer) -> PostgresServer {
         const NAME: &str = "second";
-        let standby = primary.standby(NAME);
+        let standby = primary.start_standby(NAME);
         primary.execute(&format!("ALTER SYSTEM SET synchronous_standby_names = '{NAME}'"));
         primary.execute("SELECT pg_reload_conf()");
         standby
@@ -121,12 +121,16 @@ impl ReplicatedStore for Postgres {
         let standby = Self::synchronous_standby(&self.standby);
         let promoted = std::mem::replace(&mut self.standby, standby);
         self.primary.lose_data();
-        self.replaced.push(std::mem::replace(&mut self.primary, promoted));
+        self.former_primaries.push(std::mem::replace(&mut self.primary, promoted));
         Ok(())
     }
 
     fn directories(&self) -> Vec<&Path> {
-        self.replaced.iter().chain([&self.primary, &self.standby]).map(StoreServer::directory).collect()
+        self.former_primaries
+            .iter()
+            .chain([&self.primary, &self.standby])
+            .map(StoreServer::directory)
+            .collect()
     }
 }
 
@@ -150,7 +154,7 @@ impl ReplicatedStore for JetStream {
     }
 
     fn restore_redundancy(&mut self) -> Result<()> {
-        self.0.run();
+        self.0.start_and_wait();
         Ok(())
     }
 

@@ -19,7 +19,7 @@ fn chat_node() -> PathBuf {
 
 /// Runs a short fault scenario. Returns its temporary directory and, if the scenario failed, its stderr
 /// output.
-fn run(chat_node: &Path) -> (TempDir, Option<String>) {
+fn run_scenario(chat_node: &Path) -> (TempDir, Option<String>) {
     let temporary = tempfile::tempdir().unwrap();
     let mut command = Command::new(BENCH);
     command.args(
@@ -35,7 +35,7 @@ fn files(directory: &TempDir) -> Vec<PathBuf> {
 
 #[track_caller]
 fn assert_evidence(chat_node: &Path, expected: &[(&str, &str)]) {
-    let (temporary, failure) = run(chat_node);
+    let (temporary, failure) = run_scenario(chat_node);
     let printed = failure.expect("the run fails");
     let [evidence] = &files(&temporary)[..] else { panic!("not one directory: {printed}") };
     assert!(printed.contains(&format!(" in {}\n", evidence.display())), "{printed}");
@@ -47,7 +47,7 @@ fn assert_evidence(chat_node: &Path, expected: &[(&str, &str)]) {
 
 #[test]
 fn a_run_that_passes_leaves_nothing() {
-    let (temporary, failure) = run(&chat_node());
+    let (temporary, failure) = run_scenario(&chat_node());
     assert_eq!(failure, None);
     assert_eq!(files(&temporary), Vec::<PathBuf>::new());
 }

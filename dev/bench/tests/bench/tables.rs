@@ -4,7 +4,7 @@ use std::process::Command;
 
 /// Runs `bench` with `arguments`. For each of `names`, returns the number of table rows that start with that
 /// name.
-fn rows<const N: usize>(arguments: &str, names: [&str; N]) -> [usize; N] {
+fn count_table_rows<const N: usize>(arguments: &str, names: [&str; N]) -> [usize; N] {
     let output = fixtures::output(Command::new(env!("CARGO_BIN_EXE_bench")).args(arguments.split(' ')));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let tables = String::from_utf8_lossy(&output.stdout);
@@ -15,12 +15,12 @@ fn rows<const N: usize>(arguments: &str, names: [&str; N]) -> [usize; N] {
 #[test]
 fn fanout_delivers_over_every_transport_in_both_loops() {
     let arguments = "fanout --only disk --only Redis --readers 3 --rounds 1 --milliseconds 50";
-    assert_eq!(rows(arguments, ["bare loop", "chat node", "Redis"]), [6, 6, 4]);
+    assert_eq!(count_table_rows(arguments, ["bare loop", "chat node", "Redis"]), [6, 6, 4]);
 }
 
 #[test]
 fn scale_delivers_between_nodes() {
     let arguments =
         "scale --log valkey --nodes 1,2 --channels 4 --channel-size 3 --rate 20 --rounds 1 --seconds 1";
-    assert_eq!(rows(arguments, ["valkey"]), [2]);
+    assert_eq!(count_table_rows(arguments, ["valkey"]), [2]);
 }

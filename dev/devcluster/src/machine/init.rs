@@ -13,29 +13,29 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use host::Patience;
+use host::ProgressTimeout;
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-use super::{Daemon, Endpoint, MachineFiles, MachineSpec, TOOLS_MOUNT};
+use super::{BINARY_CACHE_MOUNT, Daemon, Endpoint, MachineFiles, MachineSpec};
 use crate::cgroup::Cgroups;
-use crate::layout::STATE;
+use crate::layout::STATE_DIR;
 
 /// Interval at which the init process checks its daemons.
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before restarting a daemon that has exited.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Size above which a daemon's log file is truncated when the daemon restarts.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
 /// Joins the machine's cgroups, then replaces this process with `unshare` to create the machine's namespaces.
 pub(crate) fn enter(machine: &str) -> Result<Infallible> {
-    let files = MachineFiles::of(machine);
+    let files = MachineFiles::for_machine(machine);
     Cgroups::detect()?.join(machine)?;
     // Write the PID file atomically. A concurrent wait would mistake an empty file for a crash.
-    let temp_path = files.pid().with_extension("new");
+    let temp_path = files.pid_file().with_extension("new");
     fs::write(&temp_path, std::process::id().to_string())
-        .and_then(|()| fs::rename(&temp_path, files.pid()))?;
+        .and_then(|()| fs::rename(&temp_path, files.pid_file()))?;
     let program = std::env::current_exe().context("cannot determine the path of the current executable")?;
     let error = Command::new("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"])
@@ -48,28 +48,28 @@ pub(crate) fn enter(machine: &str) -> Result<Infallible> {
 
 /// Runs the machine's init process. Returns only if the machine cannot be set up.
 pub(crate) fn init(machine: &str) -> Result<Infallible> {
-    let files = MachineFiles::of(machine);
-    let text = fs::read_to_string(files.spec())
-        .with_context(|| format!("cannot read {}", files.spec().display()))?;
+    let files = MachineFiles::for_machine(machine);
+    let text = fs::read_to_string(files.spec_file())
+        .with_context(|| format!("cannot read {}", files.spec_file().display()))?;
     let spec: MachineSpec = serde_json::from_str(&text)?;
     set_up_mounts(&spec)?;
     for (name, value) in &spec.sysctls {
         fs::write(sysctl_path(name), value).with_context(|| format!("cannot set {name}"))?;
     }
-    fs::write(files.mounted(), "")?;
+    fs::write(files.mounted_marker(), "")?;
     let mounted = Instant::now();
-    while !files.connected().exists() {
+    while !files.connected_marker().exists() {
         ensure!(
-            mounted.elapsed() < Patience::DEADLINE,
+            mounted.elapsed() < ProgressTimeout::MAX_WAIT,
             "timed out waiting for this machine to be connected to the network"
         );
         thread::sleep(Duration::from_millis(10));
     }
-    let mut supervised: Vec<_> = spec.daemons.iter().map(Supervised::new).collect();
+    let mut supervised: Vec<_> = spec.daemons.iter().map(SupervisedDaemon::new).collect();
     loop {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             for daemon in supervised.iter_mut().filter(|daemon| daemon.pid == Some(pid)) {
-                daemon.ended(&files, &ExitStatus::from_raw(status.as_raw()).to_string());
+                daemon.handle_exit(&files, &ExitStatus::from_raw(status.as_raw()).to_string());
             }
         }
         for daemon in &mut supervised {
@@ -80,44 +80,44 @@ pub(crate) fn init(machine: &str) -> Result<Infallible> {
 }
 
 /// A daemon that the init process supervises, with its current PID and earliest restart time.
-struct Supervised<'a> {
+struct SupervisedDaemon<'a> {
     daemon: &'a Daemon,
     pid: Option<Pid>,
     not_before: Instant,
 }
 
-impl<'a> Supervised<'a> {
+impl<'a> SupervisedDaemon<'a> {
     fn new(daemon: &'a Daemon) -> Self {
         Self { daemon, pid: None, not_before: Instant::now() }
     }
 
     fn supervise(&mut self, files: &MachineFiles) {
-        let held = files.hold(&self.daemon.name).exists();
+        let held = files.disabled_marker(&self.daemon.name).exists();
         match self.pid {
             Some(pid) if held => drop(kill_process(pid, Signal::KILL)),
             Some(_) => {}
             None if held => self.not_before = Instant::now(),
-            None if Instant::now() < self.not_before || !is_reachable(self.daemon.after.as_ref()) => {}
+            None if Instant::now() < self.not_before || !is_reachable(self.daemon.wait_for.as_ref()) => {}
             None => match start(self.daemon, files) {
                 Ok(pid) => self.pid = Some(pid),
-                Err(error) => self.ended(files, &format!("{error:#}")),
+                Err(error) => self.handle_exit(files, &format!("{error:#}")),
             },
         }
     }
 
-    fn ended(&mut self, files: &MachineFiles, reason: &str) {
+    fn handle_exit(&mut self, files: &MachineFiles, reason: &str) {
         let name = &self.daemon.name;
         self.pid = None;
-        self.not_before = Instant::now() + RESTART_PAUSE;
-        if !files.hold(name).exists() {
+        self.not_before = Instant::now() + RESTART_DELAY;
+        if !files.disabled_marker(name).exists() {
             // This write fails if the disk is full. Waits then time out instead of detecting the crash loop.
-            drop(files.note_exit(name, reason));
+            drop(files.record_exit(name, reason));
         }
     }
 }
 
 fn start(daemon: &Daemon, files: &MachineFiles) -> Result<Pid> {
-    let path = files.log(&daemon.name);
+    let path = files.log_file(&daemon.name);
     let is_too_large = fs::metadata(&path).is_ok_and(|metadata| metadata.len() > MAX_LOG_BYTES);
     let log = if is_too_large {
         File::create(&path)
@@ -166,8 +166,8 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
     // uses, until they can be mounted at their final paths.
     empty("/mnt")?;
     let (state, tools) = (Path::new("/mnt/state"), Path::new("/mnt/tools"));
-    bind(Path::new(STATE), state)?;
-    bind(&spec.tools, tools)?;
+    bind(Path::new(STATE_DIR), state)?;
+    bind(&spec.binary_cache, tools)?;
     let sources: Vec<_> = (0..spec.mounts.len()).map(|i| Path::new("/mnt").join(i.to_string())).collect();
     for (staged, (_, source)) in sources.iter().zip(&spec.mounts) {
         bind(source, staged)?;
@@ -175,12 +175,12 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
     empty("/run")?;
     empty("/var/lib")?;
     empty("/var/log")?;
-    bind(state, Path::new(STATE))?;
-    bind(tools, Path::new(TOOLS_MOUNT))?;
+    bind(state, Path::new(STATE_DIR))?;
+    bind(tools, Path::new(BINARY_CACHE_MOUNT))?;
     for (staged, (inside, _)) in sources.iter().zip(&spec.mounts) {
         bind(staged, inside)?;
     }
-    mount_pretended_sysctls(&spec.pretended_sysctls)?;
+    mount_fake_sysctls(&spec.fake_sysctls)?;
     rustix::mount::unmount("/mnt", rustix::mount::UnmountFlags::DETACH).context("cannot unmount /mnt")?;
     // Containers with mount propagation must see the mounts that daemons create later.
     mount_change("/", MountPropagationFlags::SHARED | MountPropagationFlags::REC)
@@ -188,7 +188,7 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
 }
 
 /// Bind-mounts files with fake values over host-wide sysctls in `/proc/sys`.
-fn mount_pretended_sysctls(sysctls: &BTreeMap<String, String>) -> Result<()> {
+fn mount_fake_sysctls(sysctls: &BTreeMap<String, String>) -> Result<()> {
     fs::create_dir_all("/run/sysctl")?;
     for (name, value) in sysctls {
         let (own, path) = (format!("/run/sysctl/{name}"), sysctl_path(name));

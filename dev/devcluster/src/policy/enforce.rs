@@ -12,13 +12,13 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{ClusterView, render_ruleset};
-use crate::process::{SHORT, run_with_input};
-use crate::watch::follow;
+use crate::process::{SHORT_TIMEOUT, run_with_input};
+use crate::watch::spawn_reflector;
 
 /// Delay between a change and reloading the rules, so that a burst of changes causes only one reload.
-const SETTLE: Duration = Duration::from_millis(20);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(20);
 /// Delay before retrying after `nft` fails.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Enforces NetworkPolicies for the pods on `node` until the process is killed.
 ///
@@ -29,9 +29,9 @@ const RETRY: Duration = Duration::from_secs(1);
 /// the error is logged and loading is retried.
 pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
     let (changed, mut changes) = mpsc::channel(1);
-    let policies = follow::<NetworkPolicy>(&client, &changed).await?;
-    let pods = follow::<Pod>(&client, &changed).await?;
-    let namespaces = follow::<Namespace>(&client, &changed).await?;
+    let policies = spawn_reflector::<NetworkPolicy>(&client, &changed).await?;
+    let pods = spawn_reflector::<Pod>(&client, &changed).await?;
+    let namespaces = spawn_reflector::<Namespace>(&client, &changed).await?;
     let mut loaded = String::new();
     loop {
         let view =
@@ -40,7 +40,7 @@ pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
         if wanted != loaded {
             let rules = wanted.clone();
             let result = tokio::task::spawn_blocking(move || {
-                run_with_input(Command::new("nft").args(["-f", "-"]), &rules, SHORT)
+                run_with_input(Command::new("nft").args(["-f", "-"]), &rules, SHORT_TIMEOUT)
             });
             match result.await? {
                 Ok(_) => {
@@ -49,12 +49,12 @@ pub(crate) async fn enforce(node: &str, client: Client) -> Result<()> {
                 }
                 Err(error) => {
                     warn!("{error:#}");
-                    sleep(RETRY).await;
+                    sleep(RETRY_DELAY).await;
                     continue;
                 }
             }
         }
         changes.recv().await.context("the watches terminated")?;
-        sleep(SETTLE).await;
+        sleep(DEBOUNCE_DELAY).await;
     }
 }

@@ -20,7 +20,7 @@ use kube::ResourceExt as _;
 use super::selector::matches;
 
 /// Family and name of the nftables table that contains the NetworkPolicy rules.
-pub(crate) const TABLE: &str = "inet devcluster-policies";
+pub(crate) const NFT_TABLE: &str = "inet devcluster-policies";
 
 /// A snapshot of all NetworkPolicies, pods and namespaces in the cluster.
 #[derive(Debug, Default, Clone)]
@@ -39,7 +39,7 @@ enum Direction {
 impl Direction {
     /// Returns the nftables expression for the peer's address: the source for ingress, the destination for
     /// egress.
-    fn peer_address(self, is_ipv6: bool) -> &'static str {
+    fn peer_address_expr(self, is_ipv6: bool) -> &'static str {
         match (self, is_ipv6) {
             (Self::Ingress, false) => "ip saddr",
             (Self::Ingress, true) => "ip6 saddr",
@@ -65,12 +65,12 @@ pub fn render_ruleset(view: &ClusterView, node: &str) -> String {
         .pods
         .iter()
         .filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(node));
-    for (pod, addresses) in local.map(|pod| (pod, addresses(pod))) {
+    for (pod, addresses) in local.map(|pod| (pod, pod_addresses(pod))) {
         let Some(first) = addresses.first() else { continue };
         for (direction, opposite, prefix) in
             [(Direction::Egress, Direction::Ingress, "from"), (Direction::Ingress, Direction::Egress, "to")]
         {
-            let policies: Vec<_> = policies_for(view, pod, direction).collect();
+            let policies: Vec<_> = isolating_policies(view, pod, direction).collect();
             if policies.is_empty() {
                 continue;
             }
@@ -80,7 +80,7 @@ pub fn render_ruleset(view: &ClusterView, node: &str) -> String {
                 .flat_map(|(namespace, spec)| {
                     rules(spec, direction)
                         .into_iter()
-                        .flat_map(|rule| statements(view, namespace, pod, direction, &rule))
+                        .flat_map(|rule| rule_conditions(view, namespace, pod, direction, &rule))
                 })
                 .collect();
             writeln!(chains, "  chain {name} {{").expect("writing to a String cannot fail");
@@ -90,15 +90,16 @@ pub fn render_ruleset(view: &ClusterView, node: &str) -> String {
             writeln!(chains, "    counter drop\n  }}").expect("writing to a String cannot fail");
             for address in &addresses {
                 // Match the pod's own address, which is in the peer's field of the opposite direction.
-                let key = opposite.peer_address(address.is_ipv6());
+                let key = opposite.peer_address_expr(address.is_ipv6());
                 for (_, jumps) in jumps.iter_mut().filter(|(known, _)| *known == key) {
                     jumps.insert(format!("{address} : jump {name}"));
                 }
             }
         }
     }
-    let mut text =
-        format!("table {TABLE} {{}}\ndelete table {TABLE}\ntable {TABLE} {{\n{chains}  chain forward {{\n");
+    let mut text = format!(
+        "table {NFT_TABLE} {{}}\ndelete table {NFT_TABLE}\ntable {NFT_TABLE} {{\n{chains}  chain forward {{\n"
+    );
     text += "    type filter hook forward priority filter; policy accept;\n";
     text += "    ct state established,related accept\n";
     for (key, jumps) in jumps.into_iter().filter(|(_, jumps)| !jumps.is_empty()) {
@@ -111,7 +112,7 @@ pub fn render_ruleset(view: &ClusterView, node: &str) -> String {
 /// Returns a pod's IP addresses, one per IP family.
 ///
 /// The result is empty if the pod has no address yet, has terminated, or uses the host network.
-fn addresses(pod: &Pod) -> Vec<IpAddr> {
+fn pod_addresses(pod: &Pod) -> Vec<IpAddr> {
     let Some(status) = &pod.status else { return Vec::new() };
     let host_network = pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false);
     // The address of a terminated pod may have been reassigned to another pod.
@@ -123,7 +124,7 @@ fn addresses(pod: &Pod) -> Vec<IpAddr> {
 }
 
 /// Returns the namespace and spec of each NetworkPolicy that isolates `pod` in the given direction.
-fn policies_for<'a>(
+fn isolating_policies<'a>(
     view: &'a ClusterView,
     pod: &'a Pod,
     direction: Direction,
@@ -171,7 +172,7 @@ fn rules(spec: &NetworkPolicySpec, direction: Direction) -> Vec<Rule<'_>> {
 /// Translates a NetworkPolicy rule for `selected_pod` into nftables match conditions.
 ///
 /// The rule allows a packet if any of the conditions matches.
-fn statements(
+fn rule_conditions(
     view: &ClusterView,
     namespace: &str,
     selected_pod: &Pod,
@@ -207,7 +208,7 @@ fn statements(
                 }
             }
             (_, Some(_), Direction::Egress) => String::new(),
-            (Some(port), None, _) => numbered(port),
+            (Some(port), None, _) => numeric_port_condition(port),
             (None, None, _) => String::new(),
         };
         match (named, direction, peers) {
@@ -217,19 +218,20 @@ fn statements(
                 let mut by_number: BTreeMap<i32, BTreeSet<IpAddr>> = BTreeMap::new();
                 for pod in targets {
                     if let Some(number) = container_port(pod, name, protocol) {
-                        by_number.entry(number).or_default().extend(addresses(pod));
+                        by_number.entry(number).or_default().extend(pod_addresses(pod));
                     }
                 }
                 for (number, addresses) in by_number {
-                    let sets = address_sets(direction, &addresses);
+                    let sets = address_conditions(direction, &addresses);
                     statements.extend(sets.map(|set| format!("{set} {protocol} dport {number}")));
                 }
             }
             (_, _, None) => statements.push(port_condition),
             (_, _, Some(_)) => {
-                let addresses = pods.iter().flat_map(|pod| addresses(pod)).collect();
-                statements
-                    .extend(address_sets(direction, &addresses).map(|set| format!("{set} {port_condition}")));
+                let addresses = pods.iter().flat_map(|pod| pod_addresses(pod)).collect();
+                statements.extend(
+                    address_conditions(direction, &addresses).map(|set| format!("{set} {port_condition}")),
+                );
                 let blocks = blocks.iter().map(|block| block_condition(direction, block));
                 statements.extend(blocks.map(|condition| format!("{condition} {port_condition}")));
             }
@@ -256,16 +258,17 @@ fn is_peer(view: &ClusterView, namespace: &str, peer: &NetworkPolicyPeer, pod: &
 
 /// Returns nftables conditions that match a peer with any of the given addresses, one condition per IP
 /// family.
-fn address_sets(direction: Direction, addresses: &BTreeSet<IpAddr>) -> impl Iterator<Item = String> {
+fn address_conditions(direction: Direction, addresses: &BTreeSet<IpAddr>) -> impl Iterator<Item = String> {
     [false, true].into_iter().filter_map(move |is_ipv6| {
         let of_family = addresses.iter().filter(|address| address.is_ipv6() == is_ipv6);
         let list: Vec<_> = of_family.map(ToString::to_string).collect();
-        (!list.is_empty()).then(|| format!("{} {{ {} }}", direction.peer_address(is_ipv6), list.join(", ")))
+        (!list.is_empty())
+            .then(|| format!("{} {{ {} }}", direction.peer_address_expr(is_ipv6), list.join(", ")))
     })
 }
 
 fn block_condition(direction: Direction, block: &IPBlock) -> String {
-    let key = direction.peer_address(block.cidr.contains(':'));
+    let key = direction.peer_address_expr(block.cidr.contains(':'));
     // nftables cannot compare an address with a prefix of length zero.
     let mut condition = match block.cidr.as_str() {
         "0.0.0.0/0" => "meta nfproto ipv4".to_owned(),
@@ -286,7 +289,7 @@ fn protocol(port: &NetworkPolicyPort) -> &'static str {
     }
 }
 
-fn numbered(port: &NetworkPolicyPort) -> String {
+fn numeric_port_condition(port: &NetworkPolicyPort) -> String {
     let protocol = protocol(port);
     match (&port.port, port.end_port) {
         (Some(IntOrString::Int(first)), Some(last)) => format!("{protocol} dport {first}-{last}"),

@@ -8,10 +8,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 pub(super) fn matches(selector: &LabelSelector, labels: Option<&BTreeMap<String, String>>) -> bool {
     let value = |key: &String| labels.and_then(|labels| labels.get(key));
     let equal = selector.match_labels.iter().flatten().all(|(key, wanted)| value(key) == Some(wanted));
-    equal && selector.match_expressions.iter().flatten().all(|rule| holds(rule, value(&rule.key)))
+    equal
+        && selector.match_expressions.iter().flatten().all(|rule| matches_requirement(rule, value(&rule.key)))
 }
 
-fn holds(rule: &LabelSelectorRequirement, value: Option<&String>) -> bool {
+fn matches_requirement(rule: &LabelSelectorRequirement, value: Option<&String>) -> bool {
     let listed = || value.is_some_and(|value| rule.values.iter().flatten().any(|wanted| wanted == value));
     match rule.operator.as_str() {
         "In" => listed(),

@@ -8,14 +8,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::{cluster::Cluster, scenarios::World};
 
-pub mod fleet;
+pub mod many_rooms;
 mod pauses;
 mod timeline;
 
-use timeline::{STAGES, Timeline};
+use timeline::{STAGES, StartupTimeline};
 
 /// Number of rooms that are started to measure the startup time and memory usage per room.
-const ROOMS: usize = 10;
+const ROOM_COUNT: usize = 10;
 /// How long API writes are counted while the cluster is idle.
 const IDLE_PERIOD: Duration = Duration::from_secs(120);
 const NAMESPACE: &str = "numbers";
@@ -26,16 +26,20 @@ pub async fn measure(world: &mut World) -> Result<String> {
         "## Start and memory\n\nMeasured by `cargo xtask numbers`. Times are wall-clock; memory is the proportional set size (PSS).\n",
     );
     describe_host(&mut page);
-    images(&mut page, world)?;
+    measure_image_sizes(&mut page, world)?;
     crate::scenarios::install(world).await?;
-    rooms(&mut page, world).await?;
+    measure_rooms(&mut page, world).await?;
     world.cluster.kubectl(&["delete", "namespace", NAMESPACE, "--wait", "--timeout=120s"]).await?;
-    let fleet = fleet::measure(&world.cluster).await?;
-    let rooms = fleet::ROOMS;
-    row(&mut page, &format!("memory of the operator, {rooms} rooms"), &format!("{} MiB", mib(fleet.memory)));
+    let fleet = many_rooms::measure(&world.cluster).await?;
+    let rooms = many_rooms::ROOM_COUNT;
+    append_row(
+        &mut page,
+        &format!("memory of the operator, {rooms} rooms"),
+        &format!("{} MiB", format_mib(fleet.memory_bytes)),
+    );
     let restart =
         format!("the operator's pod is deleted, until its successor has reconciled all of {rooms} rooms");
-    row(&mut page, &restart, &seconds(fleet.restart));
+    append_row(&mut page, &restart, &format_seconds(fleet.restart_time));
     pauses::measure(&mut page, world).await?;
     Ok(page)
 }
@@ -49,17 +53,17 @@ fn describe_host(page: &mut String) {
     let _ = writeln!(page, "| what | measured |\n|---|---|");
 }
 
-fn row(page: &mut String, what: &str, measured: &str) {
+fn append_row(page: &mut String, what: &str, measured: &str) {
     let _ = writeln!(page, "| {what} | {measured} |");
     eprintln!("    {what}: {measured}");
 }
 
-fn images(page: &mut String, world: &World) -> Result<()> {
-    for (name, program) in [("chat-node", &world.programs.chat_node), ("operator", &world.programs.operator)]
+fn measure_image_sizes(page: &mut String, world: &World) -> Result<()> {
+    for (name, program) in [("chat-node", &world.binaries.chat_node), ("operator", &world.binaries.operator)]
     {
-        let whole = mib(fs::metadata(program)?.len());
-        let packed = mib(compressed(program)?);
-        row(
+        let whole = format_mib(fs::metadata(program)?.len());
+        let packed = format_mib(gzip_size(program)?);
+        append_row(
             page,
             &format!("image `{name}`, one static program"),
             &format!("{whole} MiB, {packed} MiB compressed (gzip)"),
@@ -68,78 +72,85 @@ fn images(page: &mut String, world: &World) -> Result<()> {
     Ok(())
 }
 
-fn compressed(program: &Path) -> Result<u64> {
+fn gzip_size(program: &Path) -> Result<u64> {
     let output = Command::new("gzip").args(["--stdout"]).arg(program).output().context("cannot run gzip")?;
     Ok(output.stdout.len() as u64)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "only used for display")]
-pub fn mib(bytes: u64) -> String {
+pub fn format_mib(bytes: u64) -> String {
     format!("{:.1}", bytes as f64 / 1_048_576.0)
 }
 
-fn seconds(duration: Duration) -> String {
+fn format_seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
-async fn rooms(page: &mut String, world: &World) -> Result<()> {
+async fn measure_rooms(page: &mut String, world: &World) -> Result<()> {
     let cluster = &world.cluster;
     cluster.kubectl(&["create", "namespace", NAMESPACE]).await?;
     let mut times = Vec::new();
     let mut stage_times = Vec::new();
-    let mut timeline = Timeline::begin(cluster, NAMESPACE)?;
+    let mut timeline = StartupTimeline::start(cluster, NAMESPACE)?;
     let memory_before = cluster_memory(cluster).await?;
-    for number in 0..ROOMS {
+    for number in 0..ROOM_COUNT {
         let start = Instant::now();
-        cluster.apply(&room(number, &world.node_image)).await?;
-        let durations = timeline.of(&format!("room{number}"), start).await?;
+        cluster.apply(&room_manifest(number, &world.node_image)).await?;
+        let durations = timeline.wait_for_stage_durations(&format!("room{number}"), start).await?;
         times.push(durations.iter().sum::<Duration>());
         stage_times.push(durations);
     }
     drop(timeline);
     times.sort_unstable();
     let (least, median, most) = (times[0], times[times.len() / 2], times[times.len() - 1]);
-    let text = format!("median {}, {} to {}", seconds(median), seconds(least), seconds(most));
-    row(
+    let text =
+        format!("median {}, {} to {}", format_seconds(median), format_seconds(least), format_seconds(most));
+    append_row(
         page,
-        &format!("`kubectl apply` of a room until it is Ready ({ROOMS} rooms, one after the other)"),
+        &format!("`kubectl apply` of a room until it is Ready ({ROOM_COUNT} rooms, one after the other)"),
         &text,
     );
     for (stage, name) in STAGES.iter().enumerate() {
         let mut durations: Vec<Duration> = stage_times.iter().map(|part| part[stage]).collect();
         durations.sort_unstable();
-        row(
+        append_row(
             page,
             &format!("– of it: {name}"),
-            &format!("median {}", seconds(durations[durations.len() / 2])),
+            &format!("median {}", format_seconds(durations[durations.len() / 2])),
         );
     }
     sleep(Duration::from_secs(20)).await;
     let memory_after = cluster_memory(cluster).await?;
-    let memory_per_room = memory_after.saturating_sub(memory_before) / ROOMS as u64;
-    row(page, "memory of an idle chat node", &format!("{} MiB", mib(pss_of("chat-node")?)));
-    row(
+    let memory_per_room = memory_after.saturating_sub(memory_before) / ROOM_COUNT as u64;
+    append_row(
         page,
-        &format!("memory of the idle operator, {ROOMS} rooms"),
-        &format!("{} MiB", mib(pss_of("operator")?)),
+        "memory of an idle chat node",
+        &format!("{} MiB", format_mib(mean_pss_bytes("chat-node")?)),
     );
-    row(
+    append_row(
+        page,
+        &format!("memory of the idle operator, {ROOM_COUNT} rooms"),
+        &format!("{} MiB", format_mib(mean_pss_bytes("operator")?)),
+    );
+    append_row(
         page,
         "memory of the cluster per additional room, with its pod's shim and pause container",
-        &format!("{} MiB", mib(memory_per_room)),
+        &format!("{} MiB", format_mib(memory_per_room)),
     );
     if let Some(fit) = (1u64 << 30).checked_div(memory_per_room) {
-        row(page, "single-node rooms per GiB", &fit.to_string());
+        append_row(page, "single-node rooms per GiB", &fit.to_string());
     }
-    let writes = writes_while_idle(cluster).await?;
+    let writes = count_idle_writes(cluster).await?;
     let text = if writes.is_empty() { "none".to_owned() } else { writes.join(", ") };
-    let what =
-        format!("API writes in {} s while {ROOMS} rooms are idle, without Leases", IDLE_PERIOD.as_secs());
-    row(page, &what, &text);
+    let what = format!(
+        "API writes in {} s while {ROOM_COUNT} rooms are idle, without Leases",
+        IDLE_PERIOD.as_secs()
+    );
+    append_row(page, &what, &text);
     Ok(())
 }
 
-fn room(number: usize, image: &str) -> String {
+fn room_manifest(number: usize, image: &str) -> String {
     format!(
         "apiVersion: chatroom.dev/v1alpha1
 kind: ChatRoom
@@ -169,7 +180,7 @@ async fn cluster_memory(cluster: &Cluster) -> Result<u64> {
 }
 
 /// Returns the mean proportional set size (PSS), in bytes, of all processes named `name`.
-fn pss_of(name: &str) -> Result<u64> {
+fn mean_pss_bytes(name: &str) -> Result<u64> {
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc")?.flatten() {
         let read = |file: &str| fs::read_to_string(entry.path().join(file)).unwrap_or_default();
@@ -190,7 +201,7 @@ fn pss_of(name: &str) -> Result<u64> {
 
 /// Counts the API server's write requests during `IDLE_PERIOD`. Returns one formatted count per verb and
 /// resource.
-async fn writes_while_idle(cluster: &Cluster) -> Result<Vec<String>> {
+async fn count_idle_writes(cluster: &Cluster) -> Result<Vec<String>> {
     let before = write_counts(cluster).await?;
     sleep(IDLE_PERIOD).await;
     let after = write_counts(cluster).await?;

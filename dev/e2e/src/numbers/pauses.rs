@@ -6,10 +6,10 @@ use std::{fmt::Write as _, time::Duration};
 use anyhow::{Result, ensure};
 use clients::{client::SEND_INTERVAL, group::Pause};
 
-use crate::scenarios::{self, Pauses, Selection, World};
+use crate::scenarios::{self, OperationPauses, Selection, World};
 
 /// Names of the scenarios that are measured on the stateless room, in the order of [`scenarios::ALL`].
-const STATELESS: [&str; 11] = [
+const STATELESS_SCENARIOS: [&str; 11] = [
     "stateless_room_becomes_ready",
     "scaled_up_and_down",
     "rollout_moves_each_client_once",
@@ -22,7 +22,7 @@ const STATELESS: [&str; 11] = [
     "api_server_is_down",
     "stateless_room_is_deleted",
 ];
-const STATEFUL: [&str; 8] = [
+const STATEFUL_SCENARIOS: [&str; 8] = [
     "stateful_room_becomes_ready",
     "stateful_room_loses_pods",
     "stateful_room_scales",
@@ -42,24 +42,29 @@ pub(super) async fn measure(page: &mut String, world: &mut World) -> Result<()> 
          was lost or duplicated in any of the operations.",
         SEND_INTERVAL.as_secs_f64()
     );
-    table(
+    append_pause_table(
         page,
         world,
         "A stateless room of four nodes with a managed store (random kills: six pods)",
-        &STATELESS,
+        &STATELESS_SCENARIOS,
     )
     .await?;
-    table(
+    append_pause_table(
         page,
         world,
         "A stateful room of three nodes that tolerates the failure of one (random kills: three pods)",
-        &STATEFUL,
+        &STATEFUL_SCENARIOS,
     )
     .await
 }
 
-async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&str]) -> Result<()> {
-    let selected = Selection::named(operations).scenarios()?;
+async fn append_pause_table(
+    page: &mut String,
+    world: &mut World,
+    room: &str,
+    operations: &[&str],
+) -> Result<()> {
+    let selected = Selection::from_names(operations).scenarios()?;
     world.pauses.clear();
     let outcome = scenarios::run(world, selected).await?;
     ensure!(outcome.failed.is_empty(), "a scenario failed, so the measured pauses are invalid");
@@ -68,17 +73,17 @@ async fn table(page: &mut String, world: &mut World, room: &str, operations: &[&
         "\n{room}:\n\n| operation | clients disconnected | pause of connected clients: median, longest | of clients that \
          resumed: median, longest | of stock clients that reconnected: median, longest |\n|---|---|---|---|---|"
     );
-    for Pauses { what, pauses } in &world.pauses {
-        let moved = pauses.iter().filter(|pause| pause.moved).count();
-        let stayed = column(pauses, |pause| !pause.moved);
-        let resumed = column(pauses, |pause| pause.moved && pause.resumes);
-        let stock = column(pauses, |pause| pause.moved && !pause.resumes);
+    for OperationPauses { operation: what, pauses } in &world.pauses {
+        let moved = pauses.iter().filter(|pause| pause.was_disconnected).count();
+        let stayed = format_median_and_max(pauses, |pause| !pause.was_disconnected);
+        let resumed = format_median_and_max(pauses, |pause| pause.was_disconnected && pause.resumes);
+        let stock = format_median_and_max(pauses, |pause| pause.was_disconnected && !pause.resumes);
         let _ = writeln!(page, "| {what} | {moved} of {} | {stayed} | {resumed} | {stock} |", pauses.len());
     }
     Ok(())
 }
 
-fn column(pauses: &[Pause], is_included: impl Fn(&Pause) -> bool) -> String {
+fn format_median_and_max(pauses: &[Pause], is_included: impl Fn(&Pause) -> bool) -> String {
     let mut longest: Vec<Duration> =
         pauses.iter().filter(|pause| is_included(pause)).map(|pause| pause.longest).collect();
     longest.sort_unstable();
@@ -96,9 +101,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_scenarios_in_their_order() {
+    fn measured_scenarios_exist_and_are_listed_in_run_order() {
         let mut all = scenarios::ALL.iter().map(|scenario| scenario.name);
-        for operation in STATELESS.into_iter().chain(STATEFUL) {
+        for operation in STATELESS_SCENARIOS.into_iter().chain(STATEFUL_SCENARIOS) {
             assert!(all.any(|name| name == operation), "{operation}");
         }
     }

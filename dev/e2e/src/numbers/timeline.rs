@@ -24,23 +24,23 @@ pub(super) const STAGES: [&str; 6] = [
 ];
 
 /// Resource name and JSONPath output template for watching PersistentVolumeClaims with kubectl.
-const CLAIMS: (&str, &str) = ("pvc", "claim {.metadata.name} {.status.phase}");
-const PODS: (&str, &str) = (
+const PVC_WATCH: (&str, &str) = ("pvc", "claim {.metadata.name} {.status.phase}");
+const POD_WATCH: (&str, &str) = (
     "pods",
     "pod {.metadata.name} node={.spec.nodeName} started={.status.containerStatuses[0].state.running.startedAt} \
      ready={.status.containerStatuses[0].ready}",
 );
-const ROOMS: (&str, &str) =
+const ROOM_WATCH: (&str, &str) =
     ("chatrooms", r#"room {.metadata.name} {.status.conditions[?(@.type=="Ready")].status}"#);
 
 /// Watches the rooms in a namespace and records when each room completes each startup stage.
-pub(super) struct Timeline {
+pub(super) struct StartupTimeline {
     lines: mpsc::Receiver<(Instant, String)>,
     watches: Vec<JoinHandle<()>>,
     reached: BTreeMap<(String, usize), Instant>,
 }
 
-impl Drop for Timeline {
+impl Drop for StartupTimeline {
     fn drop(&mut self) {
         for watch in &self.watches {
             watch.abort();
@@ -48,11 +48,11 @@ impl Drop for Timeline {
     }
 }
 
-impl Timeline {
-    pub(super) fn begin(cluster: &Cluster, namespace: &str) -> Result<Self> {
+impl StartupTimeline {
+    pub(super) fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
         let (sender, lines) = mpsc::channel(1024);
         let mut watches = Vec::new();
-        for (kind, template) in [CLAIMS, PODS, ROOMS] {
+        for (kind, template) in [PVC_WATCH, POD_WATCH, ROOM_WATCH] {
             let output = format!("jsonpath={template}{{\"\\n\"}}");
             let args = ["get", kind, "--namespace", namespace, "--watch", "--output", &output];
             let mut child = cluster.spawn("kubectl", &args)?;
@@ -72,7 +72,11 @@ impl Timeline {
     }
 
     /// Waits until `room` is Ready, and returns the duration of each startup stage.
-    pub(super) async fn of(&mut self, room: &str, start: Instant) -> Result<[Duration; STAGES.len()]> {
+    pub(super) async fn wait_for_stage_durations(
+        &mut self,
+        room: &str,
+        start: Instant,
+    ) -> Result<[Duration; STAGES.len()]> {
         let last = (room.to_owned(), STAGES.len() - 1);
         let deadline = Instant::now() + Duration::from_secs(120);
         while !self.reached.contains_key(&last) {
@@ -80,7 +84,7 @@ impl Timeline {
             let (at, line) = line
                 .with_context(|| format!("{room} did not become Ready within 120 s"))?
                 .context("the watches ended")?;
-            if let Some((room, stage)) = stage(&line) {
+            if let Some((room, stage)) = parse_watch_line(&line) {
                 self.reached.entry((room, stage)).or_insert(at);
             }
         }
@@ -98,7 +102,7 @@ impl Timeline {
 
 /// Parses a line of watch output into a room name and the index of the startup stage that the room has
 /// completed.
-fn stage(line: &str) -> Option<(String, usize)> {
+fn parse_watch_line(line: &str) -> Option<(String, usize)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (room, stage) = match words[..] {
         ["claim", name, phase] => (name.strip_prefix("data-")?, if phase == "Bound" { 1 } else { 0 }),
@@ -123,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_stages() {
+    fn watch_lines_are_parsed_into_stages() {
         for (line, wanted) in [
             ("claim data-a-0 Pending", Some(0)),
             ("claim data-a-0 Bound", Some(1)),
@@ -134,7 +138,7 @@ mod tests {
             ("room a False", None),
             ("room a True", Some(5)),
         ] {
-            assert_eq!(stage(line), wanted.map(|stage| ("a".to_owned(), stage)), "{line}");
+            assert_eq!(parse_watch_line(line), wanted.map(|stage| ("a".to_owned(), stage)), "{line}");
         }
     }
 }

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use super::{
     World,
-    scheduled_backup::{create, messages, start_backup, talk},
+    scheduled_backup::{create_room, read_history, start_backup, start_chatting},
 };
-use crate::room::{Room, condition};
+use crate::room::{Room, find_condition};
 
-const WITHIN: Duration = Duration::from_secs(150);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
-fn spec(retain: &str) -> Value {
+fn spec_with_retention(retain: &str) -> Value {
     json!({
         "mode": {"stateless": {"shards": 1, "store": {"managed": {"size": "32Mi", "retain": retain}}}},
         "backup": {"keep": 1, "schedule": "@yearly", "to": {"volume": {"claimName": "kept"}}},
@@ -21,9 +21,9 @@ fn spec(retain: &str) -> Value {
 }
 
 /// Takes a backup with a Job named `job`, and returns the backup's name.
-async fn back_up(room: Room<'_>, job: &str) -> Result<String> {
+async fn take_backup(room: Room<'_>, job: &str) -> Result<String> {
     start_backup(room, job).await?;
-    room.wait_value("/status/lastBackup/job", job.into(), WITHIN).await?;
+    room.wait_for_field("/status/lastBackup/job", job.into(), WAIT_TIMEOUT).await?;
     let status = room.get().await?["status"].take();
     Ok(status["lastBackup"]["name"].as_str().context("the backup has no name")?.to_owned())
 }
@@ -35,52 +35,55 @@ pub(super) async fn store_is_retained_and_its_loss_reported(world: &mut World) -
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}},
     });
     world.cluster.apply(&claim.to_string()).await?;
-    create(room, spec("Retain")).await?;
-    let (group, before) = talk(room).await?;
-    group.quit(WITHIN).await?;
+    create_room(room, spec_with_retention("Retain")).await?;
+    let (group, before) = start_chatting(room).await?;
+    group.quit(WAIT_TIMEOUT).await?;
     room.kubectl(&["delete", "chatroom/ledger", "--cascade=foreground"]).await?;
-    create(room, spec("Delete")).await?;
+    create_room(room, spec_with_retention("Delete")).await?;
     room.wait_rolled_out().await?;
-    ensure!(!before.is_empty() && messages(room, &[]).await?.starts_with(&before), "the messages are gone");
+    ensure!(
+        !before.is_empty() && read_history(room, &[]).await?.starts_with(&before),
+        "the messages are gone"
+    );
 
-    let good = back_up(room, "good").await?;
+    let good = take_backup(room, "good").await?;
     room.kubectl(&["delete", "pvc/data-ledger-store-0", "--wait=false"]).await?;
-    room.wait_condition("VolumeDeleted", "True", &["data-ledger-store-0"], WITHIN).await?;
+    room.wait_condition("VolumeDeleted", "True", &["data-ledger-store-0"], WAIT_TIMEOUT).await?;
     room.kubectl(&["delete", "pod/ledger-store-0"]).await?;
-    room.wait_condition("DataLost", "True", &[&good], WITHIN).await?;
-    back_up(room, "empty").await?;
-    room.wait_condition("DataLost", "True", &[&good], WITHIN).await?;
+    room.wait_condition("DataLost", "True", &[&good], WAIT_TIMEOUT).await?;
+    take_backup(room, "empty").await?;
+    room.wait_condition("DataLost", "True", &[&good], WAIT_TIMEOUT).await?;
 
     room.kubectl(&["delete", "chatroom/ledger"]).await?;
-    let mut restoring = spec("Delete");
+    let mut restoring = spec_with_retention("Delete");
     restoring["restore"] = json!({"from": restoring["backup"]["to"], "backup": good});
-    create(room, restoring).await?;
-    let found = super::scheduled_backup::begins_with(room, &before, &[]).await?;
-    ensure!(condition(&room.get().await?, "DataLost").is_none(), "the restored room reports a loss");
+    create_room(room, restoring).await?;
+    let found = super::scheduled_backup::check_restored_history(room, &before, &[]).await?;
+    ensure!(find_condition(&room.get().await?, "DataLost").is_none(), "the restored room reports a loss");
     room.kubectl(&["delete", "chatroom/ledger", "pvc/kept"]).await?;
     room.kubectl(&["wait", "pvc/data-ledger-store-0", "--for=delete", "--timeout=100s"]).await?;
     Ok(found)
 }
 
-pub(super) async fn says_that_the_crd_is_older(room: Room<'_>) -> Result<()> {
+pub(super) async fn wait_for_crd_outdated_event(room: Room<'_>) -> Result<()> {
     let selector = format!("--field-selector=reason=CrdOutdated,involvedObject.name={}", room.name);
     let has_event = || async {
         let events = room.kubectl(&["get", "events", &selector]).await?;
         Ok(if events.contains("is older than this operator") { Ok(()) } else { Err(events) })
     };
-    room.cluster.until("an event says that the CRD is older", WITHIN, has_event).await
+    room.cluster.wait_until("an event says that the CRD is older", WAIT_TIMEOUT, has_event).await
 }
 
 pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<String> {
     const CRD: &str = "crd/chatrooms.chatroom.dev";
     let (cluster, room) = (&world.cluster, world.room(world.namespace, "annals"));
-    create(room, spec("Delete")).await?;
+    create_room(room, spec_with_retention("Delete")).await?;
     room.wait_rolled_out().await?;
     let cron_job = ["get", "cronjob/annals-backup", "--output=jsonpath={.metadata.uid}"];
     let (stored, uid) = (room.get().await?, room.kubectl(&cron_job).await?);
-    let current = cluster.json(&["get", CRD]).await?;
+    let current = cluster.kubectl_json(&["get", CRD]).await?;
     let released = ["create", "--dry-run=client", "--filename", "dev/released/0.1.0/crd.yaml"];
-    let released = cluster.json(&released).await?;
+    let released = cluster.kubectl_json(&released).await?;
     let set_versions = |crd: &Value| {
         let patch = json!({"spec": {"versions": crd["spec"]["versions"]}}).to_string();
         async move {
@@ -94,14 +97,14 @@ pub(super) async fn older_crd_stops_the_operator(world: &mut World) -> Result<St
     // Deleting the pods prompts the operator to write, possibly before its cache has seen the rollback.
     let reported = async {
         room.kubectl(&["delete", "pods", "--selector=chatroom.dev/room=annals", "--wait=false"]).await?;
-        says_that_the_crd_is_older(room).await
+        wait_for_crd_outdated_event(room).await
     };
     let reported = reported.await;
     set_versions(&current).await?;
     reported?;
 
-    room.wait_value("/spec", stored["spec"].clone(), WITHIN).await?;
-    room.patch(json!({"chat": {"motd": "Again"}})).await?;
+    room.wait_for_field("/spec", stored["spec"].clone(), WAIT_TIMEOUT).await?;
+    room.patch_spec(json!({"chat": {"motd": "Again"}})).await?;
     room.wait_rolled_out().await?;
     ensure!(room.kubectl(&cron_job).await? == uid, "the CronJob was deleted");
     room.kubectl(&["delete", "chatroom/annals"]).await?;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clients::{
     client::CHANNEL,
     endpoints::Endpoints,
-    flood::{flood, guest},
+    flood::{connect_guest, flood_until_read_only},
     group::ClientGroup,
 };
 use tokio::task::JoinSet;
@@ -14,17 +14,17 @@ use tokio::task::JoinSet;
 use super::{
     World,
     change::changed_spec,
-    fault::{group, wait_recovered},
-    install::room_spec,
+    fault::{running_clients, wait_recovered},
+    install::default_room_spec,
 };
-use crate::room::{NAME, RoomSpec, condition};
+use crate::room::{RoomSpec, SINGLE_NODE_ROOM_NAME, find_condition};
 
-const WITHIN: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Minimum amount of data in the write-ahead log segment that the test corrupts.
 ///
 /// With this much data, corruption in the middle cannot be mistaken for a torn write at the end.
-const ENOUGH_BYTES: usize = 64 << 10;
+const MIN_SEGMENT_BYTES: usize = 64 << 10;
 
 /// Returns the approximate length of a log segment without its trailing zero bytes.
 fn used_bytes(segment: &[u8]) -> usize {
@@ -32,18 +32,18 @@ fn used_bytes(segment: &[u8]) -> usize {
 }
 
 /// A write-ahead log segment file on a Kubernetes node, with an intact copy on this host.
-struct Segment {
+struct WalSegment {
     node: usize,
     path: String,
     copy: PathBuf,
 }
 
-impl Segment {
+impl WalSegment {
     /// Finds the latest log segment with more than [`MIN_SEGMENT_BYTES`] of data, and copies it to this host.
     ///
     /// The room's pod must not be running.
-    async fn find(world: &World, node: usize) -> Result<Self> {
-        let directory = volume_directory(world, &format!("data-{NAME}-0")).await?;
+    async fn find_and_copy(world: &World, node: usize) -> Result<Self> {
+        let directory = volume_directory(world, &format!("data-{SINGLE_NODE_ROOM_NAME}-0")).await?;
         let list = format!("ls {directory}/wal-* {directory}/*/wal-* 2>/dev/null | sort --reverse");
         let copy = std::env::temp_dir().join(format!("chatroom-e2e-{}-segment", std::process::id()));
         for path in run_on_kubernetes_node(world, node, &list).await?.lines().map(str::trim) {
@@ -51,11 +51,11 @@ impl Segment {
             let user = fs::metadata("/proc/self")?.uid();
             let fetch = format!("install --owner={user} --mode=600 '{path}' '{}'", copy.display());
             run_on_kubernetes_node(world, node, &fetch).await?;
-            if used_bytes(&fs::read(&copy)?) > ENOUGH_BYTES {
+            if used_bytes(&fs::read(&copy)?) > MIN_SEGMENT_BYTES {
                 return Ok(Self { node, path: path.to_owned(), copy });
             }
         }
-        bail!("no log segment in {directory} has more than {ENOUGH_BYTES} used bytes")
+        bail!("no log segment in {directory} has more than {MIN_SEGMENT_BYTES} used bytes")
     }
 
     /// Flips one bit in the middle of the segment's data, and returns the offset of the corrupted byte.
@@ -82,9 +82,9 @@ impl Segment {
 /// Returns the path of the directory that backs the PVC `pvc_name` on its Kubernetes node.
 pub(super) async fn volume_directory(world: &World, pvc_name: &str) -> Result<String> {
     let namespace = world.namespace;
-    let claim = world.cluster.json(&["get", "pvc", pvc_name, "--namespace", namespace]).await?;
+    let claim = world.cluster.kubectl_json(&["get", "pvc", pvc_name, "--namespace", namespace]).await?;
     let volume = claim["spec"]["volumeName"].as_str().context("the PersistentVolumeClaim has no volume")?;
-    let volume = world.cluster.json(&["get", "pv", volume]).await?;
+    let volume = world.cluster.kubectl_json(&["get", "pv", volume]).await?;
     let directory = ["local", "hostPath"].iter().find_map(|kind| volume["spec"][kind]["path"].as_str());
     Ok(directory.context("the volume is not a directory of the Kubernetes node")?.to_owned())
 }
@@ -95,34 +95,34 @@ pub(super) async fn run_on_kubernetes_node(world: &World, node: usize, script: &
 
 pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = group(world)?.reconnects();
-    let node = world.lounge().pod_node().await?;
+    let before = running_clients(world)?.reconnects();
+    let node = world.single_node_room().first_pod_node_index().await?;
     // Pauses the room and stops its pod without deleting the room.
     world.cluster.apply(&RoomSpec { paused: true, ..changed_spec(world) }.manifest()).await?;
     // Until the operator has seen `paused`, it would scale the StatefulSet up again.
-    let room = format!("chatroom/{NAME}");
+    let room = format!("chatroom/{SINGLE_NODE_ROOM_NAME}");
     let wait_paused = ["wait", &room, "--namespace", namespace, "--for=jsonpath={.status.summary}=Paused"];
     world.cluster.kubectl(&wait_paused).await?;
-    let set = format!("statefulset/{NAME}");
+    let set = format!("statefulset/{SINGLE_NODE_ROOM_NAME}");
     world.cluster.kubectl(&["scale", &set, "--namespace", namespace, "--replicas=0"]).await?;
-    let pod = format!("pod/{NAME}-0");
+    let pod = format!("pod/{SINGLE_NODE_ROOM_NAME}-0");
     let gone = ["wait", &pod, "--namespace", namespace, "--for=delete", "--timeout=60s"];
     world.cluster.kubectl(&gone).await?;
-    let segment = Segment::find(world, node).await?;
+    let segment = WalSegment::find_and_copy(world, node).await?;
     let offset = segment.flip_bit(world).await?;
     world.cluster.apply(&changed_spec(world).manifest()).await?;
-    let name = format!("{NAME}-0");
+    let name = format!("{SINGLE_NODE_ROOM_NAME}-0");
     let words = [name.as_str(), "wal-", "is damaged at byte", "backup"];
-    world.lounge().wait_condition("Ready", "False", &words, WITHIN).await?;
+    world.single_node_room().wait_condition("Ready", "False", &words, WAIT_TIMEOUT).await?;
     // The message must stay across restarts, instead of turning into a generic crash loop.
     let events = ["get", "events", "--namespace", namespace, "--field-selector", "reason=Crashed"];
-    let events = world.cluster.json(&events).await?;
+    let events = world.cluster.kubectl_json(&events).await?;
     ensure!(
         events["items"].as_array().is_some_and(|events| !events.is_empty()),
         "no event reports the damaged log"
     );
-    let room = world.lounge().get().await?;
-    let ready = condition(&room, "Ready").context("no Ready condition")?;
+    let room = world.single_node_room().get().await?;
+    let ready = find_condition(&room, "Ready").context("no Ready condition")?;
     ensure!(ready.reason == "Crashed", "the reason is {}, not Crashed: {}", ready.reason, ready.message);
     segment.restore(world).await?;
     let found = wait_recovered(world, before).await?;
@@ -132,14 +132,14 @@ pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String>
 /// Name of the room in the full-disk scenario. Its PersistentVolume and StorageClass have the same name.
 const SMALL_VOLUME_ROOM: &str = "cellar";
 const VOLUME_PATH: &str = "/var/lib/volumes/cellar";
-const NODE: usize = 0;
+const VOLUME_NODE: usize = 0;
 /// Size of the volume in MiB, equal to the storage request of the test rooms. A log segment takes an eighth
 /// of the volume.
 const VOLUME_MIB: u32 = 32;
 /// Number of clients that write large messages until the disk is full.
-const FLOODERS: usize = 12;
+const FLOOD_CLIENT_COUNT: usize = 12;
 
-fn small_volume() -> String {
+fn small_volume_manifests() -> String {
     format!(
         "apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -159,7 +159,7 @@ spec:
   nodeAffinity:
     required:
       nodeSelectorTerms:
-      - matchExpressions: [{{key: kubernetes.io/hostname, operator: In, values: [node{NODE}]}}]
+      - matchExpressions: [{{key: kubernetes.io/hostname, operator: In, values: [node{VOLUME_NODE}]}}]
 "
     )
 }
@@ -169,12 +169,12 @@ pub(super) async fn volume_is_full(world: &mut World) -> Result<String> {
     let mount = format!(
         "mkdir -p {VOLUME_PATH} && mount -t tmpfs -o size={VOLUME_MIB}m,mode=0777 cellar {VOLUME_PATH}"
     );
-    run_on_kubernetes_node(world, NODE, &mount).await?;
-    world.cluster.apply(&small_volume()).await?;
+    run_on_kubernetes_node(world, VOLUME_NODE, &mount).await?;
+    world.cluster.apply(&small_volume_manifests()).await?;
     let room_spec =
-        RoomSpec { name: SMALL_VOLUME_ROOM, storage_class: SMALL_VOLUME_ROOM, ..room_spec(world) };
+        RoomSpec { name: SMALL_VOLUME_ROOM, storage_class: SMALL_VOLUME_ROOM, ..default_room_spec(world) };
     world.cluster.apply(&room_spec.manifest()).await?;
-    let found = fill_and_free(world).await;
+    let found = fill_disk_and_recover(world).await;
     // Clean up after a failure too, for the next run.
     let room = ["delete", "chatroom", SMALL_VOLUME_ROOM, "--namespace", namespace, "--wait", "--timeout=60s"];
     world.cluster.kubectl(&room).await?;
@@ -182,38 +182,40 @@ pub(super) async fn volume_is_full(world: &mut World) -> Result<String> {
     let gone = ["wait", &claim, "--namespace", namespace, "--for=delete", "--timeout=90s"];
     world.cluster.kubectl(&gone).await?;
     world.cluster.kubectl(&["delete", "pv,storageclass", SMALL_VOLUME_ROOM]).await?;
-    run_on_kubernetes_node(world, NODE, &format!("umount {VOLUME_PATH} && rmdir {VOLUME_PATH}")).await?;
+    run_on_kubernetes_node(world, VOLUME_NODE, &format!("umount {VOLUME_PATH} && rmdir {VOLUME_PATH}"))
+        .await?;
     found
 }
 
-async fn fill_and_free(world: &World) -> Result<String> {
+async fn fill_disk_and_recover(world: &World) -> Result<String> {
     let namespace = world.namespace;
     let room = world.room(namespace, SMALL_VOLUME_ROOM);
-    room.wait_ready(WITHIN).await?;
+    room.wait_ready(WAIT_TIMEOUT).await?;
     let addresses = room.irc_addresses(&[]).await?;
     let address = addresses[0];
     let mut group = ClientGroup::start(Endpoints::fixed(addresses), 3, 2).await?;
-    let mut reader = guest(address, "reader").await?;
-    reader.join(CHANNEL, WITHIN).await?;
+    let mut reader = connect_guest(address, "reader").await?;
+    reader.join(CHANNEL, WAIT_TIMEOUT).await?;
 
     // `dd` fills all free space and then fails, which is expected.
     run_on_kubernetes_node(
         world,
-        NODE,
+        VOLUME_NODE,
         &format!("dd if=/dev/zero of={VOLUME_PATH}/filler bs=64k status=none || true"),
     )
     .await?;
     let mut flooders = JoinSet::new();
-    for number in 0..FLOODERS {
-        flooders.spawn(async move { flood(address, number).await });
+    for number in 0..FLOOD_CLIENT_COUNT {
+        flooders.spawn(async move { flood_until_read_only(address, number).await });
     }
     let mut rejection = String::new();
     while let Some(flooded) = flooders.join_next().await {
         rejection = flooded??;
     }
-    room.wait_condition("Ready", "False", &["is not accepting messages", "disk is full"], WITHIN).await?;
+    room.wait_condition("Ready", "False", &["is not accepting messages", "disk is full"], WAIT_TIMEOUT)
+        .await?;
     let status = room.get().await?;
-    let ready = condition(&status, "Ready").context("no Ready condition")?;
+    let ready = find_condition(&status, "Ready").context("no Ready condition")?;
     ensure!(ready.reason == "ReadOnly", "the reason is {}, not ReadOnly", ready.reason);
     ensure!(
         status["status"]["summary"] == "ReadOnly",
@@ -221,13 +223,13 @@ async fn fill_and_free(world: &World) -> Result<String> {
         status["status"]["summary"]
     );
     reader.send(&format!("CHATHISTORY LATEST {CHANNEL} * 10")).await?;
-    reader.reply(&["PRIVMSG"], WITHIN).await.context("no history while the disk is full")?;
+    reader.wait_for_reply(&["PRIVMSG"], WAIT_TIMEOUT).await.context("no history while the disk is full")?;
     reader.send(&format!("NAMES {CHANNEL}")).await?;
-    reader.reply(&["366"], WITHIN).await.context("no NAMES while the disk is full")?;
+    reader.wait_for_reply(&["366"], WAIT_TIMEOUT).await.context("no NAMES while the disk is full")?;
 
-    run_on_kubernetes_node(world, NODE, &format!("rm {VOLUME_PATH}/filler")).await?;
-    room.wait_ready(WITHIN).await?;
-    group.wait_progress(WITHIN).await?;
-    let found = group.check(WITHIN).await?;
+    run_on_kubernetes_node(world, VOLUME_NODE, &format!("rm {VOLUME_PATH}/filler")).await?;
+    room.wait_ready(WAIT_TIMEOUT).await?;
+    group.wait_progress(WAIT_TIMEOUT).await?;
+    let found = group.check(WAIT_TIMEOUT).await?;
     Ok(format!("writes were rejected with {rejection:?}; {found}"))
 }

@@ -8,12 +8,12 @@ use super::World;
 
 const NAMESPACE: &str = "experiments";
 const NAME: &str = "compared";
-const WITHIN: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Manifest of a small ChatExperiment that compares a stateless and a stateful room.
 ///
 /// `FIELD` is a placeholder for the name of a field in `room.node`.
-const MANIFEST: &str = "
+const COMPARISON_MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
 metadata: {name: compared}
@@ -34,7 +34,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     cluster.kubectl(&["create", "namespace", NAMESPACE]).await?;
     cluster.deny_all_traffic(NAMESPACE).await?;
     let apply = async |field: &str| {
-        let manifest = MANIFEST.replace("FIELD", field);
+        let manifest = COMPARISON_MANIFEST.replace("FIELD", field);
         cluster
             .apply(
                 &manifest.replace("{name: compared}", &format!("{{name: {NAME}, namespace: {NAMESPACE}}}")),
@@ -75,18 +75,18 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
         async || kubectl(&["get", "chatrooms,horizontalpodautoscalers,pvc", "--output", "name"]).await;
     let are_gone =
         || async { objects().await.map(|left| if left.trim().is_empty() { Ok(()) } else { Err(left) }) };
-    cluster.until("the rooms of the experiment are gone", WITHIN, are_gone).await?;
+    cluster.wait_until("the rooms of the experiment are gone", WAIT_TIMEOUT, are_gone).await?;
 
     // Kill the experiment's process, as if it had run out of memory.
     apply("maxConnections: 98, rebalanceRate").await?;
     let has_room =
         || async { objects().await.map(|all| if all.contains("chatroom") { Ok(()) } else { Err(all) }) };
-    cluster.until("the experiment has a room", 2 * WITHIN, has_room).await?;
+    cluster.wait_until("the experiment has a room", 2 * WAIT_TIMEOUT, has_room).await?;
     let pod = ["wait", "pods", "--selector=batch.kubernetes.io/job-name=compared-4", "--for=condition=Ready"];
     let uid = kubectl(&[&pod[..], &["--output", "jsonpath={.metadata.uid}"]].concat()).await?;
-    super::fault::kill(uid.trim(), "chatctl")?;
+    super::fault::kill_pod_process(uid.trim(), "chatctl")?;
     wait("Stalled", "60").await?;
-    cluster.until("the room of the killed experiment is gone", 2 * WITHIN, are_gone).await?;
+    cluster.wait_until("the room of the killed experiment is gone", 2 * WAIT_TIMEOUT, are_gone).await?;
     cluster.delete_namespaces(&[NAMESPACE]).await?;
     Ok(String::new())
 }
@@ -95,7 +95,7 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
 ///
 /// The peak load needs more chat nodes than either room starts with. The load then stays low long enough for
 /// a newly started autoscaler to scale down.
-const OBJECTIVE: &str = "
+const AUTOSCALING_MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
 metadata: {name: objective, namespace: objective}
@@ -118,7 +118,7 @@ pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<St
     let kubectl =
         async |args: &[&str]| cluster.kubectl(&[args, &["--namespace", "objective"]].concat()).await;
     cluster.kubectl(&["create", "namespace", "objective"]).await?;
-    cluster.apply(OBJECTIVE).await?;
+    cluster.apply(AUTOSCALING_MANIFEST).await?;
     let status = async |field: &str| {
         kubectl(&["get", "chatexperiment", "objective", &format!("--output=jsonpath={{.status.{field}}}")])
             .await
@@ -127,7 +127,7 @@ pub(super) async fn objective_scales_both_shapes(world: &mut World) -> Result<St
         let summary = status("summary").await?;
         Ok(if ["Complete", "Failed"].contains(&summary.trim()) { Ok(()) } else { Err(summary) })
     };
-    cluster.until("the experiment has ended", 30 * WITHIN, has_ended).await?;
+    cluster.wait_until("the experiment has ended", 30 * WAIT_TIMEOUT, has_ended).await?;
     // The experiment fails if any message is lost.
     ensure!(status("summary").await?.trim() == "Complete", "{}", status("message").await?);
     let template = r"--output=jsonpath={.data.summary\.txt}";

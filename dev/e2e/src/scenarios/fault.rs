@@ -7,12 +7,12 @@ use clients::group::ClientGroup;
 use tokio::time::sleep;
 
 use super::World;
-use crate::room::NAME;
+use crate::room::SINGLE_NODE_ROOM_NAME;
 
-const RECOVERS_WITHIN: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) fn group(world: &mut World) -> Result<&mut ClientGroup> {
-    world.group.as_mut().context("no clients are running; an earlier scenario starts them")
+pub(super) fn running_clients(world: &mut World) -> Result<&mut ClientGroup> {
+    world.clients.as_mut().context("no clients are running; an earlier scenario starts them")
 }
 
 /// Waits until the room and its clients have recovered from a fault, then verifies the messages that the
@@ -21,47 +21,47 @@ pub(super) fn group(world: &mut World) -> Result<&mut ClientGroup> {
 /// `reconnects_before` is the clients' total reconnect count before the fault.
 pub(super) async fn wait_recovered(world: &mut World, reconnects_before: usize) -> Result<String> {
     // The room may still be Ready until the fault takes effect.
-    let reconnects = || world.group.as_ref().map_or(0, ClientGroup::reconnects);
+    let reconnects = || world.clients.as_ref().map_or(0, ClientGroup::reconnects);
     world
         .cluster
-        .until("the fault disconnects a client", RECOVERS_WITHIN, || async {
+        .wait_until("the fault disconnects a client", RECOVERY_TIMEOUT, || async {
             Ok(if reconnects() > reconnects_before { Ok(()) } else { Err("no client reconnected".into()) })
         })
         .await?;
-    world.lounge().wait_ready(RECOVERS_WITHIN).await?;
-    let group = group(world)?;
-    group.wait_progress(RECOVERS_WITHIN).await?;
-    group.check(RECOVERS_WITHIN).await
+    world.single_node_room().wait_ready(RECOVERY_TIMEOUT).await?;
+    let group = running_clients(world)?;
+    group.wait_progress(RECOVERY_TIMEOUT).await?;
+    group.check(RECOVERY_TIMEOUT).await
 }
 
 pub(super) async fn process_is_killed(world: &mut World) -> Result<String> {
-    let before = group(world)?.reconnects();
-    let pod = world.lounge().pod().await?;
+    let before = running_clients(world)?.reconnects();
+    let pod = world.single_node_room().first_pod().await?;
     let uid = pod["metadata"]["uid"].as_str().context("the pod has no uid")?.to_owned();
-    let restarts = restarts(&pod);
-    kill(&uid, "chat-node")?;
+    let restarts = restart_count(&pod);
+    kill_pod_process(&uid, "chat-node")?;
     world
         .cluster
-        .until("the kubelet restarts the container", RECOVERS_WITHIN, || async {
-            let pod = world.lounge().pod().await?;
-            Ok(if self::restarts(&pod) > restarts { Ok(()) } else { Err("not restarted".into()) })
+        .wait_until("the kubelet restarts the container", RECOVERY_TIMEOUT, || async {
+            let pod = world.single_node_room().first_pod().await?;
+            Ok(if self::restart_count(&pod) > restarts { Ok(()) } else { Err("not restarted".into()) })
         })
         .await?;
     wait_recovered(world, before).await
 }
 
-pub(super) fn restarts(pod: &serde_json::Value) -> u64 {
+pub(super) fn restart_count(pod: &serde_json::Value) -> u64 {
     pod["status"]["containerStatuses"][0]["restartCount"].as_u64().unwrap_or_default()
 }
 
-pub(super) fn kill(pod_uid: &str, process_name: &str) -> Result<()> {
-    signal(pod_uid, process_name, "KILL")
+pub(super) fn kill_pod_process(pod_uid: &str, process_name: &str) -> Result<()> {
+    signal_pod_process(pod_uid, process_name, "KILL")
 }
 
 /// Sends `signal` to the process named `process_name` in a pod. The process is found by the pod's UID in its
 /// cgroup path.
-pub(super) fn signal(pod_uid: &str, process_name: &str, signal: &str) -> Result<()> {
-    let process = process_of(pod_uid, process_name)?;
+pub(super) fn signal_pod_process(pod_uid: &str, process_name: &str, signal: &str) -> Result<()> {
+    let process = find_pod_process(pod_uid, process_name)?;
     let mut kill = std::process::Command::new("kill");
     kill.args(["-s", signal, &process.to_string()]);
     let sent = host::root::elevated(kill).status()?;
@@ -69,7 +69,7 @@ pub(super) fn signal(pod_uid: &str, process_name: &str, signal: &str) -> Result<
     Ok(())
 }
 
-fn process_of(pod_uid: &str, process_name: &str) -> Result<u32> {
+fn find_pod_process(pod_uid: &str, process_name: &str) -> Result<u32> {
     let uid = pod_uid.replace('-', "_");
     for entry in fs::read_dir("/proc")?.flatten() {
         let Ok(process) = entry.file_name().to_string_lossy().parse::<u32>() else { continue };
@@ -84,18 +84,21 @@ fn process_of(pod_uid: &str, process_name: &str) -> Result<u32> {
 
 pub(super) async fn pod_is_deleted(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = group(world)?.reconnects();
-    world.cluster.kubectl(&["delete", "pod", &format!("{NAME}-0"), "--namespace", namespace]).await?;
+    let before = running_clients(world)?.reconnects();
+    world
+        .cluster
+        .kubectl(&["delete", "pod", &format!("{SINGLE_NODE_ROOM_NAME}-0"), "--namespace", namespace])
+        .await?;
     wait_recovered(world, before).await
 }
 
 pub(super) async fn kubernetes_node_is_powered_off(world: &mut World) -> Result<String> {
-    let before = group(world)?.reconnects();
-    let node = world.lounge().pod_node().await?;
+    let before = running_clients(world)?.reconnects();
+    let node = world.single_node_room().first_pod_node_index().await?;
     world.cluster.devcluster(&["power-off", &node.to_string()]).await?;
     world
-        .lounge()
-        .wait_condition("Ready", "False", &[], RECOVERS_WITHIN)
+        .single_node_room()
+        .wait_condition("Ready", "False", &[], RECOVERY_TIMEOUT)
         .await
         .context("the room must not be Ready while its only Kubernetes node is off")?;
     sleep(Duration::from_secs(2)).await;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use clients::flood::guest;
+use clients::flood::connect_guest;
 use futures::future::try_join;
 
 use super::World;
-use crate::room::{Room, condition};
+use crate::room::{Room, find_condition};
 
-const WITHIN: Duration = Duration::from_secs(90);
-const MESSAGES: usize = 5;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+const MESSAGE_COUNT: usize = 5;
 
 pub(super) async fn rooms_hibernate_and_wake(world: &mut World) -> Result<String> {
     let stateful = "mode.stateful.tolerate.nodeFailures=1,mode.stateful.storage.retain=Delete";
@@ -34,23 +34,23 @@ async fn hibernate_and_wake(room: Room<'_>, mode: &str) -> Result<()> {
     set_hibernated(false).await?;
     room.wait_rolled_out().await?;
     let before = (claims().await?, room.get().await?["status"]["cluster"].clone());
-    let mut writer = guest(room.irc_addresses(&[]).await?[0], "writer").await?;
-    writer.join("#lounge", WITHIN).await?;
-    for number in 0..MESSAGES {
+    let mut writer = connect_guest(room.irc_addresses(&[]).await?[0], "writer").await?;
+    writer.join("#lounge", WAIT_TIMEOUT).await?;
+    for number in 0..MESSAGE_COUNT {
         writer.send(&format!("PRIVMSG #lounge :{number}")).await?;
-        writer.message(&number.to_string(), WITHIN).await?;
+        writer.wait_for_message(&number.to_string(), WAIT_TIMEOUT).await?;
     }
 
     let disconnect = async {
-        let farewell = writer.reply(&["ERROR"], WITHIN).await;
+        let farewell = writer.wait_for_reply(&["ERROR"], WAIT_TIMEOUT).await;
         drop(writer);
         farewell
     };
     let (_, farewell) = try_join(set_hibernated(true), disconnect).await?;
     ensure!(farewell.param(0).contains("hibernation"), "the client was told: {}", farewell.param(0));
-    room.wait_condition("Hibernated", "True", &[], WITHIN).await?;
+    room.wait_condition("Hibernated", "True", &[], WAIT_TIMEOUT).await?;
     ensure!(
-        condition(&room.get().await?, "Ready").is_none(),
+        find_condition(&room.get().await?, "Ready").is_none(),
         "a hibernated room has a Ready condition, which deployment tools would wait for"
     );
     let pods = room.kubectl(&["get", "pods", &selector, "--output=name"]).await?;
@@ -63,11 +63,11 @@ async fn hibernate_and_wake(room: Room<'_>, mode: &str) -> Result<()> {
     room.wait_rolled_out().await?;
     let after = (claims().await?, room.get().await?["status"]["cluster"].clone());
     ensure!(after == before, "the PVCs and `status.cluster` were {before:?}, and are {after:?}");
-    let mut reader = guest(room.irc_addresses(&[]).await?[0], "reader").await?;
-    reader.join("#lounge", WITHIN).await?;
+    let mut reader = connect_guest(room.irc_addresses(&[]).await?[0], "reader").await?;
+    reader.join("#lounge", WAIT_TIMEOUT).await?;
     reader.send("CHATHISTORY LATEST #lounge * 50").await?;
-    for number in 0..MESSAGES {
-        reader.message(&number.to_string(), WITHIN).await?;
+    for number in 0..MESSAGE_COUNT {
+        reader.wait_for_message(&number.to_string(), WAIT_TIMEOUT).await?;
     }
     room.cluster.helm(&["uninstall", room.name, "--namespace", room.namespace]).await.map(drop)
 }

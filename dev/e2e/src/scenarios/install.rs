@@ -12,39 +12,40 @@ use harness::admin::{Admin, Method};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Programs, World,
+    Binaries, World,
     check_pod::{PodPhase, run_check_pod},
 };
 use crate::{
     cluster::Cluster,
-    room::{Log, NAME, OPERATOR_NAMESPACE, RoomSpec},
+    room::{LogBackend, OPERATOR_NAMESPACE, RoomSpec, SINGLE_NODE_ROOM_NAME},
 };
 
-pub(super) const OPERATOR_PODS: &str = "app.kubernetes.io/name=chatroom-operator";
+pub(super) const OPERATOR_SELECTOR: &str = "app.kubernetes.io/name=chatroom-operator";
 /// Admin ports of a chat node: 9090 for probes and metrics, and 9443 for requests from the operator.
 const ADMIN_PORTS: [u16; 2] = [9090, 9443];
 
 /// Returns the Helm arguments that select the images under test.
-pub(super) fn operator_values(world: &World) -> Vec<String> {
-    values_with_images(world, [&world.operator_image, &world.node_image])
+pub(super) fn helm_image_args(world: &World) -> Vec<String> {
+    helm_args_for_images(world, [&world.operator_image, &world.node_image])
 }
 
-fn values_with_images(world: &World, [operator, node]: [&str; 2]) -> Vec<String> {
+fn helm_args_for_images(world: &World, [operator, node]: [&str; 2]) -> Vec<String> {
     [
-        image_values("image", operator),
-        image_values("nodeImage", node),
-        image_values("storeImage", &world.store_image),
+        helm_args_for_image("image", operator),
+        helm_args_for_image("nodeImage", node),
+        helm_args_for_image("storeImage", &world.store_image),
     ]
     .concat()
 }
 
-fn image_values(key: &str, reference: &str) -> Vec<String> {
+fn helm_args_for_image(key: &str, reference: &str) -> Vec<String> {
     let (repository, tag) = reference.rsplit_once(':').unwrap_or((reference, "latest"));
     let set = |name: &str, value: &str| ["--set-string".to_owned(), format!("{key}.{name}={value}")];
     [set("repository", repository), set("tag", tag)].concat()
 }
 
-const RELEASE: [&str; 5] = ["--namespace", OPERATOR_NAMESPACE, "--create-namespace", "--timeout", "120s"];
+const HELM_RELEASE_ARGS: [&str; 5] =
+    ["--namespace", OPERATOR_NAMESPACE, "--create-namespace", "--timeout", "120s"];
 
 /// Runs `helm upgrade --install` for the operator chart. If `extra_args` contains `--wait`, fails unless the
 /// operator becomes ready.
@@ -60,7 +61,7 @@ pub(super) async fn install_operator_from(
     images: [&str; 2],
     extra_args: &[&str],
 ) -> Result<()> {
-    let values = values_with_images(world, images);
+    let values = helm_args_for_images(world, images);
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     install_chart(world, sources, "chatroom-operator", &[&values, extra_args].concat()).await
 }
@@ -73,16 +74,18 @@ async fn install_chart(world: &World, sources: &Path, name: &str, extra_args: &[
     let chart = sources.join("charts").join(name).display().to_string();
     world
         .cluster
-        .helm(&[&["upgrade", "--install", name, &chart][..], &RELEASE, extra_args].concat())
+        .helm(&[&["upgrade", "--install", name, &chart][..], &HELM_RELEASE_ARGS, extra_args].concat())
         .await
         .map(drop)
 }
 
 pub(super) async fn build_images(world: &mut World) -> Result<()> {
-    world.operator_image =
-        world.cluster.image("operator", &world.programs.operator, &[chatctl(world)]).await?;
-    world.node_image = world.cluster.image("chat-node", &world.programs.chat_node, &[]).await?;
-    world.store_image = world.cluster.store_image(&world.programs.store).await?;
+    world.operator_image = world
+        .cluster
+        .build_image("operator", &world.binaries.operator, &[chatctl_file_mapping(world)])
+        .await?;
+    world.node_image = world.cluster.build_image("chat-node", &world.binaries.chat_node, &[]).await?;
+    world.store_image = world.cluster.build_store_image(&world.binaries.store).await?;
     Ok(())
 }
 
@@ -91,13 +94,14 @@ pub(super) async fn operator_waits_for_the_crd(world: &mut World) -> Result<Stri
     let cluster = &world.cluster;
     let missing = "the CRD chatrooms.chatroom.dev is not installed: install chart chatroom-operator-crds";
     cluster
-        .until("the operator's /readyz names the missing CRD", Duration::from_secs(60), || async {
+        .wait_until("the operator's /readyz names the missing CRD", Duration::from_secs(60), || async {
             let output = operator_readiness(cluster).await?;
             Ok(if output.contains("503") && output.contains(missing) { Ok(()) } else { Err(output) })
         })
         .await?;
-    let log =
-        cluster.kubectl(&["logs", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS]).await?;
+    let log = cluster
+        .kubectl(&["logs", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_SELECTOR])
+        .await?;
     ensure!(log.contains(missing), "the operator's log does not name the missing CRD:\n{log}");
     Ok(String::new())
 }
@@ -105,7 +109,7 @@ pub(super) async fn operator_waits_for_the_crd(world: &mut World) -> Result<Stri
 /// Requests the operator's `/readyz` endpoint, and returns the HTTP status code and body as one string.
 async fn operator_readiness(cluster: &Cluster) -> Result<String> {
     let pods = cluster
-        .json(&["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS])
+        .kubectl_json(&["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_SELECTOR])
         .await?;
     let address =
         pods["items"][0]["status"]["podIP"].as_str().context("the operator's pod has no address yet")?;
@@ -117,7 +121,7 @@ async fn operator_readiness(cluster: &Cluster) -> Result<String> {
 pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<String> {
     install_crds(world, ".".as_ref()).await?;
     install_operator(world, &["--wait"]).await?;
-    for track in super::tracks::SIDE_BY_SIDE.concat() {
+    for track in super::tracks::CONCURRENT_TRACK_GROUPS.concat() {
         let namespace = format!(
             "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}",
             track.namespace()
@@ -128,14 +132,14 @@ pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<S
 }
 
 /// Returns the initial spec of the single-node room. Other test rooms use it for their defaults.
-pub(super) fn room_spec(world: &World) -> RoomSpec {
+pub(super) fn default_room_spec(world: &World) -> RoomSpec {
     RoomSpec {
-        name: NAME,
+        name: SINGLE_NODE_ROOM_NAME,
         namespace: world.namespace,
         image: world.node_image.clone(),
         topic: "Come in".into(),
         replicas: Some(1),
-        log: Log::SingleVolume,
+        log: LogBackend::SingleVolume,
         memory_limit: "256Mi",
         feature_level: None,
         storage_class: "local-path",
@@ -144,19 +148,19 @@ pub(super) fn room_spec(world: &World) -> RoomSpec {
 }
 
 /// Returns the `SOURCE=DESTINATION` file mapping that adds the `chatctl` binary to the operator image.
-fn chatctl(world: &World) -> String {
-    format!("{}=/chatctl", world.programs.operator.with_file_name("chatctl").display())
+fn chatctl_file_mapping(world: &World) -> String {
+    format!("{}=/chatctl", world.binaries.operator.with_file_name("chatctl").display())
 }
 
 pub(super) async fn room_becomes_ready(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let cluster = world.cluster.clone();
-    cluster.apply(&room_spec(world).manifest()).await?;
+    cluster.apply(&default_room_spec(world).manifest()).await?;
     cluster
         .kubectl(&[
             "wait",
             "chatroom",
-            NAME,
+            SINGLE_NODE_ROOM_NAME,
             "--namespace",
             namespace,
             "--for=condition=Ready",
@@ -167,17 +171,17 @@ pub(super) async fn room_becomes_ready(world: &mut World) -> Result<String> {
     for column in ["MODE", "READY", "DESIRED", "CONNS", "STATUS", "AGE"] {
         ensure!(columns.contains(column), "`kubectl get chatrooms` has no column {column}:\n{columns}");
     }
-    let inside = format!("{NAME}.{namespace}:6667");
+    let inside = format!("{SINGLE_NODE_ROOM_NAME}.{namespace}:6667");
     run_check_pod(world, "guests", &[&inside, "--channel", "#guests"], PodPhase::Succeeded).await?;
-    let addresses = world.lounge().irc_addresses(&[]).await?;
+    let addresses = world.single_node_room().irc_addresses(&[]).await?;
     let mut group = ClientGroup::start(Endpoints::fixed(addresses), 10, 4).await?;
     let found = group.check(Duration::from_secs(30)).await?;
-    world.group = Some(group);
+    world.clients = Some(group);
     Ok(found)
 }
 
 pub(super) async fn admin_port_is_closed_to_other_pods(world: &mut World) -> Result<String> {
-    let pod = world.lounge().pod().await?;
+    let pod = world.single_node_room().first_pod().await?;
     let address: IpAddr = pod["status"]["podIP"].as_str().unwrap_or_default().parse()?;
     for port in ADMIN_PORTS {
         let admin = SocketAddr::new(address, port).to_string();
@@ -193,8 +197,8 @@ pub(super) async fn admin_port_is_closed_to_other_pods(world: &mut World) -> Res
 
 pub(super) async fn existing_cluster_is_used(world: &mut World) -> Result<String> {
     let cluster = &world.cluster;
-    let Programs { operator, chat_node, xtask, .. } = &world.programs;
-    let chatctl = chatctl(world);
+    let Binaries { operator, chat_node, xtask, .. } = &world.binaries;
+    let chatctl = chatctl_file_mapping(world);
     for (name, program, file) in [("operator", operator, Some(&chatctl)), ("chat-node", chat_node, None)] {
         let program = program.to_string_lossy();
         let mut image = vec!["image", "--with-libraries", "--name", name, "--tag", "elsewhere"];
@@ -210,10 +214,10 @@ pub(super) async fn existing_cluster_is_used(world: &mut World) -> Result<String
         output.contains("uninstall lounge"),
         "`xtask up` does not print how to uninstall the room:\n{output}"
     );
-    let image = ["get", "pod", &format!("{NAME}-0"), "--namespace", "default", "--output"];
+    let image = ["get", "pod", &format!("{SINGLE_NODE_ROOM_NAME}-0"), "--namespace", "default", "--output"];
     let image = cluster.kubectl(&[&image[..], &["jsonpath={.spec.containers[0].image}"]].concat()).await?;
     ensure!(image == "localhost/chat/chat-node:elsewhere", "the room runs another image: {image}");
-    cluster.helm(&["uninstall", NAME, "--namespace", "default", "--wait"]).await?;
+    cluster.helm(&["uninstall", SINGLE_NODE_ROOM_NAME, "--namespace", "default", "--wait"]).await?;
     cluster.kubectl(&["delete", "pvc", "--namespace", "default", "--all"]).await?;
     Ok(String::new())
 }

@@ -4,34 +4,34 @@
 //! earlier scenarios of its track, in which rooms are created, used, broken, changed and deleted.
 
 mod accounts;
-mod backup;
 mod bad_week;
 mod change;
 mod check_pod;
-mod cluster_rules;
-mod day;
+mod cluster_policies;
 mod deletion;
 mod disk;
 mod experiment;
+mod external_autoscalers;
+mod external_changes;
 mod fault;
-mod fleet;
+mod first_install;
 mod hibernation;
 mod install;
+mod many_rooms;
 mod monitoring;
 mod multi_node;
-mod newcomer;
-mod other_autoscalers;
-mod platform;
+mod operator_scope;
 mod plugin;
 mod scheduled_backup;
-mod scope;
 mod split_history;
 mod team;
+mod team_day;
 mod tls;
 mod tracks;
 mod tutorial;
 mod validation;
 mod volume_mistakes;
+mod volume_restore;
 
 use std::path::PathBuf;
 
@@ -40,16 +40,16 @@ use clients::group::ClientGroup;
 
 use crate::{
     cluster::Cluster,
-    room::{NAME, Room},
+    room::{Room, SINGLE_NODE_ROOM_NAME},
 };
 
-pub use tracks::{Flag, Outcome, Scenario, Selection, Stage, Track, run};
+pub use tracks::{Flag, RunSummary, Scenario, Selection, Stage, Track, run};
 
-pub use multi_node::{MultiNodeRoom, Pauses, STATELESS_ROOM};
+pub use multi_node::{MultiNodeRoom, OperationPauses, STATELESS_ROOM};
 
 /// Paths of the binaries that the scenarios use.
 #[derive(Clone, Debug)]
-pub struct Programs {
+pub struct Binaries {
     /// Path of the operator binary. `chatctl` must be in the same directory, and is added to the operator
     /// image.
     pub operator: PathBuf,
@@ -68,37 +68,37 @@ pub struct World {
     pub cluster: Cluster,
     /// Namespace in which the scenarios create their rooms.
     pub namespace: &'static str,
-    pub programs: Programs,
+    pub binaries: Binaries,
     pub operator_image: String,
     pub node_image: String,
     pub store_image: String,
     /// Gaps between acknowledgements that clients have observed so far, for each operation on a multi-node
     /// room.
-    pub pauses: Vec<Pauses>,
+    pub pauses: Vec<OperationPauses>,
     /// The multi-node room that the scenarios currently test.
     pub multi_node_room: MultiNodeRoom,
     /// IRC clients that stay connected across scenarios. `None` if no clients are running.
-    pub group: Option<ClientGroup>,
+    pub clients: Option<ClientGroup>,
 }
 
 impl World {
     /// Returns a handle to the single-node test room, which is named `lounge`.
-    pub fn lounge(&self) -> Room<'_> {
-        self.room(self.namespace, NAME)
+    pub fn single_node_room(&self) -> Room<'_> {
+        self.room(self.namespace, SINGLE_NODE_ROOM_NAME)
     }
 
     /// Returns a copy of this state for another namespace, without clients or recorded measurements.
-    fn beside(&self, namespace: &'static str) -> Self {
+    fn for_namespace(&self, namespace: &'static str) -> Self {
         Self {
             cluster: self.cluster.clone(),
             namespace,
-            programs: self.programs.clone(),
+            binaries: self.binaries.clone(),
             operator_image: self.operator_image.clone(),
             node_image: self.node_image.clone(),
             store_image: self.store_image.clone(),
             pauses: Vec::new(),
             multi_node_room: self.multi_node_room,
-            group: None,
+            clients: None,
         }
     }
 
@@ -144,14 +144,14 @@ scenarios! {
     change::operator_dies_during_rollout [] "the operator is killed during a rollout",
     change::bad_image_is_undone [] "a bad image is reported, and correcting the spec is enough to recover",
     change::edited_during_rollout [] "image and limits are edited twice during a rollout: the last spec wins",
-    platform::policy_changes_the_workload [] "a policy of the cluster changes the room's StatefulSet: the operator accepts that and settles",
-    platform::volume_grows_without_the_room [] "the volume is expanded manually: later changes to the room are not rejected",
-    platform::room_is_created_again_around_its_objects [] "the room is deleted without its objects and created again: it adopts them, and no client notices",
-    platform::rooms_are_updated_one_after_the_other [Exclusive] "the operator is upgraded to another image: it updates one room after the other",
+    external_changes::policy_changes_the_workload [] "a policy of the cluster changes the room's StatefulSet: the operator accepts that and settles",
+    external_changes::volume_grows_without_the_room [] "the volume is expanded manually: later changes to the room are not rejected",
+    external_changes::room_is_created_again_around_its_objects [] "the room is deleted without its objects and created again: it adopts them, and no client notices",
+    external_changes::rooms_are_updated_one_after_the_other [Exclusive] "the operator is upgraded to another image: it updates one room after the other",
     disk::corrupt_log_is_reported [] "a bit of the log flips while the pod is down: the room reports the file, and restoring it is enough to recover",
     disk::volume_is_full [] "the volume is full: writes are rejected, reads still work, and writes work again once there is space",
-    scope::second_operator_is_refused [] "a second operator for the same rooms reports the first one and changes nothing",
-    scope::namespace_has_its_own_operator [Exclusive Long] "an operator for one namespace manages only the rooms there, installed by helm and by manifest",
+    operator_scope::second_operator_is_refused [] "a second operator for the same rooms reports the first one and changes nothing",
+    operator_scope::namespace_has_its_own_operator [Exclusive Long] "an operator for one namespace manages only the rooms there, installed by helm and by manifest",
     change::operator_is_not_needed [Exclusive] "clients can use the room while the operator is stopped",
     change::room_is_deleted [] "deleting the room leaves no object behind",
     }
@@ -197,11 +197,11 @@ scenarios! {
     multi_node::room_uses_jetstream [] "a room with its log in an external NATS JetStream is scaled and rolled out, and the server restarts",
     experiment::experiment_compares_rooms [] "where all traffic is denied, an experiment compares a stateless and a stateful room, reports a mistake in its spec, and leaves no room when it is killed",
     experiment::objective_scales_both_shapes [Long] "configured only with an objective, the autoscaler grows and shrinks a stateless and a stateful room, and no message is lost",
-    cluster_rules::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
+    cluster_policies::quota_refuses_the_pods [] "a quota rejects the pods: the rooms report it, and start once it is raised",
     plugin::plugin_operates_a_room [Long] "with the role `edit`, `kubectl chatroom` restarts a room, takes and lists backups, shows its status and writes a report",
     // The Kubernetes 1.34 API server panics when a MutatingAdmissionPolicy adds a list, as the policy in this
     // scenario does.
-    cluster_rules::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
+    cluster_policies::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
     }
     Team {
     team::members_use_rooms [] "the roles `view` and `edit` of a namespace cover its rooms",
@@ -221,9 +221,9 @@ scenarios! {
     plugin::plugin_finds_backups_in_a_bucket [Long ObjectStore] "`kubectl chatroom` reports why a backup fails, and lists the backups of a room that is gone",
     }
     Scale {
-    fleet::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
-    other_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
-    other_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
+    many_rooms::operator_manages_a_thousand_rooms [Long] "the operator manages a thousand rooms with little memory, and restarts quickly",
+    external_autoscalers::keda_scales_by_connections [Long] "KEDA scales a room by the number of its connections, with the configuration from the documentation",
+    external_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
     split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
     }
     Week {
@@ -232,13 +232,13 @@ scenarios! {
     Last {
     tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, back it up, restore it and upgrade the charts",
     deletion::older_crd_stops_the_operator [] "the CRD is rolled back and upgraded again: the operator says so, and the room keeps its backups and its spec",
-    cluster_rules::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
-    newcomer::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",
-    backup::room_is_restored_from_one_volume [Long] "a room of three nodes is deleted, and continues from a copy of one volume",
-    day::day_of_a_team [Long ObjectStore] "install, new channels, a machine that dies and stays, backup, restore into another namespace, upgrade, rollback",
+    cluster_policies::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
+    first_install::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",
+    volume_restore::room_is_restored_from_one_volume [Long] "a room of three nodes is deleted, and continues from a copy of one volume",
+    team_day::day_of_a_team [Long ObjectStore] "install, new channels, a machine that dies and stays, backup, restore into another namespace, upgrade, rollback",
     install::existing_cluster_is_used [] "`xtask up` installs into an existing cluster, selected by its context",
-    scope::kustomize_sets_the_namespace [] "the plain manifests work with the namespace and images that kustomize gives them",
-    scope::plain_manifest_keeps_rooms_apart [] "the plain manifest for one namespace runs rooms there, and has no rights elsewhere",
+    operator_scope::kustomize_sets_the_namespace [] "the plain manifests work with the namespace and images that kustomize gives them",
+    operator_scope::plain_manifest_keeps_rooms_apart [] "the plain manifest for one namespace runs rooms there, and has no rights elsewhere",
     }
 }
 

@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::World;
-use crate::{cluster::Cluster, room::NAME};
+use crate::{cluster::Cluster, room::SINGLE_NODE_ROOM_NAME};
 
-const PAGE: &str = "docs/monitoring.md";
-const ALERTS: &str = "charts/chatroom-operator/files/alerts.yaml";
-const WITHIN: Duration = Duration::from_secs(90);
+const DOC_PATH: &str = "docs/monitoring.md";
+const ALERTS_PATH: &str = "charts/chatroom-operator/files/alerts.yaml";
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for building Prometheus, which is compiled on the first run.
-const BUILD_WITHIN: Duration = Duration::from_secs(1200);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// Returns the first YAML code block in the Markdown `page` that contains `text`.
-pub(super) fn example(page: &str, text: &str) -> Result<String> {
+pub(super) fn find_yaml_example(page: &str, text: &str) -> Result<String> {
     let found = code_blocks(page, "yaml").into_iter().find(|block| block.contains(text));
     found.map(str::to_owned).with_context(|| format!("the page has no example with {text}"))
 }
@@ -28,7 +28,7 @@ pub(super) fn code_blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
 
 /// Returns manifests for a Prometheus pod in the namespace `monitoring`, with RBAC permissions to discover
 /// pods.
-fn manifest(image: &str) -> String {
+fn prometheus_manifests(image: &str) -> String {
     format!(
         "apiVersion: v1
 kind: ServiceAccount
@@ -62,7 +62,7 @@ spec:
 }
 
 /// Evaluates a PromQL expression and returns the sample values.
-async fn query(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
+async fn query_prometheus(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
     let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let path =
         format!("/api/v1/namespaces/monitoring/pods/prometheus:9090/proxy/api/v1/query?query={encoded}");
@@ -74,37 +74,37 @@ async fn query(cluster: &Cluster, expression: &str) -> Result<Vec<Value>> {
 pub(super) async fn prometheus_scrapes_the_rooms(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let cluster = world.cluster.clone();
-    let page = fs::read_to_string(PAGE).with_context(|| format!("cannot read {PAGE}"))?;
+    let page = fs::read_to_string(DOC_PATH).with_context(|| format!("cannot read {DOC_PATH}"))?;
     let configuration = format!(
         "global: {{scrape_interval: 2s, evaluation_interval: 2s}}\nrule_files: [/alerts.yaml]\n{}",
-        example(&page, "scrape_configs:")?
+        find_yaml_example(&page, "scrape_configs:")?
     );
     let directory = TempDir::new()?;
     let file = directory.path().join("prometheus.yaml");
     fs::write(&file, configuration)?;
-    let tools = cluster.run("charts/testing/tools", &["prometheus"], BUILD_WITHIN).await?;
+    let tools = cluster.run("charts/testing/tools", &["prometheus"], BUILD_TIMEOUT).await?;
     let program = Path::new(tools.trim()).join("prometheus");
-    let files = [format!("{}=/prometheus.yaml", file.display()), format!("{ALERTS}=/alerts.yaml")];
-    let image = cluster.image("prometheus", &program, &files).await?;
+    let files = [format!("{}=/prometheus.yaml", file.display()), format!("{ALERTS_PATH}=/alerts.yaml")];
+    let image = cluster.build_image("prometheus", &program, &files).await?;
 
     cluster.kubectl(&["create", "namespace", "monitoring"]).await?;
-    let policy = example(&page, "kind: NetworkPolicy")?;
+    let policy = find_yaml_example(&page, "kind: NetworkPolicy")?;
     cluster.kubectl_with_input(&["apply", "--namespace", namespace, "-f", "-"], &policy).await?;
-    cluster.apply(&manifest(&image)).await?;
-    let room = format!("{{namespace=\"{namespace}\", chatroom=\"{NAME}\"}}");
+    cluster.apply(&prometheus_manifests(&image)).await?;
+    let room = format!("{{namespace=\"{namespace}\", chatroom=\"{SINGLE_NODE_ROOM_NAME}\"}}");
     for (expression, expected) in [
         (format!("chatroom_operator_room_ready{room}"), "1"),
         (format!("count(chat_connections{room}) > bool 0"), "1"),
         ("count(up == 1) - count(up)".to_owned(), "0"),
     ] {
         cluster
-            .until(&format!("{expression} is {expected}"), WITHIN, || async {
-                let found = query(&cluster, &expression).await?;
+            .wait_until(&format!("{expression} is {expected}"), WAIT_TIMEOUT, || async {
+                let found = query_prometheus(&cluster, &expression).await?;
                 Ok(if found == [json!(expected)] { Ok(()) } else { Err(format!("{found:?}")) })
             })
             .await?;
     }
-    let alerts = query(&cluster, "ALERTS{alertstate=\"firing\"}").await?;
+    let alerts = query_prometheus(&cluster, "ALERTS{alertstate=\"firing\"}").await?;
     ensure!(alerts.is_empty(), "{} alerts fire although the room is healthy", alerts.len());
 
     cluster.delete_namespaces(&["monitoring"]).await?;

@@ -4,33 +4,33 @@ use std::{collections::BTreeSet, os::unix::fs::symlink, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use chat_backup::test_server::SECRET_KEY;
-use clients::{endpoints::Endpoints, flood::guest, group::ClientGroup};
+use clients::{endpoints::Endpoints, flood::connect_guest, group::ClientGroup};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::{
     World,
-    scheduled_backup::{Bucket, create, set_secret_key, stateful},
+    scheduled_backup::{Bucket, create_room, set_secret_key, stateful_mode},
 };
 use crate::room::Room;
 
-const WITHIN: Duration = Duration::from_secs(240);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Test fixture for running the kubectl plugin against a room.
 ///
 /// The room's namespace enforces the `restricted` Pod Security level and denies all network traffic by
 /// default.
-struct Desk<'a> {
+struct PluginFixture<'a> {
     room: Room<'a>,
     /// Temporary directory that contains the plugin and serves as its working directory.
-    folder: TempDir,
+    work_dir: TempDir,
 }
 
-impl<'a> Desk<'a> {
+impl<'a> PluginFixture<'a> {
     async fn new(world: &'a World, namespace: &'a str) -> Result<Self> {
         let (room, folder) = (world.room(namespace, "desk"), TempDir::new()?);
-        let chatctl = world.programs.operator.with_file_name("chatctl").canonicalize()?;
+        let chatctl = world.binaries.operator.with_file_name("chatctl").canonicalize()?;
         symlink(chatctl, folder.path().join("kubectl-chatroom"))?;
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
         let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}});
@@ -39,7 +39,7 @@ impl<'a> Desk<'a> {
         for role in ["view", "edit"] {
             room.kubectl(&["create", "rolebinding", role, "--clusterrole", role, "--user", role]).await?;
         }
-        Ok(Self { room, folder })
+        Ok(Self { room, work_dir: folder })
     }
 
     /// Runs `kubectl chatroom` and returns its standard output.
@@ -47,10 +47,10 @@ impl<'a> Desk<'a> {
     /// Fails unless the command exits with `expected_code` and prints every string in `expected_output`.
     async fn run(&self, arguments: &str, expected_code: i32, expected_output: &[&str]) -> Result<String> {
         let script = r#"cd "$0" && PATH="$0:$PATH" exec kubectl chatroom "$@""#;
-        let folder = self.folder.path().to_string_lossy();
+        let folder = self.work_dir.path().to_string_lossy();
         let mut args = vec!["-c", script, &folder];
         args.extend(arguments.split(' ').chain(["-n", self.room.namespace]));
-        let output = timeout(WITHIN, self.room.cluster.spawn("sh", &args)?.wait_with_output()).await;
+        let output = timeout(WAIT_TIMEOUT, self.room.cluster.spawn("sh", &args)?.wait_with_output()).await;
         let output = output.with_context(|| format!("`kubectl chatroom {arguments}` timed out"))??;
         let stdout = String::from_utf8(output.stdout)?;
         let all = format!("{}{stdout}", String::from_utf8_lossy(&output.stderr));
@@ -63,17 +63,17 @@ impl<'a> Desk<'a> {
         Ok(stdout)
     }
 
-    async fn json(&self, line: &str) -> Result<Value> {
+    async fn run_json(&self, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.run(&format!("{line} --output json"), 0, &[]).await?)?)
     }
 
-    async fn uids(&self) -> Result<BTreeSet<String>> {
+    async fn pod_uids(&self) -> Result<BTreeSet<String>> {
         Ok(self.room.pods().await?.iter().map(|pod| pod["metadata"]["uid"].to_string()).collect())
     }
 
     /// Saves the room's manifest to `room.json`, then deletes the room and waits until its objects are gone.
     async fn delete_room(&self) -> Result<()> {
-        std::fs::write(self.folder.path().join("room.json"), self.room.manifest().await?)?;
+        std::fs::write(self.work_dir.path().join("room.json"), self.room.manifest().await?)?;
         self.room.kubectl(&["delete", "chatroom/desk"]).await?;
         let objects = ["statefulset/desk", "serviceaccount/desk-node", "networkpolicy/desk-backup"];
         self.room
@@ -88,7 +88,10 @@ impl<'a> Desk<'a> {
             let all = self.room.kubectl(&["get", "jobs,pods,networkpolicies", "--output=name"]).await?;
             Ok(if all.contains("desk-backups-") { Err(all) } else { Ok(()) })
         };
-        self.room.cluster.until("the objects that list backups are gone", WITHIN, nothing_is_left).await?;
+        self.room
+            .cluster
+            .wait_until("the objects that list backups are gone", WAIT_TIMEOUT, nothing_is_left)
+            .await?;
         self.room
             .cluster
             .kubectl(&["delete", "namespace", self.room.namespace, "--wait=false"])
@@ -98,13 +101,13 @@ impl<'a> Desk<'a> {
 }
 
 pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> {
-    let desk = Desk::new(world, "e2e-plugin").await?;
+    let desk = PluginFixture::new(world, "e2e-plugin").await?;
     let room = desk.room;
     let env = json!([{"name": "TOKEN", "value": "private-token"}]);
     let template = json!({"spec": {"containers": [{"name": "chat-node", "env": env}]}});
     let backup = json!({"to": {"volume": {"claimName": "backups"}}, "schedule": "@yearly"});
-    create(room, json!({"mode": stateful(1), "backup": backup, "podTemplate": template})).await?;
-    room.patch(
+    create_room(room, json!({"mode": stateful_mode(1), "backup": backup, "podTemplate": template})).await?;
+    room.patch_spec(
         json!({"chat": {"channels": [{"name": "#lounge"}, {"name": "#board", "key": "private-key"}]}}),
     )
     .await?;
@@ -116,13 +119,13 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
 
     let address = room.irc_addresses(&[]).await?;
     let mut group = ClientGroup::start(Endpoints::fixed(address.clone()), 2, 1).await?;
-    let (before, manifest) = (desk.uids().await?, room.manifest().await?);
+    let (before, manifest) = (desk.pod_uids().await?, room.manifest().await?);
     desk.run("restart chatroom/desk --as edit", 0, &["restarted: desk-0, desk-1, desk-2"]).await?;
-    let after = desk.uids().await?;
+    let after = desk.pod_uids().await?;
     ensure!(after.is_disjoint(&before), "an old pod is left");
     ensure!(room.manifest().await? == manifest, "the restart has changed the spec");
-    group.check(WITHIN).await?;
-    group.quit(WITHIN).await?;
+    group.check(WAIT_TIMEOUT).await?;
+    group.quit(WAIT_TIMEOUT).await?;
     // Remove the annotation, as a tool that replaces the whole ChatRoom would.
     room.kubectl(&["annotate", "chatroom/desk", "chatroom.dev/restarted-at-"]).await?;
 
@@ -132,36 +135,37 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
     });
     room.cluster.apply(&claim.to_string()).await?;
     let (first, second) =
-        (desk.json("backup desk --as edit").await?, desk.json("backup desk --as edit").await?);
+        (desk.run_json("backup desk --as edit").await?, desk.run_json("backup desk --as edit").await?);
     ensure!(
         first["job"] != second["job"] && first["name"] != second["name"],
         "{first} was reported again: {second}"
     );
-    room.wait_value("/status/lastBackup/name", second["name"].clone(), WITHIN).await?;
+    room.wait_for_field("/status/lastBackup/name", second["name"].clone(), WAIT_TIMEOUT).await?;
     let name = second["name"].as_str().context("the backup has no name")?;
     desk.run("status desk --as view", 0, &["no problems", "desk-2", "1 failure now", name]).await?;
     desk.run("backups desk --as edit", 0, &[name]).await?;
 
-    let mut client = guest(address[0], "writer").await?;
+    let mut client = connect_guest(address[0], "writer").await?;
     client.send("JOIN #lounge").await?;
     client.send("PRIVMSG #lounge :private-message").await?;
-    client.message("private-message", WITHIN).await?;
-    for (file, flags, expected) in
-        [("edit", " --as edit", "Not collected: cannot find the operator"), ("admin", "", "became the leader")]
-    {
+    client.wait_for_message("private-message", WAIT_TIMEOUT).await?;
+    for (file, flags, expected) in [
+        ("edit", " --as edit", "Not collected: cannot find the operator"),
+        ("admin", "", "became the leader"),
+    ] {
         desk.run(&format!("report desk --file {file}{flags}"), 0, &[]).await?;
-        let path = desk.folder.path().join(file);
-        let all = room.cluster.run("tar", &["-xzOf", &path.to_string_lossy()], WITHIN).await?;
+        let path = desk.work_dir.path().join(file);
+        let all = room.cluster.run("tar", &["-xzOf", &path.to_string_lossy()], WAIT_TIMEOUT).await?;
         let leak = all.lines().find(|line| line.contains("private-"));
         ensure!(leak.is_none(), "the report contains private data: {leak:?}");
         for word in [expected, "#board", "TOKEN", "connected to a member", "kind: StatefulSet"] {
             ensure!(all.contains(word), "the report {file} is missing {word}");
         }
     }
-    ensure!(desk.uids().await? == after, "the nodes were restarted again");
+    ensure!(desk.pod_uids().await? == after, "the nodes were restarted again");
 
     desk.delete_room().await?;
-    let listed = desk.json("backups desk --claim backups").await?;
+    let listed = desk.run_json("backups desk --claim backups").await?;
     let sizes = |backup: &Value| [backup["name"].clone(), backup["bytes"].clone()];
     let found: Vec<_> = listed["backups"].as_array().into_iter().flatten().map(sizes).collect();
     ensure!(found == [sizes(&first), sizes(&second)], "other backups are listed: {listed}");
@@ -171,10 +175,13 @@ pub(super) async fn plugin_operates_a_room(world: &mut World) -> Result<String> 
 
 pub(super) async fn plugin_finds_backups_in_a_bucket(world: &mut World) -> Result<String> {
     let bucket = Bucket::start(world).await?;
-    let desk = Desk::new(world, "e2e-plugin-bucket").await?;
+    let desk = PluginFixture::new(world, "e2e-plugin-bucket").await?;
     let room = desk.room;
-    create(room, json!({"mode": stateful(0), "backup": {"to": bucket.place(), "schedule": "@yearly"}}))
-        .await?;
+    create_room(
+        room,
+        json!({"mode": stateful_mode(0), "backup": {"to": bucket.location(), "schedule": "@yearly"}}),
+    )
+    .await?;
     room.wait_rolled_out().await?;
     tokio::try_join!(
         desk.run("backup desk --as edit", 1, &["no backup was taken", "\"bucket\" not found"]),
@@ -189,7 +196,7 @@ pub(super) async fn plugin_finds_backups_in_a_bucket(world: &mut World) -> Resul
     )?;
     room.kubectl(&["delete", "jobs", "--all"]).await?;
     set_secret_key(room, SECRET_KEY).await?;
-    let taken = desk.json("backup desk --as edit").await?;
+    let taken = desk.run_json("backup desk --as edit").await?;
     let name = taken["name"].as_str().context("the backup has no name")?;
 
     desk.delete_room().await?;

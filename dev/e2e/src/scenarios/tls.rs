@@ -20,43 +20,43 @@ use tokio_rustls::{
     },
 };
 
-use super::{World, install::room_spec};
+use super::{World, install::default_room_spec};
 use crate::room::RoomSpec;
 
 const NAME: &str = "vault";
 const SECRET: &str = "vault-certificate";
 /// Host name for which the test certificate is issued.
 const HOST: &str = "chat.example.org";
-const WITHIN: Duration = Duration::from_secs(90);
-const ANSWER: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn room_serves_over_tls(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let room = world.room(namespace, NAME);
-    let spec = RoomSpec { name: NAME, topic: "Behind TLS".into(), ..room_spec(world) };
+    let spec = RoomSpec { name: NAME, topic: "Behind TLS".into(), ..default_room_spec(world) };
     let listeners = format!(
         "  listeners:\n    ircs: {{certificateSecret: {SECRET}}}\n    webs: {{certificateSecret: {SECRET}}}\n"
     );
     world.cluster.apply(&(spec.manifest() + &listeners)).await?;
     // The Secret does not exist yet: the room must name it.
-    room.wait_condition("Ready", "False", &[SECRET, "tls.crt"], WITHIN).await?;
-    let (manifest, authority) = certificate(namespace)?;
+    room.wait_condition("Ready", "False", &[SECRET, "tls.crt"], WAIT_TIMEOUT).await?;
+    let (manifest, authority) = generate_certificate(namespace)?;
     world.cluster.apply(&manifest).await?;
-    room.wait_ready(WITHIN).await?;
+    room.wait_ready(WAIT_TIMEOUT).await?;
 
-    let address = *room.addresses("ircs", &[]).await?.first().context("no Kubernetes node is up")?;
+    let address = *room.service_addresses("ircs", &[]).await?.first().context("no Kubernetes node is up")?;
     let mut irc = connect(address, &authority).await?;
     irc.write_all(b"NICK keeper\r\nUSER keeper 0 * :Keeper\r\n").await?;
-    let welcome = until(&mut irc, " 376 ").await?;
+    let welcome = read_until(&mut irc, " 376 ").await?;
     ensure!(welcome.contains(" 001 keeper "), "registration over TLS failed: {welcome}");
     irc.write_all(b"JOIN #lounge\r\nWHOIS keeper\r\n").await?;
-    let whois = until(&mut irc, " 318 ").await?;
+    let whois = read_until(&mut irc, " 318 ").await?;
     ensure!(whois.contains(" 671 keeper "), "WHOIS does not report the secure connection (671): {whois}");
 
-    let address = *room.addresses("webs", &[]).await?.first().context("no Kubernetes node is up")?;
+    let address = *room.service_addresses("webs", &[]).await?.first().context("no Kubernetes node is up")?;
     let mut page = connect(address, &authority).await?;
     page.write_all(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n").as_bytes()).await?;
-    let page = until(&mut page, "</html>").await?;
+    let page = read_until(&mut page, "</html>").await?;
     ensure!(page.starts_with("HTTP/1.1 200"), "the web page is not served over TLS: {page}");
     world.cluster.kubectl(&["delete", "chatroom", NAME, "--namespace", namespace, "--wait"]).await?;
     // The Secret belongs to the user, and must not be deleted with the room.
@@ -66,7 +66,7 @@ pub(super) async fn room_serves_over_tls(world: &mut World) -> Result<String> {
 
 /// Generates a self-signed certificate. Returns the manifest of its TLS Secret, and the certificate for
 /// clients to trust.
-fn certificate(namespace: &str) -> Result<(String, CertificateDer<'static>)> {
+fn generate_certificate(namespace: &str) -> Result<(String, CertificateDer<'static>)> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::new([HOST.to_owned()])?.self_signed(&key)?;
     let manifest = json!({
@@ -84,26 +84,26 @@ async fn connect(address: SocketAddr, authority: &CertificateDer<'static>) -> Re
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let stream = timeout(ANSWER, TcpStream::connect(address))
+    let stream = timeout(REPLY_TIMEOUT, TcpStream::connect(address))
         .await
-        .with_context(|| format!("cannot connect to {address} within {ANSWER:?}"))??;
+        .with_context(|| format!("cannot connect to {address} within {REPLY_TIMEOUT:?}"))??;
     let name = ServerName::try_from(HOST)?;
     let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    timeout(ANSWER, handshake)
+    timeout(REPLY_TIMEOUT, handshake)
         .await
-        .with_context(|| format!("no TLS handshake within {ANSWER:?}"))?
+        .with_context(|| format!("no TLS handshake within {REPLY_TIMEOUT:?}"))?
         .context("the TLS handshake failed")
 }
 
 /// Reads from `stream` until the received text contains `pattern`, and returns that text.
-async fn until(stream: &mut TlsStream<TcpStream>, pattern: &str) -> Result<String> {
+async fn read_until(stream: &mut TlsStream<TcpStream>, pattern: &str) -> Result<String> {
     let mut received = String::new();
     let mut buffer = [0; 4096];
-    let deadline = Instant::now() + ANSWER;
+    let deadline = Instant::now() + REPLY_TIMEOUT;
     while !received.contains(pattern) {
-        let read = timeout_at(deadline, stream.read(&mut buffer))
-            .await
-            .with_context(|| format!("did not receive {pattern:?} within {ANSWER:?}, only {received}"))??;
+        let read = timeout_at(deadline, stream.read(&mut buffer)).await.with_context(|| {
+            format!("did not receive {pattern:?} within {REPLY_TIMEOUT:?}, only {received}")
+        })??;
         ensure!(read > 0, "the connection was closed before {pattern:?}: {received}");
         received.push_str(&String::from_utf8_lossy(&buffer[..read]));
     }

@@ -19,23 +19,23 @@ use tokio::{
 };
 
 use super::{ALL, World, install, print_diagnostics, run_scenario};
-use crate::room::{Room, ready_rooms};
+use crate::room::{Room, ready_room_names};
 
 /// Timeout for a room to recover after a concurrently running scenario has disrupted the cluster.
-const SETTLES_WITHIN: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Overall timeout for a scenario. Individual waits have shorter timeouts with more specific error messages.
-const LIMIT: Duration = Duration::from_mins(25);
+const SCENARIO_TIMEOUT: Duration = Duration::from_mins(25);
 /// Overall timeout for a scenario marked [`Flag::Long`], which may need to compile binaries.
-const LONG_LIMIT: Duration = Duration::from_mins(50);
+const LONG_SCENARIO_TIMEOUT: Duration = Duration::from_mins(50);
 /// Number of slowest scenarios that are listed at the end of a run.
-const SLOWEST: usize = 12;
+const SLOWEST_SCENARIO_COUNT: usize = 12;
 
 /// A group of scenarios that run sequentially and share a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Track {
     /// Scenarios that install the CRDs and the operator. They run before all other scenarios.
     SetUp,
-    /// Scenarios for the single-node room named `lounge`.
+    /// Scenarios for the single-node room named `single_node_room`.
     Lounge,
     /// Scenarios for the stateless multi-node room named `plaza`.
     Plaza,
@@ -75,7 +75,7 @@ pub enum Stage {
 /// Groups of scenario tracks that run concurrently. The tracks within a group run sequentially.
 ///
 /// A sixth group would saturate a two-core host and make the run four times slower.
-pub(super) const SIDE_BY_SIDE: [&[Track]; 5] =
+pub(super) const CONCURRENT_TRACK_GROUPS: [&[Track]; 5] =
     [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
 
 impl Track {
@@ -127,7 +127,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    fn has(&self, flag: Flag) -> bool {
+    fn has_flag(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
 }
@@ -155,7 +155,7 @@ pub struct Selection {
 
 impl Selection {
     /// Creates a selection of exactly the named scenarios.
-    pub fn named(names: &[&str]) -> Self {
+    pub fn from_names(names: &[&str]) -> Self {
         Self { scenarios: names.iter().map(|name| (*name).to_owned()).collect(), ..Self::default() }
     }
 
@@ -170,13 +170,13 @@ impl Selection {
         let has_object_store = chat_backup::test_server::TestServer::is_installed();
         let mut selected = Vec::new();
         for (index, scenario) in ALL.iter().enumerate() {
-            let runs_by_default = (self.full || !scenario.has(Flag::Long))
-                && (has_object_store || !scenario.has(Flag::ObjectStore));
+            let runs_by_default = (self.full || !scenario.has_flag(Flag::Long))
+                && (has_object_store || !scenario.has_flag(Flag::ObjectStore));
             let is_selected = if has_names {
                 let is_named = self.scenarios.iter().chain(&self.up_to).any(|name| name == scenario.name);
                 is_named || (runs_by_default && self.is_prerequisite(scenario, &ALL[index + 1..]))
             } else if self.standard {
-                scenario.has(Flag::Standard)
+                scenario.has_flag(Flag::Standard)
             } else {
                 runs_by_default && self.stage.is_none_or(|stage| scenario.track.is_in(stage))
             };
@@ -197,18 +197,18 @@ impl Selection {
 
 /// Summary of a test run.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub struct RunSummary {
     pub passed: usize,
     /// Names of the scenarios that failed.
     pub failed: Vec<&'static str>,
 }
 
 /// Runs the selected scenarios, and holds the state shared by concurrent tracks.
-struct Run {
+struct Runner {
     selected: Vec<Scenario>,
     /// Lock on the cluster. Scenarios marked [`Flag::Exclusive`] take the write lock, and all other scenarios
     /// take a read lock.
-    cluster: RwLock<()>,
+    cluster_lock: RwLock<()>,
     /// Number of scenarios that have started.
     started: AtomicUsize,
     /// Names of the scenarios that have failed.
@@ -216,50 +216,54 @@ struct Run {
 }
 
 /// Builds the images and runs the selected scenarios. No further scenario starts after the first failure.
-pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<Outcome> {
+pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<RunSummary> {
     install::build_images(world).await?;
-    let run =
-        Run { selected, cluster: RwLock::new(()), started: AtomicUsize::new(0), failed: Mutex::default() };
-    let mut times = run.track(Track::SetUp, world).await;
-    let lanes = join_all(SIDE_BY_SIDE.map(|tracks| run.one_after_the_other(tracks, world))).await;
+    let run = Runner {
+        selected,
+        cluster_lock: RwLock::new(()),
+        started: AtomicUsize::new(0),
+        failed: Mutex::default(),
+    };
+    let mut times = run.run_track(Track::SetUp, world).await;
+    let lanes = join_all(CONCURRENT_TRACK_GROUPS.map(|tracks| run.run_sequentially(tracks, world))).await;
     for (passed, ended) in lanes.into_iter().flatten() {
         times.extend(passed);
         world.pauses.extend(ended.pauses);
     }
-    times.extend(run.track(Track::Scale, world).await);
-    times.extend(run.track(Track::Week, &mut world.beside(Track::Week.namespace())).await);
-    times.extend(run.track(Track::Last, world).await);
+    times.extend(run.run_track(Track::Scale, world).await);
+    times.extend(run.run_track(Track::Week, &mut world.for_namespace(Track::Week.namespace())).await);
+    times.extend(run.run_track(Track::Last, world).await);
 
     times.sort_by_key(|(_, took)| Reverse(*took));
     eprintln!("\nThe slowest scenarios:");
-    for (name, took) in times.iter().take(SLOWEST) {
+    for (name, took) in times.iter().take(SLOWEST_SCENARIO_COUNT) {
         eprintln!("{:>7.1} s  {name}", took.as_secs_f64());
     }
-    Ok(Outcome { passed: times.len(), failed: run.failed.into_inner().expect("no panic") })
+    Ok(RunSummary { passed: times.len(), failed: run.failed.into_inner().expect("no panic") })
 }
 
 /// Names and durations of the scenarios that passed.
-type Passed = Vec<(&'static str, Duration)>;
+type PassedScenarios = Vec<(&'static str, Duration)>;
 
-impl Run {
+impl Runner {
     /// Runs `tracks` sequentially, each with its own [`World`]. Returns the passed scenarios and the final
     /// state of each track.
-    async fn one_after_the_other(&self, tracks: &[Track], world: &World) -> Vec<(Passed, World)> {
+    async fn run_sequentially(&self, tracks: &[Track], world: &World) -> Vec<(PassedScenarios, World)> {
         let mut results = Vec::new();
         for track in tracks {
-            let mut world = world.beside(track.namespace());
-            results.push((self.track(*track, &mut world).await, world));
+            let mut world = world.for_namespace(track.namespace());
+            results.push((self.run_track(*track, &mut world).await, world));
         }
         ended
     }
 
-    async fn track(&self, track: Track, world: &mut World) -> Passed {
+    async fn run_track(&self, track: Track, world: &mut World) -> PassedScenarios {
         let mut passed = Vec::new();
         for scenario in self.selected.iter().filter(|scenario| scenario.track == track) {
-            let (shared, exclusive) = if scenario.has(Flag::Exclusive) {
-                (None, Some(self.cluster.write().await))
+            let (shared, exclusive) = if scenario.has_flag(Flag::Exclusive) {
+                (None, Some(self.cluster_lock.write().await))
             } else {
-                (Some(self.cluster.read().await), None)
+                (Some(self.cluster_lock.read().await), None)
             };
             if !self.failed.lock().expect("no panic").is_empty() {
                 break;
@@ -268,9 +272,9 @@ impl Run {
             let number = self.started.fetch_add(1, Ordering::Relaxed) + 1;
             eprintln!("--- [{number} of {}] {name}: {description}", self.selected.len());
             let start = Instant::now();
-            let limit = if scenario.has(Flag::Long) { LONG_LIMIT } else { LIMIT };
-            let outcome = match settle(track, world).await {
-                Ok(()) => timeout(limit, run_and_clean_up(scenario, world))
+            let limit = if scenario.has_flag(Flag::Long) { LONG_SCENARIO_TIMEOUT } else { SCENARIO_TIMEOUT };
+            let outcome = match wait_for_recovery(track, world).await {
+                Ok(()) => timeout(limit, run_and_wait_for_other_rooms(scenario, world))
                     .await
                     .unwrap_or_else(|_| Err(anyhow!("the scenario did not end within its time limit"))),
                 Err(error) => Err(error.context("the room did not recover from an earlier scenario")),
@@ -299,34 +303,34 @@ impl Run {
 ///
 /// If the scenario is marked [`Flag::Exclusive`], this also waits until all previously Ready rooms of other
 /// tracks are Ready again.
-async fn run_and_clean_up(scenario: &Scenario, world: &mut World) -> Result<String> {
+async fn run_and_wait_for_other_rooms(scenario: &Scenario, world: &mut World) -> Result<String> {
     let mut other_rooms = Vec::new();
-    if scenario.has(Flag::Exclusive) {
-        let others = SIDE_BY_SIDE.into_iter().flatten().map(|track| track.namespace());
+    if scenario.has_flag(Flag::Exclusive) {
+        let others = CONCURRENT_TRACK_GROUPS.into_iter().flatten().map(|track| track.namespace());
         for namespace in others.filter(|namespace| *namespace != world.namespace) {
-            let names = ready_rooms(&world.cluster, namespace).await?;
+            let names = ready_room_names(&world.cluster, namespace).await?;
             other_rooms.extend(names.into_iter().map(|name| (namespace, name)));
         }
     }
     let found = run_scenario(scenario.name, world).await?;
     for (namespace, name) in &other_rooms {
-        let recovered = world.room(namespace, name).wait_ready(SETTLES_WITHIN).await;
+        let recovered = world.room(namespace, name).wait_ready(RECOVERY_TIMEOUT).await;
         recovered.with_context(|| format!("the room {namespace}/{name} of another track did not recover"))?;
     }
     Ok(found)
 }
 
 /// Waits until the track's room and clients have recovered from any disruption caused by another track.
-async fn settle(track: Track, world: &World) -> Result<()> {
-    let Some(group) = &world.group else { return Ok(()) };
+async fn wait_for_recovery(track: Track, world: &World) -> Result<()> {
+    let Some(group) = &world.clients else { return Ok(()) };
     let room = match track {
         Track::Plaza | Track::Forum => {
             Room { cluster: &world.cluster, namespace: world.namespace, name: world.multi_node_room.name }
         }
-        _ => world.lounge(),
+        _ => world.single_node_room(),
     };
-    room.wait_ready(SETTLES_WITHIN).await?;
-    group.wait_progress(SETTLES_WITHIN).await
+    room.wait_ready(RECOVERY_TIMEOUT).await?;
+    group.wait_progress(RECOVERY_TIMEOUT).await
 }
 
 #[cfg(test)]
@@ -338,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_is_repeated_after_those_that_it_builds_on() {
+    fn up_to_selects_the_scenario_and_its_prerequisites() {
         let selection = Selection { up_to: vec!["process_is_killed".into()], ..Selection::default() };
         let installation =
             ["operator_waits_for_the_crd", "operator_is_installed_by_helm", "invalid_specs_are_rejected"];

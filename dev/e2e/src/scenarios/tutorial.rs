@@ -6,11 +6,11 @@ use anyhow::{Context, Result, ensure};
 
 use super::{World, monitoring::code_blocks};
 
-const PAGE: &str = "docs/tutorial.md";
+const DOC_PATH: &str = "docs/tutorial.md";
 const TIMEOUT: Duration = Duration::from_mins(20);
 
 pub(super) async fn tutorial_works_as_written(world: &mut World) -> Result<String> {
-    let page = fs::read_to_string(PAGE).with_context(|| format!("cannot read {PAGE}"))?;
+    let page = fs::read_to_string(DOC_PATH).with_context(|| format!("cannot read {DOC_PATH}"))?;
     let blocks = code_blocks(&page, "sh");
     // The trace goes to standard error, so that a failure shows which command failed.
     let script = format!("set -o errexit -o nounset -o xtrace\n{}", blocks.concat());

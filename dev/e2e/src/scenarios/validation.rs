@@ -49,7 +49,7 @@ pub(super) async fn invalid_specs_are_rejected(world: &mut World) -> Result<Stri
         let manifest = format!(
             "apiVersion: chatroom.dev/v1alpha1\nkind: ChatRoom\nmetadata: {{name: nonsense, namespace: {namespace}}}\nspec: {spec}\n"
         );
-        let rejection = world.cluster.refusal(&manifest).await?;
+        let rejection = world.cluster.apply_expecting_rejection(&manifest).await?;
         for word in *words {
             ensure!(rejection.contains(word), "the error for {spec} does not mention {word:?}:\n{rejection}");
         }

@@ -1,12 +1,12 @@
 use serde_json::{Value, json};
 
-use super::narrower;
+use super::breaking_changes;
 
 /// Returns the breaking changes reported when the schema of the field `spec.a` changes from `released` to
 /// `current`.
-fn found(released: Value, current: Value) -> Vec<String> {
+fn field_changes(released: Value, current: Value) -> Vec<String> {
     let whole = |part| json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {"a": part}}}});
-    narrower(&whole(released), &whole(current))
+    breaking_changes(&whole(released), &whole(current))
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn schemas_that_accept_as_much_are_compatible() {
         ),
         (json!({"type": "object"}), json!({"type": "object", "properties": {"new": {"type": "string"}}})),
     ] {
-        assert_eq!(found(released.clone(), current.clone()), [""; 0], "{released} {current}");
+        assert_eq!(field_changes(released.clone(), current.clone()), [""; 0], "{released} {current}");
     }
 }
 
@@ -93,7 +93,7 @@ fn narrower_schemas_are_reported_with_their_path() {
         ),
     ] {
         assert_eq!(
-            found(released.clone(), current.clone()),
+            field_changes(released.clone(), current.clone()),
             [format!("spec.a{finding}")],
             "{released} {current}"
         );

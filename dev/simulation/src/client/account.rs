@@ -6,30 +6,30 @@ use chat_state::{command::Target, event::EventKind, ids::Position, ids::ShardId}
 use super::{Batch, Client, Phase, line::Line};
 use crate::{
     env::Env,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
 /// Returns the name of the account that belongs to the client with the given number.
-fn account_of(client_number: usize) -> String {
+fn account_name(client_number: usize) -> String {
     format!("account{client_number}")
 }
 
 impl Client {
     /// Switches to the nick of the client's own account and registers it if necessary, or tries to take the
     /// nick of another account.
-    pub(super) fn use_account(&mut self, registered: &[String], env: &mut Env) {
-        let own = account_of(self.number);
+    pub(super) fn send_account_command(&mut self, registered: &[String], env: &mut Env) {
+        let own = account_name(self.number);
         let others: Vec<&String> = registered.iter().filter(|name| **name != own).collect();
         if !others.is_empty() && env.rng.one_in(3) {
             let other = *env.rng.pick(&others);
             self.send_line(&format!("NICK {other}"));
-            if self.kind.reads_history() {
+            if self.capabilities.reads_history() {
                 self.send_line(&format!("CHATHISTORY LATEST {other} * 50"));
             }
         } else {
             self.send_line(&format!("NICK {own}"));
-            if !self.is_registered {
+            if !self.has_account {
                 self.send_line(&format!("REGISTER {own} * {}", self.password()));
             }
         }
@@ -40,15 +40,15 @@ impl Client {
     }
 
     /// Signs in with `PASS` half of the time, if the client has an account.
-    pub(super) fn sign_in(&mut self, env: &mut Env) {
-        if self.is_registered && env.rng.one_in(2) {
-            self.send_line(&format!("PASS {}:{}", account_of(self.number), self.password()));
+    pub(super) fn maybe_sign_in(&mut self, env: &mut Env) {
+        if self.has_account && env.rng.one_in(2) {
+            self.send_line(&format!("PASS {}:{}", account_name(self.number), self.password()));
         }
     }
 
-    pub(super) fn handle_account(&mut self, line: &Line) -> Result<(), Violation> {
+    pub(super) fn handle_account_reply(&mut self, line: &Line) -> Result<(), Violation> {
         match &*line.command {
-            "REGISTER" => self.is_registered |= line.param(0) == "SUCCESS",
+            "REGISTER" => self.has_account |= line.param(0) == "SUCCESS",
             "464" => {
                 ensure!(
                     self.phase != Phase::Registering,
@@ -65,10 +65,13 @@ impl Client {
     /// used another nick.
     ///
     /// Like a history message, a queued message shows the nick that its sender had at the time.
-    pub(super) fn has_waited(&self, line: &Line) -> bool {
+    pub(super) fn is_queued_direct_message(&self, line: &Line) -> bool {
         let is_to = |nick: &str| line.param(0).eq_ignore_ascii_case(nick);
         let is_own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
-        self.phase != Phase::Resuming && !is_own && is_to(&account_of(self.number)) && !is_to(&self.view.nick)
+        self.phase != Phase::Resuming
+            && !is_own
+            && is_to(&account_name(self.number))
+            && !is_to(&self.view.nick)
     }
 
     /// Checks that a batch of direct message history contains only messages between this client and the
@@ -76,24 +79,24 @@ impl Client {
     ///
     /// Messages that were queued for this client's account are exempt. The server sends them unrequested, and
     /// they may come from any user.
-    pub(super) fn check_conversation(
+    pub(super) fn check_direct_message_history(
         &self,
         batch: &Batch,
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
-        for &(shard, position) in &batch.history {
+        for &(shard, position) in &batch.history_positions {
             let Some(event) = reference.event(ShardId(shard), Position(position)) else { continue };
             let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
                 continue;
             };
-            let is_own = message.to_nick.eq_ignore_ascii_case(&account_of(self.number));
+            let is_own = message.to_nick.eq_ignore_ascii_case(&account_name(self.number));
             if is_own && reference.is_mailbox(*user) {
                 continue;
             }
             for party in event.actor.into_iter().chain([*user]) {
-                let party = reference.client_of(party);
+                let party = reference.client_index_of(party);
                 let is_participant =
-                    party.is_none_or(|number| number == self.number || account_of(number) == batch.target);
+                    party.is_none_or(|number| number == self.number || account_name(number) == batch.target);
                 ensure!(
                     is_participant,
                     Identity,
@@ -117,9 +120,9 @@ pub(crate) fn check_accounts(reference: &ReferenceReplica) -> Result<(), Violati
             EventKind::Opened { user, nick, .. } | EventKind::NickChanged { user, nick, .. }
                 if registered.contains(nick) =>
             {
-                let owner = reference.client_of(*user);
+                let owner = reference.client_index_of(*user);
                 ensure!(
-                    owner.is_none_or(|number| account_of(number) == *nick),
+                    owner.is_none_or(|number| account_name(number) == *nick),
                     Identity,
                     "client {owner:?} got the nick {nick}, which belongs to another client's account"
                 );

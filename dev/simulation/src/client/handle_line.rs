@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     env::Env,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
@@ -23,27 +23,27 @@ impl Client {
         env: &mut Env,
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
-        if let Some(batch) = line.tag("batch").and_then(|batch| self.batches.get_mut(batch))
+        if let Some(batch) = line.tag("batch").and_then(|batch| self.open_batches.get_mut(batch))
             && batch.kind == "chathistory"
         {
             let msgid = line.msgid();
             ensure!(msgid.is_some(), Reading, "a history message has no msgid");
-            batch.history.extend(msgid.map(|msgid| (msgid.shard, msgid.position)));
+            batch.history_positions.extend(msgid.map(|msgid| (msgid.shard, msgid.position)));
             return Ok(());
         }
         match &*line.command {
             "001" => {
                 self.view.nick = line.param(0).to_owned();
-                self.attached = true;
-                self.session().registered = true;
+                self.is_attached = true;
+                self.session().is_registered = true;
             }
             "376" | "422" if self.phase == Phase::Registering => self.phase = Phase::Ready,
             "433" | "432" if self.phase == Phase::Registering => {
                 let nick = self.new_nick(env);
                 self.send_line(&format!("NICK {nick}"));
             }
-            "REGISTER" | "464" => return self.handle_account(line),
-            "PING" => self.send_line(&format!("PONG :{}", line.last())),
+            "REGISTER" | "464" => return self.handle_account_reply(line),
+            "PING" => self.send_line(&format!("PONG :{}", line.last_param())),
             "RESUME" => return self.handle_resume(line, reference),
             "BATCH" => return self.handle_batch(line, env, reference),
             "FAIL" => return self.handle_fail(line, env, reference),
@@ -51,20 +51,21 @@ impl Client {
             "ACK" => {
                 // Without `echo-message`, the server acknowledges a message with `ACK`.
                 if let Some(id) = self.labeled_message_id(line) {
-                    self.acknowledged(id);
+                    self.mark_acknowledged(id);
                 }
             }
             "353" => {
-                let names = line.last().split(' ').map(|name| name.trim_start_matches(['@', '+']).to_owned());
+                let names =
+                    line.last_param().split(' ').map(|name| name.trim_start_matches(['@', '+']).to_owned());
                 if let Some(channel) = self.view.channel(line.param(2)) {
-                    channel.named.extend(names.filter(|name| !name.is_empty()));
+                    channel.partial_names.extend(names.filter(|name| !name.is_empty()));
                 }
             }
             "366" => return self.handle_names_end(line.param(1), reference),
-            "401" | "403" | "404" | "442" => self.refused(line),
+            "401" | "403" | "404" | "442" => self.handle_rejection(line),
             // This is the reply to a `KICK` of an offline account. The log has no event for it.
             "NOTICE" if line.source_user() == Some(("ChanServ", "services")) => {}
-            "PRIVMSG" | "NOTICE" if self.has_waited(line) => {}
+            "PRIVMSG" | "NOTICE" if self.is_queued_direct_message(line) => {}
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
             | "SETNAME" | "TAGMSG" | "INVITE" => return self.handle_event(line, reference),
             _ => {}
@@ -75,15 +76,19 @@ impl Client {
     fn handle_event(&mut self, line: &Line, reference: &ReferenceReplica) -> Result<(), Violation> {
         let Some((nick, username)) = line.source_user() else {
             if line.command == "TOPIC" {
-                self.note_position(line)?;
-                self.record(line, reference, &describe_event("TOPIC", "server", line.param(0), line.last()))?;
+                self.record_position(line)?;
+                self.record_event(
+                    line,
+                    reference,
+                    &describe_event("TOPIC", "server", line.param(0), line.last_param()),
+                )?;
             }
             return Ok(());
         };
         self.check_source(nick, username, line, reference)?;
-        self.note_position(line)?;
+        self.record_position(line)?;
         if let Some(Msgid { stream, position, .. }) = line.tag("chatroom.dev/seen").and_then(Msgid::parse) {
-            let last = self.newest.entry(stream).or_default();
+            let last = self.last_seen.entry(stream).or_default();
             if position > last.position {
                 *last = LastSeenEvent { position, command: String::new() };
             }
@@ -92,49 +97,61 @@ impl Client {
         let command = &*line.command;
         let in_channel = target.trim_start_matches(['@', '+']).starts_with('#');
         match command {
-            "NICK" if self.is_known_nick_change(line) => {}
-            "NICK" => self.view.renamed(username, nick, target),
-            "QUIT" => self.view.quit(username, nick),
+            "NICK" if self.is_stale_nick_change(line) => {}
+            "NICK" => self.view.on_nick_change(username, nick, target),
+            "QUIT" => self.view.on_quit(username, nick),
             "JOIN" => {
                 // A `JOIN` that the server repeats after a gap has no position of its own.
-                let is_repeated = self.kind.tags && line.msgid().is_none();
+                let is_repeated = self.capabilities.tags && line.msgid().is_none();
                 if !is_repeated {
-                    self.record(line, reference, &describe_event(command, username, target, ""))?;
+                    self.record_event(line, reference, &describe_event(command, username, target, ""))?;
                 }
                 if nick == self.view.nick {
-                    self.newest_message.remove(&target.to_ascii_lowercase());
+                    self.last_message_positions.remove(&target.to_ascii_lowercase());
                 }
-                self.view.joined(target, nick);
-                self.view.met(username, nick);
+                self.view.on_join(target, nick);
+                self.view.record_nick(username, nick);
             }
             "PART" => {
-                self.record(line, reference, &describe_event(command, username, target, line.param(1)))?;
-                self.view.left_channel(target, nick);
+                self.record_event(
+                    line,
+                    reference,
+                    &describe_event(command, username, target, line.param(1)),
+                )?;
+                self.view.on_leave(target, nick);
             }
             "KICK" => {
-                self.record(line, reference, &describe_event(command, username, target, line.last()))?;
-                self.view.left_channel(target, line.param(1));
+                self.record_event(
+                    line,
+                    reference,
+                    &describe_event(command, username, target, line.last_param()),
+                )?;
+                self.view.on_leave(target, line.param(1));
             }
             "TOPIC" => {
-                self.record(line, reference, &describe_event(command, username, target, line.last()))?;
+                self.record_event(
+                    line,
+                    reference,
+                    &describe_event(command, username, target, line.last_param()),
+                )?;
             }
             "MODE" if in_channel => {
-                self.record(line, reference, &describe_event(command, username, target, ""))?;
+                self.record_event(line, reference, &describe_event(command, username, target, ""))?;
             }
             "PRIVMSG" | "NOTICE" => {
                 let shown = if in_channel { target } else { "" };
                 if !self.is_to_self(line) {
-                    self.record(
+                    self.record_event(
                         line,
                         reference,
-                        &describe_event(command, username, shown, first_word(line.last())),
+                        &describe_event(command, username, shown, first_word(line.last_param())),
                     )?;
                 }
                 if username == self.session().username {
                     self.handle_echo(line)?;
                 }
                 if in_channel && let Some(msgid) = line.msgid() {
-                    self.newest_message.insert(target.to_ascii_lowercase(), msgid.position);
+                    self.last_message_positions.insert(target.to_ascii_lowercase(), msgid.position);
                 }
             }
             _ => {}
@@ -161,8 +178,8 @@ impl Client {
             ensure!(nick == self.view.nick, Identity, "the client's own nick is {:?}", self.view.nick);
             return Ok(());
         }
-        ensure!(!self.view.left.contains(username), Identity, "{username} has already quit");
-        if self.is_known_nick_change(line) {
+        ensure!(!self.view.quit_usernames.contains(username), Identity, "{username} has already quit");
+        if self.is_stale_nick_change(line) {
             return Ok(());
         }
         let known = self.view.nick_of(username);
@@ -182,7 +199,7 @@ impl Client {
                 line.param(0)
             );
         }
-        if line.command == "NICK" && self.view.is_complete() {
+        if line.command == "NICK" && self.view.knows_all_members() {
             ensure!(
                 self.view.shares_channel(nick) || reference.is_leaving(username),
                 Subscription,
@@ -190,7 +207,7 @@ impl Client {
             );
         }
         if line.param(0).starts_with('#') {
-            self.view.met(username, nick);
+            self.view.record_nick(username, nick);
         }
         Ok(())
     }
@@ -200,7 +217,7 @@ impl Client {
     ///
     /// The server cannot always filter these out during a resume. See the documentation of
     /// `chat_state::replay`.
-    fn is_known_nick_change(&self, line: &Line) -> bool {
+    fn is_stale_nick_change(&self, line: &Line) -> bool {
         line.command == "NICK"
             && self.phase == Phase::Resuming
             && line
@@ -210,10 +227,10 @@ impl Client {
 
     /// Records the stream position of `line`. Fails if the position moves backwards or the event is a
     /// duplicate.
-    fn note_position(&mut self, line: &Line) -> Result<(), Violation> {
+    fn record_position(&mut self, line: &Line) -> Result<(), Violation> {
         let Some(Msgid { stream, position, .. }) = line.msgid() else { return Ok(()) };
         let to_self = self.is_to_self(line);
-        let last = self.newest.get(&stream);
+        let last = self.last_seen.get(&stream);
         let is_new = last.is_none_or(|last| {
             // Several lines may share a position. An AWAY accompanies the JOIN of the same user, one event
             // may set the topics of several channels, and a message to oneself arrives with its echo.
@@ -221,7 +238,7 @@ impl Client {
             position > last.position || (position == last.position && may_share_position)
         });
         ensure!(is_new, Subscription, "the event is a duplicate or out of order: the stream was at {last:?}");
-        self.newest.insert(stream, LastSeenEvent { position, command: line.command.clone() });
+        self.last_seen.insert(stream, LastSeenEvent { position, command: line.command.clone() });
         Ok(())
     }
 
@@ -231,10 +248,15 @@ impl Client {
         own && line.param(0).eq_ignore_ascii_case(&self.view.nick)
     }
 
-    fn record(&mut self, line: &Line, reference: &ReferenceReplica, what: &str) -> Result<(), Violation> {
+    fn record_event(
+        &mut self,
+        line: &Line,
+        reference: &ReferenceReplica,
+        what: &str,
+    ) -> Result<(), Violation> {
         let msgid = line.msgid();
         ensure!(
-            msgid.is_some() == self.kind.tags,
+            msgid.is_some() == self.capabilities.tags,
             Subscription,
             "a line must have a msgid if and only if message-tags is enabled (has a msgid: {})",
             msgid.is_some()
@@ -253,17 +275,21 @@ impl Client {
             Subscription,
             "the log lost events that the client had seen, and the server did not report it"
         );
-        self.session().seen.entry(shard).or_default().push(SeenEvent { position, what: what.to_owned() });
+        self.session()
+            .seen_events
+            .entry(shard)
+            .or_default()
+            .push(SeenEvent { position, description: what.to_owned() });
         Ok(())
     }
 
     /// Handles the echo of one of the client's own messages, which acknowledges that message.
     fn handle_echo(&mut self, line: &Line) -> Result<(), Violation> {
-        let text = line.last().to_owned();
+        let text = line.last_param().to_owned();
         let id = line.tag("chatroom.dev/id").and_then(|id| id.parse().ok());
         let to_self = self.is_to_self(line);
         ensure!(
-            id.is_some() == self.kind.ids || to_self,
+            id.is_some() == self.capabilities.message_ids || to_self,
             Deduplication,
             "an echo must have an ID if and only if the message had one, but its ID is {id:?}"
         );
@@ -275,13 +301,13 @@ impl Client {
                 pending.text
             );
         }
-        self.session().acknowledged.push(first_word(&text).to_owned());
+        self.session().acknowledged_messages.push(first_word(&text).to_owned());
         Ok(())
     }
 
-    fn acknowledged(&mut self, id: u64) {
+    fn mark_acknowledged(&mut self, id: u64) {
         if let Some(pending) = self.pending_messages.remove(&id) {
-            self.session().acknowledged.push(first_word(&pending.text).to_owned());
+            self.session().acknowledged_messages.push(first_word(&pending.text).to_owned());
         }
     }
 
@@ -300,7 +326,7 @@ impl Client {
                 "{:?} is not stored at the reported position",
                 pending.text
             );
-            self.acknowledged(id);
+            self.mark_acknowledged(id);
         }
         Ok(())
     }
@@ -313,18 +339,19 @@ impl Client {
     ) -> Result<(), Violation> {
         let id = line.param(2).parse::<u64>().ok();
         match (line.param(0), line.param(1)) {
-            ("RESUME", "INVALID_TOKEN") if self.previous_token.is_some() => {
+            ("RESUME", "INVALID_TOKEN") if self.previous_resume_token.is_some() => {
                 // An earlier resume attempt by this client may have arrived late and replaced the token.
-                self.token = self.previous_token.take();
-                let token = self.token.clone().unwrap_or_default();
+                self.resume_token = self.previous_resume_token.take();
+                let token = self.resume_token.clone().unwrap_or_default();
                 self.request_resume(&token, env);
             }
             ("RESUME", "INVALID_TOKEN") => {
-                let since = env.now_ms().saturating_sub(self.cut_at_ms);
-                let since = since.max(reference.ms_without_node(&self.session().username).unwrap_or(0));
+                let since = env.now_ms().saturating_sub(self.disconnected_at_ms);
+                let since =
+                    since.max(reference.ms_from_node_loss_to_removal(&self.session().username).unwrap_or(0));
                 let is_displaced = reference.has_lost_nick_to_owner(&self.session().username);
                 ensure!(
-                    since >= self.resume_window_ms || reference.has_lost() || is_displaced,
+                    since >= self.resume_window_ms || reference.has_lost_entries() || is_displaced,
                     Identity,
                     "the session must be resumable for {} ms but expired after {since} ms",
                     self.resume_window_ms
@@ -335,7 +362,7 @@ impl Client {
             ("RESUME", code) => ensure!(false, Subscription, "the server rejected RESUME: {code}"),
             (_, "ID_REUSED") => {
                 if let Some(pending) = id.and_then(|id| self.pending_messages.remove(&id)) {
-                    check_reuse(&pending, reference)?;
+                    check_id_reuse_rejection(&pending, reference)?;
                 }
             }
             ("PRIVMSG", "DUPLICATE_WINDOW" | "INVALID_ID" | "INVALID_TARGET") => {
@@ -343,12 +370,12 @@ impl Client {
             }
             (_, "READ_ONLY" | "UNKNOWN_RESULT") if self.phase != Phase::Offline => {
                 if let Some(session) = self.sessions.last_mut() {
-                    session.reordered = true;
+                    session.may_be_reordered = true;
                 }
                 let failed_id = id.or_else(|| self.labeled_message_id(line));
                 for (pending_id, pending) in &mut self.pending_messages {
                     if failed_id.is_none_or(|failed_id| failed_id == *pending_id) {
-                        pending.refused = true;
+                        pending.was_rejected = true;
                     }
                 }
             }
@@ -368,20 +395,20 @@ impl Client {
             let batch = Batch {
                 kind: line.param(1).to_owned(),
                 label: line.tag("label").map(str::to_owned),
-                history: Vec::new(),
+                history_positions: Vec::new(),
                 target: line.param(2).to_ascii_lowercase(),
             };
-            self.batches.insert(name.to_owned(), batch);
+            self.open_batches.insert(name.to_owned(), batch);
             return Ok(());
         }
-        match self.batches.remove(name) {
-            Some(batch) if batch.kind == "chatroom.dev/resume" => self.resumed(env),
+        match self.open_batches.remove(name) {
+            Some(batch) if batch.kind == "chatroom.dev/resume" => self.finish_resume(env),
             Some(batch) if batch.kind == "chathistory" && !batch.target.starts_with('#') => {
-                self.check_conversation(&batch, reference)
+                self.check_direct_message_history(&batch, reference)
             }
             Some(batch) if batch.kind == "chathistory" => {
-                self.check_order(&batch)?;
-                self.check_history(&batch, reference)
+                self.check_reply_order(&batch)?;
+                self.check_channel_history(&batch, reference)
             }
             _ => Ok(()),
         }
@@ -390,7 +417,7 @@ impl Client {
     /// Completes a resume after the server has replayed all missed events.
     ///
     /// Resends unacknowledged messages, and requests `NAMES` for channels whose members are unknown.
-    fn resumed(&mut self, env: &mut Env) -> Result<(), Violation> {
+    fn finish_resume(&mut self, env: &mut Env) -> Result<(), Violation> {
         self.view.nick.clone_from(&self.resumed_nick);
         self.phase = Phase::Ready;
         self.resend_pending(env);
@@ -410,14 +437,14 @@ impl Client {
     fn handle_names_end(&mut self, name: &str, reference: &ReferenceReplica) -> Result<(), Violation> {
         let own = self.view.nick.clone();
         let Some(channel) = self.view.channel(name) else { return Ok(()) };
-        let named = std::mem::take(&mut channel.named);
+        let named = std::mem::take(&mut channel.partial_names);
         let Some(members) = &channel.members else {
-            self.gap_reported &= self.phase == Phase::Resuming;
+            self.awaits_channels_after_gap &= self.phase == Phase::Resuming;
             if named.contains(&own) {
                 channel.members = Some(named);
             } else {
                 ensure!(
-                    !channel.confirmed,
+                    !channel.is_membership_confirmed,
                     Reading,
                     "NAMES does not list the client in {name}, where it is a member: {named:?}"
                 );
@@ -459,17 +486,17 @@ impl Client {
                 let EventKind::NickReleased { prefix, .. } = &event.kind else { return false };
                 let (freed, rest) = prefix.split_once('!').unwrap_or_default();
                 let (username, _) = rest.split_once('@').unwrap_or_default();
-                freed.eq_ignore_ascii_case(nick) && !self.view.left.contains(username)
+                freed.eq_ignore_ascii_case(nick) && !self.view.quit_usernames.contains(username)
             },
         )
     }
 
     /// Checks that the server replied to all earlier messages before it replied to a `CHATHISTORY` request.
-    fn check_order(&self, batch: &Batch) -> Result<(), Violation> {
+    fn check_reply_order(&self, batch: &Batch) -> Result<(), Violation> {
         let first_later_id =
             batch.label.as_ref().and_then(|label| label.strip_prefix('h')?.parse::<u64>().ok());
         let mut earlier = self.pending_messages.range(..first_later_id.unwrap_or_default());
-        let unacknowledged = earlier.find(|(_, pending)| !pending.refused).map(|(id, _)| id);
+        let unacknowledged = earlier.find(|(_, pending)| !pending.was_rejected).map(|(id, _)| id);
         ensure!(
             unacknowledged.is_none(),
             Reading,
@@ -480,11 +507,11 @@ impl Client {
 
     /// Checks that a batch of channel history matches the log and includes the latest message that the client
     /// saw.
-    fn check_history(&self, batch: &Batch, reference: &ReferenceReplica) -> Result<(), Violation> {
+    fn check_channel_history(&self, batch: &Batch, reference: &ReferenceReplica) -> Result<(), Violation> {
         let target_shard = channel_shard(&batch.target, reference.shards().last().map_or(1, |last| last.0));
-        let exists = |position: &u64| !reference.history.is_gone(target_shard, Position(*position));
-        let newest = self.newest_message.get(&batch.target).copied().filter(exists);
-        let Some(&(shard, first)) = batch.history.first() else {
+        let exists = |position: &u64| !reference.history.is_deleted(target_shard, Position(*position));
+        let newest = self.last_message_positions.get(&batch.target).copied().filter(exists);
+        let Some(&(shard, first)) = batch.history_positions.first() else {
             ensure!(newest.is_none(), Reading, "history is empty, but the client saw {newest:?}");
             return Ok(());
         };
@@ -498,7 +525,7 @@ impl Client {
         let channel = reference.event(shard, Position(first)).and_then(|event| channel_of(event));
         let all =
             reference.events(shard).iter().filter(|event| channel.is_some() && channel_of(event) == channel);
-        let received: Vec<u64> = batch.history.iter().map(|(_, position)| *position).collect();
+        let received: Vec<u64> = batch.history_positions.iter().map(|(_, position)| *position).collect();
         let expected: Vec<u64> = all
             .map(|event| event.position.0)
             .filter(|position| *position >= first && (received.contains(position) || exists(position)))
@@ -511,10 +538,10 @@ impl Client {
     }
 
     /// Handles an error numeric that permanently rejects a message, so that the message is not retried.
-    fn refused(&mut self, line: &Line) {
+    fn handle_rejection(&mut self, line: &Line) {
         let id = match self.labeled_message_id(line) {
             Some(id) => Some(id),
-            None if self.kind.labels => None,
+            None if self.capabilities.labels => None,
             None => {
                 let rejected_target = line.param(1);
                 let same = |target: &str| target.eq_ignore_ascii_case(rejected_target);
@@ -528,7 +555,7 @@ impl Client {
 
     /// Returns the ID of the message that `line` replies to, taken from its `labeled-response` label.
     fn labeled_message_id(&self, line: &Line) -> Option<u64> {
-        let batch = line.tag("batch").and_then(|batch| self.batches.get(batch));
+        let batch = line.tag("batch").and_then(|batch| self.open_batches.get(batch));
         let label = line.tag("label").or_else(|| batch?.label.as_deref())?;
         label.strip_prefix('m')?.parse().ok()
     }
@@ -544,8 +571,8 @@ fn is_truncation_of(stored: &str, sent: &str) -> bool {
 ///
 /// The client never uses one ID for two texts. The rejection is therefore valid only if the target name
 /// refers to a different channel or user than it did for the first attempt.
-fn check_reuse(pending: &PendingMessage, reference: &ReferenceReplica) -> Result<(), Violation> {
-    let stored = reference.stored(&pending.text);
+fn check_id_reuse_rejection(pending: &PendingMessage, reference: &ReferenceReplica) -> Result<(), Violation> {
+    let stored = reference.find_message(&pending.text);
     ensure!(
         stored.len() == 1,
         Deduplication,

@@ -26,7 +26,7 @@ impl Line {
         let mut rest = text;
         if let Some(tagged) = rest.strip_prefix('@') {
             let (tags, after) = tagged.split_once(' ').unwrap_or((tagged, ""));
-            line.tags = tags.split(';').map(tag).collect();
+            line.tags = tags.split(';').map(parse_tag).collect();
             rest = after;
         }
         if let Some(sourced) = rest.strip_prefix(':') {
@@ -53,7 +53,7 @@ impl Line {
         self.params.get(index).map_or("", |param| param)
     }
 
-    pub(crate) fn last(&self) -> &str {
+    pub(crate) fn last_param(&self) -> &str {
         self.params.last().map_or("", |param| param)
     }
 
@@ -82,12 +82,12 @@ impl Msgid {
 }
 
 /// Parses a stream name of the form `shard.lineage` into its two numbers. Invalid parts become 0.
-pub(crate) fn shard_and_lineage(stream: &str) -> (u16, u32) {
+pub(crate) fn parse_stream_name(stream: &str) -> (u16, u32) {
     let (shard, lineage) = stream.split_once('.').unwrap_or_default();
     (shard.parse().unwrap_or_default(), lineage.parse().unwrap_or_default())
 }
 
-fn tag(text: &str) -> (String, String) {
+fn parse_tag(text: &str) -> (String, String) {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     (key.to_owned(), value.replace("\\:", ";").replace("\\s", " ").replace("\\\\", "\\"))
 }

@@ -2,15 +2,15 @@
 //! invariant violations.
 
 mod account;
-mod act;
 mod handle_line;
 mod line;
-mod loss;
+mod log_loss;
+mod random_commands;
 mod resume;
 mod session;
 mod view;
 
-pub(crate) use act::CHANNELS;
+pub(crate) use random_commands::CHANNELS;
 use std::collections::BTreeMap;
 
 pub(crate) use self::{
@@ -18,10 +18,10 @@ pub(crate) use self::{
     session::{Capabilities, ClientSession, SeenEvent, describe_event, first_word},
     view::View,
 };
-use crate::{env::Env, reference::ReferenceReplica, rng::Rng, violation::Violation};
+use crate::{env::Env, reference_replica::ReferenceReplica, rng::Rng, violation::Violation};
 
 /// Time after which an unacknowledged message is sent again with the same message ID.
-const RETRY_MS: u64 = 3_000;
+const RETRY_INTERVAL_MS: u64 = 3_000;
 
 /// The state of a client's connection to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,45 +35,45 @@ pub(crate) enum Phase {
 /// A simulated IRC client that checks every line from the server.
 pub(crate) struct Client {
     number: usize,
-    kind: Capabilities,
+    capabilities: Capabilities,
     pub(crate) phase: Phase,
     /// The client's sessions, one per IRC registration. The last session is the current one.
     pub(crate) sessions: Vec<ClientSession>,
     pub(crate) view: View,
     resume_window_ms: u64,
     /// Whether the client has registered its account with the `REGISTER` command.
-    is_registered: bool,
-    token: Option<String>,
+    has_account: bool,
+    resume_token: Option<String>,
     /// The previous resume token, which stays valid until the latest token is confirmed.
-    previous_token: Option<String>,
+    previous_resume_token: Option<String>,
     /// The latest event seen in each stream, keyed by stream name (`shard.lineage`).
-    newest: BTreeMap<String, LastSeenEvent>,
+    last_seen: BTreeMap<String, LastSeenEvent>,
     /// The latest `RESUME GAP` that the server reported for each shard.
     reported_gaps: BTreeMap<u16, ReportedGap>,
     /// Position of the latest message seen in each joined channel, keyed by lowercase channel name.
-    newest_message: BTreeMap<String, u64>,
-    batches: BTreeMap<String, Batch>,
+    last_message_positions: BTreeMap<String, u64>,
+    open_batches: BTreeMap<String, Batch>,
     /// Sent messages that the server has not acknowledged yet, keyed by message ID.
     pending_messages: BTreeMap<u64, PendingMessage>,
-    next_id: u64,
-    texts: u64,
+    next_message_id: u64,
+    texts_generated: u64,
     /// Whether the server has confirmed the registration or resume on the current connection.
-    attached: bool,
+    is_attached: bool,
     /// Whether the server reported missed events (`RESUME GAP`) and has not yet resent the client's channel
     /// list.
-    gap_reported: bool,
+    awaits_channels_after_gap: bool,
     /// Time at which the session lost its connection, as far as the client knows.
-    cut_at_ms: u64,
+    disconnected_at_ms: u64,
     /// Time at which the server closed the current connection, or `None` if it has not. The client may notice
     /// the close later.
-    ended_at_ms: Option<u64>,
+    closed_by_server_at_ms: Option<u64>,
     resumed_nick: String,
     nicks_tried: u64,
     pub(crate) connect_at_ms: u64,
     /// Time until which the client neither reads nor writes.
     pub(crate) stalled_until_ms: u64,
     /// Whether the client's next command will be `QUIT`.
-    pub(crate) quits_next: bool,
+    pub(crate) should_quit: bool,
     output: Vec<u8>,
     input: Vec<u8>,
 }
@@ -99,7 +99,7 @@ struct PendingMessage {
     text: String,
     sent_at_ms: u64,
     /// Whether the server rejected the message with a transient error, so that the client will retry it.
-    refused: bool,
+    was_rejected: bool,
 }
 
 /// An IRCv3 batch that the server has started but not finished.
@@ -107,7 +107,7 @@ struct Batch {
     kind: String,
     label: Option<String>,
     /// The shard and position of each message received so far, if this is a `chathistory` batch.
-    history: Vec<(u16, u64)>,
+    history_positions: Vec<(u16, u64)>,
     target: String,
 }
 
@@ -117,52 +117,52 @@ impl Client {
         let capabilities = match if number == 0 { 0 } else { rng.below(4) } {
             0 | 1 => Capabilities {
                 resume: true,
-                ids: true,
+                message_ids: true,
                 echo: true,
                 labels: !rng.one_in(3),
                 tags: true,
-                extras,
+                extra_bits: extras,
             },
             2 => {
                 let tags = rng.one_in(2);
                 let echo = tags && rng.one_in(2);
                 Capabilities {
                     resume: false,
-                    ids: tags && echo && rng.one_in(2),
+                    message_ids: tags && echo && rng.one_in(2),
                     echo,
                     labels: tags,
                     tags,
-                    extras,
+                    extra_bits: extras,
                 }
             }
             _ => Capabilities::default(),
         };
         Self {
             number,
-            kind: capabilities,
+            capabilities,
             phase: Phase::Offline,
             sessions: Vec::new(),
             view: View::default(),
             resume_window_ms,
-            is_registered: false,
-            token: None,
-            previous_token: None,
-            newest: BTreeMap::new(),
+            has_account: false,
+            resume_token: None,
+            previous_resume_token: None,
+            last_seen: BTreeMap::new(),
             reported_gaps: BTreeMap::new(),
-            newest_message: BTreeMap::new(),
-            batches: BTreeMap::new(),
+            last_message_positions: BTreeMap::new(),
+            open_batches: BTreeMap::new(),
             pending_messages: BTreeMap::new(),
-            next_id: 1,
-            texts: 0,
-            attached: false,
-            gap_reported: false,
-            cut_at_ms: 0,
-            ended_at_ms: None,
+            next_message_id: 1,
+            texts_generated: 0,
+            is_attached: false,
+            awaits_channels_after_gap: false,
+            disconnected_at_ms: 0,
+            closed_by_server_at_ms: None,
             resumed_nick: String::new(),
             nicks_tried: 0,
             connect_at_ms: 0,
             stalled_until_ms: 0,
-            quits_next: false,
+            should_quit: false,
             output: Vec::new(),
             input: Vec::new(),
         }
@@ -180,8 +180,8 @@ impl Client {
     pub(crate) fn is_settled(&self) -> bool {
         self.phase == Phase::Ready
             && self.pending_messages.is_empty()
-            && self.batches.is_empty()
-            && self.view.is_complete()
+            && self.open_batches.is_empty()
+            && self.view.knows_all_members()
             && self.output.is_empty()
     }
 
@@ -196,17 +196,17 @@ impl Client {
 
     /// Handles a new connection: resumes the session if the client has a resume token, and registers
     /// otherwise.
-    pub(crate) fn connected(&mut self, env: &mut Env) {
-        self.ended_at_ms = None;
+    pub(crate) fn on_connect(&mut self, env: &mut Env) {
+        self.closed_by_server_at_ms = None;
         self.input.clear();
         self.output.clear();
-        self.batches.clear();
-        let capabilities = self.kind.request_list();
+        self.open_batches.clear();
+        let capabilities = self.capabilities.request_list();
         if !capabilities.is_empty() {
             self.send_line("CAP LS 302");
             self.send_line(&format!("CAP REQ :{capabilities}"));
         }
-        match self.token.clone() {
+        match self.resume_token.clone() {
             Some(token) => {
                 self.phase = Phase::Resuming;
                 self.request_resume(&token, env);
@@ -220,7 +220,7 @@ impl Client {
 
     fn request_resume(&mut self, token: &str, env: &mut Env) {
         let seen: Vec<String> =
-            self.newest.iter().map(|(stream, last)| format!("{stream}-{}", last.position)).collect();
+            self.last_seen.iter().map(|(stream, last)| format!("{stream}-{}", last.position)).collect();
         if seen.is_empty() {
             self.send_line(&format!("RESUME {token} *"));
         } else if !self.output.ends_with(b"\r\n") {
@@ -239,26 +239,26 @@ impl Client {
     /// Starts a new session by registering with `NICK` and `USER`.
     fn register(&mut self, env: &mut Env) {
         if let Some(session) = self.sessions.last_mut() {
-            session.over = true;
+            session.has_ended = true;
         }
         let username = format!("c{}l{}", self.number, self.sessions.len());
         // The server marks an unverified user name with a tilde.
         self.sessions.push(ClientSession {
             username: format!("~{username}"),
-            kind: self.kind,
+            capabilities: self.capabilities,
             ..ClientSession::default()
         });
         self.view = View::default();
-        self.newest.clear();
+        self.last_seen.clear();
         self.reported_gaps.clear();
-        self.newest_message.clear();
+        self.last_message_positions.clear();
         self.pending_messages.clear();
-        self.next_id = 1 + env.rng.below(3);
-        self.token = None;
-        self.previous_token = None;
-        self.attached = false;
+        self.next_message_id = 1 + env.rng.below(3);
+        self.resume_token = None;
+        self.previous_resume_token = None;
+        self.is_attached = false;
         self.phase = Phase::Registering;
-        self.sign_in(env);
+        self.maybe_sign_in(env);
         let nick = self.new_nick(env);
         self.send_line(&format!("NICK {nick}"));
         self.send_line(&format!("USER {username} 0 * :client {}", self.number));
@@ -268,43 +268,43 @@ impl Client {
         self.nicks_tried += 1;
         // Clients sometimes compete for the same nick. Clients with an account do not: after signing in, they
         // would share the user of an earlier session that still has the nick.
-        if !self.is_registered && env.rng.one_in(4) {
+        if !self.has_account && env.rng.one_in(4) {
             return (*env.rng.pick(&["fox", "Owl", "hare"])).to_owned();
         }
         format!("n{}x{}", self.number, self.nicks_tried)
     }
 
     /// Records the time at which the server closed the connection.
-    pub(crate) fn ended(&mut self, env: &Env) {
-        self.ended_at_ms = Some(env.now_ms());
+    pub(crate) fn on_server_close(&mut self, env: &Env) {
+        self.closed_by_server_at_ms = Some(env.now_ms());
     }
 
     /// Resets the connection state after a disconnect, and schedules the reconnect.
-    pub(crate) fn disconnected(&mut self, env: &mut Env) {
+    pub(crate) fn on_disconnect(&mut self, env: &mut Env) {
         self.phase = Phase::Offline;
         self.view.clear_partial_names();
-        let gap_was_reported = std::mem::take(&mut self.gap_reported);
+        let gap_was_reported = std::mem::take(&mut self.awaits_channels_after_gap);
         if let Some(session) = self.sessions.last_mut() {
             session.membership_unknown |= gap_was_reported;
         }
         self.output.clear();
         self.input.clear();
-        self.batches.clear();
-        if std::mem::take(&mut self.attached) {
-            self.cut_at_ms = self.ended_at_ms.unwrap_or_else(|| env.now_ms());
+        self.open_batches.clear();
+        if std::mem::take(&mut self.is_attached) {
+            self.disconnected_at_ms = self.closed_by_server_at_ms.unwrap_or_else(|| env.now_ms());
         }
         if let Some(session) = self.sessions.last_mut()
             && !self.pending_messages.is_empty()
         {
             // The server may have rejected a pending message, and the reply may be lost. The retry is then
             // stored after later messages.
-            session.reordered = true;
+            session.may_be_reordered = true;
         }
-        let has_ended = self.sessions.last().is_some_and(|session| session.over);
-        if self.token.is_none() || has_ended {
-            self.token = None;
+        let has_ended = self.sessions.last().is_some_and(|session| session.has_ended);
+        if self.resume_token.is_none() || has_ended {
+            self.resume_token = None;
             if let Some(session) = self.sessions.last_mut() {
-                session.over = true;
+                session.has_ended = true;
             }
         }
         let window = self.resume_window_ms;
@@ -328,7 +328,7 @@ impl Client {
         while let Some(end) = self.input.windows(2).position(|pair| pair == b"\r\n") {
             let line: Vec<u8> = self.input.drain(..end + 2).collect();
             let text = String::from_utf8_lossy(&line[..end]).into_owned();
-            env.note(format_args!("c{} < {text}", self.number));
+            env.trace_event(format_args!("c{} < {text}", self.number));
             self.handle_line(&line::Line::parse(&text), env, reference).map_err(|mut violation| {
                 violation.message = format!("client {} on {text:?}: {}", self.number, violation.message);
                 violation

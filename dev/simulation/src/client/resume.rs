@@ -4,10 +4,10 @@ use chat_state::ids::{Position, ShardId, channel_shard};
 
 use super::{
     Client, ReportedGap,
-    line::{Line, Msgid, shard_and_lineage},
+    line::{Line, Msgid, parse_stream_name},
 };
 use crate::{
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
@@ -20,10 +20,10 @@ impl Client {
         match line.param(0) {
             "TOKEN" => {
                 let token = line.param(1).to_owned();
-                self.previous_token = self.token.replace(token);
+                self.previous_resume_token = self.resume_token.replace(token);
             }
             "SUCCESS" => {
-                self.attached = true;
+                self.is_attached = true;
                 line.param(1).clone_into(&mut self.resumed_nick);
             }
             "GAP" => {
@@ -31,7 +31,7 @@ impl Client {
                 ensure!(oldest.is_some(), Subscription, "RESUME GAP has no msgid");
                 if let Some(oldest) = oldest {
                     if !line.param(1).starts_with('#') {
-                        self.forget_from(&oldest);
+                        self.rewind_stream(&oldest);
                     }
                     self.handle_gap(&oldest, reference)?;
                 }
@@ -47,9 +47,9 @@ impl Client {
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
         self.session().unreported_losses.remove(&oldest.shard);
-        let (_, lineage) = shard_and_lineage(&oldest.stream);
+        let (_, lineage) = parse_stream_name(&oldest.stream);
         self.reported_gaps.insert(oldest.shard, ReportedGap { lineage, next_position: oldest.position });
-        if reference.has_lost() {
+        if reference.has_lost_entries() {
             // The server does not say whether the events were lost from the log or evicted from the replay
             // buffer.
             self.view.invalidate();
@@ -58,7 +58,7 @@ impl Client {
         }
         let shards = u16::try_from(reference.channels.len()).expect("shards are numbered by u16");
         let session = self.session();
-        let events_before_gap = session.seen.get(&oldest.shard).map_or(0, Vec::len);
+        let events_before_gap = session.seen_events.get(&oldest.shard).map_or(0, Vec::len);
         session.gaps.entry(oldest.shard).or_default().push((events_before_gap, oldest.position));
         for (name, channel) in &mut self.view.channels {
             if channel_shard(name, shards).0 == oldest.shard {
@@ -66,7 +66,7 @@ impl Client {
             }
         }
         self.view.forget_unshared_users();
-        self.gap_reported = true;
+        self.awaits_channels_after_gap = true;
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl Client {
     /// the client missed.
     fn check_gap(&self, gap_end: &Msgid, reference: &ReferenceReplica) -> Result<(), Violation> {
         let seen = |shard: u16| {
-            let of_shard = self.newest.iter().filter(|(stream, _)| shard_and_lineage(stream).0 == shard);
+            let of_shard = self.last_seen.iter().filter(|(stream, _)| parse_stream_name(stream).0 == shard);
             of_shard.map(|(_, last)| last.position).max().unwrap_or_default()
         };
         let (shard, at) = (ShardId(gap_end.shard), Position(gap_end.position));
@@ -88,7 +88,7 @@ impl Client {
         );
         // A future event may get a later lineage than the node knew of.
         let lineages = [at, Position(at.0 - 1)].map(|at| reference.lineage_at(shard, at).0);
-        let reported_lineage = shard_and_lineage(&gap_end.stream).1;
+        let reported_lineage = parse_stream_name(&gap_end.stream).1;
         ensure!(
             lineages.contains(&reported_lineage),
             Subscription,

@@ -8,7 +8,7 @@ pub(crate) struct SeenEvent {
     /// The event's position in its shard, or `None` if the client has not enabled `message-tags`.
     pub(crate) position: Option<u64>,
     /// The IRC command, the sender's username, the target and the text, separated by spaces.
-    pub(crate) what: String,
+    pub(crate) description: String,
 }
 
 /// The record of what a client sent and received in one session.
@@ -16,12 +16,12 @@ pub(crate) struct SeenEvent {
 pub(crate) struct ClientSession {
     pub(crate) username: String,
     /// Whether the server has completed the registration with `RPL_WELCOME`.
-    pub(crate) registered: bool,
+    pub(crate) is_registered: bool,
     /// Whether the session has ended, so that it will receive no more events.
-    pub(crate) over: bool,
-    pub(crate) kind: Capabilities,
+    pub(crate) has_ended: bool,
+    pub(crate) capabilities: Capabilities,
     /// The events received from each channel shard, in order of arrival.
-    pub(crate) seen: BTreeMap<u16, Vec<SeenEvent>>,
+    pub(crate) seen_events: BTreeMap<u16, Vec<SeenEvent>>,
     /// The gaps (ranges of missed events) that the server reported for each shard.
     ///
     /// Each pair holds the number of events received before the gap, and the position of the first event
@@ -36,14 +36,14 @@ pub(crate) struct ClientSession {
     pub(crate) unreported_losses: BTreeSet<u16>,
     /// Whether the session's events cannot be compared with the log. This is set if the log lost entries and
     /// the client, without `message-tags`, cannot tell which events they were.
-    pub(crate) unverifiable: bool,
+    pub(crate) is_unverifiable: bool,
     /// The first word of each message that the server acknowledged. The first word is unique across all
     /// clients.
-    pub(crate) acknowledged: Vec<String>,
+    pub(crate) acknowledged_messages: Vec<String>,
     /// The first word of each message that the client sent, in the order of the first attempts.
-    pub(crate) sent: Vec<String>,
+    pub(crate) sent_messages: Vec<String>,
     /// Whether the client's retries may have changed the order in which its messages were stored.
-    pub(crate) reordered: bool,
+    pub(crate) may_be_reordered: bool,
 }
 
 /// The IRCv3 capabilities that a client requests.
@@ -51,13 +51,13 @@ pub(crate) struct ClientSession {
 pub(crate) struct Capabilities {
     pub(crate) resume: bool,
     /// Whether the client requests `chatroom.dev/id`, which lets the server deduplicate retried messages.
-    pub(crate) ids: bool,
+    pub(crate) message_ids: bool,
     pub(crate) echo: bool,
     pub(crate) labels: bool,
     pub(crate) tags: bool,
     /// Bit set of further standard capabilities, such as `server-time`. They affect the lines that a client
     /// receives, but not which events it sees.
-    pub(crate) extras: u8,
+    pub(crate) extra_bits: u8,
 }
 
 impl Capabilities {
@@ -68,16 +68,16 @@ impl Capabilities {
         }
         for (on, name) in [
             (self.resume, "chatroom.dev/resume"),
-            (self.ids, "chatroom.dev/id"),
-            (self.ids, "standard-replies"),
+            (self.message_ids, "chatroom.dev/id"),
+            (self.message_ids, "standard-replies"),
             (self.echo, "echo-message"),
             (self.labels, "labeled-response"),
-            (self.extras & 1 != 0, "server-time"),
-            (self.extras & 2 != 0, "extended-join"),
-            (self.extras & 4 != 0, "multi-prefix"),
-            (self.extras & 8 != 0, "away-notify"),
-            (self.extras & 16 != 0, "setname"),
-            (self.tags && self.extras & 32 != 0, "draft/chathistory"),
+            (self.extra_bits & 1 != 0, "server-time"),
+            (self.extra_bits & 2 != 0, "extended-join"),
+            (self.extra_bits & 4 != 0, "multi-prefix"),
+            (self.extra_bits & 8 != 0, "away-notify"),
+            (self.extra_bits & 16 != 0, "setname"),
+            (self.tags && self.extra_bits & 32 != 0, "draft/chathistory"),
         ] {
             if on {
                 names.push(name);
@@ -87,7 +87,7 @@ impl Capabilities {
     }
 
     pub(crate) fn reads_history(self) -> bool {
-        self.tags && self.extras & 32 != 0
+        self.tags && self.extra_bits & 32 != 0
     }
 }
 

@@ -8,9 +8,9 @@ pub(crate) struct View {
     /// The joined channels, keyed by lowercase name.
     pub(crate) channels: BTreeMap<String, Channel>,
     /// The nick of each user who shares a channel with the client, keyed by username.
-    names: BTreeMap<String, String>,
+    nicks_by_username: BTreeMap<String, String>,
     /// The usernames of all users whose `QUIT` the client has seen.
-    pub(crate) left: BTreeSet<String>,
+    pub(crate) quit_usernames: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -18,18 +18,18 @@ pub(crate) struct Channel {
     /// The nicks of the channel's members, or `None` until the `NAMES` reply is complete.
     pub(crate) members: Option<BTreeSet<String>>,
     /// The nicks received so far in an incomplete `NAMES` reply.
-    pub(crate) named: BTreeSet<String>,
+    pub(crate) partial_names: BTreeSet<String>,
     /// Whether the client is certain to be a member: it saw its own `JOIN` and has not missed any events
     /// since.
-    pub(crate) confirmed: bool,
+    pub(crate) is_membership_confirmed: bool,
 }
 
 impl Channel {
     /// Marks the channel's member list as unknown.
     pub(crate) fn invalidate(&mut self) {
         self.members = None;
-        self.named.clear();
-        self.confirmed = false;
+        self.partial_names.clear();
+        self.is_membership_confirmed = false;
     }
 }
 
@@ -37,8 +37,8 @@ impl View {
     /// Clears all known users and channel members, because they may stem from log entries that were lost.
     pub(crate) fn invalidate(&mut self) {
         self.channels.values_mut().for_each(Channel::invalidate);
-        self.names.clear();
-        self.left.clear();
+        self.nicks_by_username.clear();
+        self.quit_usernames.clear();
     }
 
     pub(crate) fn channel(&mut self, name: &str) -> Option<&mut Channel> {
@@ -48,13 +48,13 @@ impl View {
     /// Discards incomplete `NAMES` replies, which will never be completed after a disconnect.
     pub(crate) fn clear_partial_names(&mut self) {
         for channel in self.channels.values_mut() {
-            channel.named.clear();
+            channel.partial_names.clear();
         }
     }
 
     /// Returns the last known nick of the user with the given username.
     pub(crate) fn nick_of(&self, username: &str) -> Option<&str> {
-        self.names.get(username).map(String::as_str)
+        self.nicks_by_username.get(username).map(String::as_str)
     }
 
     pub(crate) fn shares_channel(&self, nick: &str) -> bool {
@@ -62,7 +62,7 @@ impl View {
     }
 
     /// Returns whether the client knows the members of all its channels.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(crate) fn knows_all_members(&self) -> bool {
         self.channels.values().all(|channel| channel.members.is_some())
     }
 
@@ -75,26 +75,26 @@ impl View {
     }
 
     /// Records the nick of a user who shares a channel with the client. Does nothing for other users.
-    pub(crate) fn met(&mut self, username: &str, nick: &str) {
+    pub(crate) fn record_nick(&mut self, username: &str, nick: &str) {
         if self.shares_channel(nick) {
-            self.names.insert(username.to_owned(), nick.to_owned());
+            self.nicks_by_username.insert(username.to_owned(), nick.to_owned());
         }
     }
 
-    pub(crate) fn joined(&mut self, channel: &str, nick: &str) {
+    pub(crate) fn on_join(&mut self, channel: &str, nick: &str) {
         let own = nick == self.nick;
         let known = self.channels.entry(channel.to_ascii_lowercase());
         if own {
             let channel = known.or_default();
             channel.invalidate();
-            channel.confirmed = true;
+            channel.is_membership_confirmed = true;
             self.forget_unshared_users();
         } else if let Some(members) = known.or_default().members.as_mut() {
             members.insert(nick.to_owned());
         }
     }
 
-    pub(crate) fn left_channel(&mut self, channel: &str, nick: &str) {
+    pub(crate) fn on_leave(&mut self, channel: &str, nick: &str) {
         if nick == self.nick {
             self.channels.remove(&channel.to_ascii_lowercase());
         } else if let Some(members) = self.channel(channel).and_then(|channel| channel.members.as_mut()) {
@@ -107,10 +107,10 @@ impl View {
     /// see their nick changes.
     pub(crate) fn forget_unshared_users(&mut self) {
         let shared: BTreeSet<String> = self.members().flatten().cloned().collect();
-        self.names.retain(|_, nick| shared.contains(nick));
+        self.nicks_by_username.retain(|_, nick| shared.contains(nick));
     }
 
-    pub(crate) fn renamed(&mut self, username: &str, from: &str, to: &str) {
+    pub(crate) fn on_nick_change(&mut self, username: &str, from: &str, to: &str) {
         for members in self.members_mut() {
             if members.remove(from) {
                 members.insert(to.to_owned());
@@ -119,14 +119,14 @@ impl View {
         if self.nick == from {
             to.clone_into(&mut self.nick);
         }
-        self.met(username, to);
+        self.record_nick(username, to);
     }
 
-    pub(crate) fn quit(&mut self, username: &str, nick: &str) {
+    pub(crate) fn on_quit(&mut self, username: &str, nick: &str) {
         for members in self.members_mut() {
             members.remove(nick);
         }
-        self.names.remove(username);
-        self.left.insert(username.to_owned());
+        self.nicks_by_username.remove(username);
+        self.quit_usernames.insert(username.to_owned());
     }
 }

@@ -17,7 +17,7 @@ use chat_raft::{
 use chat_state::ids::{MemberId, ShardId};
 use openraft::async_runtime::WatchReceiver;
 
-use super::{SimHost, majority::is_majority};
+use super::{SimHost, quorum::is_quorum};
 use crate::violation::{Checker, Violation, ensure};
 
 #[derive(Default)]
@@ -26,12 +26,12 @@ pub(super) struct DiskChecker {
     votes: BTreeMap<(MemberId, ShardId), Vote>,
     /// IDs of the members whose disks were deliberately lost, corrupted or rolled back. The checks assume
     /// that these members have every entry.
-    pub(super) excused: BTreeSet<u64>,
+    pub(super) exempt_members: BTreeSet<u64>,
 }
 
 impl DiskChecker {
-    pub(super) fn excuse(&mut self, member: MemberId) {
-        self.excused.insert(member.0);
+    pub(super) fn exempt_member(&mut self, member: MemberId) {
+        self.exempt_members.insert(member.0);
     }
 
     /// Records the node's current Raft votes, and checks that no vote has moved backwards, even across
@@ -41,10 +41,10 @@ impl DiskChecker {
             let vote = group.raft.metrics().borrow_watched().vote;
             // A group that has just started reports no vote.
             if vote.leader_id.term > 0
-                && !self.excused.contains(&node.me.0)
+                && !self.exempt_members.contains(&node.me.0)
                 && let Some(before) = self.votes.insert((node.me, shard), vote)
             {
-                let is_monotonic = includes(vote, before);
+                let is_monotonic = is_valid_vote_change(vote, before);
                 ensure!(
                     is_monotonic,
                     Raft,
@@ -56,7 +56,7 @@ impl DiskChecker {
     }
 
     /// Checks that the last entry that `node` applied in `shard` is durable on a quorum of disks.
-    pub(super) fn check_committed(
+    pub(super) fn check_durable_on_quorum(
         &self,
         node: &Node,
         shard: ShardId,
@@ -66,11 +66,11 @@ impl DiskChecker {
         let Some((_, applied)) = group.state_machine.last_included() else { return Ok(()) };
         // The leader may have computed the quorum from a membership that is not committed yet.
         let memberships: [&Membership; 2] = [applied.membership.membership(), &group.membership()];
-        let mut holders = self.excused.clone();
+        let mut holders = self.exempt_members.clone();
         for (slot, host) in hosts.iter().enumerate() {
             let holder = self.check_disk(slot, host)?.filter(|found| has_entry(found, shard, applied.last));
             holders.extend(holder.map(|found| found.identity.member.0));
-            if memberships.iter().any(|membership| is_majority(&holders, membership)) {
+            if memberships.iter().any(|membership| is_quorum(&holders, membership)) {
                 return Ok(());
             }
         }
@@ -89,7 +89,8 @@ impl DiskChecker {
     pub(super) fn check_disk(&self, slot: usize, host: &SimHost) -> Result<Option<DataDir>, Violation> {
         let disk = host.faulty_disk.flushed_copy().disk();
         let identity = Identity::read(&*disk).ok().flatten();
-        let Some(identity) = identity.filter(|identity| !self.excused.contains(&identity.member.0)) else {
+        let Some(identity) = identity.filter(|identity| !self.exempt_members.contains(&identity.member.0))
+        else {
             return Ok(None);
         };
         let unusable = |error: &dyn std::error::Error| {
@@ -111,7 +112,7 @@ impl DiskChecker {
         for (shard, log) in (0..).map(ShardId).zip(&found.logs) {
             let Some(given) = self.votes.get(&(identity.member, shard)) else { continue };
             ensure!(
-                log.vote.is_some_and(|vote| includes(vote, *given)),
+                log.vote.is_some_and(|vote| is_valid_vote_change(vote, *given)),
                 Raft,
                 "node {slot} has voted {given} in shard {shard}, but its disk has {:?}",
                 log.vote
@@ -123,7 +124,7 @@ impl DiskChecker {
 
 /// Returns whether a member can move from the Raft vote `earlier` to `vote` without retracting its earlier
 /// vote.
-fn includes(vote: Vote, earlier: Vote) -> bool {
+fn is_valid_vote_change(vote: Vote, earlier: Vote) -> bool {
     // A member follows the leader of a term, regardless of whom it voted for.
     vote >= earlier || vote.leader_id == earlier.leader_id
 }

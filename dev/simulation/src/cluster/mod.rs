@@ -2,10 +2,10 @@
 //! between them.
 
 mod disk_checker;
-mod majority;
 mod network;
 mod operator;
 mod process;
+mod quorum;
 mod raft_checker;
 mod raft_log;
 mod replicas;
@@ -21,7 +21,7 @@ use std::{
     },
 };
 
-use chat_log::{disk::memory::Loss, snapshot::SnapshotStore};
+use chat_log::{disk::memory::WriteLoss, snapshot::SnapshotStore};
 use chat_raft::placement::target_voter_count;
 use chat_state::{
     directory::{Directory, Tolerance},
@@ -36,19 +36,19 @@ use self::{
     process::{Process, StartOptions},
     raft_checker::RaftChecker,
     split_history::HistoryChecker,
-    threads::Stall,
+    threads::SnapshotStall,
 };
 use crate::{
     env::{EPOCH_MS, Env},
     faulty_disk::FaultyDisk,
     plan::Plan,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     rng::Rng,
     violation::Violation,
 };
 
 /// Sampling rate of the durability check: on average, one commit in this many is verified on the disks.
-const CHECK_DISKS_ONE_IN: u64 = 40;
+const COMMITS_PER_DISK_CHECK: u64 = 40;
 
 /// A simulated Raft cluster. Each chat node runs on its own host, and `slot` parameters are host indexes.
 pub(crate) struct Cluster {
@@ -59,12 +59,12 @@ pub(crate) struct Cluster {
     history_checker: HistoryChecker,
     now_ms: u64,
     /// Simulated time for which each process runs between two network deliveries.
-    turn_ms: u64,
+    time_slice_ms: u64,
     rng: Rng,
     operator: SimOperator,
     /// The member ID and snapshot store of each host's latest process, keyed by host index. Other nodes read
     /// message history from these stores.
-    chunks: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
+    snapshot_stores: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
     /// The failure tolerance that chat nodes read from their configuration file at startup.
     pub(crate) tolerance: ConfiguredTolerance,
 }
@@ -80,10 +80,10 @@ pub(crate) struct ConfiguredTolerance {
 /// A simulated host with its disk, its clock and its chat node process.
 struct SimHost {
     faulty_disk: FaultyDisk,
-    stall: Arc<Stall>,
+    stall: Arc<SnapshotStall>,
     process: Option<Process>,
     /// Unix time in milliseconds at which the host's monotonic clock reads 0.
-    wall_clock: Arc<AtomicI64>,
+    wall_clock_offset_ms: Arc<AtomicI64>,
     /// The Raft member whose data on this disk was deliberately corrupted. It is cleared when the node starts
     /// successfully or the disk is replaced.
     corrupted_member: Option<MemberId>,
@@ -93,15 +93,15 @@ struct SimHost {
 }
 
 /// The reason why a chat node process exited.
-pub(crate) enum Ending {
+pub(crate) enum ExitReason {
     /// The process stopped because it was asked to.
     Stopped,
     /// An injected power failure or disk error terminated the process.
     Fault,
     /// The process rejected the data on a deliberately corrupted disk. Contains the error message.
-    Refused(String),
+    CorruptDisk(String),
     /// The process exited on its own with the given error message.
-    Gone(String),
+    Failed(String),
 }
 
 impl Cluster {
@@ -112,7 +112,7 @@ impl Cluster {
             process: None,
             corrupted_member: None,
             splits_history: plan.splits_history,
-            wall_clock: Arc::new(AtomicI64::new(i64::try_from(EPOCH_MS).expect("the epoch fits"))),
+            wall_clock_offset_ms: Arc::new(AtomicI64::new(i64::try_from(EPOCH_MS).expect("the epoch fits"))),
         };
         chat_raft::runtime::seed(rng.next());
         Self {
@@ -122,33 +122,33 @@ impl Cluster {
             disk_checker: DiskChecker::default(),
             history_checker: HistoryChecker::default(),
             now_ms: 0,
-            turn_ms: plan.turn_ms,
+            time_slice_ms: plan.turn_ms,
             rng: rng.fork(),
             operator: SimOperator::default(),
-            chunks: Arc::default(),
+            snapshot_stores: Arc::default(),
             tolerance: ConfiguredTolerance { revision: 1, node_failures: plan.tolerate },
         }
     }
 
     pub(crate) fn start(&mut self, slot: usize, plan: &Plan, env: &mut Env) -> Result<(), Violation> {
         self.disk_checker.check_disk(slot, &self.hosts[slot])?;
-        env.note(format_args!("node {slot} starts"));
-        self.network.power(slot, true);
+        env.trace_event(format_args!("node {slot} starts"));
+        self.network.set_power(slot, true);
         let host = &mut self.hosts[slot];
         let process = Process::start(StartOptions {
             host: slot,
             plan,
             disk: host.faulty_disk.disk(),
-            net: self.network.at(slot),
-            listener: self.network.at(slot),
-            wall_clock: Arc::clone(&host.wall_clock),
+            net: self.network.for_host(slot),
+            listener: self.network.for_host(slot),
+            wall_clock_offset_ms: Arc::clone(&host.wall_clock_offset_ms),
             stall: Arc::clone(&host.stall),
             rng: self.rng.fork(),
             now_ms: self.now_ms,
         });
         host.process = Some(process);
-        host.configure_split();
-        self.raft_checker.forget(slot);
+        host.apply_split_options();
+        self.raft_checker.reset_node(slot);
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Cluster {
     ) -> Result<(), Violation> {
         while self.now_ms < now_ms {
             let before = self.now_ms;
-            self.now_ms = now_ms.min(before + self.turn_ms);
+            self.now_ms = now_ms.min(before + self.time_slice_ms);
             self.network.deliver(self.now_ms);
             let nodes = self.hosts.len();
             let first = self.rng.index(nodes);
@@ -170,17 +170,17 @@ impl Cluster {
                 let SimHost { process: Some(process), faulty_disk, .. } = &mut self.hosts[slot] else {
                     continue;
                 };
-                if is_paused(slot) || process.ended().is_some() {
+                if is_paused(slot) || process.exit_result().is_some() {
                     continue;
                 }
                 if process.elapsed_ms() < before {
-                    process.wake_at(before);
+                    process.skip_to(before);
                 }
-                self.network.begin_turn();
+                self.network.start_time_slice();
                 process.run_until(self.now_ms);
                 if faulty_disk.has_no_power() {
-                    self.network.power(slot, false);
-                    self.network.undo_turn(slot);
+                    self.network.set_power(slot, false);
+                    self.network.discard_recent_packets(slot);
                 }
                 self.check_node(slot, env, reference)?;
             }
@@ -200,14 +200,14 @@ impl Cluster {
         self.disk_checker.check_votes(slot, &node)?;
         self.check_history(slot, &node)?;
         for shard in self.raft_checker.check_node(slot, &node, env, reference)? {
-            if self.rng.one_in(CHECK_DISKS_ONE_IN) {
-                self.disk_checker.check_committed(&node, shard, &self.hosts)?;
+            if self.rng.one_in(COMMITS_PER_DISK_CHECK) {
+                self.disk_checker.check_durable_on_quorum(&node, shard, &self.hosts)?;
             }
         }
         Ok(())
     }
 
-    pub(crate) fn runs(&self, slot: usize) -> bool {
+    pub(crate) fn is_running(&self, slot: usize) -> bool {
         self.hosts[slot].process.is_some()
     }
 
@@ -216,32 +216,32 @@ impl Cluster {
         self.hosts[slot].process.as_ref().is_some_and(Process::is_ready)
     }
 
-    pub(crate) fn ending(&self, slot: usize) -> Option<Ending> {
+    pub(crate) fn exit_reason(&self, slot: usize) -> Option<ExitReason> {
         let SimHost { process, faulty_disk, corrupted_member, .. } = &self.hosts[slot];
         let process = process.as_ref()?;
         if faulty_disk.has_no_power() {
-            return Some(Ending::Fault);
+            return Some(ExitReason::Fault);
         }
-        Some(match process.ended()? {
-            Ok(()) => Ending::Stopped,
-            Err(_) if faulty_disk.excuses_failure() => Ending::Fault,
-            Err(reason) if corrupted_member.is_some() => Ending::Refused(reason),
-            Err(reason) => Ending::Gone(reason),
+        Some(match process.exit_result()? {
+            Ok(()) => ExitReason::Stopped,
+            Err(_) if faulty_disk.is_failure_expected() => ExitReason::Fault,
+            Err(reason) if corrupted_member.is_some() => ExitReason::CorruptDisk(reason),
+            Err(reason) => ExitReason::Failed(reason),
         })
     }
 
-    /// Kills the process on host `slot`. Unless `loss` is `Loss::Nothing`, the host also loses power.
-    pub(crate) fn crash(&mut self, slot: usize, loss: Loss) {
-        if !matches!(loss, Loss::Nothing) {
-            self.network.power(slot, false);
+    /// Kills the process on host `slot`. Unless `loss` is `WriteLoss::Nothing`, the host also loses power.
+    pub(crate) fn crash(&mut self, slot: usize, loss: WriteLoss) {
+        if !matches!(loss, WriteLoss::Nothing) {
+            self.network.set_power(slot, false);
         }
-        self.end(slot);
+        self.remove_process(slot);
         self.hosts[slot].faulty_disk.crash(loss);
     }
 
     /// Drops the process on host `slot` and closes its connections.
-    pub(crate) fn end(&mut self, slot: usize) {
-        self.network.end_process(slot);
+    pub(crate) fn remove_process(&mut self, slot: usize) {
+        self.network.close_sockets(slot);
         self.hosts[slot].process = None;
     }
 
@@ -249,17 +249,17 @@ impl Cluster {
         &mut self.hosts[slot].faulty_disk
     }
 
-    pub(crate) fn stall(&self, slot: usize) -> &Stall {
+    pub(crate) fn snapshot_stall(&self, slot: usize) -> &SnapshotStall {
         &self.hosts[slot].stall
     }
 
-    pub(crate) fn set_clock(&self, slot: usize, delta_ms: i64) {
-        self.hosts[slot].wall_clock.fetch_add(delta_ms, Ordering::Relaxed);
+    pub(crate) fn shift_wall_clock(&self, slot: usize, delta_ms: i64) {
+        self.hosts[slot].wall_clock_offset_ms.fetch_add(delta_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn correct_clocks(&self) {
         for host in &self.hosts {
-            host.wall_clock.store(EPOCH_MS.cast_signed(), Ordering::Relaxed);
+            host.wall_clock_offset_ms.store(EPOCH_MS.cast_signed(), Ordering::Relaxed);
         }
     }
 
@@ -281,7 +281,7 @@ impl Cluster {
         for from in 0..nodes {
             for to in 0..nodes {
                 if sides[from] != sides[to] && (sides[from] || !one_way) {
-                    self.network.cut(from, to, until_ms);
+                    self.network.block_link(from, to, until_ms);
                 }
             }
         }
@@ -290,36 +290,36 @@ impl Cluster {
     /// Blocks the traffic from one random host to another until `until_ms`.
     pub(crate) fn partition_one_way(&mut self, until_ms: u64) {
         let nodes = self.hosts.len();
-        self.network.cut(self.rng.index(nodes), self.rng.index(nodes), until_ms);
+        self.network.block_link(self.rng.index(nodes), self.rng.index(nodes), until_ms);
     }
 
     /// Partitions the given hosts from all other hosts until the network is healed or they are reconnected.
     pub(crate) fn isolate(&self, slots: &[usize]) {
         for other in (0..self.hosts.len()).filter(|other| !slots.contains(other)) {
             for slot in slots {
-                self.network.cut(*slot, other, u64::MAX);
-                self.network.cut(other, *slot, u64::MAX);
+                self.network.block_link(*slot, other, u64::MAX);
+                self.network.block_link(other, *slot, u64::MAX);
             }
         }
     }
 
     /// Blocks a random subset of the links to and from host `slot`, until the network is healed or they are
     /// reconnected.
-    pub(crate) fn cut_some_links(&mut self, slot: usize) {
+    pub(crate) fn block_random_links(&mut self, slot: usize) {
         for (from, to) in (0..self.hosts.len()).flat_map(|other| [(slot, other), (other, slot)]) {
             if self.rng.one_in(3) {
-                self.network.cut(from, to, u64::MAX);
+                self.network.block_link(from, to, u64::MAX);
             }
         }
     }
 
     /// Unblocks all links between the given hosts.
-    pub(crate) fn connect(&self, slots: &[usize]) {
-        self.network.connect(slots);
+    pub(crate) fn reconnect(&self, slots: &[usize]) {
+        self.network.unblock_links(slots);
     }
 
     pub(crate) fn reset_connection(&self) {
-        self.network.reset_one();
+        self.network.reset_random_connection();
     }
 
     /// Asks the node on host `slot` to transfer leadership of all its Raft groups to other nodes.
@@ -334,7 +334,7 @@ impl Cluster {
     ///
     /// The node later rejoins with a new member ID.
     pub(crate) fn remove_member(&mut self, slot: usize) {
-        let member = self.hosts[slot].process.as_ref().and_then(|process| process.control.member());
+        let member = self.hosts[slot].process.as_ref().and_then(|process| process.control.member_id());
         if let Some(member) = member
             && self.is_fully_replicated(1)
         {
@@ -344,7 +344,7 @@ impl Cluster {
 
     /// Returns whether the node on host `slot` is leaving the room and has handed over all its votes, so that
     /// it can exit.
-    pub(crate) fn may_end(&self, slot: usize) -> bool {
+    pub(crate) fn is_drained(&self, slot: usize) -> bool {
         let process = self.hosts[slot].process.as_ref();
         process.is_some_and(|process| process.inspect(chat_raft::control::Control::is_drained))
     }
@@ -352,15 +352,15 @@ impl Cluster {
     /// Crashes the running node on host `slot` and replaces its disk with an empty one.
     pub(crate) fn lose_disk(&mut self, slot: usize) {
         let member = self.node(slot).expect("the node runs").me;
-        self.disk_checker.excuse(member);
-        self.crash(slot, Loss::All);
+        self.disk_checker.exempt_member(member);
+        self.crash(slot, WriteLoss::All);
         self.replace_disk(slot, member);
     }
 
     /// Crashes the running node on host `slot` and replaces its disk with an earlier copy.
-    pub(crate) fn put_disk_back(&mut self, slot: usize, loss: Loss, copy: FaultyDisk) {
+    pub(crate) fn roll_back_disk(&mut self, slot: usize, loss: WriteLoss, copy: FaultyDisk) {
         let member = self.node(slot).expect("the node runs").me;
-        self.disk_checker.excuse(member);
+        self.disk_checker.exempt_member(member);
         self.crash(slot, loss);
         self.hosts[slot].faulty_disk = copy;
     }
@@ -370,8 +370,8 @@ impl Cluster {
     /// Returns `false` and does nothing if the room cannot afford to lose this node's data.
     pub(crate) fn corrupt_disk(&mut self, slot: usize) -> bool {
         let Some(member) = self.expendable_member(slot) else { return false };
-        self.disk_checker.excuse(member);
-        self.crash(slot, Loss::Nothing);
+        self.disk_checker.exempt_member(member);
+        self.crash(slot, WriteLoss::Nothing);
         let SimHost { faulty_disk, corrupted_member, .. } = &mut self.hosts[slot];
         let files: Vec<_> = faulty_disk.disk().list().unwrap_or_default();
         // A node does not read all history chunks at startup, so chunk corruption is a separate fault.
@@ -401,7 +401,7 @@ impl Cluster {
     /// Returns the member ID of the node on host `slot`, or `None` if the room cannot afford to lose that
     /// node's data.
     pub(crate) fn expendable_member(&self, slot: usize) -> Option<MemberId> {
-        let member = self.hosts[slot].process.as_ref()?.control.member()?;
+        let member = self.hosts[slot].process.as_ref()?.control.member_id()?;
         (self.is_fully_replicated(3) && self.hosts.iter().all(|host| host.corrupted_member.is_none()))
             .then_some(member)
     }
@@ -416,7 +416,7 @@ impl Cluster {
         let groups = nodes[0].groups.len();
         let is_replicated = |group: usize| {
             let leads_replicated_group = |leader: &chat_raft::node::Node| {
-                if !leader.groups[group].leads(leader.me.0) {
+                if !leader.groups[group].is_confirmed_leader(leader.me.0) {
                     return false;
                 }
                 let metrics = leader.groups[group].metrics();
@@ -424,7 +424,7 @@ impl Cluster {
                 let voters: BTreeSet<u64> = membership.voter_ids().collect();
                 let tolerated = leader.tolerated_failures();
                 let wanted = tolerated.map(|failures| target_voter_count(failures, self.hosts.len()));
-                let caught_up = leader.groups[group].caught_up(leader.me.0);
+                let caught_up = leader.groups[group].caught_up_members(leader.me.0);
                 metrics.membership_config == metrics.committed_membership_config
                     && membership.get_joint_config().len() == 1
                     && Some(voters.len()) == wanted
@@ -448,7 +448,7 @@ impl Cluster {
     /// voters.
     ///
     /// Always returns `true` if the log's feature level is too old to store a tolerance.
-    pub(crate) fn has_agreed_voters(&self, directory: &Directory) -> bool {
+    pub(crate) fn has_applied_tolerance(&self, directory: &Directory) -> bool {
         if directory.level() < Tolerance::SINCE {
             return true;
         }
@@ -457,13 +457,13 @@ impl Cluster {
     }
 
     /// Returns whether the room is bootstrapped and no member is being removed.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(crate) fn is_membership_stable(&self) -> bool {
         self.operator.is_idle()
     }
 
     /// Returns whether the node on host `slot` has applied every committed entry.
-    pub(crate) fn has_all(&self, slot: usize, reference: &ReferenceReplica) -> bool {
-        self.raft_checker.has_all(slot, reference)
+    pub(crate) fn has_applied_all(&self, slot: usize, reference: &ReferenceReplica) -> bool {
+        self.raft_checker.has_applied_all(slot, reference)
     }
 
     pub(crate) fn describe(&self) -> String {

@@ -21,34 +21,34 @@ use tokio::{
 use crate::rng::Rng;
 
 /// Send window of a connection. Writes block while this many bytes are in transit in one direction.
-const WINDOW_BYTES: usize = 256 << 10;
+const SEND_WINDOW_BYTES: usize = 256 << 10;
 
 /// A handle to the simulated network. All clones refer to the same network.
 #[derive(Clone)]
 pub(crate) struct SimNetwork {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<NetworkState>>,
 }
 
-struct State {
+struct NetworkState {
     now_ms: u64,
     rng: Rng,
     /// Maximum time that a packet spends in transit.
-    latency_ms: u64,
+    max_latency_ms: u64,
     hosts: Vec<Host>,
     /// The time until which each link is blocked, keyed by source and destination host.
-    cuts: BTreeMap<(usize, usize), u64>,
+    blocked_links: BTreeMap<(usize, usize), u64>,
     dials: Vec<Dial>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
     /// Number of time slices that processes have run so far, summed over all processes.
-    turn: u64,
+    time_slice: u64,
 }
 
 #[derive(Default)]
 struct Host {
     /// Whether the host is powered on.
-    up: bool,
-    open: bool,
+    has_power: bool,
+    is_listening: bool,
     backlog: VecDeque<(Socket, SocketAddr)>,
     acceptor: Option<Waker>,
 }
@@ -58,7 +58,7 @@ struct Dial {
     from: usize,
     to: usize,
     arrives_ms: u64,
-    answer: oneshot::Sender<io::Result<Socket>>,
+    result_sender: oneshot::Sender<io::Result<Socket>>,
 }
 
 /// A connection between two hosts. In each array, index 0 is the connecting side and index 1 is the accepting
@@ -74,28 +74,28 @@ struct Connection {
 #[derive(Default)]
 struct Direction {
     /// Packets that have been sent but not yet delivered, in send order.
-    in_transit: VecDeque<Sent>,
+    in_transit: VecDeque<InFlightPacket>,
     in_transit_bytes: usize,
     arrived: BytesMut,
-    end: Option<End>,
+    end: Option<CloseKind>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-struct Sent {
+struct InFlightPacket {
     arrives_ms: u64,
     /// Number of the scheduler time slice in which the packet was sent.
-    turn: u64,
+    time_slice: u64,
     packet: Packet,
 }
 
 enum Packet {
     Bytes(Bytes),
-    End(End),
+    End(CloseKind),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum CloseKind {
     Closed,
     Reset,
 }
@@ -114,39 +114,39 @@ fn host_at(address: SocketAddr) -> Option<usize> {
 
 impl SimNetwork {
     pub(crate) fn new(hosts: usize, latency_ms: u64, rng: Rng) -> Self {
-        let state = State {
+        let state = NetworkState {
             now_ms: 0,
             rng,
-            latency_ms,
+            max_latency_ms: latency_ms,
             hosts: (0..hosts).map(|_| Host::default()).collect(),
-            cuts: BTreeMap::new(),
+            blocked_links: BTreeMap::new(),
             dials: Vec::new(),
             connections: BTreeMap::new(),
             next_connection: 0,
-            turn: 0,
+            time_slice: 0,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, NetworkState> {
         self.state.lock().expect("nothing panics while it holds the network")
     }
 
     /// Returns a handle through which `host` connects to other hosts and accepts connections.
-    pub(crate) fn at(&self, host: usize) -> HostNetwork {
+    pub(crate) fn for_host(&self, host: usize) -> HostNetwork {
         HostNetwork { host, network: self.clone() }
     }
 
     /// Powers a host on or off. A host without power sends nothing, not even connection resets.
-    pub(crate) fn power(&self, host: usize, has_power: bool) {
-        self.state().hosts[host].up = has_power;
+    pub(crate) fn set_power(&self, host: usize, has_power: bool) {
+        self.state().hosts[host].has_power = has_power;
     }
 
     /// Closes all connections and the listener of `host`. Call this before dropping the host's process.
     ///
     /// Dropping the Tokio runtime would close them too, but in an order that depends on earlier simulation
     /// runs.
-    pub(crate) fn end_process(&self, host: usize) {
+    pub(crate) fn close_sockets(&self, host: usize) {
         let backlog = {
             let mut state = self.state();
             let side_of_host = |(id, connection): (&u64, &Connection)| {
@@ -156,7 +156,7 @@ impl SimNetwork {
             for (connection, side) in sockets {
                 state.close_side(connection, side);
             }
-            state.hosts[host].open = false;
+            state.hosts[host].is_listening = false;
             state.hosts[host].acceptor = None;
             std::mem::take(&mut state.hosts[host].backlog)
         };
@@ -165,52 +165,53 @@ impl SimNetwork {
     }
 
     /// Marks the start of the next process's time slice.
-    pub(crate) fn begin_turn(&self) {
-        self.state().turn += 1;
+    pub(crate) fn start_time_slice(&self) {
+        self.state().time_slice += 1;
     }
 
     /// Discards the packets that `host` sent during the current time slice. Used when the host lost power
     /// during that slice.
-    pub(crate) fn undo_turn(&self, host: usize) {
+    pub(crate) fn discard_recent_packets(&self, host: usize) {
         let mut state = self.state();
-        let turn = state.turn;
+        let turn = state.time_slice;
         for Connection { hosts, directions, .. } in state.connections.values_mut() {
             for (from, direction) in hosts.iter().zip(directions) {
                 if *from == host {
-                    direction.in_transit.retain(|sent| sent.turn != turn);
-                    direction.in_transit_bytes = direction.in_transit.iter().map(Sent::bytes).sum();
+                    direction.in_transit.retain(|sent| sent.time_slice != turn);
+                    direction.in_transit_bytes = direction.in_transit.iter().map(InFlightPacket::bytes).sum();
                 }
             }
         }
     }
 
     /// Blocks the traffic from host `from` to host `to` until `until_ms`.
-    pub(crate) fn cut(&self, from: usize, to: usize, until_ms: u64) {
+    pub(crate) fn block_link(&self, from: usize, to: usize, until_ms: u64) {
         if from != to {
             let mut state = self.state();
-            let until = state.cuts.entry((from, to)).or_default();
+            let until = state.blocked_links.entry((from, to)).or_default();
             *until = until_ms.max(*until);
         }
     }
 
     /// Returns whether host `to` is listening and neither direction between the two hosts is blocked.
-    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_reachable(&self, from: usize, to: usize) -> bool {
         let state = self.state();
-        let is_cut = [(from, to), (to, from)].iter().any(|direction| state.cuts.contains_key(direction));
-        state.hosts[to].up && state.hosts[to].open && !is_cut
+        let is_cut =
+            [(from, to), (to, from)].iter().any(|direction| state.blocked_links.contains_key(direction));
+        state.hosts[to].has_power && state.hosts[to].is_listening && !is_cut
     }
 
     /// Unblocks all links between the given hosts.
-    pub(crate) fn connect(&self, hosts: &[usize]) {
-        self.state().cuts.retain(|(from, to), _| !hosts.contains(from) || !hosts.contains(to));
+    pub(crate) fn unblock_links(&self, hosts: &[usize]) {
+        self.state().blocked_links.retain(|(from, to), _| !hosts.contains(from) || !hosts.contains(to));
     }
 
     pub(crate) fn heal(&self) {
-        self.state().cuts.clear();
+        self.state().blocked_links.clear();
     }
 
     /// Resets a random connection. Both sides notice the reset immediately.
-    pub(crate) fn reset_one(&self) {
+    pub(crate) fn reset_random_connection(&self) {
         let mut wake = Vec::new();
         {
             let mut state = self.state();
@@ -236,11 +237,11 @@ impl SimNetwork {
         {
             let mut state = self.state();
             state.now_ms = now_ms;
-            state.cuts.retain(|_, until| *until > now_ms);
-            for dial in state.due_dials() {
-                let State { hosts, connections, next_connection, .. } = &mut *state;
+            state.blocked_links.retain(|_, until| *until > now_ms);
+            for dial in state.take_due_dials() {
+                let NetworkState { hosts, connections, next_connection, .. } = &mut *state;
                 let host = &mut hosts[dial.to];
-                let answer = if host.open {
+                let answer = if host.is_listening {
                     let connection = *next_connection;
                     *next_connection += 1;
                     connections.insert(connection, Connection::new([dial.from, dial.to]));
@@ -252,7 +253,7 @@ impl SimNetwork {
                 } else {
                     Err(io::ErrorKind::ConnectionRefused.into())
                 };
-                unclaimed.extend(dial.answer.send(answer).err());
+                unclaimed.extend(dial.result_sender.send(answer).err());
             }
             state.deliver_due(&mut wake);
         }
@@ -261,23 +262,23 @@ impl SimNetwork {
     }
 }
 
-impl State {
-    fn arrival(&mut self) -> u64 {
-        let max_latency_ms = self.latency_ms;
+impl NetworkState {
+    fn random_arrival_ms(&mut self) -> u64 {
+        let max_latency_ms = self.max_latency_ms;
         self.now_ms + self.rng.below(max_latency_ms + 1)
     }
 
     /// Removes and returns the connection attempts that are due and can reach their destination. The
     /// remaining attempts stay queued.
-    fn due_dials(&mut self) -> Vec<Dial> {
+    fn take_due_dials(&mut self) -> Vec<Dial> {
         let (due, later) = std::mem::take(&mut self.dials).into_iter().partition(|dial: &Dial| {
             let cut = [(dial.from, dial.to), (dial.to, dial.from)]
                 .iter()
-                .any(|direction| self.cuts.contains_key(direction));
-            dial.arrives_ms <= self.now_ms && !cut && self.hosts[dial.to].up
+                .any(|direction| self.blocked_links.contains_key(direction));
+            dial.arrives_ms <= self.now_ms && !cut && self.hosts[dial.to].has_power
         });
         self.dials = later;
-        self.dials.retain(|dial| !dial.answer.is_closed());
+        self.dials.retain(|dial| !dial.result_sender.is_closed());
         due
     }
 
@@ -285,18 +286,20 @@ impl State {
         for Connection { hosts, directions, closed } in self.connections.values_mut() {
             for from in [0, 1] {
                 let to = 1 - from;
-                if self.cuts.contains_key(&(hosts[from], hosts[to])) || !self.hosts[hosts[to]].up {
+                if self.blocked_links.contains_key(&(hosts[from], hosts[to]))
+                    || !self.hosts[hosts[to]].has_power
+                {
                     continue;
                 }
                 let mut delivered = false;
                 while let Some(sent) =
                     directions[from].in_transit.pop_front_if(|sent| sent.arrives_ms <= self.now_ms)
                 {
-                    directions[from].arrives(sent.packet, wake);
+                    directions[from].receive(sent.packet, wake);
                     delivered = true;
                 }
                 // The operating system responds with a reset to packets for a closed socket.
-                if delivered && closed[to] && !self.cuts.contains_key(&(hosts[to], hosts[from])) {
+                if delivered && closed[to] && !self.blocked_links.contains_key(&(hosts[to], hosts[from])) {
                     directions[to].reset(wake);
                 }
             }
@@ -311,13 +314,13 @@ impl State {
         }
         // As in TCP, closing a connection with unread data resets it.
         let unread = !connection.directions[1 - side].arrived.is_empty();
-        self.send(id, side, Packet::End(if unread { End::Reset } else { End::Closed }));
+        self.send(id, side, Packet::End(if unread { CloseKind::Reset } else { CloseKind::Closed }));
     }
 
     fn send(&mut self, connection: u64, side: usize, packet: Packet) {
-        let (arrival, turn) = (self.arrival(), self.turn);
+        let (arrival, turn) = (self.random_arrival_ms(), self.time_slice);
         let Some(connection) = self.connections.get_mut(&connection) else { return };
-        if !self.hosts[connection.hosts[side]].up {
+        if !self.hosts[connection.hosts[side]].has_power {
             return;
         }
         let direction = &mut connection.directions[side];
@@ -325,11 +328,15 @@ impl State {
             direction.in_transit_bytes += bytes.len();
         }
         let after = direction.in_transit.back().map_or(0, |sent| sent.arrives_ms);
-        direction.in_transit.push_back(Sent { arrives_ms: arrival.max(after), turn, packet });
+        direction.in_transit.push_back(InFlightPacket {
+            arrives_ms: arrival.max(after),
+            time_slice: turn,
+            packet,
+        });
     }
 }
 
-impl Sent {
+impl InFlightPacket {
     fn bytes(&self) -> usize {
         match &self.packet {
             Packet::Bytes(bytes) => bytes.len(),
@@ -345,7 +352,7 @@ impl Connection {
 }
 
 impl Direction {
-    fn arrives(&mut self, packet: Packet, wake: &mut Vec<Waker>) {
+    fn receive(&mut self, packet: Packet, wake: &mut Vec<Waker>) {
         match packet {
             Packet::Bytes(bytes) => {
                 self.in_transit_bytes -= bytes.len();
@@ -360,7 +367,7 @@ impl Direction {
     fn reset(&mut self, wake: &mut Vec<Waker>) {
         self.in_transit.clear();
         self.arrived.clear();
-        self.end = Some(End::Reset);
+        self.end = Some(CloseKind::Reset);
         wake.extend(self.reader.take());
         wake.extend(self.writer.take());
     }
@@ -383,9 +390,9 @@ impl Net for HostNetwork {
     fn connect(&self, to: SocketAddr) -> BoxFuture<'static, io::Result<Stream>> {
         let (answer, connected) = oneshot::channel();
         let mut state = self.network.state();
-        let arrives_ms = state.arrival();
+        let arrives_ms = state.random_arrival_ms();
         if let Some(to) = host_at(to) {
-            state.dials.push(Dial { from: self.host, to, arrives_ms, answer });
+            state.dials.push(Dial { from: self.host, to, arrives_ms, result_sender: answer });
         }
         async move {
             let socket = connected.await.unwrap_or_else(|_| Err(io::ErrorKind::HostUnreachable.into()))?;
@@ -399,7 +406,7 @@ impl Listener for HostNetwork {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
         std::future::poll_fn(|context| {
             let host = &mut self.network.state().hosts[self.host];
-            host.open = true;
+            host.is_listening = true;
             if let Some((socket, from)) = host.backlog.pop_front() {
                 return Poll::Ready(Ok((Box::new(socket) as Stream, from)));
             }
@@ -417,7 +424,7 @@ struct Socket {
     side: usize,
 }
 
-fn broken() -> io::Error {
+fn connection_reset_error() -> io::Error {
     io::ErrorKind::ConnectionReset.into()
 }
 
@@ -429,11 +436,11 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         let mut state = self.network.state();
         let Some(connection) = state.connections.get_mut(&self.connection) else {
-            return Poll::Ready(Err(broken()));
+            return Poll::Ready(Err(connection_reset_error()));
         };
         let direction = &mut connection.directions[1 - self.side];
-        if direction.end == Some(End::Reset) {
-            return Poll::Ready(Err(broken()));
+        if direction.end == Some(CloseKind::Reset) {
+            return Poll::Ready(Err(connection_reset_error()));
         }
         if direction.arrived.is_empty() {
             if direction.end.is_some() {
@@ -453,17 +460,17 @@ impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut state = self.network.state();
         let Some(connection) = state.connections.get_mut(&self.connection) else {
-            return Poll::Ready(Err(broken()));
+            return Poll::Ready(Err(connection_reset_error()));
         };
-        if connection.directions[1 - self.side].end == Some(End::Reset) {
-            return Poll::Ready(Err(broken()));
+        if connection.directions[1 - self.side].end == Some(CloseKind::Reset) {
+            return Poll::Ready(Err(connection_reset_error()));
         }
         let direction = &mut connection.directions[self.side];
-        if direction.in_transit_bytes >= WINDOW_BYTES {
+        if direction.in_transit_bytes >= SEND_WINDOW_BYTES {
             direction.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let taken = bytes.len().min(WINDOW_BYTES);
+        let taken = bytes.len().min(SEND_WINDOW_BYTES);
         state.send(self.connection, self.side, Packet::Bytes(Bytes::copy_from_slice(&bytes[..taken])));
         Poll::Ready(Ok(taken))
     }
@@ -473,7 +480,7 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.network.state().send(self.connection, self.side, Packet::End(End::Closed));
+        self.network.state().send(self.connection, self.side, Packet::End(CloseKind::Closed));
         Poll::Ready(Ok(()))
     }
 }

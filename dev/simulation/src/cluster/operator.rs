@@ -9,7 +9,7 @@ use super::SimHost;
 use crate::env::Env;
 
 /// Interval between two reconciliations of the simulated operator.
-const RECONCILE_MS: u64 = 500;
+const RECONCILE_INTERVAL_MS: u64 = 500;
 
 #[derive(Default)]
 pub(crate) struct SimOperator {
@@ -40,7 +40,7 @@ impl SimOperator {
         if now_ms < self.next_reconcile_ms {
             return;
         }
-        self.next_reconcile_ms = now_ms + RECONCILE_MS;
+        self.next_reconcile_ms = now_ms + RECONCILE_INTERVAL_MS;
         if !self.bootstrapped {
             self.bootstrap(&hosts[0]);
             return;
@@ -52,13 +52,15 @@ impl SimOperator {
                 match node.members().get(member) {
                     // Only the directory shard's leader is trusted here, because a lagging node may not know
                     // of the member yet.
-                    None if process.inspect(|_| node.directory().leads(node.me.0)) => return false,
+                    None if process.inspect(|_| node.directory().is_confirmed_leader(node.me.0)) => {
+                        return false;
+                    }
                     None => {}
                     Some(info) => known = known.or(Some((process, info.leaving))),
                 }
             }
             if let Some((process, false)) = known {
-                env.note(format_args!("member {member:016x} is removed: {reason:?}"));
+                env.trace_event(format_args!("member {member:016x} is removed: {reason:?}"));
                 let member = MemberId(*member);
                 // The command is repeated at each reconciliation until a node has executed it.
                 process
@@ -71,7 +73,7 @@ impl SimOperator {
     /// Asks the node on `host` to bootstrap the room, and records whether the room is already bootstrapped.
     fn bootstrap(&mut self, host: &SimHost) {
         let Some(process) = &host.process else { return };
-        let Some(member) = process.control.member() else { return };
+        let Some(member) = process.control.member_id() else { return };
         self.bootstrapped = process.control.node().is_some();
         process.spawn_command(move |control| async move { drop(control.bootstrap(member).await) });
     }

@@ -17,7 +17,7 @@ use chat_log::{
 };
 use chat_raft::{
     control::Control,
-    open::{Environment, Opened, Options, RaftLog, log_without_thread, open, report_fatal},
+    open::{Environment, OpenedMember, Options, RaftLog, log_without_thread, open, report_fatal},
     peers::PeerOptions,
     types::{PeerNode, TypeConfig},
 };
@@ -31,9 +31,9 @@ use tokio::{
 use super::{
     network::HostNetwork,
     stepping_disk::SteppingDisk,
-    threads::{SimThreads, Stall},
+    threads::{SimThreads, SnapshotStall},
 };
-use crate::{log_handle::options_of, plan::Plan, rng::Rng, runtime};
+use crate::{log_handle::log_options, plan::Plan, rng::Rng, runtime};
 
 /// A chat node process that runs on its own Tokio runtime with simulated time.
 pub(crate) struct Process {
@@ -47,21 +47,21 @@ pub(crate) struct Process {
 /// The status that a simulated process reports to the simulation.
 #[derive(Default)]
 struct ProcessState {
-    ready: Option<Ready>,
+    ready: Option<OpenedLog>,
     /// The exit result of the process, or `None` while it is running.
-    ended: Option<Result<(), String>>,
+    exit_result: Option<Result<(), String>>,
     /// Description of what the process last waited for during startup.
     waiting_for: String,
 }
 
 /// The log and snapshots of a process that has joined the room. Its workers start from these.
-pub(crate) struct Ready {
+pub(crate) struct OpenedLog {
     pub(crate) log: Arc<RaftLog>,
     pub(crate) member: MemberId,
     pub(crate) snapshots: Snapshots,
 }
 
-fn locked(shared: &Mutex<ProcessState>) -> MutexGuard<'_, ProcessState> {
+fn lock_state(shared: &Mutex<ProcessState>) -> MutexGuard<'_, ProcessState> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -72,16 +72,26 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) net: HostNetwork,
     pub(crate) listener: HostNetwork,
-    pub(crate) wall_clock: Arc<AtomicI64>,
-    pub(crate) stall: Arc<Stall>,
+    pub(crate) wall_clock_offset_ms: Arc<AtomicI64>,
+    pub(crate) stall: Arc<SnapshotStall>,
     pub(crate) rng: Rng,
     pub(crate) now_ms: u64,
 }
 
 impl Process {
     pub(crate) fn start(start: StartOptions<'_>) -> Self {
-        let StartOptions { host, plan, disk, net, listener, wall_clock, stall, mut rng, now_ms } = start;
-        let runtime = runtime::paused(&mut rng);
+        let StartOptions {
+            host,
+            plan,
+            disk,
+            net,
+            listener,
+            wall_clock_offset_ms: wall_clock,
+            stall,
+            mut rng,
+            now_ms,
+        } = start;
+        let runtime = runtime::new_paused(&mut rng);
         let node = |host: usize| format!("node-{host}:7000");
         let options = Options {
             room: "simulated".to_owned(),
@@ -96,14 +106,18 @@ impl Process {
         let (control, orders) = Control::new();
         let fatal = Arc::clone(&shared);
         let on_fatal: chat_log::log_thread::OnFatal = Box::new(move |reason: &str| {
-            locked(&fatal).ended.get_or_insert_with(|| Err(reason.to_owned()));
+            lock_state(&fatal).exit_result.get_or_insert_with(|| Err(reason.to_owned()));
         });
         let on_fatal = Arc::new(Mutex::new(Some(on_fatal)));
         let process_rng = Mutex::new(rng.fork());
         let inside = runtime.enter();
         let environment = Environment {
             disk: Arc::new(SteppingDisk(disk)),
-            clock: Arc::new(VirtualClock { started: Instant::now(), started_ms: now_ms, wall_clock }),
+            clock: Arc::new(VirtualClock {
+                started: Instant::now(),
+                started_ms: now_ms,
+                wall_clock_offset_ms: wall_clock,
+            }),
             threads: Arc::new(SimThreads::new(plan, rng, stall)),
             net: Arc::new(net),
             listener: Arc::new(listener),
@@ -118,22 +132,22 @@ impl Process {
             consistent_cut: Arc::new(|_, _| Err("the simulation does not use unsafe recovery".to_owned())),
             on_fatal: Arc::clone(&on_fatal),
         };
-        let log_options = options_of(plan, &SharedOptions::for_replicated_log());
+        let log_options = log_options(plan, &SharedOptions::for_replicated_log());
         let (own_control, reported) = (control.clone(), Arc::clone(&shared));
         runtime.spawn(async move {
             let waits = Arc::clone(&reported);
-            let on_wait = Box::new(move |what: String| locked(&waits).waiting_for = what);
+            let on_wait = Box::new(move |what: String| lock_state(&waits).waiting_for = what);
             let ended = match open(options, environment, own_control, orders, on_wait).await {
-                Ok(Opened { store, member, extents, snapshots, .. }) => {
+                Ok(OpenedMember { store, member, extents, snapshots, .. }) => {
                     let on_fatal = Box::new(move |reason: &str| report_fatal(&on_fatal, reason));
                     let (log, running) = log_without_thread(store, extents, log_options, on_fatal);
-                    locked(&reported).ready = Some(Ready { log: Arc::new(log), member, snapshots });
+                    lock_state(&reported).ready = Some(OpenedLog { log: Arc::new(log), member, snapshots });
                     running.await;
                     Ok(())
                 }
                 Err(error) => Err(error.to_string()),
             };
-            locked(&reported).ended.get_or_insert(ended);
+            lock_state(&reported).exit_result.get_or_insert(ended);
         });
         drop(inside);
         Self { runtime, elapsed_ms: now_ms, control, shared }
@@ -150,7 +164,7 @@ impl Process {
 
     /// Advances the clock of a paused process to `now_ms` in a single jump, as if the process had been frozen
     /// until then.
-    pub(crate) fn wake_at(&mut self, now_ms: u64) {
+    pub(crate) fn skip_to(&mut self, now_ms: u64) {
         let passed = Duration::from_millis(now_ms - self.elapsed_ms);
         self.elapsed_ms = now_ms;
         self.runtime.block_on(time::advance(passed));
@@ -160,22 +174,22 @@ impl Process {
         self.elapsed_ms
     }
 
-    pub(crate) fn take_ready(&self) -> Option<Ready> {
-        locked(&self.shared).ready.take()
+    pub(crate) fn take_opened_log(&self) -> Option<OpenedLog> {
+        lock_state(&self.shared).ready.take()
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        locked(&self.shared).ready.is_some()
+        lock_state(&self.shared).ready.is_some()
     }
 
     /// Returns the exit result of the process, or `None` while it is running. The result is `Ok` only after a
     /// requested stop.
-    pub(crate) fn ended(&self) -> Option<Result<(), String>> {
-        locked(&self.shared).ended.clone()
+    pub(crate) fn exit_result(&self) -> Option<Result<(), String>> {
+        lock_state(&self.shared).exit_result.clone()
     }
 
     pub(crate) fn waiting_for(&self) -> String {
-        locked(&self.shared).waiting_for.clone()
+        lock_state(&self.shared).waiting_for.clone()
     }
 
     /// Describes the state of the process's Raft groups, for use in failure messages.
@@ -212,13 +226,13 @@ struct VirtualClock {
     started: Instant,
     started_ms: u64,
     /// Unix time in milliseconds at which the monotonic clock reads 0.
-    wall_clock: Arc<AtomicI64>,
+    wall_clock_offset_ms: Arc<AtomicI64>,
 }
 
 impl Clock for VirtualClock {
     fn now_ms(&self) -> u64 {
         let monotonic = u64::try_from(self.monotonic().as_millis()).unwrap_or(u64::MAX);
-        monotonic.saturating_add_signed(self.wall_clock.load(Ordering::Relaxed))
+        monotonic.saturating_add_signed(self.wall_clock_offset_ms.load(Ordering::Relaxed))
     }
 
     fn monotonic(&self) -> Duration {

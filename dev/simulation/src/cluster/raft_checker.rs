@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_raft::{group::Group, node::Node, state_machine::Compacted};
+use chat_raft::{group::Group, node::Node, state_machine::CompactedError};
 use chat_state::{
     entry::Entry,
     ids::{Index, ShardId},
@@ -13,7 +13,7 @@ use openraft::{ServerState, async_runtime::WatchReceiver};
 use crate::{
     env::Env,
     plan::Plan,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
@@ -26,30 +26,33 @@ struct CommittedEntry {
 
 pub(crate) struct RaftChecker {
     /// Index of the last checked entry, indexed by host and then by shard ID.
-    seen: Vec<Vec<Index>>,
+    last_checked: Vec<Vec<Index>>,
     /// The host that was the leader, for each shard and term.
     leaders: BTreeMap<(ShardId, u64), usize>,
     /// The latest entry that any node has applied, indexed by shard ID.
-    committed: Vec<CommittedEntry>,
+    last_committed: Vec<CommittedEntry>,
 }
 
 impl RaftChecker {
     pub(crate) fn new(plan: &Plan) -> Self {
         let shards = usize::from(plan.shards) + 1;
         Self {
-            seen: vec![vec![Index(0); shards]; plan.nodes],
+            last_checked: vec![vec![Index(0); shards]; plan.nodes],
             leaders: BTreeMap::new(),
-            committed: vec![CommittedEntry::default(); shards],
+            last_committed: vec![CommittedEntry::default(); shards],
         }
     }
 
     /// Resets the record of applied entries for the node on host `slot`, which is restarting from its disk.
-    pub(crate) fn forget(&mut self, slot: usize) {
-        self.seen[slot].fill(Index(0));
+    pub(crate) fn reset_node(&mut self, slot: usize) {
+        self.last_checked[slot].fill(Index(0));
     }
 
-    pub(crate) fn has_all(&self, slot: usize, reference: &ReferenceReplica) -> bool {
-        self.seen[slot].iter().zip(reference.shards()).all(|(seen, shard)| *seen == reference.last(shard))
+    pub(crate) fn has_applied_all(&self, slot: usize, reference: &ReferenceReplica) -> bool {
+        self.last_checked[slot]
+            .iter()
+            .zip(reference.shards())
+            .all(|(seen, shard)| *seen == reference.last_index(shard))
     }
 
     /// Checks the node's newly applied entries and its leadership.
@@ -64,10 +67,10 @@ impl RaftChecker {
     ) -> Result<Vec<ShardId>, Violation> {
         let mut committed = Vec::new();
         for (shard, group) in node.shards().zip(&node.groups) {
-            let before = reference.last(shard);
+            let before = reference.last_index(shard);
             self.check_entries(slot, shard, group, env, reference)?;
             self.check_leader(slot, shard, group, env)?;
-            if reference.last(shard) > before {
+            if reference.last_index(shard) > before {
                 committed.push(shard);
             }
         }
@@ -82,16 +85,16 @@ impl RaftChecker {
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<(), Violation> {
-        let seen = &mut self.seen[slot][usize::from(shard.0)];
+        let seen = &mut self.last_checked[slot][usize::from(shard.0)];
         if group.state_machine.extent().last == *seen {
             return Ok(());
         }
-        let applied = match group.state_machine.range(*seen, usize::MAX) {
+        let applied = match group.state_machine.entries_after(*seen, usize::MAX) {
             Ok(applied) => applied,
             // A snapshot covers the missing entries.
-            Err(Compacted { oldest, .. }) => {
+            Err(CompactedError { oldest, .. }) => {
                 *seen = Index(oldest.0 - 1);
-                group.state_machine.range(*seen, usize::MAX).unwrap_or_default()
+                group.state_machine.entries_after(*seen, usize::MAX).unwrap_or_default()
             }
         };
         for stored in applied {
@@ -113,12 +116,15 @@ impl RaftChecker {
                 continue;
             }
             let first = format!("{:?}", entry.proposals.first().map(|proposal| &proposal.command));
-            env.note(format_args!("{shard}/{} is committed on node {slot}: {first:.90}", stored.index));
+            env.trace_event(format_args!(
+                "{shard}/{} is committed on node {slot}: {first:.90}",
+                stored.index
+            ));
             reference.apply(shard, &entry)?;
         }
         let last_applied = group.state_machine.last_included().map(|(_, included)| included.last);
         if let Some(last) = last_applied {
-            let committed = &mut self.committed[usize::from(shard.0)];
+            let committed = &mut self.last_committed[usize::from(shard.0)];
             let applied = CommittedEntry { index: last.index, term: **last.committed_leader_id() };
             *committed = (*committed).max(applied);
         }
@@ -145,9 +151,9 @@ impl RaftChecker {
             "nodes {known:?} and {slot} both led shard {shard} in the same term {term}"
         );
         if known.is_none() {
-            env.note(format_args!("node {slot} leads shard {shard} in term {term}"));
+            env.trace_event(format_args!("node {slot} leads shard {shard} in term {term}"));
             let CommittedEntry { index: committed, term: committed_term } =
-                self.committed[usize::from(shard.0)];
+                self.last_committed[usize::from(shard.0)];
             let last = metrics.last_log_index.unwrap_or(0);
             ensure!(
                 committed_term >= term || last >= committed,

@@ -9,65 +9,70 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use chat_history::{Catalog, Duty, Replicas};
+use chat_history::{Catalog, HistoryDuty, Replicas};
 use chat_log::{
     chunks::{ChunkError, Chunks},
     snapshot::{ChunkRef, NewChunk, SnapshotStore},
 };
-use chat_raft::{node::Node, split_history::Members};
+use chat_raft::{node::Node, split_history::RaftReplicas};
 use chat_state::ids::{MemberId, Position, ShardId};
 
 use super::{Cluster, network::SimNetwork};
 
 struct SimReplicas {
-    real: Members,
-    link: Link,
+    real: RaftReplicas,
+    link: PeerAccess,
 }
 
 /// A host's access to the snapshot stores of other hosts, subject to network partitions.
 #[derive(Clone)]
-struct Link {
+struct PeerAccess {
     slot: usize,
     network: SimNetwork,
     disks: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
 }
 
-struct Peer(Link, MemberId);
+struct Peer(PeerAccess, MemberId);
 
 impl Cluster {
     pub(super) fn replicas(&self, slot: usize, node: Arc<Node>) -> Arc<dyn Replicas> {
         let runtime = self.hosts[slot].process.as_ref().expect("the node runs").runtime.handle().clone();
-        let link = Link { slot, network: self.network.clone(), disks: Arc::clone(&self.chunks) };
-        Arc::new(SimReplicas { real: Members { node, runtime }, link })
+        let link =
+            PeerAccess { slot, network: self.network.clone(), disks: Arc::clone(&self.snapshot_stores) };
+        Arc::new(SimReplicas { real: RaftReplicas { node, runtime }, link })
     }
 }
 
 // Each method enters the node's runtime, which provides the node's clock.
 impl Replicas for SimReplicas {
-    fn having(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
+    fn candidates_for(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>> {
         let _inside = self.real.runtime.enter();
-        let members = self.real.node.members_having(shard, position);
+        let members = self.real.node.members_with_message(shard, position);
         members.into_iter().map(|member| Arc::new(Peer(self.link.clone(), member)) as _).collect()
     }
 
-    fn duty(&self, shard: ShardId) -> Duty {
+    fn duty(&self, shard: ShardId) -> HistoryDuty {
         let _inside = self.real.runtime.enter();
         self.real.duty(shard)
     }
 
-    fn import(&self, shard: ShardId) -> Option<Arc<Catalog>> {
+    fn completed_import(&self, shard: ShardId) -> Option<Arc<Catalog>> {
         let _inside = self.real.runtime.enter();
-        self.real.import(shard)
+        self.real.completed_import(shard)
     }
 }
 
 impl Peer {
     /// Calls `read` on the peer's snapshot store if the peer is reachable. Every error becomes
     /// `ChunkError::Unavailable`, as it would over the real network.
-    fn ask<T>(&self, read: impl FnOnce(&SnapshotStore) -> Result<T, ChunkError>) -> Result<T, ChunkError> {
-        let Self(Link { slot, network, disks }, member) = self;
+    fn read_remote<T>(
+        &self,
+        read: impl FnOnce(&SnapshotStore) -> Result<T, ChunkError>,
+    ) -> Result<T, ChunkError> {
+        let Self(PeerAccess { slot, network, disks }, member) = self;
         let disks = disks.lock().expect("one thread");
-        let found = disks.iter().find(|(other, (id, _))| id == member && network.reaches(*slot, **other));
+        let found =
+            disks.iter().find(|(other, (id, _))| id == member && network.is_reachable(*slot, **other));
         let (_, (_, disk)) =
             found.ok_or_else(|| ChunkError::Unavailable("the member does not answer".to_owned()))?;
         read(disk).map_err(|error| ChunkError::Unavailable(error.to_string()))
@@ -76,11 +81,11 @@ impl Peer {
 
 impl Chunks for Peer {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        self.ask(|disk| disk.catalog(shard))
+        self.read_remote(|disk| disk.catalog(shard))
     }
 
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
-        self.ask(|disk| disk.read(shard, chunk, range))
+        self.read_remote(|disk| disk.read(shard, chunk, range))
     }
 
     fn write(&self, _: ShardId, _: NewChunk) -> Result<ChunkRef, ChunkError> {

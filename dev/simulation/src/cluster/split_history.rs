@@ -17,7 +17,7 @@ use crate::violation::{Violation, ensure};
 
 /// Interval between two checks of the history on a node's disk. It is shorter than a history copy, which
 /// could otherwise hide a violation.
-const CHECK_EVERY_MS: u64 = 100;
+const CHECK_INTERVAL_MS: u64 = 100;
 
 #[derive(Default)]
 pub(super) struct HistoryChecker {
@@ -28,27 +28,28 @@ pub(super) struct HistoryChecker {
     next_check_ms: BTreeMap<usize, u64>,
     /// The (member ID, shard) pairs for which the member has been missing message history since it was last a
     /// voter of the shard.
-    lacking: BTreeSet<(u64, ShardId)>,
+    missing_history: BTreeSet<(u64, ShardId)>,
     /// Number of times that a member with incomplete history of a shard became a voter with the complete
     /// history.
-    moved: u64,
+    completed_transfers: u64,
 }
 
 impl SimHost {
-    pub(super) fn configure_split(&self) {
+    pub(super) fn apply_split_options(&self) {
         if let Some(process) = &self.process {
-            process
-                .control
-                .set_split_options(SplitOptions { is_on: self.splits_history, abandon_history_of: None });
+            process.control.set_split_options(SplitOptions {
+                is_enabled: self.splits_history,
+                abandon_history_of: None,
+            });
         }
     }
 }
 
 impl Cluster {
-    pub(crate) fn set_split(&mut self, slots: Range<usize>, is_on: bool) {
+    pub(crate) fn set_split_history(&mut self, slots: Range<usize>, is_on: bool) {
         for host in &mut self.hosts[slots] {
             host.splits_history = is_on;
-            host.configure_split();
+            host.apply_split_options();
         }
     }
 
@@ -66,33 +67,34 @@ impl Cluster {
                 *known_log_id = *committed.log_id();
                 *voters = committed.voter_ids().collect();
             }
-            let Some(Ok(Catalog { cutoff, .. })) = is_due.then(|| Catalog::newest(&node.snapshots, shard))
+            let Some(Ok(Catalog { cutoff, .. })) =
+                is_due.then(|| Catalog::read_latest(&node.snapshots, shard))
             else {
                 continue;
             };
-            checker.next_check_ms.insert(slot, self.now_ms + CHECK_EVERY_MS);
+            checker.next_check_ms.insert(slot, self.now_ms + CHECK_INTERVAL_MS);
             // A corrupted or rolled-back disk may start from a snapshot that predates its copy of the
             // history.
-            if voters.contains(&node.me.0) && !self.disk_checker.excused.contains(&node.me.0) {
+            if voters.contains(&node.me.0) && !self.disk_checker.exempt_members.contains(&node.me.0) {
                 ensure!(
                     cutoff.is_none(),
                     Acknowledged,
                     "node {slot} is a voter of shard {shard}, but is missing history up to {cutoff:?}"
                 );
-                checker.moved += u64::from(checker.lacking.remove(&(node.me.0, shard)));
+                checker.completed_transfers += u64::from(checker.missing_history.remove(&(node.me.0, shard)));
             } else if !cutoff.is_none() {
-                checker.lacking.insert((node.me.0, shard));
+                checker.missing_history.insert((node.me.0, shard));
             }
         }
         Ok(())
     }
 
-    pub(crate) fn has_released(&self) -> bool {
-        !self.history_checker.lacking.is_empty()
+    pub(crate) fn has_partial_history(&self) -> bool {
+        !self.history_checker.missing_history.is_empty()
     }
 
     pub(crate) fn histories_moved(&self) -> u64 {
-        self.history_checker.moved
+        self.history_checker.completed_transfers
     }
 
     fn all_nodes(&self, predicate: impl Fn(&Node) -> bool) -> bool {
@@ -112,10 +114,10 @@ impl Cluster {
 
     /// Returns whether no node is copying message history, and every node can read its missing history from
     /// another member.
-    pub(crate) fn is_history_placed(&self) -> bool {
+    pub(crate) fn is_history_settled(&self) -> bool {
         self.all_nodes(|node| {
             node.stored_history().is_none_or(|stored| stored.shards_with(HistoryExtent::Copying).is_empty())
-                && node.lacking_history().1.is_empty()
+                && node.shards_with_missing_history().1.is_empty()
         })
     }
 }

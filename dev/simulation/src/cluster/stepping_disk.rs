@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 
 use chat_log::disk::{DirectoryLock, Disk, DiskFile, FileInfo};
 
-use super::threads::{Wait, end_turn};
+use super::threads::{WaitReason, yield_to_simulation};
 
 pub(super) struct SteppingDisk(pub(super) Arc<dyn Disk>);
 
@@ -20,7 +20,7 @@ impl Disk for SteppingDisk {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let file = self.0.create(name)?;
-        end_turn(Wait::Other);
+        yield_to_simulation(WaitReason::Other);
         Ok(file)
     }
 
@@ -42,10 +42,10 @@ impl Disk for SteppingDisk {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         // The file was flushed just before the rename, so the job pauses here to simulate that flush.
-        end_turn(match to.strip_prefix("snapshot-") {
-            Some(shard) if shard.starts_with("00000") => Wait::Directory,
-            Some(_) => Wait::Snapshot,
-            None => Wait::Other,
+        yield_to_simulation(match to.strip_prefix("snapshot-") {
+            Some(shard) if shard.starts_with("00000") => WaitReason::DirectorySnapshot,
+            Some(_) => WaitReason::Snapshot,
+            None => WaitReason::Other,
         });
         self.0.rename(from, to)
     }
@@ -55,7 +55,7 @@ impl Disk for SteppingDisk {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        end_turn(Wait::Other);
+        yield_to_simulation(WaitReason::Other);
         self.0.sync_dir()
     }
 
@@ -63,7 +63,7 @@ impl Disk for SteppingDisk {
         self.0.free_bytes()
     }
 
-    fn yield_turn(&self) -> bool {
-        end_turn(Wait::Lock)
+    fn yield_now(&self) -> bool {
+        yield_to_simulation(WaitReason::Lock)
     }
 }

@@ -25,26 +25,26 @@ use tokio::{sync::Notify, time};
 
 use crate::{plan::Plan, rng::Rng};
 
-const MAX_STALL: Duration = Duration::from_secs(15);
+const MAX_STALL_DURATION: Duration = Duration::from_secs(15);
 
 /// An injected fault that makes two snapshot jobs overlap.
 ///
 /// It stalls one job's snapshot flush until another job flushes a snapshot or waits for a lock. Jobs are
 /// short and rare, so they would almost never overlap otherwise.
 #[derive(Default)]
-pub(crate) struct Stall {
+pub(crate) struct SnapshotStall {
     /// Whether the next flush of a channel shard's snapshot will stall.
-    is_due: AtomicBool,
-    met: Notify,
+    is_armed: AtomicBool,
+    other_job_arrived: Notify,
 }
 
-impl Stall {
-    pub(crate) fn set_due(&self, is_due: bool) {
-        self.is_due.store(is_due, Ordering::Relaxed);
+impl SnapshotStall {
+    pub(crate) fn set_armed(&self, is_due: bool) {
+        self.is_armed.store(is_due, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_due(&self) -> bool {
-        self.is_due.load(Ordering::Relaxed)
+    pub(crate) fn is_armed(&self) -> bool {
+        self.is_armed.load(Ordering::Relaxed)
     }
 }
 
@@ -52,46 +52,46 @@ pub(super) struct SimThreads {
     rng: Mutex<Rng>,
     sync_ms: u64,
     background_step_ms: Option<u64>,
-    stall: Arc<Stall>,
+    stall: Arc<SnapshotStall>,
 }
 
 impl SimThreads {
-    pub(super) fn new(plan: &Plan, rng: Rng, stall: Arc<Stall>) -> Self {
+    pub(super) fn new(plan: &Plan, rng: Rng, stall: Arc<SnapshotStall>) -> Self {
         let Plan { sync_ms, background_step_ms, .. } = *plan;
         Self { rng: Mutex::new(rng), sync_ms, background_step_ms, stall }
     }
 
-    fn rng(&self) -> Rng {
+    fn fork_rng(&self) -> Rng {
         self.rng.lock().unwrap_or_else(PoisonError::into_inner).fork()
     }
 }
 
 impl Threads for SimThreads {
-    fn run_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>> {
-        tokio::spawn(SlowWriter { writer, rng: self.rng(), slowest_ms: self.sync_ms, pause: None });
+    fn spawn_writer(&self, writer: BoxFuture<'static, ()>) -> io::Result<Box<dyn Send + Sync>> {
+        tokio::spawn(SlowWriter { writer, rng: self.fork_rng(), slowest_ms: self.sync_ms, pause: None });
         Ok(Box::new(()))
     }
 
-    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         let Some(slowest_ms) = self.background_step_ms else { return work() };
-        let (mut rng, stall) = (self.rng(), Arc::clone(&self.stall));
+        let (mut rng, stall) = (self.fork_rng(), Arc::clone(&self.stall));
         tokio::spawn(async move {
             let mut job = Job::new(work);
             while let Some(wait) = job.step() {
                 let mut ms = rng.between(1, slowest_ms);
                 match wait {
-                    Wait::Snapshot if stall.is_due.swap(false, Ordering::Relaxed) => {
-                        let _ = time::timeout(MAX_STALL, stall.met.notified()).await;
+                    WaitReason::Snapshot if stall.is_armed.swap(false, Ordering::Relaxed) => {
+                        let _ = time::timeout(MAX_STALL_DURATION, stall.other_job_arrived.notified()).await;
                     }
-                    Wait::Snapshot | Wait::Lock => {
-                        stall.met.notify_waiters();
+                    WaitReason::Snapshot | WaitReason::Lock => {
+                        stall.other_job_arrived.notify_waiters();
                         // The snapshot of the state is the largest file, so flushing it takes longer.
                         ms *= 4;
                     }
                     // A node exits after it has received a snapshot of the directory shard. The delay lets
                     // the other shards finish first.
-                    Wait::Directory => ms += rng.below(600),
-                    Wait::Other => {}
+                    WaitReason::DirectorySnapshot => ms += rng.below(600),
+                    WaitReason::Other => {}
                 }
                 time::sleep(Duration::from_millis(ms)).await;
             }
@@ -101,11 +101,11 @@ impl Threads for SimThreads {
 
 /// The operation that a background job is waiting for when it yields to the simulation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
+pub(super) enum WaitReason {
     /// The flush of a channel shard's snapshot.
     Snapshot,
     /// The flush of the directory shard's snapshot.
-    Directory,
+    DirectorySnapshot,
     Lock,
     /// Any other disk operation.
     Other,
@@ -114,13 +114,13 @@ pub(super) enum Wait {
 thread_local! {
     /// The channels through which a background job yields to the simulation and is resumed. Set only on a
     /// job's thread.
-    static JOB_CHANNELS: OnceCell<(mpsc::Sender<Option<Wait>>, mpsc::Receiver<()>)> = const { OnceCell::new() };
+    static JOB_CHANNELS: OnceCell<(mpsc::Sender<Option<WaitReason>>, mpsc::Receiver<()>)> = const { OnceCell::new() };
 }
 
 /// Pauses the background job on the current thread until the simulation resumes it.
 ///
 /// Returns `false` immediately if the current thread does not run a background job.
-pub(super) fn end_turn(wait: Wait) -> bool {
+pub(super) fn yield_to_simulation(wait: WaitReason) -> bool {
     JOB_CHANNELS.with(|channels| {
         let Some((yield_sender, resume_receiver)) = channels.get() else { return false };
         if yield_sender.send(Some(wait)).is_err() || resume_receiver.recv().is_err() {
@@ -136,7 +136,7 @@ pub(super) fn end_turn(wait: Wait) -> bool {
 struct Job {
     resume_sender: Option<mpsc::Sender<()>>,
     /// Receives the reason each time the job yields, and `None` when the job has finished.
-    yield_receiver: mpsc::Receiver<Option<Wait>>,
+    yield_receiver: mpsc::Receiver<Option<WaitReason>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -159,7 +159,7 @@ impl Job {
     }
 
     /// Runs the job until it yields, and returns what it waits for. Returns `None` when the job has finished.
-    fn step(&mut self) -> Option<Wait> {
+    fn step(&mut self) -> Option<WaitReason> {
         self.resume_sender.as_ref()?.send(()).ok()?;
         self.yield_receiver.recv().expect("background work does not panic")
     }

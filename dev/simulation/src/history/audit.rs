@@ -13,64 +13,71 @@ use chat_state::{
     ids::{ChannelId, Index, ShardId},
 };
 
-use super::{LIMITS, NodeHistory, OPTIONS, model::PlainHistory, reads::TIMEOUT};
+use super::{
+    MEMORY_LIMITS, NodeHistory, SEGMENT_OPTIONS, failing_reads::TIMEOUT_MESSAGE, model::HistoryModel,
+};
 use crate::{
     rng::Rng,
     violation::{Checker, Violation, ensure},
 };
 
 /// The reason why a check of the message history failed.
-pub(crate) enum Failure {
+pub(crate) enum AuditError {
     /// The history could not be read. This is acceptable if an injected fault explains the error.
     Unreadable(HistoryError),
-    Wrong(Violation),
+    Violation(Violation),
 }
 
-impl From<HistoryError> for Failure {
+impl From<HistoryError> for AuditError {
     fn from(error: HistoryError) -> Self {
         Self::Unreadable(error)
     }
 }
 
-impl From<Violation> for Failure {
+impl From<Violation> for AuditError {
     fn from(violation: Violation) -> Self {
-        Self::Wrong(violation)
+        Self::Violation(violation)
     }
 }
 
 /// Checks that the history of every channel is readable and complete. Call this only after the room has
 /// recovered from all faults.
-pub(crate) fn check_all(
+pub(crate) fn check_all_channels(
     shards: &[ChannelShard],
     store: &SegmentStore,
-    plain: &PlainHistory,
+    plain: &HistoryModel,
 ) -> Result<(), Violation> {
     let checked = shards.iter().try_for_each(|shard| {
-        shard
-            .channels()
-            .try_for_each(|channel| whole(shard, channel.id, store, plain, shard.index()).map(drop))
+        shard.channels().try_for_each(|channel| {
+            read_and_check_channel(shard, channel.id, store, plain, shard.index()).map(drop)
+        })
     });
     checked.map_err(|failure| match failure {
-        Failure::Unreadable(error) => Violation::new(Checker::Reading, error.to_string()),
-        Failure::Wrong(violation) => violation,
+        AuditError::Unreadable(error) => Violation::new(Checker::Reading, error.to_string()),
+        AuditError::Violation(violation) => violation,
     })
 }
 
 /// Reads a channel's entire history, checks it against the reference model, and returns it.
 ///
 /// Messages that were deleted by log entries up to `compacted_through` may be missing.
-fn whole(
+fn read_and_check_channel(
     shard: &ChannelShard,
     channel: ChannelId,
     store: &SegmentStore,
-    plain: &PlainHistory,
+    plain: &HistoryModel,
     compacted_through: Index,
-) -> Result<Vec<Record>, Failure> {
-    let read =
-        store.answer(&Query::new([shard.history(channel)], Page::Latest(None), usize::MAX, u32::MAX))?;
+) -> Result<Vec<Record>, AuditError> {
+    let read = store.execute_query(&Query::new(
+        [shard.history(channel)],
+        Page::Latest(None),
+        usize::MAX,
+        u32::MAX,
+    ))?;
     let mut shown = read.iter().map(|record| record.event.position).peekable();
-    let stored = plain.of(channel).iter().filter(|stored| stored.event.position <= shard.position());
-    for (position, gone_at) in stored.map(|stored| (stored.event.position, stored.gone_at)) {
+    let stored =
+        plain.channel_messages(channel).iter().filter(|stored| stored.event.position <= shard.position());
+    for (position, gone_at) in stored.map(|stored| (stored.event.position, stored.deleted_at)) {
         if shown.next_if_eq(&position).is_some() {
             // The replica may have applied only part of its last entry.
             let exists = gone_at.is_none_or(|at| at >= shard.index());
@@ -99,7 +106,7 @@ fn whole(
 }
 
 /// Returns a random history query, and the range of `records` that the query must return.
-fn some_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
+fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
     let len = records.len();
     let [at, other] = [(); 2].map(|()| rng.index(len));
     let by_time = rng.one_in(2) && records.is_sorted_by(|one, next| one.event.time_ms < next.event.time_ms);
@@ -134,14 +141,14 @@ impl NodeHistory {
     pub(crate) fn audit(
         &mut self,
         shard: &ChannelShard,
-        plain: &PlainHistory,
+        plain: &HistoryModel,
         last_committed: Index,
         rng: &mut Rng,
-    ) -> Result<(), Failure> {
-        match self.backup.take_if(|(id, _)| *id == shard.shard() && rng.one_in(2)) {
+    ) -> Result<(), AuditError> {
+        match self.pending_backup.take_if(|(id, _)| *id == shard.shard() && rng.one_in(2)) {
             Some((id, snapshot)) => self.check_backup(id, &snapshot, plain, last_committed)?,
-            None if self.backup.is_none() && rng.one_in(2) => {
-                self.backup = Some((shard.shard(), shard.snapshot()));
+            None if self.pending_backup.is_none() && rng.one_in(2) => {
+                self.pending_backup = Some((shard.shard(), shard.snapshot()));
             }
             None => {}
         }
@@ -151,15 +158,15 @@ impl NodeHistory {
         }
         let (channel, catalog) = (*rng.pick(&channels), self.store.catalog(shard.shard()));
         // A lagging replica may read segments written by a replica that is further ahead.
-        let all = whole(shard, channel, &self.store, plain, last_committed)?;
+        let all = read_and_check_channel(shard, channel, &self.store, plain, last_committed)?;
         if all.is_empty() {
             return Ok(());
         }
         let limit = 1 + rng.index(12);
-        let (page, part) = some_page(&all, limit, rng);
+        let (page, part) = random_page(&all, limit, rng);
         let query = Query::new([shard.history(channel)], page, limit, u32::MAX);
-        let read = match self.reads.failing(rng.below(6), || self.store.answer(&query)) {
-            Err(HistoryError::Unavailable(reason)) if reason == TIMEOUT => return Ok(()),
+        let read = match self.reads.with_read_failure(rng.below(6), || self.store.execute_query(&query)) {
+            Err(HistoryError::Unavailable(reason)) if reason == TIMEOUT_MESSAGE => return Ok(()),
             read => read?,
         };
         // The second read may have come from another node that has deleted more messages.
@@ -181,24 +188,25 @@ impl NodeHistory {
         &self,
         id: ShardId,
         snapshot: &channels::Snapshot,
-        plain: &PlainHistory,
+        plain: &HistoryModel,
         last_committed: Index,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AuditError> {
         let Some(retention) = snapshot.retention() else { return Ok(()) };
         let disk = SnapshotStore::new(Arc::new(MemoryDisk::new()));
-        let copied = chat_history::export((&self.store, OPTIONS), id, (snapshot, &retention), |chunk| {
-            disk.write(id, chunk.clone()).map(drop).map_err(std::io::Error::other)
-        });
+        let copied =
+            chat_history::export((&self.store, SEGMENT_OPTIONS), id, (snapshot, &retention), |chunk| {
+                disk.write(id, chunk.clone()).map(drop).map_err(std::io::Error::other)
+            });
         let catalog =
             copied.map_err(|error| error.downcast::<HistoryError>().expect("a disk in memory works"))?;
         let shard =
             ChannelShard::restore(&snapshot.encode_state(), [].into_iter()).expect("it was just encoded");
-        let saved = disk.save(&PendingSnapshot::of_channels(&shard).restored(Some(catalog)));
+        let saved = disk.save(&PendingSnapshot::from_channels(&shard).to_restored_snapshot(Some(catalog)));
         ensure!(saved.is_ok(), Recovery, "a backup of shard {id} cannot be restored: {saved:?}");
-        let store = SegmentStore::new(Arc::new(disk), id.0, LIMITS);
+        let store = SegmentStore::new(Arc::new(disk), id.0, MEMORY_LIMITS);
         store.reload(id)?;
-        shard
-            .channels()
-            .try_for_each(|channel| whole(&shard, channel.id, &store, plain, last_committed).map(drop))
+        shard.channels().try_for_each(|channel| {
+            read_and_check_channel(&shard, channel.id, &store, plain, last_committed).map(drop)
+        })
     }
 }

@@ -19,7 +19,7 @@ impl World {
     /// account.
     ///
     /// If no erasure is possible yet, a random client may be told to quit instead.
-    pub(crate) fn erase_author(&mut self, slot: usize) {
+    pub(crate) fn erase_random_author(&mut self, slot: usize) {
         let shard = self.env.rng.pick(&self.reference.channels).shard();
         let messages = self
             .reference
@@ -33,7 +33,7 @@ impl World {
         }
         if departed.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
             let client = self.env.rng.index(self.clients.len());
-            self.clients[client].quits_next |= self.env.rng.one_in(2);
+            self.clients[client].should_quit |= self.env.rng.one_in(2);
             return;
         }
         let user = *self.env.rng.pick(&departed);
@@ -73,17 +73,17 @@ impl World {
         let max_age_ms = *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29]);
         if self.reference.lowest_level() >= SEGMENTS_SINCE {
             let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
-            nodes.for_each(|node| node.limit_history(&self.plan, max_messages, max_age_ms));
+            nodes.for_each(|node| node.set_history_limits(&self.plan, max_messages, max_age_ms));
         }
     }
 
     /// Flips a bit in a history chunk of a running node, and runs the simulation until the node has repaired
     /// the chunk. Clients keep reading in the meantime.
-    pub(crate) fn damage_chunk(&mut self, slot: usize, shard: ShardId) -> Result<(), Violation> {
+    pub(crate) fn corrupt_chunk(&mut self, slot: usize, shard: ShardId) -> Result<(), Violation> {
         let listed = |world: &mut Self| {
             world.history_at(slot).map(|history| history.store.catalog(shard).files()).unwrap_or_default()
         };
-        if !self.run_at_most(10_000, |world| listed(world).len() > 1)? {
+        if !self.run_until_or_timeout(10_000, |world| listed(world).len() > 1)? {
             return Ok(());
         }
         let chunks = listed(self);
@@ -93,7 +93,7 @@ impl World {
         else {
             return Ok(());
         };
-        self.env.note(format_args!("{} of node {slot} is damaged", file.name));
+        self.env.trace_event(format_args!("{} of node {slot} is damaged", file.name));
         let mut rng = self.env.rng.fork();
         self.cluster().faulty_disk(slot).flip_bit(&file.name, file.length, &mut rng);
         self.counts.chunks_damaged += 1;
@@ -104,14 +104,14 @@ impl World {
             let Some(history) = world.history_at(slot) else { return false };
             // The corrupted file stays until no snapshot references it, unless the repair rewrites the same
             // chunk.
-            history.is_damaged = read.is_ok_and(|bytes| crc32c::crc32c(&bytes) != chunk.crc);
-            let is_unnoticed = history.store.damaged(shard).is_empty()
+            history.has_corrupt_chunk = read.is_ok_and(|bytes| crc32c::crc32c(&bytes) != chunk.crc);
+            let is_unnoticed = history.store.damaged_chunks(shard).is_empty()
                 && history.store.catalog(shard).files().contains(&chunk);
-            if history.is_damaged && is_due && is_unnoticed {
+            if history.has_corrupt_chunk && is_due && is_unnoticed {
                 let mut verifier = Verifier::default();
                 while verifier.step(&history.store).is_some() {}
             }
-            !history.is_damaged
+            !history.has_corrupt_chunk
         })
     }
 

@@ -8,33 +8,33 @@
 //! - `purge.rs` checks at the end of a run that deleted text is no longer stored.
 
 pub(crate) mod audit;
+mod failing_reads;
 mod faults;
 pub(crate) mod model;
 mod purge;
-mod reads;
 mod tick;
 
 use std::{sync::Arc, time::Duration};
 
 use chat_history::{
-    HistoryError, MemoryLimits, Options, PendingSnapshot, RecoveryPoint, Replicas, SegmentStore,
+    HistoryError, MemoryLimits, PendingSnapshot, RecoveryPoint, Replicas, SegmentOptions, SegmentStore,
     SnapshotWriter,
 };
 use chat_log::{chunks::Chunks, snapshot::NewSnapshot};
 use chat_session::Worker;
 use chat_state::{channels, ids::ShardId};
 
-use self::reads::FailingReads;
+use self::failing_reads::FailingReads;
 use crate::rng::Rng;
 
-const OPTIONS: Options = Options {
+const SEGMENT_OPTIONS: SegmentOptions = SegmentOptions {
     block_bytes: 200,
     chunk_bytes: 600,
-    small_bytes: 900,
-    quick_bytes: 2_000,
+    small_segment_bytes: 900,
+    inline_compaction_bytes: 2_000,
     purge_within: Duration::from_secs(20),
 };
-const LIMITS: MemoryLimits = MemoryLimits { cache_bytes: 8 << 10, recent_bytes: 0 };
+const MEMORY_LIMITS: MemoryLimits = MemoryLimits { cache_bytes: 8 << 10, recent_bytes: 0 };
 
 /// The message history storage of one simulated chat node.
 pub(crate) struct NodeHistory {
@@ -42,9 +42,9 @@ pub(crate) struct NodeHistory {
     pub(crate) writer: SnapshotWriter,
     reads: Arc<FailingReads>,
     /// The shard and snapshot of a backup in progress, whose history segments have not been copied yet.
-    backup: Option<(ShardId, channels::Snapshot)>,
+    pending_backup: Option<(ShardId, channels::Snapshot)>,
     /// Whether a history chunk was deliberately corrupted, so that read errors are expected.
-    pub(crate) is_damaged: bool,
+    pub(crate) has_corrupt_chunk: bool,
 }
 
 impl NodeHistory {
@@ -53,31 +53,32 @@ impl NodeHistory {
         start: &RecoveryPoint,
         replicas: Arc<dyn Replicas>,
     ) -> Result<Self, HistoryError> {
-        let reads = Arc::new(FailingReads::over(chunks));
+        let reads = Arc::new(FailingReads::new(chunks));
         let store = Arc::new(
-            SegmentStore::open(Arc::<FailingReads>::clone(&reads), start, LIMITS)?.with_replicas(replicas),
+            SegmentStore::open(Arc::<FailingReads>::clone(&reads), start, MEMORY_LIMITS)?
+                .with_replicas(replicas),
         );
-        let writer = SnapshotWriter::new(Arc::clone(&store), start.snapshots(), OPTIONS);
-        Ok(Self { store, writer, reads, backup: None, is_damaged: false })
+        let writer = SnapshotWriter::new(Arc::clone(&store), start.snapshots(), SEGMENT_OPTIONS);
+        Ok(Self { store, writer, reads, pending_backup: None, has_corrupt_chunk: false })
     }
 
     /// Prepares a snapshot of `shard`. Returns `None` if there is nothing to save or the preparation fails,
     /// because a real node also skips failed snapshots.
-    pub(crate) fn prepare(&mut self, worker: &Worker, shard: ShardId) -> Option<NewSnapshot> {
-        self.writer.prepare(&PendingSnapshot::of(worker.directory(), worker.channels(), shard)?).ok()?
+    pub(crate) fn prepare_snapshot(&mut self, worker: &Worker, shard: ShardId) -> Option<NewSnapshot> {
+        self.writer.prepare(&PendingSnapshot::capture(worker.directory(), worker.channels(), shard)?).ok()?
     }
 
     /// Runs one compaction step, during which a read may fail. Then copies a random number of missing history
     /// chunks from other nodes.
     pub(crate) fn compact(&mut self, rng: &mut Rng) {
-        self.reads.failing(rng.below(40), || self.writer.compact());
-        while self.writer.copy().is_some() && !rng.one_in(6) {}
+        self.reads.with_read_failure(rng.below(40), || self.writer.step_compaction());
+        while self.writer.copy_next_chunk().is_some() && !rng.one_in(6) {}
     }
 
-    pub(crate) fn excuses(&self, error: &HistoryError) -> bool {
+    pub(crate) fn is_expected_error(&self, error: &HistoryError) -> bool {
         // Other nodes may be down or unreachable. The final check, after all faults have stopped, accepts no
         // read errors.
         matches!(error, HistoryError::Replica { .. } | HistoryError::NoReplica { .. })
-            || (self.is_damaged && matches!(error, HistoryError::Chunk { .. }))
+            || (self.has_corrupt_chunk && matches!(error, HistoryError::Chunk { .. }))
     }
 }

@@ -22,14 +22,14 @@ const HOUR_MS: i64 = 3_600_000;
 ///
 /// This excludes the hours that a real node waits to batch erasures into one rewrite, because the simulation
 /// shortens that delay to seconds.
-const HOURS: usize = 11;
+const MAX_PURGE_HOURS: usize = 11;
 /// Time that the nodes get to run their pending work after each one-hour clock jump.
-const WORK_MS: u64 = 4_000;
+const CATCH_UP_MS: u64 = 4_000;
 
 /// Returns the identifiers of all client messages in `file`, including those in zstd-compressed blocks.
 ///
 /// A message text starts with an identifier such as `m1.2.3`, which is returned without the `m`.
-fn texts_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
+fn message_ids_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
     let (mut bytes, mut rest) = (Vec::new(), file);
     // Search only the decompressed bytes. In the compressed bytes, `m1.2.3` may appear as a fragment of
     // `m1.2.34`.
@@ -52,9 +52,9 @@ impl World {
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
         if self.plan.has_short_history {
             self.erase_first_authors();
-            self.run_for(WORK_MS)?;
+            self.run_for(CATCH_UP_MS)?;
         }
-        let removed = self.reference.history.all().filter(|stored| stored.is_to_purge);
+        let removed = self.reference.history.all_messages().filter(|stored| stored.must_be_purged);
         let texts: Vec<String> = removed
             .filter_map(|stored| match &stored.event.kind {
                 EventKind::Message { message, .. } => Some(first_word(&message.text).to_owned()),
@@ -63,26 +63,26 @@ impl World {
             .collect();
         self.catch_up_with_log_time();
         let mut found = None;
-        for _ in (0..HOURS).take_while(|_| !texts.is_empty()) {
+        for _ in (0..MAX_PURGE_HOURS).take_while(|_| !texts.is_empty()) {
             let files = match &mut self.backend {
                 LogBackend::Disk(_) => return Ok(()),
                 LogBackend::Store(store) => store.contents(),
-                LogBackend::Nodes(cluster) => {
+                LogBackend::Raft(cluster) => {
                     (0..self.plan.nodes).flat_map(|slot| cluster.faulty_disk(slot).contents()).collect()
                 }
             };
             found = files.into_iter().find_map(|(name, bytes)| {
-                let stored = texts_in(&bytes);
+                let stored = message_ids_in(&bytes);
                 Some((texts.iter().find(|text| stored.contains(&text.as_bytes()[1..]))?, name))
             });
             if found.is_none() {
                 break;
             }
-            self.env.note(format_args!("an hour passes, since {found:?} is stored"));
+            self.env.trace_event(format_args!("an hour passes, since {found:?} is stored"));
             self.counts.hours_until_purged += 1;
             self.jump_clocks(HOUR_MS);
-            self.touch_shards();
-            self.run_for(WORK_MS)?;
+            self.append_noop_entries();
+            self.run_for(CATCH_UP_MS)?;
         }
         ensure!(found.is_none(), Reading, "erased or expired text is still stored: {found:?}");
         Ok(())
@@ -102,7 +102,7 @@ impl World {
     /// Appends a no-op entry to every shard, so that the shard sees the current wall-clock time.
     ///
     /// An idle room measures time with its monotonic clock, which does not jump.
-    fn touch_shards(&mut self) {
+    fn append_noop_entries(&mut self) {
         let mut nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
         let Some(node) = nodes.find(|node| node.accepts_clients()) else { return };
         let directory_position = node.sim_workers[0].worker.directory().position();

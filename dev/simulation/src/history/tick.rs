@@ -1,27 +1,28 @@
 //! The message history work that a chat node does at each worker tick.
 
-use super::audit::Failure;
-use crate::{env::Env, node::Node, reference::ReferenceReplica};
+use super::audit::AuditError;
+use crate::{env::Env, node::Node, reference_replica::ReferenceReplica};
 
 /// Average number of worker ticks between two checks of the message history.
-const AUDIT_ONE_IN: u64 = 8;
+const TICKS_PER_AUDIT: u64 = 8;
 const LONG_TAIL_BYTES: u64 = 2_000;
 
 impl Node {
     /// Runs the message history work for one tick of `worker`. Occasionally checks the history or saves a
     /// snapshot.
-    pub(crate) fn use_history(
+    pub(crate) fn tick_history(
         &mut self,
         worker: usize,
         env: &mut Env,
         reference: &ReferenceReplica,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AuditError> {
         let (sim_worker, history) = (&mut self.sim_workers[worker], self.log.history());
-        sim_worker.use_segments(env.now(), |error| history.excuses(error))?;
+        sim_worker.process_history(env.now(), |error| history.is_expected_error(error))?;
         let shard = env.rng.pick(sim_worker.worker.channels());
-        if !self.has_lost_entries && env.rng.one_in(AUDIT_ONE_IN) {
-            match history.audit(shard, &reference.history, reference.last(shard.shard()), &mut env.rng) {
-                Err(Failure::Unreadable(error)) if history.excuses(&error) => {}
+        if !self.has_lost_entries && env.rng.one_in(TICKS_PER_AUDIT) {
+            match history.audit(shard, &reference.history, reference.last_index(shard.shard()), &mut env.rng)
+            {
+                Err(AuditError::Unreadable(error)) if history.is_expected_error(&error) => {}
                 audited => audited?,
             }
         }
@@ -33,7 +34,7 @@ impl Node {
             && env.rng.one_in(4)
             && let Some(handle) = self.log.handle()
         {
-            handle.save(&sim_worker.worker, shard.shard());
+            handle.start_snapshot(&sim_worker.worker, shard.shard());
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use chat_log::{
 };
 use chat_state::ids::ShardId;
 
-use super::data::Saved;
+use super::data::SavedSnapshot;
 
 #[derive(Default)]
 pub(crate) struct StoredChunks(Mutex<Contents>);
@@ -20,7 +20,7 @@ pub(crate) struct StoredChunks(Mutex<Contents>);
 #[derive(Default)]
 pub(super) struct Contents {
     /// The latest snapshot of each shard that is visible to nodes.
-    pub(super) saved: BTreeMap<ShardId, Arc<Saved>>,
+    pub(super) snapshots: BTreeMap<ShardId, Arc<SavedSnapshot>>,
     /// Uploaded chunks that no snapshot references yet.
     pub(super) uploads: BTreeMap<(ShardId, ChunkRef), Vec<u8>>,
 }
@@ -31,7 +31,7 @@ impl StoredChunks {
     }
 }
 
-impl Saved {
+impl SavedSnapshot {
     pub(super) fn chunk(&self, chunk: &ChunkRef) -> Option<&Vec<u8>> {
         self.chunks.get(self.snapshot.chunks.iter().position(|known| known == chunk)?)
     }
@@ -40,20 +40,20 @@ impl Saved {
 impl Chunks for StoredChunks {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         let first =
-            self.contents().saved.get(&shard).and_then(|saved| saved.snapshot.chunks.first().copied());
+            self.contents().snapshots.get(&shard).and_then(|saved| saved.snapshot.chunks.first().copied());
         Ok(first.filter(ChunkRef::is_catalog))
     }
 
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError> {
         let contents = self.contents();
-        let listed = contents.saved.get(&shard).and_then(|saved| saved.chunk(chunk));
+        let listed = contents.snapshots.get(&shard).and_then(|saved| saved.chunk(chunk));
         let bytes = listed.or(contents.uploads.get(&(shard, *chunk))).ok_or(ChunkError::Missing)?;
         let [start, end] = [range.start, range.end].map(|at| usize::try_from(at).expect("a chunk is small"));
         Ok(bytes[start..end].to_vec())
     }
 
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
-        let written = chunk.reference();
+        let written = chunk.to_ref();
         self.contents().uploads.insert((shard, written), chunk.bytes);
         Ok(written)
     }

@@ -7,10 +7,10 @@ use std::{
 };
 
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
         leader_election::{HeartbeatRequest, LeaderElection},
-        store::{Batch, Extent, Heartbeat, Reader, Store, StoreError, StoredEntry},
+        store::{Batch, Extent, HeartbeatResponse, Reader, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
 };
@@ -22,7 +22,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::store::Reply;
 
-pub(super) type Answer<T> = oneshot::Sender<Result<T, StoreError>>;
+pub(super) type ResultSender<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// A store command that the log has issued but that has not been sent yet.
 ///
@@ -36,32 +36,32 @@ pub(super) enum Command {
 
 /// The log's calls to the store that the simulation has not processed yet.
 #[derive(Default)]
-pub(super) struct Calls {
-    pub(super) commands: Vec<(Command, Answer<Reply>)>,
+pub(super) struct PendingCalls {
+    pub(super) commands: Vec<(Command, ResultSender<Reply>)>,
     /// Pending range reads for lagging workers. Each asks for the entries of a shard after an index.
-    pub(super) ranges: Vec<(ShardId, Index, Answer<Vec<StoredEntry>>)>,
+    pub(super) range_reads: Vec<(ShardId, Index, ResultSender<Vec<StoredEntry>>)>,
     /// The reply channel of the log reader's pending request for new entries, if there is one.
-    pub(super) read: Option<Answer<Batch>>,
+    pub(super) pending_read: Option<ResultSender<Batch>>,
     /// The node and the timeout of a read that has just started to wait for a hint (a notification of new
     /// entries).
-    pub(super) hinted: Option<(Incarnation, Duration)>,
+    pub(super) new_hint_wait: Option<(Incarnation, Duration)>,
 }
 
 #[derive(Clone)]
-pub(super) struct Client {
-    calls: Arc<Mutex<Calls>>,
+pub(super) struct StoreClient {
+    calls: Arc<Mutex<PendingCalls>>,
     election: Arc<Mutex<LeaderElection>>,
     started: Instant,
 }
 
-impl Client {
+impl StoreClient {
     /// Creates a client. Must be called inside the process's Tokio runtime, because the client uses that
     /// runtime's clock.
     pub(super) fn new() -> Self {
         Self { calls: Arc::default(), election: Arc::default(), started: Instant::now() }
     }
 
-    pub(super) fn calls(&self) -> MutexGuard<'_, Calls> {
+    pub(super) fn calls(&self) -> MutexGuard<'_, PendingCalls> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -69,29 +69,29 @@ impl Client {
         (self.election.lock().unwrap_or_else(PoisonError::into_inner), self.started.elapsed())
     }
 
-    async fn call<T>(&self, queue: impl FnOnce(&mut Calls, Answer<T>)) -> Result<T, StoreError> {
+    async fn call<T>(&self, queue: impl FnOnce(&mut PendingCalls, ResultSender<T>)) -> Result<T, StoreError> {
         let (reply_to, result) = oneshot::channel();
         queue(&mut self.calls(), reply_to);
         result.await.expect("the simulation answers every call of a process that runs")
     }
 
-    async fn run(&self, command: Command) -> Result<Reply, StoreError> {
+    async fn execute(&self, command: Command) -> Result<Reply, StoreError> {
         match self.call(|calls, reply_to| calls.commands.push((command, reply_to))).await? {
             Reply::OtherLineage => Err(StoreError::Unavailable("another lineage".to_owned())),
-            Reply::Full => Err(full()),
+            Reply::Full => Err(store_full_error()),
             reply => Ok(reply),
         }
     }
 }
 
-pub(super) fn full() -> StoreError {
-    StoreError::Refused(Reason::StoreFull, "full".to_owned())
+pub(super) fn store_full_error() -> StoreError {
+    StoreError::Refused(RejectReason::StoreFull, "full".to_owned())
 }
 
-impl Store for Client {
+impl Store for StoreClient {
     type Reader = Self;
 
-    const HAS_HINTS: bool = true;
+    const SUPPORTS_HINTS: bool = true;
 
     fn durability(&self) -> Durability {
         Durability::LocalFsync
@@ -107,7 +107,7 @@ impl Store for Client {
         payload: Arc<[u8]>,
         hint: Hint,
     ) -> Result<Index, StoreError> {
-        match self.run(Command::Append(shard, payload, hint)).await? {
+        match self.execute(Command::Append(shard, payload, hint)).await? {
             Reply::Appended(index) => Ok(index),
             reply => panic!("unexpected reply to an append: {reply:?}"),
         }
@@ -118,12 +118,17 @@ impl Store for Client {
         self.clone()
     }
 
-    async fn range(&self, shard: ShardId, after: Index, _: usize) -> Result<Vec<StoredEntry>, StoreError> {
-        self.call(|calls, reply_to| calls.ranges.push((shard, after, reply_to))).await
+    async fn read_range(
+        &self,
+        shard: ShardId,
+        after: Index,
+        _: usize,
+    ) -> Result<Vec<StoredEntry>, StoreError> {
+        self.call(|calls, reply_to| calls.range_reads.push((shard, after, reply_to))).await
     }
 
-    async fn save(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        let reason = match self.run(Command::Save(Box::new(snapshot))).await {
+    async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
+        let reason = match self.execute(Command::Save(Box::new(snapshot))).await {
             Ok(Reply::Saved(saved)) => return Ok(saved),
             Ok(Reply::UnknownChunk(_)) => return Err(SnapshotError::UnknownChunk { file: String::new() }),
             Ok(Reply::SnapshotRefused(why)) => format!("it is {why}"),
@@ -133,12 +138,12 @@ impl Store for Client {
         Err(SnapshotError::Store { place: "the model".to_owned(), reason })
     }
 
-    async fn heartbeat(&self, me: Incarnation) -> Result<Heartbeat, StoreError> {
+    async fn heartbeat(&self, me: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         let request = {
             let (mut election, now) = self.election();
             election.heartbeat_request(me, now)
         };
-        match self.run(Command::Heartbeat(me, request)).await? {
+        match self.execute(Command::Heartbeat(me, request)).await? {
             Reply::Nodes { leader, counts } => {
                 let (mut election, now) = self.election();
                 Ok(election.on_heartbeat_reply(me, &leader, &counts, now))
@@ -148,19 +153,19 @@ impl Store for Client {
     }
 
     async fn leave(&self, me: Incarnation) -> Result<(), StoreError> {
-        self.run(Command::Leave(me)).await.map(drop)
+        self.execute(Command::Leave(me)).await.map(drop)
     }
 }
 
-impl Reader for Client {
+impl Reader for StoreClient {
     async fn next(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
-        Ok(self.call(|calls, reply_to| calls.read = Some(reply_to)).await?.entries)
+        Ok(self.call(|calls, reply_to| calls.pending_read = Some(reply_to)).await?.entries)
     }
 
     async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
         self.call(|calls, reply_to| {
-            calls.read = Some(reply_to);
-            calls.hinted = Some((node, timeout));
+            calls.pending_read = Some(reply_to);
+            calls.new_hint_wait = Some((node, timeout));
         })
         .await
     }

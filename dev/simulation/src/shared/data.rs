@@ -12,18 +12,18 @@ use chat_log::{
 use chat_state::ids::{Incarnation, Index, ShardId};
 
 #[derive(Clone)]
-pub(super) struct Data {
+pub(super) struct StoreData {
     /// The log of each shard, indexed by shard ID.
-    heads: Vec<Head>,
+    shard_logs: Vec<ShardLog>,
     /// The heartbeat counter of each chat node.
-    pub(super) nodes: BTreeMap<Incarnation, u64>,
+    pub(super) heartbeat_counts: BTreeMap<Incarnation, u64>,
     pub(super) leader: Option<Incarnation>,
     /// Total number of entries ever appended, across all shards.
-    pub(super) appended: usize,
+    pub(super) appended_count: usize,
 }
 
 #[derive(Clone)]
-pub(super) struct Head {
+pub(super) struct ShardLog {
     /// ID of the store process that started the current lineage. A new lineage starts after each restart,
     /// when entries may have been lost.
     pub(super) process_id: u64,
@@ -31,59 +31,64 @@ pub(super) struct Head {
     pub(super) last: Index,
     /// The retained entries in index order. They are contiguous and end at `last`.
     entries: VecDeque<Arc<StoredEntry>>,
-    pub(super) saved: Option<Arc<Saved>>,
+    pub(super) saved: Option<Arc<SavedSnapshot>>,
 }
 
 /// A shard's current snapshot, with the contents of its chunks.
-pub(super) struct Saved {
+pub(super) struct SavedSnapshot {
     pub(super) snapshot: Snapshot,
     /// The contents of each chunk, in the same order as `snapshot.chunks`.
     pub(super) chunks: Vec<Vec<u8>>,
 }
 
 /// A deterministic change to the store's data. It is applied first in memory and later on disk.
-pub(super) enum Effect {
+pub(super) enum Change {
     Append(Arc<StoredEntry>),
     Lineage { entry: Arc<StoredEntry>, process_id: u64, lineage: u32 },
-    Save { shard: ShardId, saved: Arc<Saved> },
-    Heartbeat { me: Incarnation, becomes_leader: bool, over: Vec<Incarnation> },
+    Save { shard: ShardId, saved: Arc<SavedSnapshot> },
+    Heartbeat { me: Incarnation, becomes_leader: bool, expired_peers: Vec<Incarnation> },
     Leave(Incarnation),
 }
 
-impl Data {
+impl StoreData {
     pub(super) fn new(shards: u16, process_id: u64) -> Self {
-        let head = Head { process_id, lineage: 0, last: Index(0), entries: VecDeque::new(), saved: None };
-        Self { heads: vec![head; usize::from(shards) + 1], nodes: BTreeMap::new(), leader: None, appended: 0 }
+        let head = ShardLog { process_id, lineage: 0, last: Index(0), entries: VecDeque::new(), saved: None };
+        Self {
+            shard_logs: vec![head; usize::from(shards) + 1],
+            heartbeat_counts: BTreeMap::new(),
+            leader: None,
+            appended_count: 0,
+        }
     }
 
-    pub(super) fn head(&self, shard: ShardId) -> &Head {
-        &self.heads[usize::from(shard.0)]
+    pub(super) fn shard_log(&self, shard: ShardId) -> &ShardLog {
+        &self.shard_logs[usize::from(shard.0)]
     }
 
     pub(super) fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
-        (0..u16::try_from(self.heads.len()).expect("shards are numbered by u16")).map(ShardId)
+        (0..u16::try_from(self.shard_logs.len()).expect("shards are numbered by u16")).map(ShardId)
     }
 
     pub(super) fn extents(&self) -> Vec<Extent> {
-        let extent = |head: &Head| Extent {
+        let extent = |head: &ShardLog| Extent {
             first: head.first(),
             last: head.last,
             snapshot: head.saved.as_ref().map_or(Index(0), |saved| saved.snapshot.meta.index),
         };
-        self.heads.iter().map(extent).collect()
+        self.shard_logs.iter().map(extent).collect()
     }
 
-    pub(super) fn apply(&mut self, effect: &Effect) {
+    pub(super) fn apply(&mut self, effect: &Change) {
         match effect {
-            Effect::Append(entry) => self.append(entry),
-            Effect::Lineage { entry, process_id, lineage } => {
+            Change::Append(entry) => self.append(entry),
+            Change::Lineage { entry, process_id, lineage } => {
                 self.append(entry);
-                let head = &mut self.heads[usize::from(entry.shard.0)];
+                let head = &mut self.shard_logs[usize::from(entry.shard.0)];
                 head.process_id = *process_id;
                 head.lineage = *lineage;
             }
-            Effect::Save { shard, saved } => {
-                let head = &mut self.heads[usize::from(shard.0)];
+            Change::Save { shard, saved } => {
+                let head = &mut self.shard_logs[usize::from(shard.0)];
                 // Keep the entries since the previous snapshot, for nodes that lag by less than one snapshot.
                 let before = head.saved.replace(Arc::clone(saved));
                 let first_retained = before.map_or(Index(0), |saved| saved.snapshot.meta.index);
@@ -91,17 +96,17 @@ impl Data {
                     head.entries.pop_front();
                 }
             }
-            Effect::Heartbeat { me, becomes_leader, over } => {
-                *self.nodes.entry(*me).or_default() += 1;
+            Change::Heartbeat { me, becomes_leader, expired_peers: over } => {
+                *self.heartbeat_counts.entry(*me).or_default() += 1;
                 if *becomes_leader {
                     self.leader = Some(*me);
                 }
                 for gone in over {
-                    self.nodes.remove(gone);
+                    self.heartbeat_counts.remove(gone);
                 }
             }
-            Effect::Leave(me) => {
-                self.nodes.remove(me);
+            Change::Leave(me) => {
+                self.heartbeat_counts.remove(me);
                 if self.leader == Some(*me) {
                     self.leader = None;
                 }
@@ -110,14 +115,14 @@ impl Data {
     }
 
     fn append(&mut self, entry: &Arc<StoredEntry>) {
-        let head = &mut self.heads[usize::from(entry.shard.0)];
+        let head = &mut self.shard_logs[usize::from(entry.shard.0)];
         head.last = entry.index;
         head.entries.push_back(Arc::clone(entry));
-        self.appended += 1;
+        self.appended_count += 1;
     }
 }
 
-impl Head {
+impl ShardLog {
     pub(super) fn first(&self) -> Index {
         self.entries.front().map_or(Index(self.last.0 + 1), |entry| entry.index)
     }
@@ -133,7 +138,7 @@ impl Head {
     }
 
     /// Returns up to `limit` entries after `index`, in order.
-    pub(super) fn after(&self, index: Index, limit: usize) -> Vec<StoredEntry> {
+    pub(super) fn entries_after(&self, index: Index, limit: usize) -> Vec<StoredEntry> {
         let skipped = usize::try_from((index.0 + 1).saturating_sub(self.first().0)).unwrap_or(usize::MAX);
         self.entries.iter().skip(skipped).take(limit).map(|entry| StoredEntry::clone(entry)).collect()
     }

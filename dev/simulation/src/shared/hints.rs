@@ -16,13 +16,13 @@ use chat_state::{
 
 use crate::{
     env::Env,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Violation, ensure},
 };
 
 /// Maximum delay of a hint (a notification of new entries). It exceeds the time for which a node waits for a
 /// hint.
-const MAX_DELAY_MS: u64 = 300;
+const MAX_HINT_DELAY_MS: u64 = 300;
 
 #[derive(Default)]
 pub(crate) struct Hints {
@@ -31,7 +31,7 @@ pub(crate) struct Hints {
     arrivals: BTreeMap<Incarnation, Vec<u64>>,
     /// For each request, the position in the target shard that the sending worker had applied when it sent
     /// the request.
-    views: BTreeMap<(SessionId, Generation, u32), Position>,
+    sender_positions: BTreeMap<(SessionId, Generation, u32), Position>,
     /// Number of times that a waiting reader was woken by a hint (a notification of new entries).
     pub(crate) received: u64,
     /// Number of times that a waiting reader timed out without a notification.
@@ -44,8 +44,8 @@ impl Hints {
         for (_, arrivals) in self.arrivals.iter_mut().filter(|(node, _)| hint.wakes(**node)) {
             match env.rng.below(8) {
                 0 => {}
-                1 => arrivals.push(now + env.rng.below(MAX_DELAY_MS)),
-                2 => arrivals.extend([now, now + env.rng.below(MAX_DELAY_MS)]),
+                1 => arrivals.push(now + env.rng.below(MAX_HINT_DELAY_MS)),
+                2 => arrivals.extend([now, now + env.rng.below(MAX_HINT_DELAY_MS)]),
                 _ => arrivals.push(now),
             }
         }
@@ -57,7 +57,7 @@ impl Hints {
 
     /// Consumes the hints (notifications of new entries) that have reached `node` by `now_ms`. Returns
     /// whether there were any.
-    pub(super) fn take(&mut self, node: Incarnation, now_ms: u64) -> bool {
+    pub(super) fn take_arrived(&mut self, node: Incarnation, now_ms: u64) -> bool {
         let has_arrived = self.has_arrived(node, now_ms);
         self.arrivals.entry(node).or_default().retain(|at| *at > now_ms);
         if has_arrived {
@@ -69,24 +69,29 @@ impl Hints {
     }
 
     /// Records the shard positions that `worker` has applied at the time it submits `requests` to the log.
-    pub(crate) fn note_views(&mut self, worker: &Worker, requests: &BTreeMap<ShardId, Vec<Request>>) {
+    pub(crate) fn record_sender_positions(
+        &mut self,
+        worker: &Worker,
+        requests: &BTreeMap<ShardId, Vec<Request>>,
+    ) {
         for (shard, requests) in requests.iter().filter(|(shard, _)| !shard.is_directory()) {
             let position = worker.channels()[usize::from(shard.0) - 1].position();
-            self.views.extend(requests.iter().filter_map(|request| Some((key(request.origin?), position))));
+            self.sender_positions
+                .extend(requests.iter().filter_map(|request| Some((request_key(request.origin?), position))));
         }
     }
 
     /// Checks that `hint` wakes every node that has a recipient of the entry in `payload`.
     ///
     /// Recipients who joined too recently for the sender to know of them are exempt.
-    pub(super) fn check(
+    pub(super) fn check_wakes_recipients(
         &self,
         payload: &[u8],
         hint: &Hint,
         reference: &ReferenceReplica,
     ) -> Result<(), Violation> {
         // After the log has lost entries, the sender's positions may refer to those lost entries.
-        if *hint == Hint::All || reference.has_lost() {
+        if *hint == Hint::All || reference.has_lost_entries() {
             return Ok(());
         }
         let entry = Entry::decode_proposals(Index(0), 0, payload).expect("a node has encoded it");
@@ -107,7 +112,7 @@ impl Hints {
 
     fn nodes_to_wake(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Vec<Incarnation> {
         let (directory, seen) = (&reference.directory, proposal.directory_position);
-        let Some(recipients) = self.readers(proposal, reference) else {
+        let Some(recipients) = self.recipients(proposal, reference) else {
             return directory.nodes().map(|(node, _)| node).filter(|node| node.0 <= seen.0).collect();
         };
         let is_new = |session: SessionId| {
@@ -125,11 +130,11 @@ impl Hints {
     }
 
     /// Returns the users who must receive the proposal's event, or `None` if the proposal concerns all nodes.
-    fn readers(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Option<Vec<UserId>> {
+    fn recipients(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Option<Vec<UserId>> {
         let origin = proposal.origin?;
         match &proposal.command {
             Command::Channel(ChannelCommand::Message { target: Target::Channel { channel, .. }, .. }) => {
-                let seen = self.views[&key(origin)];
+                let seen = self.sender_positions[&request_key(origin)];
                 let is_new = |user: UserId| {
                     let mut unseen = reference
                         .events(channel.shard)
@@ -153,6 +158,6 @@ impl Hints {
     }
 }
 
-fn key(origin: Origin) -> (SessionId, Generation, u32) {
+fn request_key(origin: Origin) -> (SessionId, Generation, u32) {
     (origin.session, origin.generation, origin.request)
 }

@@ -18,24 +18,24 @@ use chat_state::{
 use self::connections::Connection;
 use super::{
     chunks::StoredChunks,
-    data::{Data, Effect, Head, Saved},
+    data::{Change, SavedSnapshot, ShardLog, StoreData},
     hints::Hints,
-    mutated,
+    known_bugs,
 };
 use crate::{
     env::Env,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     violation::{Checker, Violation},
 };
 
 /// A simulated external store that holds the log for all chat nodes.
 pub(crate) struct Store {
     /// The data in the store's memory, including unflushed changes.
-    in_memory: Data,
+    in_memory: StoreData,
     /// The data that has been flushed to the store's disk.
-    on_disk: Data,
+    on_disk: StoreData,
     /// Changes that have not been flushed to disk yet, oldest first.
-    unflushed: Vec<Effect>,
+    unflushed: Vec<Change>,
     /// Replies that are held back until the next flush, each with its connection ID.
     held_replies: Vec<(u64, Reply)>,
     /// ID of the current store process. It increases with each restart.
@@ -47,13 +47,13 @@ pub(crate) struct Store {
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
     /// The latest network partition between each chat node and the store, keyed by node index.
-    cuts: BTreeMap<usize, Partition>,
+    partitions: BTreeMap<usize, Partition>,
     pub(super) slow_until_ms: u64,
     pub(super) full: bool,
     /// Offset of the store's wall clock from the chat nodes' wall clock.
-    clock_ms: i64,
+    clock_offset_ms: i64,
     /// Whether the store replies before flushing to disk, so that a restart may lose acknowledged writes.
-    lossy: bool,
+    is_lossy: bool,
     losses: u64,
     has_lost_snapshot: bool,
     chunks: Arc<StoredChunks>,
@@ -85,7 +85,7 @@ pub(super) struct StartupData {
 pub(super) enum Request {
     Append { shard: ShardId, lineage: u32, payload: Arc<[u8]>, hint: Hint },
     Save { lineage: u32, new: Box<NewSnapshot> },
-    Heartbeat { me: Incarnation, from: Option<String>, over: Vec<Incarnation> },
+    Heartbeat { me: Incarnation, take_over_from: Option<String>, expired_peers: Vec<Incarnation> },
     Leave(Incarnation),
 }
 
@@ -119,8 +119,8 @@ impl Store {
     pub(crate) fn new(shards: u16, lossy: bool) -> Self {
         let process_id = 1;
         Self {
-            in_memory: Data::new(shards, process_id),
-            on_disk: Data::new(shards, process_id),
+            in_memory: StoreData::new(shards, process_id),
+            on_disk: StoreData::new(shards, process_id),
             unflushed: Vec::new(),
             held_replies: Vec::new(),
             process_id,
@@ -128,11 +128,11 @@ impl Store {
             starts_at_ms: None,
             connections: BTreeMap::new(),
             next_connection: 0,
-            cuts: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             slow_until_ms: 0,
             full: false,
-            clock_ms: 0,
-            lossy,
+            clock_offset_ms: 0,
+            is_lossy: lossy,
             losses: 0,
             has_lost_snapshot: false,
             chunks: Arc::default(),
@@ -143,29 +143,32 @@ impl Store {
     /// Returns the store's chunk storage, after updating it with the snapshots that are currently visible to
     /// nodes.
     pub(crate) fn chunks(&self) -> Arc<StoredChunks> {
-        let data = if self.lossy { &self.in_memory } else { &self.on_disk };
-        let saved = data.shards().filter_map(|shard| Some((shard, data.head(shard).saved.clone()?)));
-        self.chunks.contents().saved = saved.collect();
+        let data = if self.is_lossy { &self.in_memory } else { &self.on_disk };
+        let saved = data.shards().filter_map(|shard| Some((shard, data.shard_log(shard).saved.clone()?)));
+        self.chunks.contents().snapshots = saved.collect();
         Arc::clone(&self.chunks)
     }
 
     /// Returns the raw bytes of all entries, snapshots and chunks in the store, each labeled with its shard.
     pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let of = |shard| {
-            self.in_memory.head(shard).contents().map(move |bytes| (format!("shard {shard}"), bytes.to_vec()))
+            self.in_memory
+                .shard_log(shard)
+                .contents()
+                .map(move |bytes| (format!("shard {shard}"), bytes.to_vec()))
         };
         self.in_memory.shards().flat_map(of).collect()
     }
 
     /// Returns whether a restart has ever lost acknowledged entries.
-    pub(crate) fn has_lost(&self) -> bool {
+    pub(crate) fn has_lost_entries(&self) -> bool {
         self.losses > 0
     }
 
     /// Returns whether a restart has ever lost entries or a snapshot. Losing a snapshot also loses the
     /// message history that it added.
     pub(crate) fn has_lost_history(&self) -> bool {
-        self.has_lost() || self.has_lost_snapshot
+        self.has_lost_entries() || self.has_lost_snapshot
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -173,11 +176,11 @@ impl Store {
     }
 
     pub(crate) fn is_quiet(&self) -> bool {
-        self.is_up() && self.connections.values().all(|connection| !connection.orphaned)
+        self.is_up() && self.connections.values().all(|connection| !connection.is_orphaned)
     }
 
     /// Adds the steps that the store can currently take to `out`, each with its scheduling weight.
-    pub(crate) fn possible(&self, now_ms: u64, out: &mut Vec<(u64, StoreWork)>) {
+    pub(crate) fn collect_ready_work(&self, now_ms: u64, out: &mut Vec<(u64, StoreWork)>) {
         if let Some(at) = self.starts_at_ms {
             if at <= now_ms {
                 out.push((20, StoreWork::Start));
@@ -185,25 +188,25 @@ impl Store {
             return;
         }
         if !self.unflushed.is_empty() || !self.held_replies.is_empty() {
-            out.push((if self.lossy { 2 } else { 30 }, StoreWork::Flush));
+            out.push((if self.is_lossy { 2 } else { 30 }, StoreWork::Flush));
         }
         if self.slow_until_ms > now_ms {
             return;
         }
         for (id, connection) in &self.connections {
-            let is_deliverable = connection.orphaned || !self.is_cut(connection.slot, now_ms);
-            if !connection.up.is_empty() && is_deliverable {
-                out.push((if connection.orphaned { 3 } else { 30 }, StoreWork::Execute(*id)));
+            let is_deliverable = connection.is_orphaned || !self.is_partitioned(connection.slot, now_ms);
+            if !connection.requests.is_empty() && is_deliverable {
+                out.push((if connection.is_orphaned { 3 } else { 30 }, StoreWork::Execute(*id)));
             }
         }
     }
 
     pub(crate) fn next_due_ms(&self) -> impl Iterator<Item = u64> + '_ {
-        let cuts = self.cuts.values().map(|partition| partition.until_ms);
+        let cuts = self.partitions.values().map(|partition| partition.until_ms);
         cuts.chain(self.starts_at_ms).chain([self.slow_until_ms])
     }
 
-    pub(crate) fn work(
+    pub(crate) fn run_work(
         &mut self,
         work: StoreWork,
         env: &mut Env,
@@ -213,26 +216,26 @@ impl Store {
             StoreWork::Start => {
                 self.starts_at_ms = None;
                 self.started_ms = env.now_ms();
-                env.note(format_args!("the store is up: process {}", self.process_id));
+                env.trace_event(format_args!("the store is up: process {}", self.process_id));
                 Ok(())
             }
             StoreWork::Flush => self.flush(env, reference),
             StoreWork::Execute(id) => {
                 let Some(connection) = self.connections.get_mut(&id) else { return Ok(()) };
-                let late = connection.orphaned;
-                let Some(request) = connection.up.pop_front() else { return Ok(()) };
-                if connection.up.is_empty() && late {
+                let late = connection.is_orphaned;
+                let Some(request) = connection.requests.pop_front() else { return Ok(()) };
+                if connection.requests.is_empty() && late {
                     self.connections.remove(&id);
                 }
                 let reply = self.execute(&request, env, reference)?;
-                env.note(format_args!(
+                env.trace_event(format_args!(
                     "store: {} of {id}{}",
-                    shown(&reply),
+                    describe_reply(&reply),
                     if late { ", late" } else { "" }
                 ));
                 self.held_replies.push((id, reply));
-                if self.lossy {
-                    self.release();
+                if self.is_lossy {
+                    self.send_held_replies();
                 }
                 Ok(())
             }
@@ -247,67 +250,71 @@ impl Store {
     ) -> Result<Reply, Violation> {
         match request {
             Request::Append { shard, lineage, payload, hint } => {
-                let head = self.in_memory.head(*shard);
-                if head.lineage != *lineage && !mutated::appends_without_lineage() {
+                let head = self.in_memory.shard_log(*shard);
+                if head.lineage != *lineage && !known_bugs::skips_lineage_check() {
                     return Ok(Reply::OtherLineage);
                 }
                 if self.full {
                     return Ok(Reply::Full);
                 }
-                let entry = self.entry(*shard, payload.to_vec(), env);
+                let entry = self.new_entry(*shard, payload.to_vec(), env);
                 let index = entry.index;
-                self.hints.check(payload, hint, reference)?;
+                self.hints.check_wakes_recipients(payload, hint, reference)?;
                 self.hints.send(hint, env);
-                self.change(Effect::Append(entry), env, reference)?;
+                self.apply_change(Change::Append(entry), env, reference)?;
                 Ok(Reply::Appended(index))
             }
             Request::Save { lineage, new } => {
                 if self.full {
                     return Ok(Reply::Full);
                 }
-                match save(self.in_memory.head(new.meta.shard), *lineage, new, &self.chunks) {
+                match accept_snapshot(self.in_memory.shard_log(new.meta.shard), *lineage, new, &self.chunks) {
                     Ok(saved) => {
                         let without_state = Snapshot { state: Vec::new(), ..saved.snapshot.clone() };
                         let (shard, saved) = (new.meta.shard, Arc::new(saved));
-                        self.change(Effect::Save { shard, saved }, env, reference)?;
+                        self.apply_change(Change::Save { shard, saved }, env, reference)?;
                         Ok(Reply::Saved(without_state))
                     }
                     Err(reply) => Ok(reply),
                 }
             }
-            Request::Heartbeat { me, from, over } => {
+            Request::Heartbeat { me, take_over_from: from, expired_peers: over } => {
                 if self.full {
                     return Ok(Reply::Full);
                 }
                 let leader = self.in_memory.leader.map_or_else(String::new, |leader| leader.0.to_string());
                 let becomes_leader = from.as_ref() == Some(&leader);
                 let over = over.clone();
-                self.change(Effect::Heartbeat { me: *me, becomes_leader, over }, env, reference)?;
+                self.apply_change(
+                    Change::Heartbeat { me: *me, becomes_leader, expired_peers: over },
+                    env,
+                    reference,
+                )?;
                 let leader = self.in_memory.leader.map_or_else(String::new, |leader| leader.0.to_string());
-                Ok(Reply::Nodes { leader, counts: self.in_memory.nodes.clone() })
+                Ok(Reply::Nodes { leader, counts: self.in_memory.heartbeat_counts.clone() })
             }
             Request::Leave(me) => {
-                self.change(Effect::Leave(*me), env, reference)?;
+                self.apply_change(Change::Leave(*me), env, reference)?;
                 Ok(Reply::Left)
             }
         }
     }
 
-    fn entry(&self, shard: ShardId, payload: Vec<u8>, env: &Env) -> Arc<StoredEntry> {
-        let index = Index(self.in_memory.head(shard).last.0 + 1);
-        let time_ms = env.now().unix_ms.saturating_add_signed(self.clock_ms);
+    fn new_entry(&self, shard: ShardId, payload: Vec<u8>, env: &Env) -> Arc<StoredEntry> {
+        let index = Index(self.in_memory.shard_log(shard).last.0 + 1);
+        let time_ms = env.now().unix_ms.saturating_add_signed(self.clock_offset_ms);
         Arc::new(StoredEntry { shard, index, time_ms, payload })
     }
 
-    fn change(
+    fn apply_change(
         &mut self,
-        effect: Effect,
+        effect: Change,
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<(), Violation> {
         self.in_memory.apply(&effect);
-        if self.lossy {
-            note(&effect, env, reference)?;
+        if self.is_lossy {
+            commit_to_reference(&effect, env, reference)?;
         }
         self.unflushed.push(effect);
         Ok(())
@@ -319,33 +326,37 @@ impl Store {
     fn flush(&mut self, env: &mut Env, reference: &mut ReferenceReplica) -> Result<(), Violation> {
         for effect in self.unflushed.drain(..) {
             self.on_disk.apply(&effect);
-            if !self.lossy {
-                note(&effect, env, reference)?;
+            if !self.is_lossy {
+                commit_to_reference(&effect, env, reference)?;
             }
         }
-        self.release();
+        self.send_held_replies();
         Ok(())
     }
 
-    fn release(&mut self) {
+    fn send_held_replies(&mut self) {
         for (id, reply) in self.held_replies.drain(..) {
             if let Some(connection) = self.connections.get_mut(&id) {
-                connection.down.push_back(reply);
+                connection.replies.push_back(reply);
             }
         }
     }
 
     /// Returns the data that nodes may read. Unless the store is lossy, it flushes first so that only durable
     /// data is visible.
-    fn visible_data(&mut self, env: &mut Env, reference: &mut ReferenceReplica) -> Result<&Data, Violation> {
-        if !self.lossy {
+    fn visible_data(
+        &mut self,
+        env: &mut Env,
+        reference: &mut ReferenceReplica,
+    ) -> Result<&StoreData, Violation> {
+        if !self.is_lossy {
             self.flush(env, reference)?;
         }
         Ok(&self.in_memory)
     }
 
     /// Returns the data that a chat node needs to start.
-    pub(super) fn open(
+    pub(super) fn read_startup_data(
         &mut self,
         env: &mut Env,
         reference: &mut ReferenceReplica,
@@ -353,14 +364,16 @@ impl Store {
         let data = self.visible_data(env, reference)?;
         let mut snapshots = Snapshots::default();
         for shard in data.shards() {
-            if let Some(saved) = &data.head(shard).saved {
-                let needed = chat_log::snapshot::chunks_for_start(&saved.snapshot.chunks).len();
-                snapshots.of.insert(shard, (saved.snapshot.clone(), saved.chunks[..needed].to_vec()));
+            if let Some(saved) = &data.shard_log(shard).saved {
+                let needed = chat_log::snapshot::chunks_needed_at_startup(&saved.snapshot.chunks).len();
+                snapshots.by_shard.insert(shard, (saved.snapshot.clone(), saved.chunks[..needed].to_vec()));
             }
         }
-        let lineages = data.shards().map(|shard| data.head(shard).lineage).collect();
-        let last_entries =
-            data.shards().map(|shard| data.head(shard).entry(data.head(shard).last).cloned()).collect();
+        let lineages = data.shards().map(|shard| data.shard_log(shard).lineage).collect();
+        let last_entries = data
+            .shards()
+            .map(|shard| data.shard_log(shard).entry(data.shard_log(shard).last).cloned())
+            .collect();
         Ok(StartupData { extents: data.extents(), last_entries, snapshots, lineages })
     }
 
@@ -372,7 +385,7 @@ impl Store {
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<Vec<StoredEntry>, Violation> {
-        Ok(self.visible_data(env, reference)?.head(shard).after(after, limit))
+        Ok(self.visible_data(env, reference)?.shard_log(shard).entries_after(after, limit))
     }
 
     pub(super) fn entry_at(
@@ -382,21 +395,21 @@ impl Store {
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<Option<Arc<StoredEntry>>, Violation> {
-        Ok(self.visible_data(env, reference)?.head(shard).entry(index).cloned())
+        Ok(self.visible_data(env, reference)?.shard_log(shard).entry(index).cloned())
     }
 
     /// Returns the shard's lineage, a number that changes whenever entries may have been lost.
     ///
     /// The first call after a restart starts a new lineage. Returns `None` if that fails because the store is
     /// full.
-    pub(super) fn begin_lineage(
+    pub(super) fn ensure_lineage(
         &mut self,
         shard: ShardId,
         env: &mut Env,
         reference: &mut ReferenceReplica,
     ) -> Result<Option<u32>, Violation> {
-        let head = self.in_memory.head(shard);
-        if head.process_id == self.process_id || mutated::keeps_lineage() {
+        let head = self.in_memory.shard_log(shard);
+        if head.process_id == self.process_id || known_bugs::reuses_lineage() {
             let lineage = head.lineage;
             self.visible_data(env, reference)?;
             return Ok(Some(lineage));
@@ -404,42 +417,42 @@ impl Store {
         if self.full {
             return Ok(None);
         }
-        let seconds = env.now().unix_ms.saturating_add_signed(self.clock_ms) / 1_000;
+        let seconds = env.now().unix_ms.saturating_add_signed(self.clock_offset_ms) / 1_000;
         let lineage = u32::try_from(seconds).unwrap_or(0).max(head.lineage + 1);
         let entry =
-            self.entry(shard, Entry::encode_proposals(&[Proposal::begins_lineage(Lineage(lineage))]), env);
-        self.change(Effect::Lineage { entry, process_id: self.process_id, lineage }, env, reference)?;
+            self.new_entry(shard, Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(lineage))]), env);
+        self.apply_change(Change::Lineage { entry, process_id: self.process_id, lineage }, env, reference)?;
         self.visible_data(env, reference)?;
         Ok(Some(lineage))
     }
 
     /// Returns the index of the shard's last entry.
-    pub(super) fn last(&self, shard: ShardId) -> Index {
-        self.in_memory.head(shard).last
+    pub(super) fn last_index(&self, shard: ShardId) -> Index {
+        self.in_memory.shard_log(shard).last
     }
 
     /// Returns whether the entry that follows `after` has been removed by log compaction.
-    pub(super) fn has_removed_behind(&self, shard: ShardId, after: Index) -> bool {
-        after.0 + 1 < self.in_memory.head(shard).first().0
+    pub(super) fn is_compacted_after(&self, shard: ShardId, after: Index) -> bool {
+        after.0 + 1 < self.in_memory.shard_log(shard).first().0
     }
 
     pub(super) fn process_id(&self) -> u64 {
         self.process_id
     }
 
-    pub(crate) fn is_cut(&self, slot: usize, now_ms: u64) -> bool {
-        self.cuts.get(&slot).is_some_and(|partition| partition.until_ms > now_ms)
+    pub(crate) fn is_partitioned(&self, slot: usize, now_ms: u64) -> bool {
+        self.partitions.get(&slot).is_some_and(|partition| partition.until_ms > now_ms)
     }
 
     /// Returns how long the node on host `slot` has been partitioned from the store, or 0 if it is not
     /// partitioned.
-    pub(super) fn cut_for_ms(&self, slot: usize, now_ms: u64) -> u64 {
-        let active = self.cuts.get(&slot).filter(|partition| partition.until_ms > now_ms);
+    pub(super) fn partitioned_for_ms(&self, slot: usize, now_ms: u64) -> u64 {
+        let active = self.partitions.get(&slot).filter(|partition| partition.until_ms > now_ms);
         active.map_or(0, |partition| now_ms - partition.since_ms)
     }
 
     pub(crate) fn partition_from_store(&mut self, slot: usize, now_ms: u64, until_ms: u64) {
-        self.cuts.insert(slot, Partition { since_ms: now_ms, until_ms });
+        self.partitions.insert(slot, Partition { since_ms: now_ms, until_ms });
     }
 
     pub(crate) fn slow_down(&mut self, until_ms: u64) {
@@ -454,13 +467,13 @@ impl Store {
         self.full
     }
 
-    pub(crate) fn set_clock(&mut self, ms: i64) {
-        self.clock_ms = ms;
+    pub(crate) fn set_clock_offset(&mut self, ms: i64) {
+        self.clock_offset_ms = ms;
     }
 
     /// Removes all network partitions, and makes the store neither slow nor full.
     pub(crate) fn heal(&mut self) {
-        self.cuts.clear();
+        self.partitions.clear();
         self.slow_until_ms = 0;
         self.full = false;
     }
@@ -478,33 +491,33 @@ impl Store {
     ) -> Result<Option<usize>, Violation> {
         let kept = env.rng.index(self.unflushed.len() + 1);
         let lost = self.unflushed.len() - kept;
-        self.has_lost_snapshot |=
-            self.lossy && self.unflushed[kept..].iter().any(|effect| matches!(effect, Effect::Save { .. }));
+        self.has_lost_snapshot |= self.is_lossy
+            && self.unflushed[kept..].iter().any(|effect| matches!(effect, Change::Save { .. }));
         for effect in self.unflushed.drain(..).take(kept) {
             self.on_disk.apply(&effect);
-            if !self.lossy {
-                note(&effect, env, reference)?;
+            if !self.is_lossy {
+                commit_to_reference(&effect, env, reference)?;
             }
         }
-        let before = self.in_memory.appended;
+        let before = self.in_memory.appended_count;
         self.in_memory = self.on_disk.clone();
         self.held_replies.clear();
         for connection in self.connections.values_mut() {
-            connection.up.clear();
-            connection.open = false;
-            let read = env.rng.index(connection.down.len() + 1);
-            connection.down.truncate(read);
+            connection.requests.clear();
+            connection.is_open = false;
+            let read = env.rng.index(connection.replies.len() + 1);
+            connection.replies.truncate(read);
         }
-        self.connections.retain(|_, connection| !connection.orphaned);
+        self.connections.retain(|_, connection| !connection.is_orphaned);
         self.process_id += 1;
         // A lineage is derived from the time in seconds, so two store processes must not start within the
         // same second.
         self.starts_at_ms = Some(starts_at_ms.max(self.started_ms + 1_000));
-        let gone = before - self.in_memory.appended;
-        env.note(format_args!("the store ends and loses {lost} commands and {gone} entries"));
-        if self.lossy && gone > 0 {
+        let gone = before - self.in_memory.appended_count;
+        env.trace_event(format_args!("the store ends and loses {lost} commands and {gone} entries"));
+        if self.is_lossy && gone > 0 {
             self.losses += 1;
-            return Ok(Some(self.in_memory.appended));
+            return Ok(Some(self.in_memory.appended_count));
         }
         Ok(None)
     }
@@ -512,14 +525,18 @@ impl Store {
 
 /// Applies the entry that `effect` appended to the reference replica. Does nothing if `effect` appended no
 /// entry.
-fn note(effect: &Effect, env: &mut Env, reference: &mut ReferenceReplica) -> Result<(), Violation> {
-    let (Effect::Append(stored) | Effect::Lineage { entry: stored, .. }) = effect else { return Ok(()) };
+fn commit_to_reference(
+    effect: &Change,
+    env: &mut Env,
+    reference: &mut ReferenceReplica,
+) -> Result<(), Violation> {
+    let (Change::Append(stored) | Change::Lineage { entry: stored, .. }) = effect else { return Ok(()) };
     let StoredEntry { shard, index, time_ms, payload } = &**stored;
     let entry = Entry::decode_proposals(*index, *time_ms, payload).map_err(|error| {
         Violation::new(Checker::Recovery, format!("cannot decode entry {index} of shard {shard}: {error}"))
     })?;
     for proposal in &entry.proposals {
-        env.note(format_args!("{shard}/{index}: {:?} {:?}", proposal.producer, proposal.command));
+        env.trace_event(format_args!("{shard}/{index}: {:?} {:?}", proposal.producer, proposal.command));
     }
     reference.apply(*shard, &Arc::new(entry))
 }
@@ -528,7 +545,12 @@ fn note(effect: &Effect, env: &mut Env, reference: &mut ReferenceReplica) -> Res
 ///
 /// The snapshot must belong to the log's current lineage, be newer than the stored snapshot, and not be ahead
 /// of the log. All its chunks must exist.
-fn save(head: &Head, lineage: u32, new: &NewSnapshot, stored: &StoredChunks) -> Result<Saved, Reply> {
+fn accept_snapshot(
+    head: &ShardLog,
+    lineage: u32,
+    new: &NewSnapshot,
+    stored: &StoredChunks,
+) -> Result<SavedSnapshot, Reply> {
     if head.lineage != lineage {
         return Err(Reply::SnapshotRefused("of another lineage"));
     }
@@ -549,14 +571,15 @@ fn save(head: &Head, lineage: u32, new: &NewSnapshot, stored: &StoredChunks) -> 
         .contents()
         .uploads
         .retain(|(shard, chunk), _| *shard != new.meta.shard || !new.kept_chunks.contains(chunk));
-    chunks.extend(new.new_chunks.iter().map(|chunk| (chunk.reference(), chunk.bytes.clone())));
+    chunks.extend(new.new_chunks.iter().map(|chunk| (chunk.to_ref(), chunk.bytes.clone())));
     chunks.sort();
     let (refs, bytes) = chunks.into_iter().unzip();
-    let snapshot = Snapshot { meta: new.meta, state: new.state.clone(), chunks: refs, place: Vec::new() };
-    Ok(Saved { snapshot, chunks: bytes })
+    let snapshot =
+        Snapshot { meta: new.meta, state: new.state.clone(), chunks: refs, log_metadata: Vec::new() };
+    Ok(SavedSnapshot { snapshot, chunks: bytes })
 }
 
-fn shown(reply: &Reply) -> String {
+fn describe_reply(reply: &Reply) -> String {
     match reply {
         Reply::Saved(snapshot) => {
             format!("saved shard {} at {}", snapshot.meta.shard, snapshot.meta.index)

@@ -22,26 +22,26 @@ use tokio::{runtime::Runtime, task::JoinHandle};
 
 use self::reader::HintWait;
 use super::{
-    client::{Answer, Calls, Client, Command},
-    mutated,
+    client::{Command, PendingCalls, ResultSender, StoreClient},
+    known_bugs,
     store::{ConnectionHandle, Reply, Request, StartupData, Store},
 };
 use crate::{
     env::Env,
-    log_handle::{LogHandle, options_of},
-    node::Stop,
+    log_handle::{LogHandle, log_options},
+    node::ExitCause,
     plan::Plan,
-    reference::ReferenceReplica,
+    reference_replica::ReferenceReplica,
     runtime,
     violation::{Checker, Violation},
 };
 
 /// Time after which a node stops waiting for the store's reply to a command.
-const ANSWER_WITHIN_MS: u64 = 3_000;
+const COMMAND_TIMEOUT_MS: u64 = 3_000;
 /// Time after which a pending read fails if the node is partitioned from the store.
-const READ_WITHIN_MS: u64 = 4_000;
+const READ_TIMEOUT_MS: u64 = 4_000;
 /// Maximum number of entries that one read returns per shard.
-const MAX_READ: usize = 16;
+const MAX_ENTRIES_PER_READ: usize = 16;
 
 /// The log of one simulated chat node in a room that uses an external store.
 pub(crate) struct StoreNodeLog {
@@ -49,35 +49,35 @@ pub(crate) struct StoreNodeLog {
     runtime: Runtime,
     /// Simulated time up to which the event loop has run.
     elapsed_ms: u64,
-    log: Arc<SharedLogHandle<Client>>,
+    log: Arc<SharedLogHandle<StoreClient>>,
     event_loop: JoinHandle<()>,
     /// The error message of the event loop, set if it fails fatally.
-    fatal: Arc<OnceLock<String>>,
+    fatal_error: Arc<OnceLock<String>>,
     pub(crate) handle: LogHandle,
-    client: Client,
+    client: StoreClient,
     /// The connection used for all commands except the log reader's requests, or `None` if it is not open.
     writer: Option<ConnectionHandle>,
     /// ID of the store process that the node has verified to still have all entries that the node read.
-    verified: Option<u64>,
+    verified_process_id: Option<u64>,
     lineages: Vec<u32>,
     /// Counter that is incremented to make the reader check the store for lost entries again.
-    epoch: u64,
+    verification_epoch: u64,
     /// Sent commands that have not received a reply yet, keyed by connection ID.
-    calls: BTreeMap<u64, VecDeque<Call>>,
+    in_flight: BTreeMap<u64, VecDeque<Call>>,
     reader: ReaderState,
     hint_wait: Option<HintWait>,
     /// Whether the last read left unread entries in the store, so that the next read need not wait for a
     /// notification.
-    has_more: bool,
+    has_unread_entries: bool,
     /// Time until which the reader is stalled by an injected fault. A stalled reader receives no entries and
     /// no error.
     pub(crate) reader_stuck_until_ms: u64,
     /// The last entry that the node has read, indexed by shard ID.
-    after: Vec<ReadCursor>,
+    cursors: Vec<ReadCursor>,
     /// Whether the store has compacted away entries that this node asked for.
     has_missed_entries: bool,
     /// Shards whose latest snapshot was rejected because it referenced chunks that the store does not have.
-    unknown_chunks: BTreeSet<ShardId>,
+    shards_with_unknown_chunks: BTreeSet<ShardId>,
 }
 
 /// The last entry that a node has read from a shard.
@@ -90,27 +90,27 @@ struct ReadCursor {
 /// A command that was sent to the store and has not received a reply yet.
 struct Call {
     /// The channel for the store's reply, or `None` once the command has timed out.
-    reply_to: Option<Answer<Reply>>,
+    reply_to: Option<ResultSender<Reply>>,
     sent_ms: u64,
     is_save: bool,
 }
 
 impl Call {
-    fn is_late(&self, now_ms: u64) -> bool {
-        self.reply_to.is_some() && self.sent_ms + ANSWER_WITHIN_MS <= now_ms
+    fn has_timed_out(&self, now_ms: u64) -> bool {
+        self.reply_to.is_some() && self.sent_ms + COMMAND_TIMEOUT_MS <= now_ms
     }
 }
 
 /// The state of the connection on which a node reads new entries from the store.
 enum ReaderState {
-    None,
+    Disconnected,
     /// The reader has just connected. It first checks the store for lost entries, and then fetches each
     /// shard's lineage (the ID of its log history).
-    New {
+    Initializing {
         process_id: u64,
         epoch: u64,
-        compared: bool,
-        next: u16,
+        is_verified: bool,
+        next_shard: u16,
     },
     Ready {
         process_id: u64,
@@ -124,7 +124,7 @@ pub(crate) enum SharedWork {
     /// Sends the log's queued commands to the store.
     Send,
     /// Receives the next reply on the connection with this ID, or detects that the connection has closed.
-    Answer(u64),
+    Receive(u64),
     /// Fails the commands that have timed out on the connection with this ID.
     Timeout(u64),
     Read,
@@ -139,26 +139,27 @@ impl StoreNodeLog {
         env: &mut Env,
         store: &mut Store,
         reference: &mut ReferenceReplica,
-    ) -> Result<(Self, RecoveryPoint), Stop> {
-        let StartupData { extents, last_entries, snapshots, lineages } = store.open(env, reference)?;
+    ) -> Result<(Self, RecoveryPoint), ExitCause> {
+        let StartupData { extents, last_entries, snapshots, lineages } =
+            store.read_startup_data(env, reference)?;
         let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
         let history =
             crate::history::NodeHistory::open(store.chunks(), &latest, Arc::new(chat_history::NoReplicas));
         let history = history.map_err(|error| Violation::new(Checker::Recovery, error.to_string()))?;
         let now = env.now_ms();
-        env.note(format_args!("node {slot} starts at {extents:?}"));
+        env.trace_event(format_args!("node {slot} starts at {extents:?}"));
         let after = extents
             .iter()
             .zip(last_entries)
             .map(|(extent, entry)| ReadCursor { index: extent.last, entry })
             .collect();
-        let runtime = runtime::paused(&mut env.rng);
+        let runtime = runtime::new_paused(&mut env.rng);
         let inside = runtime.enter();
-        let client = Client::new();
+        let client = StoreClient::new();
         let fatal = Arc::new(OnceLock::new());
         let reported = Arc::clone(&fatal);
         let on_fatal = Box::new(move |reason: &str| drop(reported.set(reason.to_owned())));
-        let options = options_of(plan, &SharedOptions::default());
+        let options = log_options(plan, &SharedOptions::default());
         let (log, event_loop) = SharedLogHandle::new(Arc::new(client.clone()), extents, options, on_fatal);
         let (log, event_loop) = (Arc::new(log), runtime.spawn(event_loop));
         drop(inside);
@@ -169,20 +170,20 @@ impl StoreNodeLog {
             handle: LogHandle::new(slot, Arc::<SharedLogHandle<_>>::clone(&log), history),
             log,
             event_loop,
-            fatal,
+            fatal_error: fatal,
             client,
             writer: store.connect(slot, now),
-            verified: None,
+            verified_process_id: None,
             lineages,
-            epoch: 0,
-            calls: BTreeMap::new(),
-            reader: ReaderState::None,
+            verification_epoch: 0,
+            in_flight: BTreeMap::new(),
+            reader: ReaderState::Disconnected,
             hint_wait: None,
-            has_more: false,
+            has_unread_entries: false,
             reader_stuck_until_ms: 0,
-            after,
+            cursors: after,
             has_missed_entries: false,
-            unknown_chunks: BTreeSet::new(),
+            shards_with_unknown_chunks: BTreeSet::new(),
         };
         Ok((store_log, latest))
     }
@@ -192,8 +193,8 @@ impl StoreNodeLog {
         latest: &RecoveryPoint,
         reference: &ReferenceReplica,
     ) -> Result<Subscriber, Violation> {
-        runtime::subscribe(&self.runtime, &self.log, latest.follow_from()).map_err(|error| {
-            let ends: Vec<_> = reference.shards().map(|shard| reference.last(shard)).collect();
+        runtime::subscribe(&self.runtime, &self.log, latest.next_indexes()).map_err(|error| {
+            let ends: Vec<_> = reference.shards().map(|shard| reference.last_index(shard)).collect();
             Violation::new(
                 Checker::Recovery,
                 format!(
@@ -205,7 +206,7 @@ impl StoreNodeLog {
 
     /// Runs the log's event loop up to the current simulated time. Returns whether the loop has shut down
     /// cleanly.
-    pub(crate) fn run(&mut self, env: &mut Env, store: &Store) -> Result<bool, Stop> {
+    pub(crate) fn run_event_loop(&mut self, env: &mut Env, store: &Store) -> Result<bool, ExitCause> {
         let passed = Duration::from_millis(env.now_ms() - self.elapsed_ms);
         self.elapsed_ms = env.now_ms();
         self.runtime.block_on(async {
@@ -213,33 +214,35 @@ impl StoreNodeLog {
             tokio::time::advance(passed).await;
             tokio::task::yield_now().await;
         });
-        self.handle.settle(env)?;
-        self.follow_hint_wait(env.now_ms(), store)?;
-        match self.fatal.get().cloned() {
+        self.handle.poll_snapshot_results(env)?;
+        self.check_hint_wait(env.now_ms(), store)?;
+        match self.fatal_error.get().cloned() {
             None => Ok(self.event_loop.is_finished()),
             // A node may exit only if the store is missing entries that the node has read or needs.
-            Some(reason) if self.has_missed_entries || store.has_lost() => Err(Stop::Ended(reason)),
+            Some(reason) if self.has_missed_entries || store.has_lost_entries() => {
+                Err(ExitCause::Exited(reason))
+            }
             Some(reason) => {
                 let what = format!(
                     "node {} exited although the store is not missing any entries: {reason}",
                     self.slot
                 );
-                Err(Stop::Broken(Violation::new(Checker::Recovery, what)))
+                Err(ExitCause::Violation(Violation::new(Checker::Recovery, what)))
             }
         }
     }
 
-    fn read_to(&self) -> impl Iterator<Item = (ShardId, Index)> {
-        (0..).map(ShardId).zip(self.after.iter().map(|cursor| cursor.index))
+    fn read_indexes(&self) -> impl Iterator<Item = (ShardId, Index)> {
+        (0..).map(ShardId).zip(self.cursors.iter().map(|cursor| cursor.index))
     }
 
     fn is_behind(&self, store: &Store) -> bool {
-        self.read_to().any(|(shard, read)| read != store.last(shard))
+        self.read_indexes().any(|(shard, read)| read != store.last_index(shard))
     }
 
     /// Returns whether the node has read all entries in the store and has no outstanding work.
     pub(crate) fn is_quiet(&self, store: &Store) -> bool {
-        let waits = |calls: &Calls| calls.read.is_some() && calls.ranges.is_empty();
+        let waits = |calls: &PendingCalls| calls.pending_read.is_some() && calls.range_reads.is_empty();
         matches!(self.reader, ReaderState::Ready { .. })
             && !self.is_behind(store)
             && waits(&self.client.calls())
@@ -247,40 +250,40 @@ impl StoreNodeLog {
     }
 
     pub(crate) fn has_read_beyond(&self, reference: &ReferenceReplica) -> bool {
-        self.read_to().any(|(shard, read)| read > reference.last(shard))
+        self.read_indexes().any(|(shard, read)| read > reference.last_index(shard))
     }
 
     /// Adds the steps that this node's log can currently take to `out`, each with its scheduling weight.
-    pub(crate) fn possible(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, SharedWork)>) {
+    pub(crate) fn collect_ready_work(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, SharedWork)>) {
         let pending = self.client.calls();
         if !pending.commands.is_empty() {
             out.push((30, SharedWork::Send));
         }
-        let cut = store.is_cut(self.slot, now_ms);
-        for (connection, calls) in &self.calls {
-            if !cut && store.has_reply_or_end(*connection) {
-                out.push((30, SharedWork::Answer(*connection)));
+        let cut = store.is_partitioned(self.slot, now_ms);
+        for (connection, calls) in &self.in_flight {
+            if !cut && store.is_readable(*connection) {
+                out.push((30, SharedWork::Receive(*connection)));
             }
-            if calls.iter().any(|call| call.is_late(now_ms)) {
+            if calls.iter().any(|call| call.has_timed_out(now_ms)) {
                 out.push((20, SharedWork::Timeout(*connection)));
             }
         }
         let can_read = match &self.reader {
-            ReaderState::None => true,
-            _ if cut => store.cut_for_ms(self.slot, now_ms) > READ_WITHIN_MS,
-            ReaderState::New { .. } => true,
+            ReaderState::Disconnected => true,
+            _ if cut => store.partitioned_for_ms(self.slot, now_ms) > READ_TIMEOUT_MS,
+            ReaderState::Initializing { .. } => true,
             ReaderState::Ready { process_id, epoch } => {
                 let is_woken = self.reader_stuck_until_ms <= now_ms && self.is_woken(now_ms, store);
-                *process_id != store.process_id() || *epoch != self.epoch || is_woken
+                *process_id != store.process_id() || *epoch != self.verification_epoch || is_woken
             }
         };
-        if can_read && pending.read.is_some() {
+        if can_read && pending.pending_read.is_some() {
             out.push((20, SharedWork::Read));
         }
-        out.extend((0..pending.ranges.len()).map(|at| (20, SharedWork::Fetch(at))));
+        out.extend((0..pending.range_reads.len()).map(|at| (20, SharedWork::Fetch(at))));
     }
 
-    pub(crate) fn work(
+    pub(crate) fn run_work(
         &mut self,
         work: SharedWork,
         env: &mut Env,
@@ -289,31 +292,31 @@ impl StoreNodeLog {
     ) -> Result<(), Violation> {
         match work {
             SharedWork::Send => self.send(env, store),
-            SharedWork::Answer(connection) => self.receive_reply(connection, env, store)?,
+            SharedWork::Receive(connection) => self.receive_reply(connection, env, store)?,
             SharedWork::Timeout(connection) => self.time_out(connection, env, store),
             SharedWork::Read => self.read(env, store, reference)?,
-            SharedWork::Fetch(at) => self.fetch(at, env, store, reference)?,
+            SharedWork::Fetch(at) => self.fetch_range(at, env, store, reference)?,
         }
         Ok(())
     }
 
     /// Returns the connection for sending commands, and opens it if necessary.
-    fn writer(&mut self, store: &mut Store, now_ms: u64) -> Result<ConnectionHandle, StoreError> {
+    fn ensure_writer(&mut self, store: &mut Store, now_ms: u64) -> Result<ConnectionHandle, StoreError> {
         if self.writer.is_none() {
             self.writer = store.connect(self.slot, now_ms);
         }
-        self.writer.ok_or_else(unreachable)
+        self.writer.ok_or_else(unreachable_error)
     }
 
     /// Returns the ID of the connection for sending commands.
     ///
     /// Fails if the node has not yet checked the connected store process for lost entries.
     fn verified_writer(&mut self, env: &mut Env, store: &mut Store) -> Result<u64, StoreError> {
-        let ConnectionHandle { id: connection, process_id } = self.writer(store, env.now_ms())?;
-        if self.verified == Some(process_id) || mutated::appends_without_lineage() {
+        let ConnectionHandle { id: connection, process_id } = self.ensure_writer(store, env.now_ms())?;
+        if self.verified_process_id == Some(process_id) || known_bugs::skips_lineage_check() {
             return Ok(connection);
         }
-        if self.verified.is_some() {
+        if self.verified_process_id.is_some() {
             self.drop_writer(env, store);
         }
         Err(StoreError::Unavailable("its history is still being compared with the node's".to_owned()))
@@ -324,38 +327,40 @@ impl StoreNodeLog {
         for (command, reply_to) in commands {
             let is_save = matches!(command, Command::Save(_));
             let connection = if is_save {
-                self.writer(store, env.now_ms()).map(|writer| writer.id)
+                self.ensure_writer(store, env.now_ms()).map(|writer| writer.id)
             } else {
                 self.verified_writer(env, store)
             };
             match connection {
                 Ok(connection) => {
-                    store.send(connection, self.request(command));
+                    store.send(connection, self.build_request(command));
                     let call = Call { reply_to: Some(reply_to), sent_ms: env.now_ms(), is_save };
-                    self.calls.entry(connection).or_default().push_back(call);
+                    self.in_flight.entry(connection).or_default().push_back(call);
                 }
-                Err(error) => self.reply(reply_to, Err(error), env),
+                Err(error) => self.complete_call(reply_to, Err(error), env),
             }
         }
     }
 
-    fn request(&self, command: Command) -> Request {
+    fn build_request(&self, command: Command) -> Request {
         let lineage = |shard: ShardId| self.lineages[usize::from(shard.0)];
         match command {
             Command::Append(shard, payload, hint) => {
                 Request::Append { shard, lineage: lineage(shard), payload, hint }
             }
             Command::Save(new) => Request::Save { lineage: lineage(new.meta.shard), new },
-            Command::Heartbeat(me, asked) => {
-                Request::Heartbeat { me, from: asked.take_over_from, over: asked.expired_peers }
-            }
+            Command::Heartbeat(me, asked) => Request::Heartbeat {
+                me,
+                take_over_from: asked.take_over_from,
+                expired_peers: asked.expired_peers,
+            },
             Command::Leave(me) => Request::Leave(me),
         }
     }
 
-    fn reply<T>(&self, reply_to: Answer<T>, result: Result<T, StoreError>, env: &mut Env) {
+    fn complete_call<T>(&self, reply_to: ResultSender<T>, result: Result<T, StoreError>, env: &mut Env) {
         if let Err(error) = &result {
-            env.note(format_args!("a call of node {} fails: {error}", self.slot));
+            env.trace_event(format_args!("a call of node {} fails: {error}", self.slot));
         }
         // The receiver may be gone, because a log that is shutting down no longer waits for replies.
         let _ = reply_to.send(result);
@@ -364,17 +369,17 @@ impl StoreNodeLog {
     fn receive_reply(&mut self, connection: u64, env: &mut Env, store: &mut Store) -> Result<(), Violation> {
         match store.receive(connection) {
             Some(reply) => {
-                let call = self.calls.get_mut(&connection).and_then(VecDeque::pop_front);
+                let call = self.in_flight.get_mut(&connection).and_then(VecDeque::pop_front);
                 if let Some(reply_to) = call.and_then(|call| call.reply_to) {
-                    self.note_reply(&reply, env, store)?;
-                    self.reply(reply_to, Ok(reply), env);
+                    self.handle_reply(&reply, env, store)?;
+                    self.complete_call(reply_to, Ok(reply), env);
                 }
             }
             None => {
                 self.drop_writer(env, store);
-                let calls = self.calls.remove(&connection).into_iter().flatten();
+                let calls = self.in_flight.remove(&connection).into_iter().flatten();
                 for reply_to in calls.filter_map(|call| call.reply_to) {
-                    self.reply(reply_to, Err(broken_off()), env);
+                    self.complete_call(reply_to, Err(connection_lost_error()), env);
                 }
             }
         }
@@ -382,17 +387,17 @@ impl StoreNodeLog {
         Ok(())
     }
 
-    fn note_reply(&mut self, reply: &Reply, env: &mut Env, store: &mut Store) -> Result<(), Violation> {
+    fn handle_reply(&mut self, reply: &Reply, env: &mut Env, store: &mut Store) -> Result<(), Violation> {
         match reply {
             Reply::OtherLineage => {
-                self.verified = None;
+                self.verified_process_id = None;
                 self.drop_writer(env, store);
-                self.epoch += 1;
+                self.verification_epoch += 1;
             }
-            Reply::Saved(saved) => drop(self.unknown_chunks.remove(&saved.meta.shard)),
+            Reply::Saved(saved) => drop(self.shards_with_unknown_chunks.remove(&saved.meta.shard)),
             // After one such rejection, the next snapshot must include the entire history. A second rejection
             // is a violation.
-            Reply::UnknownChunk(shard) if !self.unknown_chunks.insert(*shard) => {
+            Reply::UnknownChunk(shard) if !self.shards_with_unknown_chunks.insert(*shard) => {
                 let what = format!("node {} cannot save a snapshot of shard {shard}", self.slot);
                 return Err(Violation::new(Checker::Liveness, what));
             }
@@ -403,25 +408,32 @@ impl StoreNodeLog {
 
     fn time_out(&mut self, connection: u64, env: &mut Env, store: &mut Store) {
         let now = env.now_ms();
-        let calls = self.calls.get_mut(&connection).into_iter().flatten().filter(|call| call.is_late(now));
+        let calls =
+            self.in_flight.get_mut(&connection).into_iter().flatten().filter(|call| call.has_timed_out(now));
         let late: Vec<_> = calls.filter_map(|call| Some((call.reply_to.take()?, call.is_save))).collect();
         if late.iter().any(|(_, is_save)| !is_save) {
             self.drop_writer(env, store);
         }
         for (reply_to, _) in late {
-            self.reply(reply_to, Err(StoreError::Unavailable("the command took too long".to_owned())), env);
+            self.complete_call(
+                reply_to,
+                Err(StoreError::Unavailable("the command took too long".to_owned())),
+                env,
+            );
         }
         self.close_if_unused(connection, env, store);
     }
 
     /// Closes `connection` unless it is the current command connection or a reply on it is still expected.
     fn close_if_unused(&mut self, connection: u64, env: &mut Env, store: &mut Store) {
-        let waits =
-            self.calls.get(&connection).is_some_and(|calls| calls.iter().any(|call| call.reply_to.is_some()));
+        let waits = self
+            .in_flight
+            .get(&connection)
+            .is_some_and(|calls| calls.iter().any(|call| call.reply_to.is_some()));
         let in_use = self.writer.is_some_and(|writer| writer.id == connection);
         if !waits && !in_use {
-            self.calls.remove(&connection);
-            store.leave(connection, &mut env.rng);
+            self.in_flight.remove(&connection);
+            store.close_connection(connection, &mut env.rng);
         }
     }
 
@@ -432,10 +444,10 @@ impl StoreNodeLog {
     }
 }
 
-fn unreachable() -> StoreError {
+fn unreachable_error() -> StoreError {
     StoreError::Unavailable("the store cannot be reached".to_owned())
 }
 
-fn broken_off() -> StoreError {
+fn connection_lost_error() -> StoreError {
     StoreError::Unavailable("the connection is gone".to_owned())
 }

@@ -1,17 +1,17 @@
 //! Checks that the simulation catches every known bug.
 #![cfg(feature = "mutations")]
 
-use chat_simulation::mutations::{ALL, SEEDS};
+use chat_simulation::mutations::{ALL, MAX_SEEDS};
 
 /// Environment variable that limits the test to the known bugs whose names contain its value.
-const ONLY: &str = "SIMULATION_BUG";
+const BUG_FILTER_VAR: &str = "SIMULATION_BUG";
 
 #[test]
 fn every_mutation_is_caught() {
-    let only = std::env::var(ONLY).unwrap_or_default();
+    let only = std::env::var(BUG_FILTER_VAR).unwrap_or_default();
     for known in ALL.iter().filter(|known| known.name.contains(&only)) {
-        for (rooms, caught) in known.first_catches() {
-            assert!(caught.is_some(), "{} survives {SEEDS} seeds in rooms of {rooms}", known.name);
+        for (rooms, caught) in known.first_failing_runs() {
+            assert!(caught.is_some(), "{} survives {MAX_SEEDS} seeds in rooms of {rooms}", known.name);
         }
     }
 }

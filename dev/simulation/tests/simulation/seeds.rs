@@ -21,7 +21,7 @@ const SEED_COUNT_VAR: &str = "SIMULATION_SEEDS";
 /// - 1446: In a compressed block, an erased text appears as the prefix of another text.
 const REGRESSION_SEEDS: [u64; 5] = [191, 213, 294, 1137, 1446];
 
-fn seeds() -> u64 {
+fn seed_count() -> u64 {
     match std::env::var(SEED_COUNT_VAR) {
         Ok(count) => {
             count.parse().unwrap_or_else(|_| panic!("{SEED_COUNT_VAR}={count} is not a whole number"))
@@ -53,7 +53,7 @@ fn run_on_all_cores(seeds: &[u64]) -> Vec<Report> {
 fn no_seed_violates_an_invariant() {
     let mut all = Counts::default();
     let mut violations = Vec::new();
-    let seeds: BTreeSet<u64> = (0..seeds()).chain(REGRESSION_SEEDS).collect();
+    let seeds: BTreeSet<u64> = (0..seed_count()).chain(REGRESSION_SEEDS).collect();
     for report in run_on_all_cores(&Vec::from_iter(seeds)) {
         let seed = report.seed;
         violations.extend(report.violation.map(|violation| format!("seed {seed}: {violation}\n")));
@@ -67,18 +67,18 @@ fn no_seed_violates_an_invariant() {
     let counts = [
         all.crashes,
         all.acknowledged,
-        all.restarts,
-        all.losses,
+        all.store_restarts,
+        all.log_losses,
         all.drained,
-        all.hints,
+        all.hints_received,
         all.hint_timeouts,
         all.tolerance_changes,
-        all.disks_put_back,
+        all.disk_rollbacks,
         all.majority_writes,
         all.quiet_periods,
         all.erasures,
         all.chunks_damaged,
-        all.histories_moved,
+        all.history_transfers,
         all.hours_until_purged,
     ];
     assert!(
@@ -93,5 +93,5 @@ fn the_same_seed_gives_the_same_run() {
         let (one, other) = (run(seed, false), run(seed, false));
         assert_eq!(one, other, "seed {seed}");
     }
-    assert_ne!(run(1, false).trace, run(2, false).trace);
+    assert_ne!(run(1, false).trace_hash, run(2, false).trace_hash);
 }

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use devcluster::images::{ImageSpec, architecture, build};
+use devcluster::images::{ImageSpec, build, detect_architecture};
 use serde_json::Value;
 use tar::Archive;
 
@@ -55,7 +55,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     let package = Package::read(&arguments.package)?;
     let binary = &arguments.binary;
     let program = fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
-    let architecture = architecture(&program)
+    let architecture = detect_architecture(&program)
         .with_context(|| format!("{} is not a Linux binary for amd64 or arm64", binary.display()))?;
     let mut labels = package.labels();
     if let Some(revision) = &arguments.revision {
@@ -77,14 +77,14 @@ fn run(arguments: &Arguments) -> Result<()> {
     let sbom_file = output.join(format!("{stem}.cdx.json"));
     fs::rename(&image.archive, &image_file)
         .with_context(|| format!("cannot write {}", image_file.display()))?;
-    fs::write(&sbom_file, package.components(&arguments.with, &arguments.target)?)
+    fs::write(&sbom_file, package.generate_sbom(&arguments.with, &arguments.target)?)
         .with_context(|| format!("cannot write {}", sbom_file.display()))?;
-    println!("{}  {}  {}", digest(&image_file)?, image.reference, image_file.display());
+    println!("{}  {}  {}", read_manifest_digest(&image_file)?, image.reference, image_file.display());
     Ok(())
 }
 
 /// Reads the manifest digest from an image archive. Clusters can use the digest to pin the image.
-fn digest(archive: &Path) -> Result<String> {
+fn read_manifest_digest(archive: &Path) -> Result<String> {
     for entry in Archive::new(File::open(archive)?).entries()? {
         let entry = entry?;
         if entry.path()?.as_ref() == Path::new("index.json") {

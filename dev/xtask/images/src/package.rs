@@ -16,7 +16,7 @@ pub(crate) struct Package {
 
 impl Package {
     pub(crate) fn read(name: &str) -> Result<Self> {
-        let metadata = cargo(&["metadata", "--format-version=1", "--no-deps", "--locked"])?;
+        let metadata = run_cargo(&["metadata", "--format-version=1", "--no-deps", "--locked"])?;
         let metadata: Value = serde_json::from_str(&metadata).context("cannot read cargo's metadata")?;
         let packages = metadata["packages"].as_array().into_iter().flatten();
         let package = packages
@@ -40,7 +40,7 @@ impl Package {
 
     /// Generates a CycloneDX SBOM of the crates that are linked into this package and `extra_packages` on
     /// `target`. Build dependencies and procedural macros are omitted.
-    pub(crate) fn components(&self, extra_packages: &[String], target: &str) -> Result<String> {
+    pub(crate) fn generate_sbom(&self, extra_packages: &[String], target: &str) -> Result<String> {
         let packages = [&self.name].into_iter().chain(extra_packages).flat_map(|name| ["--package", name]);
         let tree = [
             "tree",
@@ -51,9 +51,9 @@ impl Package {
             "--prefix=none",
             "--format={p}|{l}|",
         ];
-        let tree = cargo(&tree.into_iter().chain(packages).collect::<Vec<_>>())?;
+        let tree = run_cargo(&tree.into_iter().chain(packages).collect::<Vec<_>>())?;
         // A crate that several others use is listed repeatedly.
-        let crates: BTreeSet<_> = tree.lines().filter_map(component).collect();
+        let crates: BTreeSet<_> = tree.lines().filter_map(parse_dependency).collect();
         let components = crates.into_iter().map(|(name, version, license)| {
             let id = format!("pkg:cargo/{name}@{version}");
             json!({
@@ -75,7 +75,7 @@ impl Package {
 
 /// Parses a `cargo tree` line such as `serde v1.0.0|MIT OR Apache-2.0|` into name, version and licence.
 /// Returns `None` for workspace crates, which are not third-party components.
-fn component(line: &str) -> Option<(String, String, String)> {
+fn parse_dependency(line: &str) -> Option<(String, String, String)> {
     let mut parts = line.split('|');
     let (package, license) = (parts.next()?, parts.next()?);
     let mut words = package.split(' ');
@@ -88,7 +88,7 @@ fn component(line: &str) -> Option<(String, String, String)> {
     Some((name.to_owned(), version.to_owned(), license))
 }
 
-fn cargo(arguments: &[&str]) -> Result<String> {
+fn run_cargo(arguments: &[&str]) -> Result<String> {
     let program = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(program).args(arguments).output().context("cannot start cargo")?;
     if !output.status.success() {
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn components_are_the_crates_in_the_program() {
         let package = Package::read("chat-node").unwrap();
-        let document = package.components(&[], "aarch64-unknown-linux-gnu").unwrap();
+        let document = package.generate_sbom(&[], "aarch64-unknown-linux-gnu").unwrap();
         let document: Value = serde_json::from_str(&document).unwrap();
         let components = document["components"].as_array().unwrap();
         let find = |name: &str| components.iter().filter(|component| component["name"] == name).count();

@@ -10,98 +10,103 @@ use host::root;
 
 use super::tools::Tools;
 use crate::{
-    build::{self, Programs},
-    faults,
-    parts::{LONG, Parts, SHORT},
-    requirements,
-    step::Step,
+    build::{self, Binaries},
+    cmd::Cmd,
+    faults, requirements,
+    runner::{LONG_TIMEOUT, Runner, SHORT_TIMEOUT},
 };
 
 /// Downloads or builds the Kubernetes binaries before the cluster tests need them. Does nothing without root.
-pub(super) fn get_kubernetes(runner: &Parts) -> Result<()> {
+pub(super) fn prepare_kubernetes(runner: &Runner) -> Result<()> {
     if !root::is_granted() {
         return Ok(());
     }
-    runner.run("Kubernetes binaries", LONG, || devcluster(&["build"]))
+    runner.run("Kubernetes binaries", LONG_TIMEOUT, || run_devcluster(&["build"]))
 }
 
 /// Compiles metrics-server before the cluster tests need it. Does nothing without root.
-pub(super) fn get_metrics_server(runner: &Parts) -> Result<()> {
+pub(super) fn prepare_metrics_server(runner: &Runner) -> Result<()> {
     if !root::is_granted() {
         return Ok(());
     }
-    runner.run("metrics-server", LONG, || devcluster(&["build", "--metrics-server"]))
+    runner.run("metrics-server", LONG_TIMEOUT, || run_devcluster(&["build", "--metrics-server"]))
 }
 
-pub(super) fn scenarios(
-    runner: &Parts,
+pub(super) fn run_scenarios(
+    runner: &Runner,
     title: &str,
     tools: &Tools,
-    binaries: &Programs,
+    binaries: &Binaries,
     arguments: &[&str],
 ) -> Result<()> {
-    run(runner, title, LONG, || end_to_end(tools, binaries, arguments))
+    run_or_skip(runner, title, LONG_TIMEOUT, || run_e2e_tests(tools, binaries, arguments))
 }
 
-pub(super) fn self_test(runner: &Parts) -> Result<()> {
-    get_metrics_server(runner)?;
-    run(runner, "the development cluster's own test", SHORT, || devcluster(&["self-test"]))
+pub(super) fn self_test(runner: &Runner) -> Result<()> {
+    prepare_metrics_server(runner)?;
+    run_or_skip(runner, "the development cluster's own test", SHORT_TIMEOUT, || {
+        run_devcluster(&["self-test"])
+    })
 }
 
-pub(super) fn store_faults(runner: &Parts, tools: &Tools, store: &str) -> Result<()> {
-    run(runner, &format!("all fault injection tests for {store}"), LONG, || {
-        tools.add_to(faults::round(store, true))?.elevated().run()
+pub(super) fn store_faults(runner: &Runner, tools: &Tools, store: &str) -> Result<()> {
+    run_or_skip(runner, &format!("all fault injection tests for {store}"), LONG_TIMEOUT, || {
+        tools.add_to_env(faults::store_faults_command(store, true))?.elevated().run()
     })
 }
 
 /// Tests a very large message history, first with Raft and then with PostgreSQL.
 ///
 /// `bench` is the path of the release build of the benchmark binary. `chat-node` must be in the same directory.
-pub(super) fn test_long_history(runner: &Parts, bench: &Path) -> Result<()> {
+pub(super) fn test_long_history(runner: &Runner, bench: &Path) -> Result<()> {
     for (backend, store_args) in [("on Raft", &[][..]), ("in PostgreSQL", &["--store", "postgres"])] {
-        let measure = || Step::new(bench).args(["history", "--check"]).args(store_args).elevated().run();
-        run(runner, &format!("a long history {backend}"), LONG, measure)?;
+        let measure = || Cmd::new(bench).args(["history", "--check"]).args(store_args).elevated().run();
+        run_or_skip(runner, &format!("a long history {backend}"), LONG_TIMEOUT, measure)?;
     }
     Ok(())
 }
 
 /// Runs the end-to-end tests in a new cluster, then deletes the cluster. `arguments` are passed to the `e2e`
 /// binary.
-pub(super) fn end_to_end<S: AsRef<OsStr>>(tools: &Tools, binaries: &Programs, arguments: &[S]) -> Result<()> {
-    let store = requirements::store()?;
+pub(super) fn run_e2e_tests<S: AsRef<OsStr>>(
+    tools: &Tools,
+    binaries: &Binaries,
+    arguments: &[S],
+) -> Result<()> {
+    let store = requirements::valkey_server()?;
     // `current_exe` would not work, because building the tests has replaced this process's executable.
-    let xtask = build::program("xtask");
+    let xtask = build::debug_binary_path("xtask");
     // The scenarios need an empty cluster. Remove any cluster left by `xtask up` or by a killed run.
-    devcluster(&["down"])?;
+    run_devcluster(&["down"])?;
     let test_result = tools
-        .add_to(Step::new(build::program("e2e")))?
+        .add_to_env(Cmd::new(build::debug_binary_path("e2e")))?
         .args([OsStr::new("--operator"), binaries.operator.as_os_str()])
         .args([OsStr::new("--chat-node"), binaries.chat_node.as_os_str()])
         .args([OsStr::new("--store"), store.as_os_str()])
-        .args([OsStr::new("--devcluster"), build::program("devcluster").as_os_str()])
+        .args([OsStr::new("--devcluster"), build::debug_binary_path("devcluster").as_os_str()])
         .args([OsStr::new("--xtask"), xtask.as_os_str()])
         .args(arguments)
         .run();
     // Remove the cluster even if the tests failed.
-    let cleanup_result = devcluster(&["down"]);
+    let cleanup_result = run_devcluster(&["down"]);
     test_result.and(cleanup_result)
 }
 
 /// Returns whether root privileges are available. If not, records `tests` as skipped.
-pub(super) fn is_there_for(runner: &Parts, tests: &str) -> bool {
-    root::obtain("for this").inspect_err(|error| runner.leave_out(tests, &error.to_string())).is_ok()
+pub(super) fn require_root(runner: &Runner, tests: &str) -> bool {
+    root::obtain("for this").inspect_err(|error| runner.record_skipped(tests, &error.to_string())).is_ok()
 }
 
 /// Runs a test step that needs root, or records it as skipped if root is unavailable.
-pub(super) fn run(
-    runner: &Parts,
+pub(super) fn run_or_skip(
+    runner: &Runner,
     title: &str,
     timeout: Duration,
     step: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    if is_there_for(runner, title) { runner.run(title, timeout, step) } else { Ok(()) }
+    if require_root(runner, title) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
-fn devcluster(arguments: &[&str]) -> Result<()> {
-    Step::new(build::program("devcluster")).args(arguments).run()
+fn run_devcluster(arguments: &[&str]) -> Result<()> {
+    Cmd::new(build::debug_binary_path("devcluster")).args(arguments).run()
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use anyhow::{Context, Result};
 
 use super::tiers::Check;
-use crate::step::Step;
+use crate::cmd::Cmd;
 
 /// Files and directories that affect how every package is built or tested.
 const WORKSPACE_SETTINGS: [&str; 6] =
@@ -13,7 +13,7 @@ const WORKSPACE_SETTINGS: [&str; 6] =
 
 /// Pairs of a path prefix and a Cargo package that generates, includes or tests the files under that prefix,
 /// although they are outside the package.
-const OTHER_READERS: [(&str, &str); 6] = [
+const EXTERNAL_FILE_DEPENDENCIES: [(&str, &str); 6] = [
     ("ARCHITECTURE.md", "xtask"),
     ("charts/", "operator"),
     ("docs/", "operator"),
@@ -36,7 +36,7 @@ impl Changes {
     /// `base` defaults to the upstream branch, or to `HEAD` if there is no upstream branch.
     pub(super) fn since(base: Option<&str>, workspace: &Path) -> Result<Self> {
         let git =
-            |arguments: &[&str]| Step::new("git").args(["-C"]).args([workspace]).args(arguments).output();
+            |arguments: &[&str]| Cmd::new("git").args(["-C"]).args([workspace]).args(arguments).output();
         let upstream = git(&["for-each-ref", "--format=%(if)%(HEAD)%(then)%(upstream)%(end)", "refs/heads"])
             .context("--changed needs a Git checkout. Without one, run `cargo xtask test`")?;
         let base = base.or(upstream.split_whitespace().next()).unwrap_or("HEAD");
@@ -45,10 +45,10 @@ impl Changes {
         })?;
         let tracked = git(&["diff", "--name-only", "--no-renames", "-z", commit.trim()])?;
         let untracked = git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
-        Ok(Self::of((tracked + &untracked).split_terminator('\0'), workspace))
+        Ok(Self::from_files((tracked + &untracked).split_terminator('\0'), workspace))
     }
 
-    pub(super) fn of<'a>(files: impl IntoIterator<Item = &'a str>, workspace: &Path) -> Self {
+    pub(super) fn from_files<'a>(files: impl IntoIterator<Item = &'a str>, workspace: &Path) -> Self {
         let files: BTreeSet<_> = files.into_iter().map(str::to_owned).collect();
         let packages = files.iter().flat_map(|file| affected_packages(file, workspace)).collect();
         Self { files, packages }
@@ -90,7 +90,7 @@ fn affected_packages(file: &str, workspace: &Path) -> Vec<String> {
         return vec!["*".to_owned()];
     }
     let owner = Path::new(file).ancestors().find_map(|directory| member_name(&workspace.join(directory)));
-    let readers = OTHER_READERS.iter().filter(|(prefix, _)| file.starts_with(prefix));
+    let readers = EXTERNAL_FILE_DEPENDENCIES.iter().filter(|(prefix, _)| file.starts_with(prefix));
     owner.into_iter().chain(readers.map(|(_, package)| (*package).to_owned())).collect()
 }
 

@@ -7,19 +7,19 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use super::{
-    PUSH, as_root, cli_name, packages,
+    PUSH_MANIFEST, as_root, cli_name, packages,
     tiers::{self, Tier},
     tools::Tools,
 };
 use crate::{
-    build::{self, Programs},
-    parts::{LONG, Parts},
-    step::{Step, target_dir},
+    build::{self, Binaries},
+    cmd::{Cmd, target_dir},
+    runner::{LONG_TIMEOUT, Runner},
 };
 
 /// End-to-end scenarios that also run on other Kubernetes versions and IP families. They create, use, update
 /// and delete each kind of room.
-const IN_OTHER_CLUSTERS: [&str; 11] = [
+const CORE_SCENARIOS: [&str; 11] = [
     "operator_waits_for_the_crd",
     "operator_is_installed_by_helm",
     "invalid_specs_are_rejected",
@@ -80,8 +80,8 @@ impl Part {
 }
 
 /// Runs the chosen parts of the slow test suite. They run sequentially, because each part saturates the CPUs.
-pub(super) fn run(runner: &Parts, chosen: &[Part]) -> Result<()> {
-    runner.expect_checks(chosen.iter().filter(|part| !matches!(part, Part::Everyday)).count());
+pub(super) fn run(runner: &Runner, chosen: &[Part]) -> Result<()> {
+    runner.add_expected_checks(chosen.iter().filter(|part| !matches!(part, Part::Everyday)).count());
     chosen.iter().try_for_each(|part| match part {
         Part::Everyday => run_part(runner, *part),
         _ => runner
@@ -89,26 +89,27 @@ pub(super) fn run(runner: &Parts, chosen: &[Part]) -> Result<()> {
     })
 }
 
-fn run_part(runner: &Parts, part: Part) -> Result<()> {
+fn run_part(runner: &Runner, part: Part) -> Result<()> {
     match part {
         Part::Everyday => {
             tiers::run(runner, &Tier::Standard).and_then(|()| tiers::run(runner, &Tier::Extended))
         }
-        Part::Seeds => seeds(runner),
-        Part::KnownBugs => known_bugs(runner),
-        Part::Tools => tools(runner),
+        Part::Seeds => run_more_seeds(runner),
+        Part::KnownBugs => run_mutation_tests(runner),
+        Part::Tools => test_tooling(runner),
         // The remaining parts need root. Without root, skip them before spending minutes on compilation.
-        _ if !as_root::is_there_for(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
+        _ if !as_root::require_root(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
         Part::Valkey => store_faults(runner, "valkey"),
         Part::Postgres => store_faults(runner, "postgres"),
         Part::Jetstream => store_faults(runner, "jetstream"),
-        Part::History => history(runner),
+        Part::History => test_history(runner),
         Part::Rooms => in_newest_cluster(runner, "rooms", &[]),
         Part::MultiNode => in_newest_cluster(runner, "multi-node", &[]),
         Part::Scale => in_newest_cluster(runner, "scale", &[]),
         Part::Installations => in_newest_cluster(runner, "installations", &[]),
         Part::BadWeek => {
-            let sources = runner.run("the operator of the last release", LONG, build::last_release)?;
+            let sources =
+                runner.run("the operator of the last release", LONG_TIMEOUT, build::rollback_release)?;
             in_newest_cluster(runner, "bad-week", &["--last-release", &sources.to_string_lossy()])
         }
         Part::Prebuilt => in_other_clusters(runner, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
@@ -117,20 +118,20 @@ fn run_part(runner: &Parts, part: Part) -> Result<()> {
 }
 
 /// Installs the system packages and test tools, and builds `devcluster` and the given `binaries`.
-fn prepare(runner: &Parts, binaries: &[&str]) -> Result<Tools> {
-    runner.run("system packages and test binaries", LONG, || {
+fn prepare(runner: &Runner, binaries: &[&str]) -> Result<Tools> {
+    runner.run("system packages and test binaries", LONG_TIMEOUT, || {
         packages::install(runner, true)?;
-        build::debug(&[&["devcluster"], binaries].concat())
+        build::debug_binaries(&[&["devcluster"], binaries].concat())
     })?;
-    Tools::get(runner)?.with_nats_server(runner)
+    Tools::install(runner)?.with_nats_server(runner)
 }
 
-fn seeds(runner: &Parts) -> Result<()> {
+fn run_more_seeds(runner: &Runner) -> Result<()> {
     let tools = prepare(runner, &[])?;
-    runner.run("more seeds and transcripts", LONG, || {
+    runner.run("more seeds and transcripts", LONG_TIMEOUT, || {
         let tests = "test(/^seeds::/) | test(/^rights::/) | binary(server) & test(/^transcripts::/)";
         tools
-            .nextest()?
+            .nextest_command()?
             .args(["--filterset", &packages::without_missing_packages(runner, tests)])
             .args(["--workspace", "--profile", "long"])
             .env("SIMULATION_SEEDS", "2000")
@@ -140,11 +141,11 @@ fn seeds(runner: &Parts) -> Result<()> {
     })
 }
 
-fn known_bugs(runner: &Parts) -> Result<()> {
+fn run_mutation_tests(runner: &Runner) -> Result<()> {
     let tools = prepare(runner, &[])?;
-    runner.run("bugs that the simulation must find", LONG, || {
+    runner.run("bugs that the simulation must find", LONG_TIMEOUT, || {
         tools
-            .nextest()?
+            .nextest_command()?
             .args(["--package", "chat-simulation", "--features", "mutations", "--profile", "long"])
             // Enable openraft's internal state validation, which regular builds disable.
             .args(["--config", "profile.dev.package.validit.debug-assertions=true"])
@@ -152,38 +153,38 @@ fn known_bugs(runner: &Parts) -> Result<()> {
     })
 }
 
-fn tools(runner: &Parts) -> Result<()> {
+fn test_tooling(runner: &Runner) -> Result<()> {
     let tools = prepare(runner, &[])?;
     // Not part of the regular tests, because rustdoc has to check all dependencies again.
-    runner.run("links in comments", LONG, || {
+    runner.run("links in comments", LONG_TIMEOUT, || {
         let document = ["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"];
         let flags = "--cfg tokio_unstable --allow warnings --deny rustdoc::broken_intra_doc_links";
-        Step::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
+        Cmd::cargo().args(document).env("RUSTDOCFLAGS", flags).run()
     })?;
-    runner.run("pushing images to a registry", LONG, || {
-        let push = tools.nextest()?.args(["--locked", "--manifest-path", PUSH]);
+    runner.run("pushing images to a registry", LONG_TIMEOUT, || {
+        let push = tools.nextest_command()?.args(["--locked", "--manifest-path", PUSH_MANIFEST]);
         push.args(["--target-dir".into(), target_dir().join("push")]).run()
     })?;
     as_root::self_test(runner)
 }
 
-fn store_faults(runner: &Parts, store: &str) -> Result<()> {
+fn store_faults(runner: &Runner, store: &str) -> Result<()> {
     as_root::store_faults(runner, &prepare(runner, &["bench", "chat-node"])?, store)
 }
 
-fn history(runner: &Parts) -> Result<()> {
-    let bench = runner.run("system packages and release binaries", LONG, || {
+fn test_history(runner: &Runner) -> Result<()> {
+    let bench = runner.run("system packages and release binaries", LONG_TIMEOUT, || {
         packages::install(runner, true)?;
-        Programs::release()?;
+        Binaries::build_release()?;
         build::bench()
     })?;
     as_root::test_long_history(runner, &bench)
 }
 
-fn in_newest_cluster(runner: &Parts, stage: &str, extra_args: &[&str]) -> Result<()> {
+fn in_newest_cluster(runner: &Runner, stage: &str, extra_args: &[&str]) -> Result<()> {
     let (tools, binaries) = prepare_cluster(runner)?;
     let title = format!("the scenarios of the stage `{stage}` in the newest Kubernetes");
-    as_root::scenarios(
+    as_root::run_scenarios(
         runner,
         &title,
         &tools,
@@ -192,18 +193,18 @@ fn in_newest_cluster(runner: &Parts, stage: &str, extra_args: &[&str]) -> Result
     )
 }
 
-fn in_other_clusters(runner: &Parts, clusters: &[[&str; 2]]) -> Result<()> {
+fn in_other_clusters(runner: &Runner, clusters: &[[&str; 2]]) -> Result<()> {
     let (tools, binaries) = prepare_cluster(runner)?;
     clusters.iter().try_for_each(|cluster| {
         let title = format!("the core scenarios with {}", cluster.join(" "));
-        let scenarios = IN_OTHER_CLUSTERS.iter().flat_map(|name| ["--scenario", name]);
+        let scenarios = CORE_SCENARIOS.iter().flat_map(|name| ["--scenario", name]);
         let arguments: Vec<_> = cluster.iter().copied().chain(scenarios).collect();
-        as_root::scenarios(runner, &title, &tools, &binaries, &arguments)
+        as_root::run_scenarios(runner, &title, &tools, &binaries, &arguments)
     })
 }
 
-fn prepare_cluster(runner: &Parts) -> Result<(Tools, Programs)> {
+fn prepare_cluster(runner: &Runner) -> Result<(Tools, Binaries)> {
     let tools = prepare(runner, &["e2e"])?;
-    let binaries = runner.run("release binaries", LONG, Programs::release)?;
+    let binaries = runner.run("release binaries", LONG_TIMEOUT, Binaries::build_release)?;
     Ok((tools, binaries))
 }

@@ -7,9 +7,9 @@ use anyhow::Result;
 use host::root;
 
 use crate::{
-    parts::Parts,
+    cmd::Cmd,
     requirements::{self, FOR_FULL_TESTS, FOR_TESTS, GO},
-    step::Step,
+    runner::Runner,
 };
 
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
@@ -66,8 +66,8 @@ const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
 const MEMORY_LIMIT_TESTS: &str = "binary(server) & test(/^memory::/)";
 
 /// Prompts for the sudo password if a package must be installed, before other output can hide the prompt.
-pub(super) fn ask_for_root(full: bool) {
-    let missing = missing(full);
+pub(super) fn request_root_if_needed(full: bool) {
+    let missing = missing_packages(full);
     if !missing.is_empty() {
         // `install` reports the error if root is unavailable.
         drop(root::obtain(&format!("to install {}", missing.join(" "))));
@@ -76,47 +76,47 @@ pub(super) fn ask_for_root(full: bool) {
 
 /// Installs the missing system packages. If root is unavailable, adds the installation command to the summary
 /// instead.
-pub(super) fn install(runner: &Parts, full: bool) -> Result<()> {
-    let missing = missing(full).join(" ");
+pub(super) fn install(runner: &Runner, full: bool) -> Result<()> {
+    let missing = missing_packages(full).join(" ");
     if missing.is_empty() {
         return Ok(());
     }
-    let Err(error) = root::obtain("for this") else { return requirements::ensure(full) };
+    let Err(error) = root::obtain("for this") else { return requirements::install_for_tests(full) };
     let remedy =
         format!("{error}. Ask an administrator to run: apt-get install --no-install-recommends {missing}");
-    runner.leave_out("installing packages", &remedy);
+    runner.record_skipped("installing packages", &remedy);
     Ok(())
 }
 
 /// Returns whether `packages` are installed, or can be installed because root is available. If not, records
 /// `tests` as skipped.
-pub(super) fn are_there_for(runner: &Parts, tests: &str, packages: &[&str]) -> bool {
-    let mut missing = missing(true);
+pub(super) fn require_packages(runner: &Runner, tests: &str, packages: &[&str]) -> bool {
+    let mut missing = missing_packages(true);
     // With root, `devcluster` installs Go on demand, possibly outside `PATH`.
     missing.retain(|package| packages.contains(package) && !root::is_granted());
     if !missing.is_empty() {
-        runner.leave_out(tests, &format!("missing packages: {}", missing.join(" ")));
+        runner.record_skipped(tests, &format!("missing packages: {}", missing.join(" ")));
     }
     missing.is_empty()
 }
 
 /// Runs a test step that needs `packages`, or records it as skipped if a package is unavailable.
-pub(super) fn run_with(
+pub(super) fn run_or_skip(
     packages: &[&str],
-    runner: &Parts,
+    runner: &Runner,
     title: &str,
     timeout: Duration,
     step: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    if are_there_for(runner, title, packages) { runner.run(title, timeout, step) } else { Ok(()) }
+    if require_packages(runner, title, packages) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
 /// Returns the cargo-nextest `filterset` without the tests whose system packages are missing. Records those
 /// tests as skipped.
-pub(super) fn without_missing_packages(runner: &Parts, filterset: &str) -> String {
+pub(super) fn without_missing_packages(runner: &Runner, filterset: &str) -> String {
     let mut remaining = format!("({filterset})");
     for group in &RUST_TEST_GROUPS {
-        if !are_there_for(runner, group.description, group.packages) {
+        if !require_packages(runner, group.description, group.packages) {
             remaining = format!("{remaining} - ({})", group.filterset);
         }
     }
@@ -125,18 +125,21 @@ pub(super) fn without_missing_packages(runner: &Parts, filterset: &str) -> Strin
 
 /// Returns the cargo-nextest `filterset` without the tests that need privileges this user does not have.
 /// Records those tests as skipped.
-pub(super) fn without_missing_privileges(runner: &Parts, filterset: &str) -> String {
-    let privileged = [(FULL_DISK_TESTS, may_mount(runner)), (MEMORY_LIMIT_TESTS, may_limit_memory(runner))];
+pub(super) fn without_missing_privileges(runner: &Runner, filterset: &str) -> String {
+    let privileged = [
+        (FULL_DISK_TESTS, require_mount_namespace(runner)),
+        (MEMORY_LIMIT_TESTS, require_memory_cgroup(runner)),
+    ];
     let impossible = privileged.into_iter().filter(|(_, is_permitted)| !is_permitted);
     impossible.fold(format!("({filterset})"), |set, (tests, _)| format!("{set} - ({tests})"))
 }
 
 /// Returns whether tests can create a mount namespace. If not, records the full-disk tests as skipped.
-fn may_mount(runner: &Parts) -> bool {
+fn require_mount_namespace(runner: &Runner) -> bool {
     let flags: &[&str] = if root::is_root() { &["--mount"] } else { &["--map-root-user", "--mount"] };
-    let may_mount = Step::new("unshare").args(flags).args(["true"]).output().is_ok();
+    let may_mount = Cmd::new("unshare").args(flags).args(["true"]).output().is_ok();
     if !may_mount {
-        runner.leave_out(
+        runner.record_skipped(
             "tests of a full disk",
             "they mount a file system. Allow unprivileged user namespaces",
         );
@@ -145,18 +148,18 @@ fn may_mount(runner: &Parts) -> bool {
 }
 
 /// Returns whether tests can create a memory cgroup. If not, records the memory limit tests as skipped.
-fn may_limit_memory(runner: &Parts) -> bool {
+fn require_memory_cgroup(runner: &Runner) -> bool {
     let script = "cd /sys/fs/cgroup && { test -w memory || { test -w . && grep -qw memory cgroup.subtree_control; }; }";
-    let may_limit = root::is_root() && Step::new("sh").args(["-c", script]).output().is_ok();
+    let may_limit = root::is_root() && Cmd::new("sh").args(["-c", script]).output().is_ok();
     if !may_limit {
-        runner.leave_out("tests of a memory limit", "they create a cgroup. Run the tests as root");
+        runner.record_skipped("tests of a memory limit", "they create a cgroup. Run the tests as root");
     }
     may_limit
 }
 
 /// Returns the Debian package that provides the server for `store`. For JetStream this is Go, which compiles
 /// the server.
-pub(super) fn of_store(store: &str) -> &'static str {
+pub(super) fn package_for_store(store: &str) -> &'static str {
     match store {
         "valkey" => "redis-tools",
         "postgres" => "postgresql",
@@ -164,8 +167,10 @@ pub(super) fn of_store(store: &str) -> &'static str {
     }
 }
 
-fn missing(full: bool) -> Vec<&'static str> {
-    requirements::missing(&[&FOR_TESTS[..], &[GO], if full { &FOR_FULL_TESTS } else { &[] }].concat())
+fn missing_packages(full: bool) -> Vec<&'static str> {
+    requirements::missing_packages(
+        &[&FOR_TESTS[..], &[GO], if full { &FOR_FULL_TESTS } else { &[] }].concat(),
+    )
 }
 
 #[cfg(test)]

@@ -9,18 +9,18 @@ use anyhow::Result;
 
 use super::{packages, tools::Tools};
 use crate::{
-    parts::{FailedTests, LONG, Parts, SHORT},
-    step::Step,
+    cmd::Cmd,
+    runner::{FailedTests, LONG_TIMEOUT, Runner, SHORT_TIMEOUT},
 };
 
 /// The cargo-nextest filterset for tests that start real chat node or store processes.
-const REAL_PROCESSES: &str = "binary_id(chat-node::server) | binary(store) | binary_id(bench::bench)";
+const REAL_PROCESS_FILTERSET: &str = "binary_id(chat-node::server) | binary(store) | binary_id(bench::bench)";
 
 /// Name prefixes of the `chat-node::server` tests that a plain `cargo xtask test` runs.
 ///
 /// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
 /// earlier releases. The JetStream tests run only with `--extended`, because nats-server has to be compiled.
-const STANDARD_REAL_PROCESSES: [&str; 22] = [
+const STANDARD_SERVER_TEST_PREFIXES: [&str; 22] = [
     "accounts::",
     "admin::",
     "backup::encryption::each_private_key_opens_a_backup",
@@ -46,11 +46,11 @@ const STANDARD_REAL_PROCESSES: [&str; 22] = [
 ];
 
 /// The cargo-nextest filterset for in-process tests that are too slow for `--changed`.
-const SLOW: &str = "test(/^seeds::/) | package(operator) & test(/::histories::|history_converges/)";
+const SLOW_FILTERSET: &str = "test(/^seeds::/) | package(operator) & test(/::histories::|history_converges/)";
 
 /// The cargo-nextest filterset for tests of repository conventions, such as valid paths in module comments.
 /// Any change can break these tests.
-const REPOSITORY_RULES: &str = "package(xtask) & test(/^check::tests::(layout|map)::/)";
+const REPOSITORY_RULES_FILTERSET: &str = "package(xtask) & test(/^check::tests::(layout|map)::/)";
 
 /// Number of tests to run concurrently per CPU core. Most tests with real chat nodes spend more time waiting
 /// than computing.
@@ -59,10 +59,10 @@ const REPOSITORY_RULES: &str = "package(xtask) & test(/^check::tests::(layout|ma
 const TEST_SLOTS_PER_CORE: usize = 4;
 
 /// Path of the JUnit report that `.config/nextest.toml` enables.
-const JUNIT_REPORT: &str = "target/nextest/default/junit.xml";
+const JUNIT_REPORT_PATH: &str = "target/nextest/default/junit.xml";
 
 /// A selection of the workspace's tests.
-pub(super) enum RustTests {
+pub(super) enum TestSelection {
     /// The fast tests of the given packages and their reverse dependencies.
     Fast(BTreeSet<String>),
     Standard,
@@ -72,15 +72,18 @@ pub(super) enum RustTests {
     Named(Vec<String>),
 }
 
-impl RustTests {
+impl TestSelection {
     fn filterset(&self) -> String {
         let standard =
-            format!("binary_id(chat-node::server) & test(/^({})/)", STANDARD_REAL_PROCESSES.join("|"));
-        let extended = format!("({REAL_PROCESSES}) - ({standard})");
+            format!("binary_id(chat-node::server) & test(/^({})/)", STANDARD_SERVER_TEST_PREFIXES.join("|"));
+        let extended = format!("({REAL_PROCESS_FILTERSET}) - ({standard})");
         match self {
             Self::Fast(packages) => {
                 let affected: Vec<_> = packages.iter().map(|package| format!("rdeps({package})")).collect();
-                format!("(({}) - ({REAL_PROCESSES}) - ({SLOW})) | ({REPOSITORY_RULES})", affected.join(" | "))
+                format!(
+                    "(({}) - ({REAL_PROCESS_FILTERSET}) - ({SLOW_FILTERSET})) | ({REPOSITORY_RULES_FILTERSET})",
+                    affected.join(" | ")
+                )
             }
             Self::Standard => format!("not ({extended})"),
             Self::Extended => extended,
@@ -92,31 +95,36 @@ impl RustTests {
     }
 }
 
-pub(super) fn run(runner: &Parts, tools: &Tools, tests: &RustTests) -> Result<()> {
-    runner.run("Rust tests", LONG, || {
+pub(super) fn run(runner: &Runner, tools: &Tools, tests: &TestSelection) -> Result<()> {
+    runner.run("Rust tests", LONG_TIMEOUT, || {
         let slots = thread::available_parallelism()?.get() * TEST_SLOTS_PER_CORE;
-        let nextest = tools.nextest()?.args(["--workspace", "--test-threads", &slots.to_string()]);
+        let nextest = tools.nextest_command()?.args(["--workspace", "--test-threads", &slots.to_string()]);
         let mut filterset = packages::without_missing_packages(runner, &tests.filterset());
-        if matches!(tests, RustTests::Extended | RustTests::Named(_)) {
+        if matches!(tests, TestSelection::Extended | TestSelection::Named(_)) {
             filterset = packages::without_missing_privileges(runner, &filterset);
         }
         let nextest = nextest.args(["--filterset", &filterset]);
         // Remove the previous run's report, so that its failures are not attributed to this run.
-        drop(fs::remove_file(JUNIT_REPORT));
-        let outcome = nextest.env("SIMULATION_SEEDS", "200").args(["--"]).args(tools.skipped_tests()).run();
+        drop(fs::remove_file(JUNIT_REPORT_PATH));
+        let outcome = nextest.env("SIMULATION_SEEDS", "200").args(["--"]).args(tools.skip_args()).run();
         outcome.map_err(|error| {
-            FailedTests::add_to(error, failed_tests(&fs::read_to_string(JUNIT_REPORT).unwrap_or_default()))
+            FailedTests::attach_to(
+                error,
+                parse_failed_tests(&fs::read_to_string(JUNIT_REPORT_PATH).unwrap_or_default()),
+            )
         })
     })
 }
 
 /// Runs the doctests with `cargo test`, because cargo-nextest does not support them.
-pub(super) fn run_doc_tests(runner: &Parts) -> Result<()> {
-    runner.run("doctests", SHORT, || Step::cargo().args(["test", "--workspace", "--doc", "--quiet"]).run())
+pub(super) fn run_doc_tests(runner: &Runner) -> Result<()> {
+    runner.run("doctests", SHORT_TIMEOUT, || {
+        Cmd::cargo().args(["test", "--workspace", "--doc", "--quiet"]).run()
+    })
 }
 
 /// Returns the names of the tests that failed or timed out, from a JUnit report.
-pub(super) fn failed_tests(report: &str) -> Vec<String> {
+pub(super) fn parse_failed_tests(report: &str) -> Vec<String> {
     let cases = report.split("<testcase name=\"").skip(1);
     let failed = cases.filter(|case| case.contains("<failure") || case.contains("<error"));
     failed.filter_map(|case| case.split('"').next()).map(str::to_owned).collect()

@@ -12,13 +12,13 @@ use anyhow::{Context, Result, ensure};
 
 use super::tools::{LYCHEE, MDBOOK, MDBOOK_MERMAID};
 use crate::{
-    parts::{Parts, SHORT},
-    step::{Step, target_dir},
+    cmd::{Cmd, target_dir},
+    runner::{Runner, SHORT_TIMEOUT},
 };
 
 const TITLE: &str = "the documentation site";
 const TABLE_OF_CONTENTS: &str = "docs/SUMMARY.md";
-const SETTINGS: &str = "docs/book.toml";
+const BOOK_CONFIG: &str = "docs/book.toml";
 
 /// Directories that are copied into the site in full, so that pages can link to any file in them.
 const LINKED_DIRECTORIES: [&str; 2] = ["docs", "manifests"];
@@ -27,25 +27,25 @@ const LINKED_DIRECTORIES: [&str; 2] = ["docs", "manifests"];
 ///
 /// Returns the path of the start page, or `None` if a required tool cannot be installed. `devcluster`
 /// installs the tools, so it must be built first.
-pub(super) fn build(runner: &Parts) -> Result<Option<PathBuf>> {
-    runner.run(TITLE, SHORT, || {
-        let Some(mdbook) = MDBOOK.get_for(runner, TITLE)? else { return Ok(None) };
-        let Some(mermaid) = MDBOOK_MERMAID.get_for(runner, TITLE)? else { return Ok(None) };
-        let Some(lychee) = LYCHEE.get_for(runner, TITLE)? else { return Ok(None) };
+pub(super) fn build(runner: &Runner) -> Result<Option<PathBuf>> {
+    runner.run(TITLE, SHORT_TIMEOUT, || {
+        let Some(mdbook) = MDBOOK.install_or_skip(runner, TITLE)? else { return Ok(None) };
+        let Some(mermaid) = MDBOOK_MERMAID.install_or_skip(runner, TITLE)? else { return Ok(None) };
+        let Some(lychee) = LYCHEE.install_or_skip(runner, TITLE)? else { return Ok(None) };
 
         let book = path::absolute(target_dir().join("site"))?;
         copy_sources(&book)?;
         // Adds the Mermaid scripts to the book, so that the site loads nothing from other hosts.
-        Step::new(&mermaid).args(["install"]).args([&book]).run()?;
+        Cmd::new(&mermaid).args(["install"]).args([&book]).run()?;
         let preprocessor = format!("'{}'", mermaid.display());
-        Step::new(mdbook)
+        Cmd::new(mdbook)
             .args(["build"])
             .args([&book])
             .env("MDBOOK_PREPROCESSOR__MERMAID__COMMAND", preprocessor)
             .run()?;
 
         let html = book.join("html");
-        Step::new(lychee)
+        Cmd::new(lychee)
             .args(["--offline", "--include-fragments", "--no-progress", "--extensions", "html", "--root-dir"])
             .args([&html, &html])
             .run()
@@ -63,7 +63,7 @@ fn copy_sources(book: &Path) -> Result<()> {
     let sources = book.join("src");
     fs::create_dir_all(&sources)?;
     copy(&LINKED_DIRECTORIES, &sources)?;
-    fs::rename(sources.join(SETTINGS), book.join("book.toml"))?;
+    fs::rename(sources.join(BOOK_CONFIG), book.join("book.toml"))?;
 
     // mdBook expects the table of contents at the top, so its links must start at the repository's root:
     // `tls.md` becomes `docs/tls.md`, and `../README.md` becomes `README.md`. Every link there is a relative path.
@@ -83,5 +83,5 @@ fn copy_sources(book: &Path) -> Result<()> {
 
 /// Copies files and directories of the repository to the same relative paths under `destination`.
 fn copy(paths: &[&str], destination: &Path) -> Result<()> {
-    Step::new("cp").args(["--recursive", "--dereference", "--parents"]).args(paths).args([destination]).run()
+    Cmd::new("cp").args(["--recursive", "--dereference", "--parents"]).args(paths).args([destination]).run()
 }

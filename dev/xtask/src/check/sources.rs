@@ -4,60 +4,68 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::{PUSH, packages, tools};
+use super::{PUSH_MANIFEST, packages, tools};
 use crate::{
-    parts::{LONG, Parts, SHORT},
-    step::Step,
+    cmd::Cmd,
+    runner::{LONG_TIMEOUT, Runner, SHORT_TIMEOUT},
 };
 
 /// Directory of the npm project that lints and type-checks the JavaScript code.
-const JAVASCRIPT: &str = "dev/javascript";
+const JAVASCRIPT_TOOLS_DIR: &str = "dev/javascript";
 
 /// Directories that contain the JavaScript unit tests for `node --test`.
-const NODE_TESTS: [&str; 2] = ["chat-node/web/tests", "dev/javascript/tests"];
+const JAVASCRIPT_TEST_DIRS: [&str; 2] = ["chat-node/web/tests", "dev/javascript/tests"];
 
 const PYTHON_SOURCES: &str = "manifests/experiments";
 const PYTHON_TESTS: &str = "chat-node/tests";
 
-pub(super) fn formatting(runner: &Parts) -> Result<()> {
-    runner.run("formatting", SHORT, || Step::cargo().args(["fmt", "--all", "--check"]).run())?;
+pub(super) fn formatting(runner: &Runner) -> Result<()> {
+    runner.run("formatting", SHORT_TIMEOUT, || Cmd::cargo().args(["fmt", "--all", "--check"]).run())?;
     // The image push tool has its own lock file, which includes the versions of this workspace's crates.
-    runner.run("the push tool's lock file", SHORT, || {
-        Step::cargo().args(["update", "--workspace", "--locked", "--quiet", "--manifest-path", PUSH]).run()
+    runner.run("the push tool's lock file", SHORT_TIMEOUT, || {
+        Cmd::cargo()
+            .args(["update", "--workspace", "--locked", "--quiet", "--manifest-path", PUSH_MANIFEST])
+            .run()
     })
 }
 
-pub(super) fn clippy(runner: &Parts) -> Result<()> {
-    runner.run("Clippy", LONG, || {
-        Step::cargo()
+pub(super) fn clippy(runner: &Runner) -> Result<()> {
+    runner.run("Clippy", LONG_TIMEOUT, || {
+        Cmd::cargo()
             .args(["clippy", "--workspace", "--lib", "--bins", "--tests", "--", "--deny", "warnings"])
             .run()
     })
 }
 
-pub(super) fn javascript(runner: &Parts) -> Result<()> {
-    packages::run_with(packages::JAVASCRIPT, runner, "lints and types of JavaScript", SHORT, || {
-        install_npm_packages(JAVASCRIPT)?;
-        Step::new("node").args([format!("{JAVASCRIPT}/check.mjs")]).run()
-    })?;
-    packages::run_with(packages::JAVASCRIPT, runner, "unit tests in JavaScript", SHORT, || {
-        let limit = format!("--import=./{JAVASCRIPT}/time-limit.mjs");
-        Step::new("node").args([&limit, "--test"]).args(node_tests()?).run()
+pub(super) fn javascript(runner: &Runner) -> Result<()> {
+    packages::run_or_skip(
+        packages::JAVASCRIPT,
+        runner,
+        "lints and types of JavaScript",
+        SHORT_TIMEOUT,
+        || {
+            install_npm_packages(JAVASCRIPT_TOOLS_DIR)?;
+            Cmd::new("node").args([format!("{JAVASCRIPT_TOOLS_DIR}/check.mjs")]).run()
+        },
+    )?;
+    packages::run_or_skip(packages::JAVASCRIPT, runner, "unit tests in JavaScript", SHORT_TIMEOUT, || {
+        let limit = format!("--import=./{JAVASCRIPT_TOOLS_DIR}/time-limit.mjs");
+        Cmd::new("node").args([&limit, "--test"]).args(javascript_test_files()?).run()
     })
 }
 
-pub(super) fn python(runner: &Parts) -> Result<()> {
-    packages::run_with(packages::PYTHON, runner, "lints and types of Python", SHORT, || {
-        Step::new("flake8").args(["--max-line-length=120", PYTHON_SOURCES, PYTHON_TESTS]).run()?;
-        Step::new("mypy").args(["--strict", "--cache-dir=/dev/null", PYTHON_SOURCES]).run()
+pub(super) fn python(runner: &Runner) -> Result<()> {
+    packages::run_or_skip(packages::PYTHON, runner, "lints and types of Python", SHORT_TIMEOUT, || {
+        Cmd::new("flake8").args(["--max-line-length=120", PYTHON_SOURCES, PYTHON_TESTS]).run()?;
+        Cmd::new("mypy").args(["--strict", "--cache-dir=/dev/null", PYTHON_SOURCES]).run()
     })
 }
 
 /// Lists the JavaScript test files. They are passed individually because Node.js 18 accepts no glob and
 /// Node.js 22 accepts no directory.
-fn node_tests() -> Result<Vec<PathBuf>> {
+fn javascript_test_files() -> Result<Vec<PathBuf>> {
     let mut tests = Vec::new();
-    for directory in NODE_TESTS {
+    for directory in JAVASCRIPT_TEST_DIRS {
         for file in fs::read_dir(directory).with_context(|| format!("cannot list {directory}"))? {
             tests.push(file?.path());
         }
@@ -67,29 +75,29 @@ fn node_tests() -> Result<Vec<PathBuf>> {
 }
 
 pub(super) fn install_npm_packages(directory: &str) -> Result<()> {
-    Step::new("npm").args(["ci", "--prefix", directory, "--prefer-offline", "--no-audit", "--no-fund"]).run()
+    Cmd::new("npm").args(["ci", "--prefix", directory, "--prefer-offline", "--no-audit", "--no-fund"]).run()
 }
 
 /// Checks the licences, duplicates and sources of dependencies with cargo-deny.
 ///
 /// Security advisories are checked by the `test` CI workflow instead, because they need network access and
 /// change independently of the code.
-pub(super) fn dependencies(runner: &Parts) -> Result<()> {
+pub(super) fn check_dependencies(runner: &Runner) -> Result<()> {
     let title = "licences, duplicates and sources of dependencies";
-    runner.run(title, SHORT, || {
-        let Some(deny) = tools::CARGO_DENY.get_for(runner, title)? else { return Ok(()) };
+    runner.run(title, SHORT_TIMEOUT, || {
+        let Some(deny) = tools::CARGO_DENY.install_or_skip(runner, title)? else { return Ok(()) };
         // `cargo metadata` needs the dependencies of all platforms to be downloaded.
-        Step::cargo().args(["fetch", "--locked", "--quiet"]).run()?;
-        Step::new(deny).args(["--frozen", "check", "licenses", "bans", "sources"]).run()
+        Cmd::cargo().args(["fetch", "--locked", "--quiet"]).run()?;
+        Cmd::new(deny).args(["--frozen", "check", "licenses", "bans", "sources"]).run()
     })
 }
 
-pub(super) fn workflows(runner: &Parts) -> Result<()> {
+pub(super) fn workflows(runner: &Runner) -> Result<()> {
     let title = "GitHub workflows";
-    runner.run(title, SHORT, || {
-        let Some(actionlint) = tools::ACTIONLINT.get_for(runner, title)? else { return Ok(()) };
+    runner.run(title, SHORT_TIMEOUT, || {
+        let Some(actionlint) = tools::ACTIONLINT.install_or_skip(runner, title)? else { return Ok(()) };
         // List the files explicitly, because actionlint otherwise requires a Git repository.
         let files = fs::read_dir(".github/workflows")?.map(|file| Ok(file?.path()));
-        Step::new(actionlint).args(files.collect::<Result<Vec<_>>>()?).run()
+        Cmd::new(actionlint).args(files.collect::<Result<Vec<_>>>()?).run()
     })
 }

@@ -18,9 +18,9 @@ fn workspace() -> PathBuf {
 }
 
 /// Recursively lists the Rust files under `path`, which may also be a single file.
-fn sources(path: &Path) -> Vec<PathBuf> {
+fn rust_files(path: &Path) -> Vec<PathBuf> {
     match fs::read_dir(path) {
-        Ok(files) => files.flat_map(|file| sources(&file.unwrap().path())).collect(),
+        Ok(files) => files.flat_map(|file| rust_files(&file.unwrap().path())).collect(),
         Err(_) if path.extension().is_some_and(|ending| ending == "rs") => vec![path.to_owned()],
         Err(_) => Vec::new(),
     }
@@ -52,7 +52,7 @@ impl TemporaryCrate {
     }
 
     /// Returns the Cargo arguments that select this crate and its target directory.
-    fn arguments(&self) -> [PathBuf; 4] {
+    fn cargo_args(&self) -> [PathBuf; 4] {
         ["--manifest-path".into(), self.path("Cargo.toml"), "--target-dir".into(), self.path("target")]
     }
 }

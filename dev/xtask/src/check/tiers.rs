@@ -10,13 +10,13 @@ use super::{
     as_root,
     changes::Changes,
     cli_name, packages, products,
-    rust_tests::{self, RustTests},
+    rust_tests::{self, TestSelection},
     site, sources,
     tools::Tools,
 };
 use crate::{
     build,
-    parts::{LONG, Parts, SHORT, side_by_side},
+    runner::{LONG_TIMEOUT, Runner, SHORT_TIMEOUT, run_concurrently},
 };
 
 /// A lint or test suite that can be selected with `cargo xtask test --only`.
@@ -94,12 +94,12 @@ impl Tier {
         matches!(self, Self::Extended | Self::Only(Check::Cluster, _))
     }
 
-    fn rust_tests(&self) -> RustTests {
+    fn rust_tests(&self) -> TestSelection {
         match self {
-            Self::Changed(changes) => RustTests::Fast(changes.packages.clone()),
-            Self::Standard => RustTests::Standard,
-            Self::Extended => RustTests::Extended,
-            Self::Only(_, names) => RustTests::Named(names.clone()),
+            Self::Changed(changes) => TestSelection::Fast(changes.packages.clone()),
+            Self::Standard => TestSelection::Standard,
+            Self::Extended => TestSelection::Extended,
+            Self::Only(_, names) => TestSelection::Named(names.clone()),
         }
     }
 
@@ -126,94 +126,101 @@ impl Tier {
 }
 
 /// Runs the checks of a tier, and stops at the first one that fails.
-pub(super) fn run(runner: &Parts, tier: &Tier) -> Result<()> {
-    let run = Run { runner, tier, checks: tier.checks() };
-    runner.expect_checks(run.checks.len());
-    run.check(Check::Formatting, || sources::formatting(runner))?;
-    side_by_side(|| run.build_tool_installer(), || run.check_scripts())?;
-    let ((), tools) = side_by_side(|| run.lint_and_build(), || run.install_tools())?;
-    run.check(Check::Generated, || products::generated_files(runner))?;
-    run.check(Check::DocTests, || rust_tests::run_doc_tests(runner))?;
-    run.check(Check::Charts, || products::charts(runner, &tools))?;
-    run.check(Check::Rust, || rust_tests::run(runner, &tools, &tier.rust_tests()))?;
-    run.test_products(&tools)
+pub(super) fn run(runner: &Runner, tier: &Tier) -> Result<()> {
+    let run = TierRun { runner, tier, checks: tier.checks() };
+    runner.add_expected_checks(run.checks.len());
+    run.run_if_selected(Check::Formatting, || sources::formatting(runner))?;
+    run_concurrently(|| run.build_tool_installer(), || run.check_scripts())?;
+    let ((), tools) = run_concurrently(|| run.lint_and_build(), || run.install_tools())?;
+    run.run_if_selected(Check::Generated, || products::generated_files(runner))?;
+    run.run_if_selected(Check::DocTests, || rust_tests::run_doc_tests(runner))?;
+    run.run_if_selected(Check::Charts, || products::charts(runner, &tools))?;
+    run.run_if_selected(Check::Rust, || rust_tests::run(runner, &tools, &tier.rust_tests()))?;
+    run.run_system_tests(&tools)
 }
 
-struct Run<'a> {
-    runner: &'a Parts,
+struct TierRun<'a> {
+    runner: &'a Runner,
     tier: &'a Tier,
     checks: Vec<Check>,
 }
 
-impl Run<'_> {
+impl TierRun<'_> {
     /// Calls `work` if `check` is selected. On failure, records the command that reruns the failed tests.
-    fn check(&self, check: Check, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    fn run_if_selected(&self, check: Check, work: impl FnOnce() -> Result<()>) -> Result<()> {
         if !self.checks.contains(&check) {
             return Ok(());
         }
         self.runner.run_check(&format!("cargo xtask test --only {}", cli_name(&check)), work)
     }
 
-    fn any(&self, has_property: fn(Check) -> bool) -> bool {
+    fn any_check(&self, has_property: fn(Check) -> bool) -> bool {
         self.checks.iter().copied().any(has_property)
     }
 
     fn build_tool_installer(&self) -> Result<()> {
-        if !self.any(Check::needs_tools) {
+        if !self.any_check(Check::needs_tools) {
             return Ok(());
         }
-        self.runner.run("compiling `devcluster`, which installs the test tools", LONG, || {
-            build::debug(&["devcluster"])
+        self.runner.run("compiling `devcluster`, which installs the test tools", LONG_TIMEOUT, || {
+            build::debug_binaries(&["devcluster"])
         })
     }
 
     fn check_scripts(&self) -> Result<()> {
-        self.runner.run("system packages", SHORT, || packages::install(self.runner, false))?;
-        self.check(Check::Javascript, || sources::javascript(self.runner))?;
-        self.check(Check::Python, || sources::python(self.runner))
+        self.runner.run("system packages", SHORT_TIMEOUT, || packages::install(self.runner, false))?;
+        self.run_if_selected(Check::Javascript, || sources::javascript(self.runner))?;
+        self.run_if_selected(Check::Python, || sources::python(self.runner))
     }
 
     fn lint_and_build(&self) -> Result<()> {
-        self.check(Check::Clippy, || sources::clippy(self.runner))?;
-        if !self.any(Check::needs_binaries) {
+        self.run_if_selected(Check::Clippy, || sources::clippy(self.runner))?;
+        if !self.any_check(Check::needs_binaries) {
             return Ok(());
         }
-        self.runner.run("compiling binaries and tests", LONG, build::debug_with_tests)
+        self.runner.run("compiling binaries and tests", LONG_TIMEOUT, build::debug_with_tests)
     }
 
     fn install_tools(&self) -> Result<Tools> {
-        self.check(Check::Dependencies, || sources::dependencies(self.runner))?;
-        self.check(Check::Workflows, || sources::workflows(self.runner))?;
-        self.check(Check::Site, || site::build(self.runner).map(drop))?;
-        if !self.any(Check::needs_tools) {
+        self.run_if_selected(Check::Dependencies, || sources::check_dependencies(self.runner))?;
+        self.run_if_selected(Check::Workflows, || sources::workflows(self.runner))?;
+        self.run_if_selected(Check::Site, || site::build(self.runner).map(drop))?;
+        if !self.any_check(Check::needs_tools) {
             return Ok(Tools::default());
         }
-        let tools = Tools::get(self.runner)?;
+        let tools = Tools::install(self.runner)?;
         if self.checks.contains(&Check::Cluster) {
-            as_root::get_kubernetes(self.runner)?;
+            as_root::prepare_kubernetes(self.runner)?;
         }
         if self.tier.needs_nats_server() { tools.with_nats_server(self.runner) } else { Ok(tools) }
     }
 
     /// Runs the browser, experiment, store fault and cluster tests. They mostly wait, so some of them run
     /// concurrently.
-    fn test_products(&self, tools: &Tools) -> Result<()> {
+    fn run_system_tests(&self, tools: &Tools) -> Result<()> {
         let Self { runner, tier, .. } = self;
-        let browser = || self.check(Check::Browser, || products::browser(runner, &tier.browser_arguments()));
+        let browser = || {
+            self.run_if_selected(Check::Browser, || {
+                products::run_browser_tests(runner, &tier.browser_arguments())
+            })
+        };
         let local_rooms = || {
-            self.check(Check::Experiment, || products::experiment(runner))?;
-            self.check(Check::StoreFaults, || products::store_faults(runner, tools))?;
+            self.run_if_selected(Check::Experiment, || products::experiment(runner))?;
+            self.run_if_selected(Check::StoreFaults, || products::store_faults(runner, tools))?;
             // Compile metrics-server in advance, so that the time does not count towards a scenario's
             // timeout.
-            if tier.needs_metrics_server() { as_root::get_metrics_server(runner) } else { Ok(()) }
+            if tier.needs_metrics_server() { as_root::prepare_metrics_server(runner) } else { Ok(()) }
         };
-        let cluster =
-            || self.check(Check::Cluster, || products::cluster(runner, tools, &tier.cluster_arguments()));
+        let cluster = || {
+            self.run_if_selected(Check::Cluster, || {
+                products::run_cluster_tests(runner, tools, &tier.cluster_arguments())
+            })
+        };
         if matches!(tier, Tier::Standard) {
             // The few browser scenarios of this tier take about as long as the start of the cluster.
-            return side_by_side(cluster, browser).map(drop);
+            return run_concurrently(cluster, browser).map(drop);
         }
-        side_by_side(browser, local_rooms)?;
+        run_concurrently(browser, local_rooms)?;
         cluster()
     }
 }

@@ -14,59 +14,64 @@ use anyhow::Result;
 use super::packages;
 use crate::{
     build,
-    parts::{LONG, Parts},
+    cmd::{Cmd, target_dir},
     requirements::{self, GO},
-    step::{Step, target_dir},
+    runner::{LONG_TIMEOUT, Runner},
 };
 
-pub(super) const ACTIONLINT: Packaged = Packaged { program: "actionlint", package: "actionlint>=1.7,<2" };
-pub(super) const CARGO_DENY: Packaged = Packaged { program: "cargo-deny", package: "cargo-deny>=0.19,<0.20" };
-pub(super) const MDBOOK: Packaged = Packaged { program: "mdbook", package: "mdbook>=0.5.2,<0.6" };
-pub(super) const MDBOOK_MERMAID: Packaged =
-    Packaged { program: "mdbook-mermaid", package: "mdbook-mermaid>=0.17,<0.18" };
+pub(super) const ACTIONLINT: CondaTool = CondaTool { program: "actionlint", package: "actionlint>=1.7,<2" };
+pub(super) const CARGO_DENY: CondaTool =
+    CondaTool { program: "cargo-deny", package: "cargo-deny>=0.19,<0.20" };
+pub(super) const MDBOOK: CondaTool = CondaTool { program: "mdbook", package: "mdbook>=0.5.2,<0.6" };
+pub(super) const MDBOOK_MERMAID: CondaTool =
+    CondaTool { program: "mdbook-mermaid", package: "mdbook-mermaid>=0.17,<0.18" };
 /// The link checker for the documentation site.
-pub(super) const LYCHEE: Packaged = Packaged { program: "lychee", package: "lychee>=0.23,<0.24" };
+pub(super) const LYCHEE: CondaTool = CondaTool { program: "lychee", package: "lychee>=0.23,<0.24" };
 /// The `age` tool, which tests use to decrypt backups. The package also contains `age-keygen`.
-const AGE: Packaged = Packaged { program: "age", package: "age>=1.2,<2" };
-const HELM: Packaged = Packaged { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
-const NEXTEST: Packaged = Packaged { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
+const AGE: CondaTool = CondaTool { program: "age", package: "age>=1.2,<2" };
+const HELM: CondaTool = CondaTool { program: "helm", package: "kubernetes-helm>=4.2,<4.4" };
+const NEXTEST: CondaTool = CondaTool { program: "cargo-nextest", package: "cargo-nextest>=0.9.132,<0.10" };
 /// SeaweedFS, which tests use as an S3-compatible server.
-const OBJECT_STORE: Packaged = Packaged { program: "weed", package: "seaweedfs>=4.18,<5" };
+const OBJECT_STORE: CondaTool = CondaTool { program: "weed", package: "seaweedfs>=4.18,<5" };
 
 /// The version of cargo-nextest that is compiled on a host without conda.
 const NEXTEST_VERSION: &str = "0.9.132";
 
 /// Path of the Go module that pins the nats-server version. Packaged versions are too old for the NATS
 /// cluster tests.
-const NATS_MODULE: &str = "chat-node/stores/jetstream/nats-server";
+const NATS_GO_MODULE: &str = "chat-node/stores/jetstream/nats-server";
 
 /// An external tool and the conda-forge package that provides it.
-pub(super) struct Packaged {
+pub(super) struct CondaTool {
     program: &'static str,
     package: &'static str,
 }
 
-impl Packaged {
+impl CondaTool {
     /// Installs the tool if necessary and returns its path. If the tool is unavailable, records `tests` as
     /// skipped and returns `None`.
-    pub(super) fn get_for(&self, runner: &Parts, tests: &str) -> Result<Option<PathBuf>> {
-        let path = self.get()?;
+    pub(super) fn install_or_skip(&self, runner: &Runner, tests: &str) -> Result<Option<PathBuf>> {
+        let path = self.install()?;
         if path.is_none() {
             let program = self.program;
-            runner
-                .leave_out(tests, &format!("{program} is missing. Put it into PATH, or install micromamba"));
+            runner.record_skipped(
+                tests,
+                &format!("{program} is missing. Put it into PATH, or install micromamba"),
+            );
         }
         Ok(path)
     }
 
-    fn get(&self) -> Result<Option<PathBuf>> {
-        from_devcluster(&["conda", self.program, self.package])
+    fn install(&self) -> Result<Option<PathBuf>> {
+        install_with_devcluster(&["conda", self.program, self.package])
     }
 }
 
 /// Returns whether a conda-compatible package manager is installed on this host.
 pub(super) fn has_conda() -> bool {
-    ["micromamba", "mamba", "conda", "pixi"].into_iter().any(|client| requirements::find(client).is_some())
+    ["micromamba", "mamba", "conda", "pixi"]
+        .into_iter()
+        .any(|client| requirements::find_program(client).is_some())
 }
 
 /// Paths of the external tools that the tests run.
@@ -78,17 +83,17 @@ pub(crate) struct Tools {
 
 impl Tools {
     /// Installs any missing test tools and returns their paths. `devcluster` must already be built.
-    pub(super) fn get(runner: &Parts) -> Result<Self> {
-        runner.run("tools for the tests", LONG, || {
+    pub(super) fn install(runner: &Runner) -> Result<Self> {
+        runner.run("tools for the tests", LONG_TIMEOUT, || {
             let programs = [
-                OBJECT_STORE.get_for(runner, "backups to S3")?,
-                AGE.get_for(runner, "opening backups with age")?,
+                OBJECT_STORE.install_or_skip(runner, "backups to S3")?,
+                AGE.install_or_skip(runner, "opening backups with age")?,
                 // The chart tests compile Helm and promtool if they are missing.
-                HELM.get()?,
+                HELM.install()?,
                 // promtool is in the `prometheus` package on Debian 12, and in its own package on later
                 // releases.
-                from_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
-                Some(NEXTEST.get()?.map_or_else(compile_nextest, Ok)?),
+                install_with_devcluster(&["debian", "promtool", "prometheus", "promtool"])?,
+                Some(NEXTEST.install()?.map_or_else(compile_nextest, Ok)?),
             ];
             Ok(Self { programs: programs.into_iter().flatten().collect(), nats_server: None })
         })
@@ -97,17 +102,17 @@ impl Tools {
     /// Returns these tools plus Go, which is installed if necessary. `devcluster` must already be built.
     pub(super) fn with_go(&self) -> Result<Self> {
         let mut tools = self.clone();
-        tools.programs.extend(from_devcluster(&["go"])?);
+        tools.programs.extend(install_with_devcluster(&["go"])?);
         Ok(tools)
     }
 
     /// Returns these tools plus nats-server. Compiles the server unless the `NATS_SERVER` environment
     /// variable provides its path.
-    pub(crate) fn with_nats_server(self, runner: &Parts) -> Result<Self> {
-        if !packages::are_there_for(runner, "tests of JetStream", &[GO.package]) {
+    pub(crate) fn with_nats_server(self, runner: &Runner) -> Result<Self> {
+        if !packages::require_packages(runner, "tests of JetStream", &[GO.package]) {
             return Ok(self);
         }
-        runner.run("compiling nats-server", LONG, || {
+        runner.run("compiling nats-server", LONG_TIMEOUT, || {
             let tools = self.with_go()?;
             let program = match env::var_os("NATS_SERVER") {
                 Some(program) => program.into(),
@@ -118,9 +123,9 @@ impl Tools {
     }
 
     /// Returns the `--skip` arguments that exclude the tests whose tools are missing.
-    pub(super) fn skipped_tests(&self) -> Vec<&'static str> {
+    pub(super) fn skip_args(&self) -> Vec<&'static str> {
         let is_missing =
-            |tool: &Packaged| !self.programs.iter().any(|program| program.ends_with(tool.program));
+            |tool: &CondaTool| !self.programs.iter().any(|program| program.ends_with(tool.program));
         let modules = [(OBJECT_STORE, "object_store::"), (AGE, "age_tool::")];
         modules
             .into_iter()
@@ -130,7 +135,7 @@ impl Tools {
     }
 
     /// Makes the tools available to `command` by setting its `PATH` and `NATS_SERVER` environment variables.
-    pub(crate) fn add_to(&self, command: Step) -> Result<Step> {
+    pub(crate) fn add_to_env(&self, command: Cmd) -> Result<Cmd> {
         let path: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
         // Do not move directories that are already in `PATH` to the front, or an old system Go would shadow
         // the newer one.
@@ -145,9 +150,9 @@ impl Tools {
 
     /// Returns a `cargo nextest run` command. Unlike `cargo test`, nextest kills a test that times out and
     /// reports its name.
-    pub(super) fn nextest(&self) -> Result<Step> {
+    pub(super) fn nextest_command(&self) -> Result<Cmd> {
         let run = ["nextest", "run", "--cargo-quiet"];
-        let nextest = self.add_to(Step::cargo())?.args(run);
+        let nextest = self.add_to_env(Cmd::cargo())?.args(run);
         let shows_bars = io::stderr().is_terminal() && env::var_os("TERM").is_some_and(|name| name != "dumb");
         if shows_bars {
             return Ok(nextest);
@@ -160,9 +165,18 @@ impl Tools {
     /// Compiles nats-server and returns its path. Otherwise the first JetStream test would have to compile it
     /// within the test's timeout.
     fn compile_nats_server(&self) -> Result<PathBuf> {
-        let program = compiled()?.join("nats-server");
-        self.add_to(Step::new("nice"))?
-            .args(["go", "build", "-C", NATS_MODULE, "-mod=readonly", "-trimpath", "-buildvcs=false", "-o"])
+        let program = compiled_tools_dir()?.join("nats-server");
+        self.add_to_env(Cmd::new("nice"))?
+            .args([
+                "go",
+                "build",
+                "-C",
+                NATS_GO_MODULE,
+                "-mod=readonly",
+                "-trimpath",
+                "-buildvcs=false",
+                "-o",
+            ])
             .args([program.as_os_str(), "github.com/nats-io/nats-server/v2".as_ref()])
             .env("GOWORK", "off")
             .env("GOFLAGS", "")
@@ -175,10 +189,10 @@ impl Tools {
 /// Compiles cargo-nextest from source and returns its path. This tool is never skipped, because it enforces
 /// the test timeouts.
 fn compile_nextest() -> Result<PathBuf> {
-    let root = compiled()?.join(format!("cargo-nextest-{NEXTEST_VERSION}"));
+    let root = compiled_tools_dir()?.join(format!("cargo-nextest-{NEXTEST_VERSION}"));
     let program = root.join("bin").join(NEXTEST.program);
     if !program.exists() {
-        Step::cargo()
+        Cmd::cargo()
             .args(["install", NEXTEST.program, "--version", NEXTEST_VERSION, "--locked", "--quiet"])
             // Unoptimised and without its updater, it compiles in a fraction of the time.
             .args(["--debug", "--no-default-features", "--features", "default-no-update", "--root"])
@@ -193,13 +207,13 @@ fn compile_nextest() -> Result<PathBuf> {
 }
 
 /// Returns the directory for tools that are compiled from source.
-fn compiled() -> Result<PathBuf> {
+fn compiled_tools_dir() -> Result<PathBuf> {
     Ok(path::absolute(target_dir().join("tools"))?)
 }
 
 /// Runs a `devcluster` subcommand that installs a tool. Returns the path that it prints, or `None` if the
 /// tool is unavailable.
-fn from_devcluster(command: &[&str]) -> Result<Option<PathBuf>> {
-    let path = Step::new(build::program("devcluster")).args(command).output()?;
+fn install_with_devcluster(command: &[&str]) -> Result<Option<PathBuf>> {
+    let path = Cmd::new(build::debug_binary_path("devcluster")).args(command).output()?;
     Ok(Some(path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from))
 }

@@ -11,20 +11,20 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 /// Timeout value that lets the test machine run indefinitely.
-pub(crate) const NO_LIMIT: u32 = 0;
+pub(crate) const NO_TIMEOUT: u32 = 0;
 
 /// Whether the test machine's files are removed or kept when the machine stops.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Afterwards {
+pub(crate) enum CleanupPolicy {
     Remove,
     Keep,
 }
 
 /// The initial contents of the test machine's root directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Files {
+pub(crate) enum InitialFiles {
     /// An empty directory. Files from an earlier run are removed.
-    New,
+    Empty,
     /// The files that an earlier run kept.
     Kept,
 }
@@ -35,11 +35,11 @@ pub(crate) enum Files {
 /// The namespaces are destroyed when this value is dropped or this process exits, even if it is killed.
 /// Either event closes a pipe to their init process. A script on the host then cleans up the machine's files.
 pub(crate) struct Namespaces {
-    cleaner: Child,
+    host_script: Child,
     /// Pipe to the test machine's init process. Closing the pipe stops the machine. `None` only during drop.
-    pipe: Option<ChildStdin>,
+    shutdown_pipe: Option<ChildStdin>,
     /// Host PID of the test machine's init process.
-    init: String,
+    init_pid: String,
 }
 
 impl Namespaces {
@@ -50,11 +50,11 @@ impl Namespaces {
     pub(crate) fn start(
         root: &Path,
         timeout_minutes: u32,
-        files: Files,
-        cleanup: Afterwards,
+        files: InitialFiles,
+        cleanup: CleanupPolicy,
     ) -> Result<Self> {
-        let files = if files == Files::New { "new" } else { "kept" };
-        let cleanup = if cleanup == Afterwards::Remove { "remove" } else { "keep" };
+        let files = if files == InitialFiles::Empty { "new" } else { "kept" };
+        let cleanup = if cleanup == CleanupPolicy::Remove { "remove" } else { "keep" };
         let mut cleaner = Command::new("sh")
             .args(["-c", include_str!("host.sh"), "new-machine"])
             .arg(root)
@@ -70,8 +70,8 @@ impl Namespaces {
         if let Some(output) = cleaner.stdout.take() {
             BufReader::new(output).read_line(&mut init)?;
         }
-        let namespaces = Self { cleaner, pipe, init: init.trim().to_owned() };
-        if namespaces.init.is_empty() {
+        let namespaces = Self { host_script: cleaner, shutdown_pipe: pipe, init_pid: init.trim().to_owned() };
+        if namespaces.init_pid.is_empty() {
             bail!("cannot start the new machine");
         }
         Ok(namespaces)
@@ -80,7 +80,7 @@ impl Namespaces {
     /// Returns a command that runs `program` inside the namespaces.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
-        command.args(["--target", &self.init, "--mount", "--pid", "--"]).arg(program);
+        command.args(["--target", &self.init_pid, "--mount", "--pid", "--"]).arg(program);
         command
     }
 
@@ -97,8 +97,8 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        drop(self.pipe.take());
-        if let Err(error) = self.cleaner.wait() {
+        drop(self.shutdown_pipe.take());
+        if let Err(error) = self.host_script.wait() {
             eprintln!("cannot wait for the new machine to stop: {error}");
         }
     }

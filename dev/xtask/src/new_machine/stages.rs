@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
-use super::steps::Ran;
+use super::steps::CommandResult;
 
 /// A group of README commands that can be tested independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -19,38 +19,38 @@ pub(super) enum Stage {
 }
 
 /// A shell command to run on the test machine, with its expected result.
-pub(super) struct Typed {
+pub(super) struct TestCommand {
     pub(super) line: String,
     pub(super) may_use_sudo: bool,
-    succeeds: bool,
+    expects_success: bool,
     /// Strings that the command's output must contain.
-    prints: &'static [&'static str],
+    expected_output: &'static [&'static str],
 }
 
-impl Typed {
+impl TestCommand {
     pub(super) fn new(line: &str) -> Self {
-        Self { line: line.to_owned(), may_use_sudo: true, succeeds: true, prints: &[] }
+        Self { line: line.to_owned(), may_use_sudo: true, expects_success: true, expected_output: &[] }
     }
 
-    pub(super) fn check(&self, result: &Ran) -> Result<()> {
-        ensure!(result.passwords <= 1, "it asked for the password {} times", result.passwords);
+    pub(super) fn check(&self, result: &CommandResult) -> Result<()> {
+        ensure!(result.password_prompts <= 1, "it asked for the password {} times", result.password_prompts);
         ensure!(
-            result.status.success() == self.succeeds,
+            result.status.success() == self.expects_success,
             "it exited with an unexpected status ({})",
             result.status
         );
-        for text in self.prints {
+        for text in self.expected_output {
             ensure!(result.output.contains(text), "it did not print {text:?}");
         }
         Ok(())
     }
 
-    fn prints(self, prints: &'static [&'static str]) -> Self {
-        Self { prints, ..self }
+    fn expect_output(self, prints: &'static [&'static str]) -> Self {
+        Self { expected_output: prints, ..self }
     }
 
-    fn fails(self) -> Self {
-        Self { succeeds: false, ..self }
+    fn expect_failure(self) -> Self {
+        Self { expects_success: false, ..self }
     }
 
     fn without_sudo(self) -> Self {
@@ -59,28 +59,34 @@ impl Typed {
 }
 
 impl Stage {
-    pub(super) fn lines(self) -> Vec<Typed> {
-        let in_cluster = |line| Typed::new(&format!(r#"eval "$(target/debug/devcluster env)" && {line}"#));
+    pub(super) fn commands(self) -> Vec<TestCommand> {
+        let in_cluster =
+            |line| TestCommand::new(&format!(r#"eval "$(target/debug/devcluster env)" && {line}"#));
         match self {
             Self::UpWithoutSudo => vec![
-                Typed::new("cargo xtask up").without_sudo().fails().prints(&["--bin chat-node", "--context"]),
+                TestCommand::new("cargo xtask up")
+                    .without_sudo()
+                    .expect_failure()
+                    .expect_output(&["--bin chat-node", "--context"]),
             ],
             Self::Up => vec![
-                Typed::new("cargo xtask up").prints(&["The room `lounge` is running"]),
-                in_cluster("kubectl get chatrooms").without_sudo().prints(&["Serving"]),
-                in_cluster(r#"sudo --user nobody cat "$KUBECONFIG""#).fails().prints(&["Permission denied"]),
-                Typed::new("target/debug/devcluster status").prints(&["node0"]),
-                Typed::new("cargo xtask down"),
-                Typed::new("sudo --preserve-env=HOME env PATH=$PATH cargo xtask down")
-                    .fails()
-                    .prints(&["without sudo: cargo xtask down"]),
+                TestCommand::new("cargo xtask up").expect_output(&["The room `lounge` is running"]),
+                in_cluster("kubectl get chatrooms").without_sudo().expect_output(&["Serving"]),
+                in_cluster(r#"sudo --user nobody cat "$KUBECONFIG""#)
+                    .expect_failure()
+                    .expect_output(&["Permission denied"]),
+                TestCommand::new("target/debug/devcluster status").expect_output(&["node0"]),
+                TestCommand::new("cargo xtask down"),
+                TestCommand::new("sudo --preserve-env=HOME env PATH=$PATH cargo xtask down")
+                    .expect_failure()
+                    .expect_output(&["without sudo: cargo xtask down"]),
             ],
-            Self::Test => vec![Typed::new("cargo xtask test")],
+            Self::Test => vec![TestCommand::new("cargo xtask test")],
             Self::TestWithoutSudo => {
                 vec![
-                    Typed::new("cargo xtask test")
+                    TestCommand::new("cargo xtask test")
                         .without_sudo()
-                        .prints(&["Skipped:", "in a cluster: root is needed"]),
+                        .expect_output(&["Skipped:", "in a cluster: root is needed"]),
                 ]
             }
         }

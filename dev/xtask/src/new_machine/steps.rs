@@ -9,32 +9,32 @@ use std::{
 
 use anyhow::{Context, Result};
 
-use super::debian::{PASSWORD, PROMPT};
+use super::debian::{PASSWORD, SUDO_PROMPT};
 
 /// The exit status, output and timings of a finished command.
-pub(crate) struct Ran {
+pub(crate) struct CommandResult {
     title: String,
     pub(crate) status: ExitStatus,
     pub(crate) output: String,
     /// Number of times that sudo prompted for the password.
-    pub(crate) passwords: usize,
-    took: Duration,
-    steps: Vec<Taken>,
+    pub(crate) password_prompts: usize,
+    duration: Duration,
+    steps: Vec<StepTiming>,
 }
 
 /// The title and duration of one step of a command.
 #[derive(Debug, PartialEq)]
-struct Taken {
+struct StepTiming {
     title: String,
-    took: Duration,
+    duration: Duration,
 }
 
 /// A line of a command's output, paired with the time since the command started.
-type Line = (Duration, String);
+type TimedLine = (Duration, String);
 
 /// Runs `command` to completion, and copies its output to stderr and `log`. Enters the password whenever sudo
 /// prompts for it.
-pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result<Ran> {
+pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result<CommandResult> {
     let start = Instant::now();
     let (read, write) = std::io::pipe()?;
     let mut child = command
@@ -53,29 +53,36 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
         let line = line?;
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end();
-        if line.ends_with(PROMPT) {
+        if line.ends_with(SUDO_PROMPT) {
             passwords += 1;
             writeln!(stdin, "{PASSWORD}").context("cannot type the password")?;
         }
         output.extend([line, "\n"]);
         eprintln!("    {line}");
         writeln!(log, "{line}").context("cannot write the log")?;
-        if is_step(line) {
+        if is_step_marker(line) {
             headings.push((start.elapsed(), line.to_owned()));
         }
     }
     let status = child.wait()?;
     let took = start.elapsed();
-    Ok(Ran { title, status, output, passwords, took, steps: steps(&headings, took) })
+    Ok(CommandResult {
+        title,
+        status,
+        output,
+        password_prompts: passwords,
+        duration: took,
+        steps: step_timings(&headings, took),
+    })
 }
 
 /// Returns whether `line` marks a step: an xtask heading, or a `compiled NAME in N s` message from
 /// `devcluster`.
-fn is_step(line: &str) -> bool {
-    line.starts_with("==> ") || compiled(line).is_some()
+fn is_step_marker(line: &str) -> bool {
+    line.starts_with("==> ") || parse_compile_time(line).is_some()
 }
 
-fn compiled(line: &str) -> Option<(&str, u64)> {
+fn parse_compile_time(line: &str) -> Option<(&str, u64)> {
     let (_, compiled) = line.split_once(" compiled ")?;
     let (name, seconds) = compiled.strip_suffix(" s")?.split_once(" in ")?;
     Some((name, seconds.parse().ok()?))
@@ -85,31 +92,33 @@ fn compiled(line: &str) -> Option<(&str, u64)> {
 ///
 /// A step lasts until the next heading, and the last step lasts until `total_duration`. Each step is followed
 /// by an entry for every binary that was compiled during the step.
-fn steps(lines: &[Line], total_duration: Duration) -> Vec<Taken> {
+fn step_timings(lines: &[TimedLine], total_duration: Duration) -> Vec<StepTiming> {
     let headings: Vec<_> =
         lines.iter().filter_map(|(at, line)| Some((*at, line.strip_prefix("==> ")?))).collect();
     let Some(&(first, _)) = headings.first() else { return Vec::new() };
     let mut steps = Vec::new();
     if first >= Duration::from_secs(1) {
-        steps.push(Taken { title: "`cargo xtask` is compiled".to_owned(), took: first });
+        steps.push(StepTiming { title: "`cargo xtask` is compiled".to_owned(), duration: first });
     }
     let ends = headings.iter().skip(1).map(|(at, _)| *at).chain([total_duration]);
     for ((since, title), until) in headings.iter().zip(ends) {
-        steps.push(Taken { title: (*title).to_owned(), took: until - *since });
+        steps.push(StepTiming { title: (*title).to_owned(), duration: until - *since });
         let within = lines.iter().filter(|(at, _)| (since..=&until).contains(&at));
-        steps.extend(within.filter_map(|(_, line)| compiled(line)).map(|(name, seconds)| Taken {
-            title: format!("– of this: {name} is compiled"),
-            took: Duration::from_secs(seconds),
+        steps.extend(within.filter_map(|(_, line)| parse_compile_time(line)).map(|(name, seconds)| {
+            StepTiming {
+                title: format!("– of this: {name} is compiled"),
+                duration: Duration::from_secs(seconds),
+            }
         }));
     }
     steps
 }
 
 /// Formats the durations of the commands and their steps as a Markdown table.
-pub(crate) fn table(results: &[Ran]) -> String {
+pub(crate) fn format_timing_table(results: &[CommandResult]) -> String {
     let mut text = "| step | seconds |\n|---|---|\n".to_owned();
-    for Ran { title, status, took, steps, .. } in results {
-        for Taken { title, took } in steps {
+    for CommandResult { title, status, duration: took, steps, .. } in results {
+        for StepTiming { title, duration: took } in steps {
             text.push_str(&format!("| {title} | {} |\n", took.as_secs()));
         }
         let failed = if status.success() { String::new() } else { format!(" ({status})") };
@@ -126,8 +135,8 @@ mod tests {
     fn steps_go_from_heading_to_heading() {
         let line = |second, text: &str| (Duration::from_secs(second), text.to_owned());
         let lines = [line(10, "==> first"), line(30, " 17.0s compiled etcd in 12 s"), line(40, "==> second")];
-        let steps = steps(&lines, Duration::from_secs(45));
-        let steps: Vec<_> = steps.iter().map(|step| (step.title.as_str(), step.took.as_secs())).collect();
+        let steps = step_timings(&lines, Duration::from_secs(45));
+        let steps: Vec<_> = steps.iter().map(|step| (step.title.as_str(), step.duration.as_secs())).collect();
         assert_eq!(
             steps,
             [
@@ -141,6 +150,6 @@ mod tests {
 
     #[test]
     fn a_command_without_headings_has_no_steps() {
-        assert_eq!(steps(&[], Duration::from_secs(1)), []);
+        assert_eq!(step_timings(&[], Duration::from_secs(1)), []);
     }
 }

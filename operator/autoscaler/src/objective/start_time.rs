@@ -50,7 +50,7 @@ impl StartTimeEstimator {
     ///
     /// This is the maximum of the recent measurements, because the next pod may also have to wait for a new
     /// Kubernetes node.
-    pub(super) fn expected(&self) -> Duration {
+    pub(super) fn estimate(&self) -> Duration {
         self.measured.iter().copied().max().unwrap_or(DEFAULT_START_TIME)
     }
 }

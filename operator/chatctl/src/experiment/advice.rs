@@ -31,7 +31,7 @@ fn speed_warning(experiment: &Experiment) -> Option<String> {
 
 /// Returns a warning if any autoscaler would not scale up before its chat nodes are full.
 fn scale_up_warning(arms: &[Arm]) -> Option<String> {
-    let mut affected = arms.iter().filter_map(|arm| Some((arm, scale_up_problem(arm)?)));
+    let mut affected = arms.iter().filter_map(|arm| Some((arm, describe_scale_up_problem(arm)?)));
     let (arm, problem) = affected.next()?;
     let others = match affected.count() {
         0 => String::new(),
@@ -44,7 +44,7 @@ fn scale_up_warning(arms: &[Arm]) -> Option<String> {
 /// Returns a warning about the first autoscaling field that is set but has no effect.
 fn ignored_field_warning(arms: &[Arm]) -> Option<String> {
     arms.iter().find_map(|arm| {
-        let field = field_without_effect(arm)?;
+        let field = find_ignored_field(arm)?;
         Some(format!(
             "Warning: in the arm {}, room.{field} has no effect. It only applies to targets such as \
              connectionsPerNode, and the arm sets none.",
@@ -57,7 +57,7 @@ fn ignored_field_warning(arms: &[Arm]) -> Option<String> {
 ///
 /// Fields such as `headroomPercent` only apply to metric targets. An autoscaler that has only an `objective`
 /// ignores them.
-fn field_without_effect(arm: &Arm) -> Option<String> {
+fn find_ignored_field(arm: &Arm) -> Option<String> {
     let Scaler::BuiltIn { policy, .. } = &arm.scaler else { return None };
     let has_only_an_objective = policy.objective.is_some()
         && policy.targets == autoscaler::Targets::default()
@@ -67,12 +67,12 @@ fn field_without_effect(arm: &Arm) -> Option<String> {
             ["headroomPercent", "lookAhead", "scaleUpAfter", "scaleDownAfter"].contains(&field)
         })
     };
-    arm.field_paths().into_iter().find(applies_to_targets).filter(|_| has_only_an_objective)
+    arm.explicit_field_paths().into_iter().find(applies_to_targets).filter(|_| has_only_an_objective)
 }
 
 /// Describes why the arm's autoscaler would not scale up before its chat nodes are full. Returns `None` if
 /// there is no such problem.
-fn scale_up_problem(arm: &Arm) -> Option<String> {
+fn describe_scale_up_problem(arm: &Arm) -> Option<String> {
     let capacity = arm.capacity;
     match &arm.scaler {
         Scaler::Hpa(hpa) => {

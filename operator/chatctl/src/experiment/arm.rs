@@ -25,9 +25,9 @@ pub(crate) struct Arm {
     pub(crate) raw_room: Map<String, Value>,
     pub(crate) scaler: Scaler,
     /// Minimum number of chat nodes.
-    pub(crate) min: u32,
+    pub(crate) min_nodes: u32,
     /// Maximum number of chat nodes.
-    pub(crate) max: u32,
+    pub(crate) max_nodes: u32,
     /// Maximum number of clients that one chat node accepts.
     pub(crate) capacity: u32,
     /// CPU limit of each chat node in millicores, or `None` if unlimited.
@@ -180,8 +180,8 @@ impl Arm {
             room,
             raw_room,
             scaler,
-            min: min_nodes,
-            max: max_nodes,
+            min_nodes,
+            max_nodes,
             capacity,
             cpu_limit,
             start_time,
@@ -194,7 +194,7 @@ impl Arm {
     }
 
     /// Returns the dotted paths of all ChatRoom spec fields that the manifest sets explicitly.
-    pub(crate) fn field_paths(&self) -> Vec<String> {
+    pub(crate) fn explicit_field_paths(&self) -> Vec<String> {
         let mut paths = Vec::new();
         for (key, value) in &self.raw_room {
             collect_field_paths(key, value, &mut paths);

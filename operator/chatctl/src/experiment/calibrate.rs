@@ -63,8 +63,13 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
     };
     let node_binary = host::find_chat_node(options.chat_node.as_deref())?;
     let nodes = operator::autoscaling::required_nodes(&arm.room);
-    let smallest =
-        Arm { scaler: Scaler::Fixed, min: nodes, max: nodes, capacity: MAX_CLIENTS, ..arm.clone() };
+    let smallest = Arm {
+        scaler: Scaler::Fixed,
+        min_nodes: nodes,
+        max_nodes: nodes,
+        capacity: MAX_CLIENTS,
+        ..arm.clone()
+    };
     let demand = &experiment.load.demand(experiment.seed(1));
     let trial =
         Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: DEFAULT_START_TIME };
@@ -149,7 +154,7 @@ impl CapacitySearch {
         sleep(SETTLE_TIME).await;
         let mut missed_seconds = 0;
         let mut worst_p99_ms = 0.0_f64;
-        let before = idle_time()?;
+        let before = read_cpu_idle_time()?;
         let start = Instant::now();
         for _ in 0..MEASUREMENT_SECONDS {
             let second = Instant::now();
@@ -160,7 +165,7 @@ impl CapacitySearch {
             worst_p99_ms = worst_p99_ms.max(totals.p99_ms);
         }
         let cores = std::thread::available_parallelism()?.get() as f64;
-        let idle = (idle_time()? - before).as_secs_f64() / start.elapsed().as_secs_f64();
+        let idle = (read_cpu_idle_time()? - before).as_secs_f64() / start.elapsed().as_secs_f64();
         eprintln!("  {clients} clients: p99 latency {worst_p99_ms:.0} ms");
         Ok(Measurement {
             meets_slo: missed_seconds <= MAX_MISSED_SECONDS,
@@ -170,7 +175,7 @@ impl CapacitySearch {
 }
 
 /// Returns the host's cumulative idle time, summed over all cores.
-fn idle_time() -> Result<Duration> {
+fn read_cpu_idle_time() -> Result<Duration> {
     // The first line adds up all cores, and its fourth number is the idle time.
     let stat = std::fs::read_to_string("/proc/stat")?;
     let hundredths = stat.split_whitespace().nth(4).and_then(|idle| idle.parse::<u64>().ok());

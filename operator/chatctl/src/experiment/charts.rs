@@ -33,7 +33,7 @@ pub(crate) struct ArmCharts<'a> {
 
 /// Renders time-series charts for the first run of each experiment arm that is selected for display.
 pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<ArmCharts<'a>> {
-    let runs: Vec<_> = front.highlighted().into_iter().map(|point| point.runs.all[0]).collect();
+    let runs: Vec<_> = front.points_to_display().into_iter().map(|point| point.runs.all[0]).collect();
     let scale = time_series::Scale::for_runs(results, &runs);
     let render_run = |(number, run): (usize, &'a super::results::Run)| {
         let words = run.arm.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use autoscaler::{Load, Observation};
 use clients::endpoints::Endpoints;
-use contract::{config, metrics, ports, process::MAY_CRASH_VARIABLE};
+use contract::{config, metrics, ports, process::ALLOW_CRASH_VARIABLE};
 use elasticity::sample::Node;
 use futures::future::join_all;
 use harness::{Deadline, admin::Admin};
@@ -87,7 +87,7 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
         stateful.storage.retain = Retain::Delete;
     }
     if arm.has_kill_faults {
-        allow_crashes(&mut spec);
+        enable_crash_endpoint(&mut spec);
     }
     let clients = LabelSelector {
         match_labels: Some(names::experiment_labels(experiment)),
@@ -111,7 +111,7 @@ fn build_chat_room(trial: &Trial<'_>, name: &str, experiment: &str, owner: &Owne
 /// Sets the environment variable that enables the chat nodes' crash endpoint.
 ///
 /// Returns `None` if the pod template is malformed. The operator reports that error later.
-fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
+fn enable_crash_endpoint(spec: &mut ChatRoomSpec) -> Option<()> {
     let pod = &mut spec.pod_template.get_or_insert_default().spec;
     let containers = pod.entry("containers").or_insert_with(|| json!([])).as_array_mut()?;
     let is_node = |container: &Value| container["name"] == names::NODE_CONTAINER;
@@ -120,7 +120,7 @@ fn allow_crashes(spec: &mut ChatRoomSpec) -> Option<()> {
     }
     let container = containers.iter_mut().find(|container| is_node(container))?.as_object_mut()?;
     let variables = container.entry("env").or_insert_with(|| json!([])).as_array_mut()?;
-    variables.push(json!({"name": MAY_CRASH_VARIABLE, "value": "true"}));
+    variables.push(json!({"name": ALLOW_CRASH_VARIABLE, "value": "true"}));
     Some(())
 }
 
@@ -197,7 +197,7 @@ fn is_condition_true(room: &ChatRoom, type_: &str) -> bool {
 }
 
 /// Returns the room's status message, or an error if its `Stalled` condition is true.
-fn status_message(room: &ChatRoom) -> Result<&str> {
+fn status_message_unless_stalled(room: &ChatRoom) -> Result<&str> {
     let message = room.status.as_ref().map_or("", |status| &status.message);
     ensure!(
         !is_condition_true(room, condition_types::STALLED),
@@ -223,7 +223,7 @@ async fn wait_until_ready(rooms: &Api<ChatRoom>, name: &str, progress: impl Asyn
         {
             return Ok(());
         }
-        let message = status_message(&room)?;
+        let message = status_message_unless_stalled(&room)?;
         deadline.check(&format!("the ChatRoom {name} is ready: {message}"))?;
         if !message.is_empty() {
             progress(message).await;
@@ -259,7 +259,7 @@ impl Room for ClusterRoom {
         {
             let room = self.rooms().get(name).await.map_err(simplify_kube_error);
             let room = room.with_context(|| format!("cannot read the ChatRoom {name}"))?;
-            create_autoscaler(client, namespace, &room, hpa.spec(arm.min, arm.max)).await?;
+            create_autoscaler(client, namespace, &room, hpa.spec(arm.min_nodes, arm.max_nodes)).await?;
             let message = format!("{}: waiting for the autoscaler's first measurement", arm.name);
             wait_for_autoscaler(client, namespace, name, async || progress(&message).await).await?;
         }
@@ -275,7 +275,7 @@ impl Room for ClusterRoom {
         };
         self.last_observed = Instant::now();
         let room = room.with_context(|| format!("the ChatRoom {} was deleted during the run", self.name))?;
-        status_message(&room)?;
+        status_message_unless_stalled(&room)?;
         self.replicas =
             room.spec.replicas.and_then(|replicas| replicas.try_into().ok()).unwrap_or(self.replicas);
         let has_terminated = |pod: &Pod| {
@@ -363,7 +363,7 @@ impl Room for ClusterRoom {
     }
 
     async fn shut_down(self) -> Result<()> {
-        delete(&self.client, &self.namespace, &self.name).await?;
+        delete_room(&self.client, &self.namespace, &self.name).await?;
         let deadline = Deadline::after(TERMINATION_TIMEOUT);
         while !self.pods().await?.is_empty() {
             deadline.check(&format!("the pods of the deleted room {} are gone", self.name))?;
@@ -374,7 +374,7 @@ impl Room for ClusterRoom {
 }
 
 /// Deletes a ChatRoom. Succeeds if the ChatRoom does not exist.
-pub(crate) async fn delete(client: &Client, namespace: &str, name: &str) -> Result<()> {
+pub(crate) async fn delete_room(client: &Client, namespace: &str, name: &str) -> Result<()> {
     let rooms = Api::<ChatRoom>::namespaced(client.clone(), namespace);
     match rooms.delete(name, &DeleteParams::background()).await {
         Ok(_) => Ok(()),

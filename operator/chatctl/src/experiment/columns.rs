@@ -30,7 +30,7 @@ pub(crate) struct Column {
     format: ValueFormat,
     category: MetricCategory,
     /// Whether the column is included in compact tables, such as the terminal summary.
-    pub(crate) is_important: bool,
+    pub(crate) is_in_summary: bool,
 }
 
 /// Display format of a metric's values.
@@ -58,7 +58,7 @@ pub(crate) const WAITING: Column = Column {
     value: |summary| Some(summary.waiting_percent),
     format: ValueFormat { decimals: 1, suffix: "%" },
     category: MetricCategory::General,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const SLO_MISSED: Column = Column {
@@ -70,7 +70,7 @@ const SLO_MISSED: Column = Column {
     value: |summary| Some(summary.slo?.missed_percent),
     format: ValueFormat { decimals: 1, suffix: "%" },
     category: MetricCategory::General,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const MAX_CLIENTS_WITHIN_SLO: Column = Column {
@@ -79,10 +79,10 @@ const MAX_CLIENTS_WITHIN_SLO: Column = Column {
     meaning: "Highest number of clients on one node while the SLO was met",
     formula: "maximum connections per node, over the samples that met the SLO",
     source: SOURCE_PROJECT,
-    value: |summary| Some(summary.slo?.kept_with.into()),
+    value: |summary| Some(summary.slo?.max_connections_within_slo.into()),
     format: ValueFormat { decimals: 0, suffix: "" },
     category: MetricCategory::General,
-    is_important: false,
+    is_in_summary: false,
 };
 
 const UNDER_PROVISIONED: Column = Column {
@@ -94,7 +94,7 @@ const UNDER_PROVISIONED: Column = Column {
     value: |summary| Some(summary.under_percent),
     format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const LONGEST_UNDER_PROVISIONED: Column = Column {
@@ -106,7 +106,7 @@ const LONGEST_UNDER_PROVISIONED: Column = Column {
     value: |summary| Some(summary.longest_under_seconds),
     format: ValueFormat { decimals: 0, suffix: " s" },
     category: MetricCategory::Provisioning,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const MISSING: Column = Column {
@@ -118,7 +118,7 @@ const MISSING: Column = Column {
     value: |summary| Some(summary.missing_percent),
     format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
-    is_important: false,
+    is_in_summary: false,
 };
 
 const OVER_PROVISIONED: Column = Column {
@@ -130,7 +130,7 @@ const OVER_PROVISIONED: Column = Column {
     value: |summary| Some(summary.over_percent),
     format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const EXCESS: Column = Column {
@@ -142,7 +142,7 @@ const EXCESS: Column = Column {
     value: |summary| summary.excess_percent,
     format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
-    is_important: false,
+    is_in_summary: false,
 };
 
 const SPARE: Column = Column {
@@ -154,7 +154,7 @@ const SPARE: Column = Column {
     value: |summary| Some(summary.spare_percent),
     format: ValueFormat { decimals: 0, suffix: "%" },
     category: MetricCategory::Provisioning,
-    is_important: false,
+    is_in_summary: false,
 };
 
 const LONGEST_IMBALANCE: Column = Column {
@@ -166,7 +166,7 @@ const LONGEST_IMBALANCE: Column = Column {
     value: |summary| Some(summary.longest_uneven_seconds),
     format: ValueFormat { decimals: 0, suffix: " s" },
     category: MetricCategory::General,
-    is_important: false,
+    is_in_summary: false,
 };
 
 pub(crate) const COST: Column = Column {
@@ -178,7 +178,7 @@ pub(crate) const COST: Column = Column {
     value: |summary| Some(summary.node_minutes),
     format: ValueFormat { decimals: 1, suffix: "" },
     category: MetricCategory::General,
-    is_important: true,
+    is_in_summary: true,
 };
 
 pub(crate) const COST_MULTIPLE: Column = Column {
@@ -190,7 +190,7 @@ pub(crate) const COST_MULTIPLE: Column = Column {
     value: |summary| summary.cost_multiple,
     format: ValueFormat { decimals: 2, suffix: "" },
     category: MetricCategory::Provisioning,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const ACTIONS: Column = Column {
@@ -202,7 +202,7 @@ const ACTIONS: Column = Column {
     value: |summary| summary.scaling_actions.map(f64::from),
     format: ValueFormat { decimals: 0, suffix: "" },
     category: MetricCategory::General,
-    is_important: false,
+    is_in_summary: false,
 };
 
 pub(crate) const RECONNECTS: Column = Column {
@@ -214,7 +214,7 @@ pub(crate) const RECONNECTS: Column = Column {
     value: |summary| Some(summary.reconnects_per_client_hour),
     format: ValueFormat { decimals: 1, suffix: "/h" },
     category: MetricCategory::General,
-    is_important: true,
+    is_in_summary: true,
 };
 
 const P99: Column = Column {
@@ -226,7 +226,7 @@ const P99: Column = Column {
     value: |summary| Some(summary.p99_ms),
     format: ValueFormat { decimals: 1, suffix: " ms" },
     category: MetricCategory::Messages,
-    is_important: true,
+    is_in_summary: true,
 };
 
 pub(crate) const COLUMNS: [&Column; 15] = [
@@ -258,7 +258,7 @@ impl Column {
     }
 
     /// Returns whether simulations can compute this metric.
-    pub(crate) fn is_simulated(&self) -> bool {
+    pub(crate) fn can_be_simulated(&self) -> bool {
         self.category != MetricCategory::Messages
     }
 
@@ -298,7 +298,7 @@ impl Column {
     }
 
     /// Formats the median of this metric over `runs`, or a dash if the median is unknown.
-    pub(crate) fn cell(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
+    pub(crate) fn format_median(&self, results: &Results, runs: &ArmRuns<'_>) -> String {
         self.median(results, runs).map_or_else(|| "–".to_owned(), |median| self.format_value(median))
     }
 
@@ -324,7 +324,7 @@ impl Column {
             Some(self.value_for(results, run)? - self.value_for(results, partner)?)
         };
         let differences: Vec<f64> = runs.all.iter().filter_map(pair_difference).collect();
-        statistics::Difference::paired(&differences)
+        statistics::Difference::from_paired_differences(&differences)
     }
 
     /// Formats the mean difference in this metric between `runs` and `base`, with its confidence interval. An

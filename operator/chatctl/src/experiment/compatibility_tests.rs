@@ -34,13 +34,13 @@ fn experiments_of_every_release_are_still_accepted() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../manifests/experiments");
     let mut accepted = 0;
     for release in released::releases() {
-        release.write("experiments/other-fields.yaml", OTHER_FIELDS);
+        release.record_sample("experiments/other-fields.yaml", OTHER_FIELDS);
         for example in fs::read_dir(&examples).unwrap().map(|file| file.unwrap()) {
             if example.path().extension().is_none_or(|extension| extension != "yaml") {
                 continue;
             }
             let text = fs::read_to_string(example.path()).unwrap();
-            release.write(&format!("experiments/{}", example.file_name().display()), &text);
+            release.record_sample(&format!("experiments/{}", example.file_name().display()), &text);
         }
         for (file, text) in release.samples("experiments") {
             let parsed = parse(&text, &examples);
@@ -63,7 +63,7 @@ fn results_of_every_release_are_still_read_and_written() {
                 let html = report::html(&results, &ParetoFront::from_results(&results));
                 assert!(html.contains("HPA"), "the report must list the arms");
                 let values = [released, current].map(|text| serde_json::from_str(text).unwrap());
-                data::missing_keys(&values[0], &values[1])
+                data::incompatible_keys(&values[0], &values[1])
             }
             Err(error) => vec![format!("cannot be read: {error}")],
         }

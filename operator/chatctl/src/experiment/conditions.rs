@@ -17,7 +17,7 @@ use super::admin::admin_request;
 const BASELINE_DURATION: Duration = Duration::from_secs(1);
 /// Maximum CPU pressure or background CPU usage, in percent, at which a run's latency measurements are still
 /// reliable.
-const MAX_DISTURBANCE_PERCENT: f64 = 25.0;
+const MAX_CPU_CONTENTION_PERCENT: f64 = 25.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -26,25 +26,25 @@ pub(crate) struct RunConditions {
     pub(crate) started: String,
     /// Names and versions of the software used in the run.
     #[serde(rename = "programs")]
-    pub(crate) programs: Vec<String>,
+    pub(crate) software_versions: Vec<String>,
     /// CPU utilization of the host just before the run, in percent. `None` if it could not be read.
     #[serde(rename = "otherWorkPercent")]
-    pub(crate) other_work_percent: Option<f64>,
+    pub(crate) background_cpu_percent: Option<f64>,
     /// Percentage of the run's duration in which at least one process waited for a CPU.
     ///
     /// `None` if the kernel does not provide pressure stall information (PSI).
     pub(crate) cpu_pressure_percent: Option<f64>,
     /// Whether any chat node that the experiment should have crashed was shut down gracefully instead.
     #[serde(rename = "wereKillsStops")]
-    pub(crate) were_kills_stops: bool,
+    pub(crate) had_graceful_kills: bool,
 }
 
 impl RunConditions {
     pub(crate) fn is_disturbed(&self) -> bool {
-        [self.other_work_percent, self.cpu_pressure_percent]
+        [self.background_cpu_percent, self.cpu_pressure_percent]
             .into_iter()
             .flatten()
-            .any(|percent| percent > MAX_DISTURBANCE_PERCENT)
+            .any(|percent| percent > MAX_CPU_CONTENTION_PERCENT)
     }
 }
 
@@ -60,7 +60,7 @@ impl HostMonitor {
     ///
     /// First samples the host's background CPU usage, which takes one second.
     pub(crate) async fn start(mut software_versions: Vec<String>) -> Self {
-        let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
+        let read = || parse_cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
         let before = read();
         sleep(BASELINE_DURATION).await;
         let background_cpu_percent = before.zip(read()).map(|(before, after)| {
@@ -71,18 +71,19 @@ impl HostMonitor {
         software_versions.push(format_version("chatctl", env!("CARGO_PKG_VERSION"), cfg!(debug_assertions)));
         let conditions = RunConditions {
             started: format!("{:.0}", jiff::Timestamp::now()),
-            programs: software_versions,
-            other_work_percent: background_cpu_percent,
+            software_versions,
+            background_cpu_percent,
             ..RunConditions::default()
         };
-        Self { conditions, started_at: Instant::now(), initial_stall_time: cpu_stall_time() }
+        Self { conditions, started_at: Instant::now(), initial_stall_time: read_cpu_stall_time() }
     }
 
     pub(crate) fn finish(self, had_graceful_kills: bool) -> RunConditions {
-        let cpu_pressure_percent = (self.initial_stall_time.zip(cpu_stall_time())).map(|(before, after)| {
-            100.0 * after.saturating_sub(before).div_duration_f64(self.started_at.elapsed())
-        });
-        RunConditions { cpu_pressure_percent, were_kills_stops: had_graceful_kills, ..self.conditions }
+        let cpu_pressure_percent =
+            (self.initial_stall_time.zip(read_cpu_stall_time())).map(|(before, after)| {
+                100.0 * after.saturating_sub(before).div_duration_f64(self.started_at.elapsed())
+            });
+        RunConditions { cpu_pressure_percent, had_graceful_kills, ..self.conditions }
     }
 }
 
@@ -97,7 +98,7 @@ pub(crate) async fn fetch_node_version(admin: Option<SocketAddr>) -> String {
 }
 
 fn parse_build_info(metrics_text: &str) -> Option<String> {
-    let line = metrics_text.lines().find(|line| line.starts_with(metrics::BUILD))?;
+    let line = metrics_text.lines().find(|line| line.starts_with(metrics::BUILD_INFO))?;
     let label = |name: &str| line.split_once(&format!("{name}=\""))?.1.split('"').next();
     Some(format_version("chat-node", label("version")?, label("profile")? == "debug"))
 }
@@ -114,7 +115,7 @@ struct CpuTicks {
 }
 
 /// Parses the contents of `/proc/stat` into the host's busy and total CPU ticks.
-fn cpu_ticks(stat: &str) -> Option<CpuTicks> {
+fn parse_cpu_ticks(stat: &str) -> Option<CpuTicks> {
     let numbers = stat.lines().next()?.split_whitespace().skip(1).take(8).map(|ticks| ticks.parse().ok());
     let ticks: Vec<u64> = numbers.collect::<Option<_>>()?;
     let total = ticks.iter().sum::<u64>();
@@ -124,7 +125,7 @@ fn cpu_ticks(stat: &str) -> Option<CpuTicks> {
 
 /// Returns the cumulative CPU stall time from `/proc/pressure/cpu`, or `None` if the kernel does not provide
 /// it.
-fn cpu_stall_time() -> Option<Duration> {
+fn read_cpu_stall_time() -> Option<Duration> {
     let text = fs::read_to_string("/proc/pressure/cpu").ok()?;
     Some(Duration::from_micros(text.lines().next()?.rsplit_once("total=")?.1.parse().ok()?))
 }
@@ -136,7 +137,7 @@ mod tests {
     #[test]
     fn idle_and_iowait_ticks_are_not_counted_as_busy() {
         assert_eq!(
-            cpu_ticks("cpu  10 1 4 70 5 0 2 8 9 0\ncpu0 1 1 1 1"),
+            parse_cpu_ticks("cpu  10 1 4 70 5 0 2 8 9 0\ncpu0 1 1 1 1"),
             Some(CpuTicks { busy: 25, total: 100 })
         );
     }

@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Spawns a thread that limits the process to `millicores` of CPU until the process exits.
-pub(crate) fn limit(process: &Process, millicores: u32) -> Result<()> {
+pub(crate) fn spawn_limiter(process: &Process, millicores: u32) -> Result<()> {
     let pid = Pid::from_raw(process.id().cast_signed()).context("invalid process ID 0")?;
     let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(pid.as_raw_nonzero().get()))?;
     // Unlike a PID, a pidfd cannot be reused for another process.
@@ -63,7 +63,7 @@ mod tests {
     fn a_busy_process_is_limited_to_its_quota() {
         let busy = Process::start(Command::new("sh").args(["-c", "while :; do :; done"])).unwrap();
         let clock = ClockId::pid_cpu_clock_id(NixPid::from_raw(busy.id().cast_signed())).unwrap();
-        limit(&busy, 200).unwrap();
+        spawn_limiter(&busy, 200).unwrap();
         thread::sleep(Duration::from_secs(2));
         let used = Duration::from(clock.now().unwrap()).as_millis();
         assert!((100..=480).contains(&used), "{used} ms within 2 s");

@@ -135,7 +135,7 @@ impl Experiment {
     /// Returns the default chat node startup time, or `None` if `spec.nodeStart` is not set.
     ///
     /// Each arm of the experiment may override it.
-    pub(crate) fn start_time(&self) -> Result<Option<StartTime>> {
+    pub(crate) fn default_node_start_time(&self) -> Result<Option<StartTime>> {
         self.spec.node_start.as_ref().map(arm::parse_start_time).transpose()
     }
 
@@ -152,7 +152,7 @@ impl Experiment {
         Ok(())
     }
 
-    pub(crate) fn begin(&self) -> InitialState {
+    pub(crate) fn initial_state(&self) -> InitialState {
         self.spec.begin.unwrap_or(InitialState::Warm)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use elasticity::hpa::{Amount, Behavior, Metric, Rules, Select, Settings, StepPolicy};
+use elasticity::hpa::{Amount, Behavior, Metric, Rules, ScalingPolicy, SelectPolicy, Settings};
 use operator::{
     api::{self, HpaMetricType, HpaPolicyType, HpaSelectPolicy, HpaTolerance},
     quantity,
@@ -129,9 +129,9 @@ fn apply_rules(overrides: &api::HpaRules, rules: &mut Rules) -> Result<()> {
         ensure!(rules.stabilization <= MAX_WINDOW, "stabilizationWindowSeconds must be at most 3600");
     }
     rules.select = match select_policy {
-        Some(HpaSelectPolicy::Max) | None => Select::Max,
-        Some(HpaSelectPolicy::Min) => Select::Min,
-        Some(HpaSelectPolicy::Disabled) => Select::Disabled,
+        Some(HpaSelectPolicy::Max) | None => SelectPolicy::Max,
+        Some(HpaSelectPolicy::Min) => SelectPolicy::Min,
+        Some(HpaSelectPolicy::Disabled) => SelectPolicy::Disabled,
     };
     if let Some(policies) = policies {
         ensure!(!policies.is_empty(), "policies is empty: omit it to use the Kubernetes defaults");
@@ -150,7 +150,7 @@ fn apply_rules(overrides: &api::HpaRules, rules: &mut Rules) -> Result<()> {
     Ok(())
 }
 
-fn parse_policy(spec: &api::HpaPolicy) -> Result<StepPolicy> {
+fn parse_policy(spec: &api::HpaPolicy) -> Result<ScalingPolicy> {
     let api::HpaPolicy { type_, value, period_seconds } = *spec;
     ensure!(
         value > 0 && (1..=MAX_PERIOD_SECONDS).contains(&period_seconds),
@@ -160,5 +160,5 @@ fn parse_policy(spec: &api::HpaPolicy) -> Result<StepPolicy> {
         HpaPolicyType::Pods => Amount::Pods(value),
         HpaPolicyType::Percent => Amount::Percent(value),
     };
-    Ok(StepPolicy { amount, period: Duration::from_secs(period_seconds.into()) })
+    Ok(ScalingPolicy { amount, period: Duration::from_secs(period_seconds.into()) })
 }

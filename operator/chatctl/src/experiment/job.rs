@@ -12,7 +12,7 @@ use anstream::{eprintln, println};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use flate2::{Compression, write::GzEncoder};
-use harness::{Deadline, PATIENCE};
+use harness::{Deadline, PROCESS_TIMEOUT};
 use k8s_openapi::{
     ByteString,
     api::{batch::v1::Job, core::v1::ConfigMap},
@@ -68,21 +68,21 @@ struct InCluster {
     experiment: String,
     generation: i64,
     /// Owner reference to the Job. It is set on the ChatRooms that the experiment creates.
-    job: OwnerReference,
+    job_owner_ref: OwnerReference,
     /// Owner reference to the ChatExperiment. It is set on the ConfigMap that stores the results.
-    owner: OwnerReference,
+    experiment_owner_ref: OwnerReference,
     /// Total number of runs in the experiment: the number of arms times the number of repeats.
     total_runs: usize,
-    state: Mutex<State>,
+    state: Mutex<Progress>,
 }
 
 #[derive(Default)]
-struct State {
+struct Progress {
     completed_runs: usize,
     started_runs: usize,
     /// Name of the current run's ChatRoom, or `None` between runs.
-    room: Option<String>,
-    reported: Option<Instant>,
+    current_room: Option<String>,
+    last_reported_at: Option<Instant>,
 }
 
 pub(crate) async fn run(options: &JobOptions) -> Result<()> {
@@ -107,15 +107,15 @@ pub(crate) async fn run(options: &JobOptions) -> Result<()> {
         namespace: namespace.clone(),
         experiment: name.clone(),
         generation: *generation,
-        job: job.owner_ref(&()).context("the Job has no uid")?,
-        owner: resource.owner_ref(&()).context("the ChatExperiment has no uid")?,
+        job_owner_ref: job.owner_ref(&()).context("the Job has no uid")?,
+        experiment_owner_ref: resource.owner_ref(&()).context("the ChatExperiment has no uid")?,
         total_runs: resource.spec.arms.len() * resource.spec.repeats as usize,
         state: Mutex::default(),
     };
     let outcome = in_cluster.run(resource).await;
-    let leftover_room = in_cluster.state().room.take();
+    let leftover_room = in_cluster.state().current_room.take();
     if let Some(room) = leftover_room {
-        cluster_room::delete(&in_cluster.client, namespace, &room).await?;
+        cluster_room::delete_room(&in_cluster.client, namespace, &room).await?;
     }
     let phase = match &outcome {
         Ok(message) => Phase::Complete(message.clone()),
@@ -140,14 +140,15 @@ impl InCluster {
         let interrupted = interrupted.with_context(|| partial_results.clone())?;
         println!("{}", table::summary(&results));
         ensure!(!interrupted, "the experiment was interrupted; {partial_results}");
-        let failure = results.failure().or_else(|| Some(thresholds::check(&results).err()?.to_string()));
+        let failure =
+            results.failure_message().or_else(|| Some(thresholds::check(&results).err()?.to_string()));
         if let Some(failure) = failure {
             bail!("{failure}; {report_location}");
         }
         Ok(report_location)
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+    fn state(&self) -> std::sync::MutexGuard<'_, Progress> {
         // Poisoning can be ignored, because each update is a single statement.
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -158,7 +159,7 @@ impl InCluster {
     async fn update_status(&self, phase: Phase) -> Result<()> {
         let progress = format!("{}/{}", self.state().completed_runs, self.total_runs);
         let experiments = Api::<ChatExperiment>::namespaced(self.client.clone(), &self.namespace);
-        let deadline = Deadline::after(PATIENCE);
+        let deadline = Deadline::after(PROCESS_TIMEOUT);
         loop {
             let current = experiments.get(&self.experiment).await?;
             if current.metadata.generation != Some(self.generation) {
@@ -184,20 +185,21 @@ impl Environment for InCluster {
             let mut state = self.state();
             state.started_runs += 1;
             let name = format!("{}-{}", self.experiment, state.started_runs);
-            state.room = Some(name.clone());
+            state.current_room = Some(name.clone());
             name
         };
-        let names = (name.as_str(), self.experiment.as_str(), &self.job);
+        let names = (name.as_str(), self.experiment.as_str(), &self.job_owner_ref);
         let progress = async |text: &str| self.report_progress(text).await;
         ClusterRoom::start(&self.client, &self.namespace, names, trial, progress).await
     }
 
     async fn report_progress(&self, text: &str) {
-        let is_due = |state: &State| state.reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
+        let is_due =
+            |state: &Progress| state.last_reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
         if !is_due(&self.state()) {
             return;
         }
-        self.state().reported = Some(Instant::now());
+        self.state().last_reported_at = Some(Instant::now());
         println!("{text}");
         // A failed progress update does not abort the experiment.
         if let Err(error) = self.update_status(Phase::Running(text.to_owned())).await {
@@ -210,9 +212,9 @@ impl Environment for InCluster {
             let mut state = self.state();
             state.completed_runs = results.runs.len();
             // The finished run has already deleted its room.
-            state.room = None;
+            state.current_room = None;
         }
-        let map = config_map(results, &self.owner, MAX_RESULTS_BYTES)?;
+        let map = build_results_config_map(results, &self.experiment_owner_ref, MAX_RESULTS_BYTES)?;
         let maps = Api::<ConfigMap>::namespaced(self.client.clone(), &self.namespace);
         let params = PatchParams::apply("chatctl").force();
         let name = names::experiment_results(&self.experiment);
@@ -227,7 +229,11 @@ impl Environment for InCluster {
 /// Builds the ConfigMap that stores a text summary and the gzipped result files.
 ///
 /// The results are downsampled until the files fit into `max_bytes`.
-fn config_map(results: &Results, owner: &OwnerReference, max_bytes: usize) -> Result<ConfigMap> {
+fn build_results_config_map(
+    results: &Results,
+    owner: &OwnerReference,
+    max_bytes: usize,
+) -> Result<ConfigMap> {
     let mut results = results.clone();
     let mut files = compressed_files(&results)?;
     while files.values().map(|file| file.0.len() * 4 / 3).sum::<usize>() > max_bytes {
@@ -271,7 +277,9 @@ mod tests {
         let results = simulated(&experiment(1_000, load, "[{name: fixed, room: {replicas: [9, 10]}}]"));
         let owner = OwnerReference::default();
         let size = |max_bytes| {
-            serde_json::to_string(&config_map(&results, &owner, max_bytes).unwrap()).unwrap().len()
+            serde_json::to_string(&build_results_config_map(&results, &owner, max_bytes).unwrap())
+                .unwrap()
+                .len()
         };
         let full_size = size(usize::MAX);
         assert!(

@@ -41,7 +41,7 @@ pub(crate) fn ensure_no_cluster_needed(experiment: &Experiment) -> Result<()> {
     };
     for arm in &experiment.arms {
         let name = &arm.name;
-        if let Some(field) = arm.field_paths().into_iter().find(|field| !is_supported(field)) {
+        if let Some(field) = arm.explicit_field_paths().into_iter().find(|field| !is_supported(field)) {
             bail!(
                 "arm {name:?}: room.{field} requires a Kubernetes cluster: remove the field, or run the experiment with `kubectl apply`"
             );
@@ -82,7 +82,7 @@ pub(crate) fn ensure_fits_host(experiment: &Experiment) -> Result<()> {
     for arm in &experiment.arms {
         let nodes = match arm.scaler {
             Scaler::Hindsight { .. } => experiment.load.curve.peak_clients().div_ceil(arm.capacity),
-            _ => arm.max,
+            _ => arm.max_nodes,
         };
         ensure!(
             nodes <= MAX_NODES,

@@ -7,7 +7,7 @@ use elasticity::demand::{Curve, Demand};
 use k8s_openapi::{apimachinery::pkg::util::intstr::IntOrString, jiff::Timestamp};
 use operator::api;
 
-use self::recorded::{MONDAY, Recording, Selection, recorded};
+use self::recorded::{DEFAULT_START_TIMESTAMP, Recording, Selection, parse_csv};
 use super::file::{self, parse_duration};
 
 mod recorded;
@@ -15,16 +15,16 @@ mod recorded;
 /// Upper limit on the duration of a load, in days.
 ///
 /// It bounds the memory use of a simulation, which stores the client count of every second.
-const MAX_DAYS: u64 = 400;
+const MAX_LOAD_DAYS: u64 = 400;
 
 /// Maps elapsed experiment time to calendar time, for scheduled autoscaling.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct CalendarClock {
     start: Timestamp,
     speed: u32,
 }
 
-impl Clock {
+impl CalendarClock {
     pub(crate) fn at(&self, time: Duration) -> Timestamp {
         self.start.saturating_add(time * self.speed).unwrap_or(Timestamp::MAX)
     }
@@ -32,7 +32,7 @@ impl Clock {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
-    pub(crate) clock: Clock,
+    pub(crate) clock: CalendarClock,
     pub(crate) channel_size: u32,
     /// Number of messages sent to each channel per second.
     pub(crate) messages_per_second: u32,
@@ -58,15 +58,19 @@ pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<
     let path = directory.join(&name);
     let read = || parse_recording(&recorded::decode(&file::read_bytes(&path)?)?, spec);
     let recording = read().with_context(|| format!("spec.load.file {name}"))?;
-    let start_time = recording.first;
-    let mut csv = format!("time,clients\n{start_time},{}\n", recording.start);
+    let start_time = recording.start_time;
+    let mut csv = format!("time,clients\n{start_time},{}\n", recording.initial_clients);
     let mut time = start_time;
     for (duration, clients) in recording.stages {
         time = time.checked_add(duration)?;
         writeln!(csv, "{time},{clients}")?;
     }
     let scale = spec.scale.take().map(|scale| format!(", multiplied by {scale}")).unwrap_or_default();
-    let dates = if start_time == MONDAY { String::new() } else { format!(" from {start_time} to {time}") };
+    let dates = if start_time == DEFAULT_START_TIMESTAMP {
+        String::new()
+    } else {
+        format!(" from {start_time} to {time}")
+    };
     let mut notes = recording.notes;
     notes.insert(0, format!("The load is the recording {name}{dates}{scale}."));
     spec.csv = Some(csv);
@@ -76,7 +80,7 @@ pub(super) fn inline_file(spec: &mut api::Load, directory: &Path) -> Result<Vec<
     Ok(notes)
 }
 
-fn scale(spec: &api::Load) -> Result<f64> {
+fn validated_scale(spec: &api::Load) -> Result<f64> {
     let scale = spec.scale.unwrap_or(1.0);
     ensure!(scale > 0.0 && scale.is_finite(), "spec.load.scale must be a number above 0");
     Ok(scale)
@@ -88,7 +92,7 @@ fn parse_recording(csv: &str, spec: &api::Load) -> Result<Recording> {
         IntOrString::String(heading) => heading.clone(),
     });
     let (from, to) = (spec.from.as_deref(), spec.to.as_deref());
-    recorded(csv, &Selection { column: column.as_deref(), scale: scale(spec)?, from, to })
+    parse_csv(csv, &Selection { column: column.as_deref(), scale: validated_scale(spec)?, from, to })
 }
 
 fn parse_stages(spec: &api::Load) -> Result<Recording> {
@@ -96,7 +100,7 @@ fn parse_stages(spec: &api::Load) -> Result<Recording> {
         spec.column.is_none() && spec.from.is_none() && spec.to.is_none(),
         "spec.load: column, from and to only apply to a recorded load, so they need file or csv"
     );
-    let scale = scale(spec)?;
+    let scale = validated_scale(spec)?;
     let scaled = |clients: u32| (f64::from(clients) * scale).round() as u32;
     let stage = |(index, stage): (usize, &api::Stage)| {
         Ok((
@@ -105,7 +109,12 @@ fn parse_stages(spec: &api::Load) -> Result<Recording> {
         ))
     };
     let stages = spec.stages.iter().enumerate().map(stage).collect::<Result<_>>()?;
-    Ok(Recording { first: MONDAY, start: scaled(spec.start), stages, notes: Vec::new() })
+    Ok(Recording {
+        start_time: DEFAULT_START_TIMESTAMP,
+        initial_clients: scaled(spec.start),
+        stages,
+        notes: Vec::new(),
+    })
 }
 
 impl Load {
@@ -117,7 +126,7 @@ impl Load {
             "spec.load.messagesPerSecond must be between 1 and 3"
         );
         ensure!(speed > 0, "spec.load.speed must be at least 1");
-        let Recording { first: start_time, start: initial_clients, mut stages, notes } = match &spec.csv {
+        let Recording { start_time, initial_clients, mut stages, notes } = match &spec.csv {
             None => parse_stages(spec)?,
             Some(csv) => {
                 ensure!(
@@ -135,8 +144,8 @@ impl Load {
         ensure!(curve.peak_clients() > 0, "spec.load: the number of clients is always 0");
         let days = curve.duration().as_secs() / 86_400;
         ensure!(
-            days < MAX_DAYS,
-            "spec.load: the load lasts {days} days, and the limit is {MAX_DAYS}: select a shorter time range with from and to"
+            days < MAX_LOAD_DAYS,
+            "spec.load: the load lasts {days} days, and the limit is {MAX_LOAD_DAYS}: select a shorter time range with from and to"
         );
         let session_duration =
             spec.visits.as_ref().map(|visits| parse_duration(&visits.stay.0, "spec.load.visits.stay"));
@@ -146,7 +155,7 @@ impl Load {
             "spec.load.visits.stay must be at least 1s after dividing it by spec.load.speed"
         );
         Ok(Self {
-            clock: Clock { start: start_time, speed },
+            clock: CalendarClock { start: start_time, speed },
             channel_size,
             messages_per_second,
             curve,

@@ -44,7 +44,7 @@ pub(super) fn start(
 
 pub(super) async fn bootstrap(admin_address: SocketAddr) -> Result<()> {
     admin_request(admin_address, |admin| {
-        let member = wait_until("the first node reports its member ID", || admin.member())?;
+        let member = wait_until("the first node reports its member ID", || admin.member_id())?;
         admin.bootstrap(&member).context("cannot bootstrap the room")
     })
     .await
@@ -64,9 +64,9 @@ pub(super) async fn try_remove_member(node: &LocalNode, peer_admin: SocketAddr) 
         _ => return Ok(false),
     };
     match admin_request(peer_admin, move |admin| admin.remove_member(&member)).await {
-        Err(AdminError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(true),
+        Err(AdminError::Rejected { status: StatusCode::NOT_FOUND, .. }) => Ok(true),
         // The caller retries, for example after an election.
-        Ok(()) | Err(AdminError::Refused { .. } | AdminError::NoAnswer { .. }) => Ok(false),
+        Ok(()) | Err(AdminError::Rejected { .. } | AdminError::NoResponse { .. }) => Ok(false),
         Err(error) => Err(error).context("cannot remove a chat node from the Raft membership"),
     }
 }

@@ -27,7 +27,7 @@ const HALF_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct LocalNode {
     pub(super) spec: NodeSpec,
-    running: Option<Node>,
+    instance: Option<Node>,
     /// Earliest time at which the node may receive clients.
     ready_at: Instant,
     pub(super) phase: Phase,
@@ -47,11 +47,11 @@ pub(super) enum Phase {
 impl LocalNode {
     pub(super) fn new(spec: NodeSpec, start_time: Duration) -> Self {
         let ready_at = Instant::now() + start_time.saturating_sub(HALF_POLL_INTERVAL);
-        Self { spec, running: None, ready_at, phase: Phase::Active, status: None }
+        Self { spec, instance: None, ready_at, phase: Phase::Active, status: None }
     }
 
     pub(super) fn has_process(&self) -> bool {
-        self.running.is_some()
+        self.instance.is_some()
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -92,9 +92,9 @@ impl LocalNode {
             return Ok(());
         }
         let running =
-            self.running.insert(Node::start(Command::new(node_binary), &self.spec.config(base_config))?);
+            self.instance.insert(Node::start(Command::new(node_binary), &self.spec.config(base_config))?);
         if let Some(millicores) = cpu_limit {
-            cpu_limit::limit(&running.process, millicores)
+            cpu_limit::spawn_limiter(&running.process, millicores)
                 .context("cannot apply the CPU limit to a chat node")?;
         }
         Ok(())
@@ -104,14 +104,14 @@ impl LocalNode {
         self.phase = Phase::Terminating;
         // Kill a process that has not responded yet: it has no clients, and may not have installed its signal
         // handler.
-        self.running.take_if(|_| self.status.is_none());
-        self.running.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
+        self.instance.take_if(|_| self.status.is_none());
+        self.instance.as_ref().map_or(Ok(()), |running| running.process.signal(Signal::TERM))
     }
 
     /// Returns whether the node has terminated. Fails if its process exited unexpectedly or with an error
     /// status.
     pub(super) fn has_exited(&mut self) -> Result<bool> {
-        let Some(running) = &mut self.running else { return Ok(self.phase == Phase::Terminating) };
+        let Some(running) = &mut self.instance else { return Ok(self.phase == Phase::Terminating) };
         let Some(status) = running.process.exit_status() else { return Ok(false) };
         if self.phase == Phase::Active || !status.success() {
             let log = running.log_output();

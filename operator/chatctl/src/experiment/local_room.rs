@@ -45,14 +45,14 @@ pub(crate) struct LocalRoom {
     /// Base configuration shared by all chat nodes of the room.
     config: NodeConfig,
     scaling: Scaling,
-    start_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
+    startup_times: Box<dyn Iterator<Item = Duration> + Send + Sync>,
     last_rebalance: Option<Instant>,
     /// Time at which a node most recently started serving.
     last_scale_up: Instant,
     /// The room's chat nodes, oldest first.
     nodes: Vec<LocalNode>,
     /// Number of chat nodes created so far, used to give each node a unique name.
-    started: u32,
+    created_node_count: u32,
     endpoints: watch::Sender<Vec<Endpoint>>,
     /// Valkey server that stores the log of a stateless room. It is declared after `nodes` so that it
     /// outlives them.
@@ -62,7 +62,7 @@ pub(crate) struct LocalRoom {
     directory: TempDir,
 }
 
-fn spec(directory: &TempDir, number: u32) -> NodeSpec {
+fn node_spec(directory: &TempDir, number: u32) -> NodeSpec {
     NodeSpec::new(directory.path(), format!("node-{number}"))
 }
 
@@ -72,8 +72,9 @@ impl LocalRoom {
         let arm = trial.arm;
         let (scaling, replicas) = trial.start(trial.initial_replicas())?;
         let directory = tempfile::Builder::new().prefix("chat-experiment-").tempdir()?;
-        let nodes: Vec<_> =
-            (1..=replicas).map(|number| LocalNode::new(spec(&directory, number), Duration::ZERO)).collect();
+        let nodes: Vec<_> = (1..=replicas)
+            .map(|number| LocalNode::new(node_spec(&directory, number), Duration::ZERO))
+            .collect();
         let (log, store) = local_log::start(&arm.room.mode, directory.path(), &nodes)?;
         let config = NodeConfig {
             log,
@@ -87,14 +88,14 @@ impl LocalRoom {
             arm: arm.clone(),
             config,
             scaling,
-            start_times: match arm.start_time {
+            startup_times: match arm.start_time {
                 Some(start_time) => Box::new(start_time.samples(trial.seed())),
                 None => Box::new(iter::empty()),
             },
             last_rebalance: None,
             last_scale_up: Instant::now(),
             nodes,
-            started: replicas,
+            created_node_count: replicas,
             endpoints: watch::Sender::new(Vec::new()),
             _store: store,
             directory,
@@ -125,9 +126,9 @@ impl LocalRoom {
     }
 
     fn add_node(&mut self) {
-        self.started += 1;
-        let start_time = self.start_times.next().unwrap_or_default();
-        self.nodes.push(LocalNode::new(spec(&self.directory, self.started), start_time));
+        self.created_node_count += 1;
+        let start_time = self.startup_times.next().unwrap_or_default();
+        self.nodes.push(LocalNode::new(node_spec(&self.directory, self.created_node_count), start_time));
     }
 
     fn start_processes(&mut self) -> Result<()> {
@@ -163,7 +164,7 @@ impl LocalRoom {
 
     /// Requests the removal of one leaving node from the Raft membership. Terminates the node once the
     /// removal has completed.
-    async fn hand_over(&mut self) -> Result<()> {
+    async fn remove_leaving_member(&mut self) -> Result<()> {
         let peer_admin = self.nodes.iter().find(|node| node.is_serving() && node.phase == Phase::Active);
         let peer_admin = peer_admin.map(|node| node.spec.admin);
         let leaving = self.nodes.iter_mut().rfind(|node| node.phase == Phase::HandingOver);
@@ -221,7 +222,7 @@ impl LocalRoom {
         };
         let overloaded = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
         let requests = overloaded.map(|(node, clients)| {
-            let per_second = autoscaler::move_rate(clients - keep, self.arm.room.node.rebalance_rate);
+            let per_second = autoscaler::shed_rate(clients - keep, self.arm.room.node.rebalance_rate);
             admin_request(node.spec.admin, move |admin| {
                 admin.move_clients(MoveClientsRequest { keep, per_second })
             })
@@ -231,7 +232,7 @@ impl LocalRoom {
                 // A node that is slow or has just stopped serving is asked again in a later round.
                 Ok(())
                 | Err(
-                    AdminError::NoAnswer { .. } | AdminError::Refused { status: StatusCode::CONFLICT, .. },
+                    AdminError::NoResponse { .. } | AdminError::Rejected { status: StatusCode::CONFLICT, .. },
                 ) => {}
                 Err(error) => {
                     return Err(error)
@@ -245,7 +246,7 @@ impl LocalRoom {
 
 impl Room for LocalRoom {
     fn endpoints(&self) -> Endpoints {
-        Endpoints::following(self.endpoints.subscribe())
+        Endpoints::from_watch(self.endpoints.subscribe())
     }
 
     async fn start_autoscaler(&mut self, _: impl AsyncFn(&str)) -> Result<()> {
@@ -282,7 +283,7 @@ impl Room for LocalRoom {
         let replicas = self.scaling.decide(&observation, now)?;
         self.resize(replicas)?;
         self.start_processes()?;
-        self.hand_over().await?;
+        self.remove_leaving_member().await?;
         self.publish_endpoints();
         let may_rebalance = self.arm.room.node.rebalance_rate > 0
             && self.last_rebalance.is_none_or(|at| at.elapsed() >= REBALANCE_INTERVAL);
@@ -306,7 +307,7 @@ impl Room for LocalRoom {
             // Dropping the node kills its process.
             let spec = self.nodes.remove(index).spec.clone();
             if self.arm.is_stateful() {
-                self.nodes.insert(index, LocalNode::new(spec, self.start_times.next().unwrap_or_default()));
+                self.nodes.insert(index, LocalNode::new(spec, self.startup_times.next().unwrap_or_default()));
             } else {
                 self.add_node();
             }

@@ -146,7 +146,7 @@ fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result
     println!("{}", table::summary(results));
     println!("Report: {}", out.join(report::FILE).display());
     ensure!(!is_interrupted, "the experiment was interrupted; the report covers only the completed runs");
-    if let Some(failure) = results.failure() {
+    if let Some(failure) = results.failure_message() {
         bail!("{failure}; see results.json for details");
     }
     Ok(thresholds::check(results)?)

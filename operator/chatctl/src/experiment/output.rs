@@ -132,7 +132,7 @@ fn write_atomically(file: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("cannot write {}", file.display()))
 }
 
-fn quoted(text: &str) -> String {
+fn quote_csv_field(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
@@ -140,8 +140,8 @@ fn samples_csv(results: &Results) -> String {
     let mut text =
         "arm,repeat,seconds,clients,connected,needed,serving,running,p50_ms,p99_ms,clients_cpu\n".to_owned();
     for run in &results.runs {
-        let (arm, repeat) = (quoted(&run.arm), run.repeat);
-        for totals in run.rows.iter().chain(run.totals().filter(|_| run.rows.is_empty())) {
+        let (arm, repeat) = (quote_csv_field(&run.arm), run.repeat);
+        for totals in run.csv_rows.iter().chain(run.totals().filter(|_| run.csv_rows.is_empty())) {
             let Totals { seconds, clients, connected, serving, running, p50_ms, p99_ms, clients_cpu } =
                 totals;
             let needed = totals.needed_nodes(run.capacity);
@@ -166,7 +166,7 @@ fn summary_csv(results: &Results) -> String {
             column.value_for(results, run).map(|value| value.to_string()).unwrap_or_default()
         };
         let cells: Vec<String> = columns.iter().map(cell).collect();
-        writeln!(text, "{},{},{seed},{}", quoted(&run.arm), run.repeat, cells.join(","))
+        writeln!(text, "{},{},{seed},{}", quote_csv_field(&run.arm), run.repeat, cells.join(","))
             .expect(INFALLIBLE_WRITE);
     }
     text

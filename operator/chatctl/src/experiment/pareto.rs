@@ -77,7 +77,7 @@ impl Point<'_> {
         let (destination, value) = match &arm.scaler {
             Scaler::Hpa(hpa) => (
                 "your HorizontalPodAutoscaler, where NAME is the name of the room",
-                hpa.spec(arm.min, arm.max),
+                hpa.spec(arm.min_nodes, arm.max_nodes),
             ),
             Scaler::Program(policy) => ("an arm of an experiment", json!({"policy": policy})),
             _ => ("the spec of your ChatRoom", json!(arm.raw_room)),
@@ -121,7 +121,7 @@ impl<'a> ParetoFront<'a> {
     /// cost.
     ///
     /// A group is a parameter sweep or an autoscaler type.
-    pub(crate) fn cheapest(&self) -> Vec<&Point<'a>> {
+    pub(crate) fn cheapest_per_group(&self) -> Vec<&Point<'a>> {
         let order =
             |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
         let within_objective = || {
@@ -145,8 +145,8 @@ impl<'a> ParetoFront<'a> {
     /// 3. Arms on the Pareto front.
     ///
     /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`.
-    pub(crate) fn highlighted(&self) -> Vec<&Point<'a>> {
-        let cheapest = self.cheapest();
+    pub(crate) fn points_to_display(&self) -> Vec<&Point<'a>> {
+        let cheapest = self.cheapest_per_group();
         let rank = |point: &Point<'_>| {
             let is_alone = self.points.iter().filter(|other| other.group == point.group).count() == 1;
             let is_cheapest = cheapest.iter().any(|other| std::ptr::eq(*other, point));
@@ -169,7 +169,7 @@ impl<'a> ParetoFront<'a> {
         if deployable().count() < 2 {
             return Vec::new();
         }
-        let (cheapest, objective) = (self.cheapest(), self.max_waiting_percent);
+        let (cheapest, objective) = (self.cheapest_per_group(), self.max_waiting_percent);
         if cheapest.is_empty() {
             let closest = deployable().min_by(|a, b| a.waiting.total_cmp(&b.waiting)).map(|point| {
                 format!(

@@ -50,7 +50,7 @@ pub(crate) struct PolicyProcess {
     reply_timeout: Duration,
 }
 
-enum Failure {
+enum ExchangeError {
     Timeout,
     Exited,
     InvalidReply(String),
@@ -87,8 +87,8 @@ impl PolicyProcess {
         let stderr_thread = child.stderr.take().map(|stderr| thread::spawn(|| forward_stderr(stderr)));
         let mut json_prefix = json!({
             "maxConnections": arm.capacity,
-            "minReplicas": arm.min,
-            "maxReplicas": arm.max,
+            "minReplicas": arm.min_nodes,
+            "maxReplicas": arm.max_nodes,
             "seed": trial.seed(),
             "parameters": policy.parameters,
         })
@@ -100,8 +100,8 @@ impl PolicyProcess {
             output,
             stderr_thread,
             json_prefix,
-            min_replicas: arm.min,
-            max_replicas: arm.max,
+            min_replicas: arm.min_nodes,
+            max_replicas: arm.max_nodes,
             reply_timeout: FIRST_REPLY_TIMEOUT,
         };
         // Use non-blocking writes, so that a policy that does not read cannot block the experiment.
@@ -112,7 +112,7 @@ impl PolicyProcess {
     }
 
     pub(crate) fn decide(&mut self, observation: &Observation, now: Duration) -> Result<u32, PolicyFailed> {
-        let (serving, connections) = observation.serving_totals();
+        let (serving, connections) = observation.count_nodes_and_connections();
         let line = format!(
             "{},\"seconds\":{},\"replicas\":{},\"serving\":{serving},\"connections\":{connections},\"refusing\":{},\"nodes\":{:?}}}\n",
             self.json_prefix,
@@ -125,33 +125,35 @@ impl PolicyProcess {
         let deadline = Instant::now() + timeout;
         // Read even if the process has exited, since its last output may explain the failure.
         let reply = match self.write(line.as_bytes(), deadline) {
-            Err(Failure::Timeout) => Err(Failure::Timeout),
-            _ => self.read(deadline),
+            Err(ExchangeError::Timeout) => Err(ExchangeError::Timeout),
+            _ => self.read_reply(deadline),
         };
-        let cause = match reply.and_then(|reply| parse_replicas(&reply).ok_or(Failure::InvalidReply(reply))) {
+        let cause = match reply
+            .and_then(|reply| parse_replicas(&reply).ok_or(ExchangeError::InvalidReply(reply)))
+        {
             Ok(replicas) => return Ok(replicas.clamp(self.min_replicas, self.max_replicas)),
-            Err(Failure::Timeout) => format!(
+            Err(ExchangeError::Timeout) => format!(
                 "did not reply within {} s: it must read each input line, reply with one line, and flush stdout",
                 timeout.as_secs()
             ),
-            Err(Failure::InvalidReply(reply)) => format!(
+            Err(ExchangeError::InvalidReply(reply)) => format!(
                 "sent the invalid reply {:?}: it must print one line with a whole number of nodes, and write any other output to stderr",
-                shortened(&reply)
+                truncate_for_message(&reply)
             ),
-            Err(Failure::Exited) => self.describe_exit(),
+            Err(ExchangeError::Exited) => self.describe_exit(),
         };
         Err(PolicyFailed(format!("{} s into the run, the policy process {cause}", now.as_secs())))
     }
 
-    fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), Failure> {
-        let input = self.input.as_mut().ok_or(Failure::Exited)?;
+    fn write(&mut self, mut line: &[u8], deadline: Instant) -> Result<(), ExchangeError> {
+        let input = self.input.as_mut().ok_or(ExchangeError::Exited)?;
         while !line.is_empty() {
             match input.write(line) {
                 Ok(written) => line = &line[written..],
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    wait(&*input, PollFlags::OUT, deadline)?;
+                    wait_until_ready(&*input, PollFlags::OUT, deadline)?;
                 }
-                Err(_) => return Err(Failure::Exited),
+                Err(_) => return Err(ExchangeError::Exited),
             }
         }
         Ok(())
@@ -161,16 +163,16 @@ impl PolicyProcess {
     ///
     /// Extra lines that arrive in the same read are included. The reply then fails to parse, which prevents
     /// the extra lines from being mistaken for the next reply.
-    fn read(&mut self, deadline: Instant) -> Result<String, Failure> {
+    fn read_reply(&mut self, deadline: Instant) -> Result<String, ExchangeError> {
         let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
         while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {
-            wait(&self.output, PollFlags::IN, deadline)?;
+            wait_until_ready(&self.output, PollFlags::IN, deadline)?;
             length += self
                 .output
                 .read(&mut bytes[length..])
                 .ok()
                 .filter(|read| *read > 0)
-                .ok_or(Failure::Exited)?;
+                .ok_or(ExchangeError::Exited)?;
         }
         Ok(String::from_utf8_lossy(&bytes[..length]).trim().to_owned())
     }
@@ -184,7 +186,8 @@ impl PolicyProcess {
             .take()
             .filter(|handle| poll_until_some(|| handle.is_finished().then_some(())).is_some());
         let last_line = finished_thread.and_then(|handle| handle.join().ok()).filter(|line| !line.is_empty());
-        last_line.map_or(description.clone(), |line| format!("{description}: {}", shortened(&line)))
+        last_line
+            .map_or(description.clone(), |line| format!("{description}: {}", truncate_for_message(&line)))
     }
 
     /// Closes stdin, waits for the process to exit, and kills its process group. Returns the exit status, or
@@ -216,14 +219,14 @@ fn poll_until_some<T>(mut result: impl FnMut() -> Option<T>) -> Option<T> {
     }
 }
 
-fn wait(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), Failure> {
+fn wait_until_ready(pipe: impl AsFd, flags: PollFlags, deadline: Instant) -> Result<(), ExchangeError> {
     loop {
         let remaining = Timespec::try_from(deadline.saturating_duration_since(Instant::now())).ok();
         match poll(&mut [PollFd::new(&pipe, flags)], remaining.as_ref()) {
-            Ok(0) => return Err(Failure::Timeout),
+            Ok(0) => return Err(ExchangeError::Timeout),
             Ok(_) => return Ok(()),
             Err(rustix::io::Errno::INTR) => {}
-            Err(_) => return Err(Failure::Exited),
+            Err(_) => return Err(ExchangeError::Exited),
         }
     }
 }
@@ -248,7 +251,7 @@ fn parse_replicas(reply: &str) -> Option<u32> {
     (number >= 0.0 && number.fract() == 0.0).then_some(number as u32)
 }
 
-fn shortened(text: &str) -> String {
+fn truncate_for_message(text: &str) -> String {
     text.char_indices()
         .nth(MAX_QUOTED_CHARS)
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))

@@ -52,9 +52,9 @@ pub(crate) struct Population {
     /// Background tasks that disconnect the clients of removed channels and verify their messages.
     closing_channels: Vec<JoinHandle<ChannelOutcome>>,
     /// Number of client batches started so far, used to make nicks and channel names unique.
-    arrivals: u32,
+    batch_count: u32,
     /// Total CPU time of this process at the previous measurement.
-    cpu_time: Duration,
+    last_cpu_time: Duration,
     /// Random number generator that selects which clients leave.
     rng: Xoshiro256PlusPlus,
 }
@@ -109,23 +109,23 @@ fn cpu_time() -> Duration {
     Duration::try_from(time).unwrap_or_default()
 }
 
-fn acknowledged(records: &[Record]) -> usize {
+fn count_acknowledged(records: &[Record]) -> usize {
     records.iter().map(|record| record.acknowledged.len()).sum()
 }
 
 /// Returns how many times a client was disconnected, including by injected faults.
 fn count_reconnects(record: &Record) -> usize {
-    record.connection_records.iter().filter(|connection| connection.ended.is_some()).count()
+    record.connection_records.iter().filter(|connection| connection.close_reason.is_some()).count()
 }
 
 impl Channel {
     fn remove_random_reader(&mut self, rng: &mut Xoshiro256PlusPlus) {
-        let leaving = self.clients.take(rng.random_range(1..self.size) as usize);
+        let leaving = self.clients.take_client(rng.random_range(1..self.size) as usize);
         self.size -= 1;
         for mut record in leaving.records() {
             self.departed_reconnects += count_reconnects(&record);
             if let Some(connection) = record.connection_records.last_mut() {
-                connection.ended.get_or_insert_with(|| "left".to_owned());
+                connection.close_reason.get_or_insert_with(|| "left".to_owned());
             }
             self.departed_records.push(record);
         }
@@ -137,7 +137,7 @@ impl Channel {
     ///
     /// In-flight messages are given time to arrive first.
     async fn close(self, endpoints: Endpoints) -> ChannelOutcome {
-        self.clients.pause(true);
+        self.clients.set_paused(true);
         let is_settled = || self.clients.records().iter().all(|record| record.pending().is_empty());
         let start = Instant::now();
         while !is_settled() && start.elapsed() < SETTLE_TIMEOUT {
@@ -148,7 +148,7 @@ impl Channel {
         let reconnects = self.departed_reconnects + records.iter().map(count_reconnects).sum::<usize>();
         records.extend(self.departed_records.iter().cloned());
         // Keep one member connected, since a channel and its history are deleted when the last member leaves.
-        let last = self.clients.connected().into_iter().next().unwrap_or_default();
+        let last = self.clients.connected_clients().into_iter().next().unwrap_or_default();
         self.clients.quit_all_but(&last);
         let violations = match records.iter().all(|record| record.sessions.iter().all(Vec::is_empty)) {
             true => Some(Vec::new()),
@@ -164,7 +164,7 @@ impl Channel {
         let read = timeout(HISTORY_TIMEOUT, async {
             loop {
                 if let Some(endpoint) = endpoints.next()
-                    && let Ok(history) = history::whole(endpoint.address, &self.name, &name).await
+                    && let Ok(history) = history::read_all(endpoint.address, &self.name, &name).await
                 {
                     return history;
                 }
@@ -172,7 +172,7 @@ impl Channel {
             }
         });
         let history = read.await.ok()?;
-        let total_acknowledged = acknowledged(records);
+        let total_acknowledged = count_acknowledged(records);
         let expects_messages = |record: &Record| {
             self.acknowledged_at_join.get(&record.name).is_some_and(|before| *before < total_acknowledged)
         };
@@ -180,7 +180,10 @@ impl Channel {
             .iter()
             .filter_map(|record| comparable_record(record, &history, expects_messages(record)))
             .collect();
-        Some(checkers::check(&checkers::without_dropped(records, &history, MIN_RETAINED_MESSAGES), &history))
+        Some(checkers::check(
+            &checkers::without_evicted_messages(records, &history, MIN_RETAINED_MESSAGES),
+            &history,
+        ))
     }
 }
 
@@ -191,16 +194,16 @@ pub(crate) struct ClientMetrics {
     /// Number of connected clients.
     pub(crate) connected: u32,
     /// Latencies from sending a message to its acknowledgement, in ascending order.
-    delays: Vec<Duration>,
+    latencies: Vec<Duration>,
     /// Average number of CPU cores that this process used during the sampling interval.
-    cpu: f64,
+    cpu_cores: f64,
 }
 
 impl ClientMetrics {
     pub(crate) fn totals(&self, time: Duration, nodes: &[Node]) -> Totals {
         let percentile = |percent: usize| {
-            let at = self.delays.len() * percent / 100;
-            self.delays.get(at).map_or(0.0, |delay| delay.as_secs_f64() * 1e3)
+            let at = self.latencies.len() * percent / 100;
+            self.latencies.get(at).map_or(0.0, |delay| delay.as_secs_f64() * 1e3)
         };
         Totals {
             seconds: time.as_secs_f64(),
@@ -210,7 +213,7 @@ impl ClientMetrics {
             running: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
             p50_ms: percentile(50),
             p99_ms: percentile(99),
-            clients_cpu: self.cpu,
+            clients_cpu: self.cpu_cores,
         }
     }
 }
@@ -225,8 +228,8 @@ impl Population {
             writer,
             channels: Vec::new(),
             closing_channels: Vec::new(),
-            arrivals: 0,
-            cpu_time: cpu_time(),
+            batch_count: 0,
+            last_cpu_time: cpu_time(),
             rng: RandomStream::Departures.generator(seed),
         }
     }
@@ -275,10 +278,10 @@ impl Population {
         self.closing_channels
             .extend(leaving.into_iter().map(|channel| tokio::spawn(channel.close(endpoints.clone()))));
         while self.channels.len() < channels {
-            self.arrivals += 1;
-            let name = format!("#channel-{}", self.arrivals);
+            self.batch_count += 1;
+            let name = format!("#channel-{}", self.batch_count);
             let mut clients = ClientGroup::in_channel(&name, endpoints.clone());
-            clients.join(&format!("writer{}-", self.arrivals), 1, endpoints, self.writer);
+            clients.add_clients(&format!("writer{}-", self.batch_count), 1, endpoints, self.writer);
             self.channels.push(Channel {
                 name,
                 clients,
@@ -296,9 +299,9 @@ impl Population {
                 channel.remove_random_reader(&mut self.rng);
             }
             if size > channel.size {
-                self.arrivals += 1;
+                self.batch_count += 1;
                 let more = (size - channel.size) as usize;
-                channel.clients.join(&format!("reader{}-", self.arrivals), more, endpoints, READER);
+                channel.clients.add_clients(&format!("reader{}-", self.batch_count), more, endpoints, READER);
                 channel.size = size;
             }
         }
@@ -319,20 +322,20 @@ impl Population {
     pub(crate) fn collect_metrics(&mut self, since: Instant) -> ClientMetrics {
         let mut metrics = ClientMetrics { clients: self.len(), ..ClientMetrics::default() };
         for Channel { clients, acknowledged_at_join, .. } in &mut self.channels {
-            let connected = clients.connected();
+            let connected = clients.connected_clients();
             metrics.connected += u32::try_from(connected.len()).unwrap_or(u32::MAX);
             if connected.iter().any(|name| !acknowledged_at_join.contains_key(name)) {
-                let acknowledged = acknowledged(&clients.records());
+                let acknowledged = count_acknowledged(&clients.records());
                 for name in connected {
                     acknowledged_at_join.entry(name).or_insert(acknowledged);
                 }
             }
-            metrics.delays.extend(clients.delays_since(since));
+            metrics.latencies.extend(clients.latencies_since(since));
         }
-        metrics.delays.sort_unstable();
+        metrics.latencies.sort_unstable();
         let used = cpu_time();
-        metrics.cpu = (used - self.cpu_time).as_secs_f64() / since.elapsed().as_secs_f64();
-        self.cpu_time = used;
+        metrics.cpu_cores = (used - self.last_cpu_time).as_secs_f64() / since.elapsed().as_secs_f64();
+        self.last_cpu_time = used;
         metrics
     }
 
@@ -358,7 +361,8 @@ impl Population {
 /// Returns `None` if the client saw no messages and cannot be expected to have seen any. `expects_messages`
 /// says whether messages were acknowledged after the client joined.
 fn comparable_record(record: &Record, history: &[SeenMessage], expects_messages: bool) -> Option<Record> {
-    let is_connected = record.connection_records.last().is_some_and(|connection| connection.ended.is_none());
+    let is_connected =
+        record.connection_records.last().is_some_and(|connection| connection.close_reason.is_none());
     let has_seen_nothing = record.acknowledged.is_empty() && record.sessions.iter().all(Vec::is_empty);
     if has_seen_nothing && !(expects_messages && is_connected) {
         return None;

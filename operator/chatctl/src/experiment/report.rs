@@ -43,11 +43,12 @@ pub(crate) fn html(results: &Results, front: &ParetoFront<'_>) -> String {
     text += &metrics_section(results, front);
     text += &differences_section(results, front);
     if let Some(check) = &results.check {
-        let rows = check.rows().into_iter().map(|row| row.iter().map(|cell| escape_html(cell)).collect());
+        let rows =
+            check.table_rows().into_iter().map(|row| row.iter().map(|cell| escape_html(cell)).collect());
         text += &format!(
             "<h2>Validation against real runs</h2>\n{}{}",
             paragraph(&check.introduction()),
-            table("", rows)
+            render_table("", rows)
         );
     }
     let charted = charts::arm_charts(results, front);
@@ -68,7 +69,7 @@ fn paragraph(text: &str) -> String {
 }
 
 /// Renders an HTML table whose first row is the header. Cells must already be HTML-escaped.
-fn table(class: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
+fn render_table(class: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let row = |(index, cells): (usize, Vec<String>)| {
         let tag = if index == 0 { "th" } else { "td" };
         format!("<tr><{tag}>{}</{tag}></tr>\n", cells.join(&format!("</{tag}><{tag}>")))
@@ -91,13 +92,13 @@ fn metrics_section(results: &Results, front: &ParetoFront<'_>) -> String {
             let interval = column
                 .format_interval(results, &point.runs)
                 .map(|interval| format!("<br><small>{interval}</small>"));
-            column.cell(results, &point.runs) + &interval.unwrap_or_default()
+            column.format_median(results, &point.runs) + &interval.unwrap_or_default()
         };
         let cells = columns.iter().map(cell).chain([format_lost_messages(results, &point.runs)]);
         [escape_html(&point.runs.arm.name)].into_iter().chain(cells).collect()
     });
     let headings = [headings(&columns), vec![LOST_MESSAGES_HEADING.to_owned()]].concat();
-    format!("<h2>Metrics</h2>\n{}", table("", [headings].into_iter().chain(rows)))
+    format!("<h2>Metrics</h2>\n{}", render_table("", [headings].into_iter().chain(rows)))
 }
 
 fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
@@ -105,7 +106,7 @@ fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
     if others.is_empty() || base.runs.all.len() < 2 {
         return String::new();
     }
-    let is_known = |column: &&Column| column.is_important && column.median(results, &base.runs).is_some();
+    let is_known = |column: &&Column| column.is_in_summary && column.median(results, &base.runs).is_some();
     let columns: Vec<&Column> = Column::available(results).filter(is_known).collect();
     let rows = others.iter().map(|point| {
         let cell = |column: &&Column| match column.format_difference(results, &base.runs, &point.runs) {
@@ -120,7 +121,7 @@ fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
     ));
     format!(
         "<h2>Differences from the baseline</h2>\n{explanation}{}",
-        table("", [headings(&columns)].into_iter().chain(rows))
+        render_table("", [headings(&columns)].into_iter().chain(rows))
     )
 }
 
@@ -136,7 +137,7 @@ fn definitions_section(results: &Results) -> String {
     let rows = Column::available(results)
         .map(|column| [column.heading, column.key, column.meaning, column.formula, column.source]);
     let rows = [headings].into_iter().chain(rows).chain([lost]).map(|row| row.map(escape_html).to_vec());
-    format!("<h2>Definitions</h2>\n{}{}", paragraph(FORMULA_LEGEND), table("words", rows))
+    format!("<h2>Definitions</h2>\n{}{}", paragraph(FORMULA_LEGEND), render_table("words", rows))
 }
 
 /// Returns a paragraph that describes how the experiment was run.
@@ -203,7 +204,7 @@ fn describe_environment(results: &Results) -> Vec<String> {
     let all = || results.runs.iter().filter_map(|run| run.conditions.as_ref());
     let Some(first) = all().next() else { return Vec::new() };
     let mut programs: Vec<&str> = Vec::new();
-    for program in all().flat_map(|conditions| &conditions.programs) {
+    for program in all().flat_map(|conditions| &conditions.software_versions) {
         if !programs.contains(&&**program) {
             programs.push(program);
         }
@@ -221,7 +222,7 @@ fn describe_environment(results: &Results) -> Vec<String> {
             "The load peaked at {clients} clients, and up to {connected} were connected. On the load generator's host, \
              background CPU usage before a run was {}. CPU pressure (the share of a run in which processes waited for a \
              CPU) was {}.",
-            format_max(|conditions| conditions.other_work_percent),
+            format_max(|conditions| conditions.background_cpu_percent),
             format_max(|conditions| conditions.cpu_pressure_percent)
         ),
     ]
@@ -259,10 +260,10 @@ pub(crate) mod tests {
         let mut results = results("one");
         results.runs[0].conditions = Some(RunConditions {
             started: "2026-01-31T12:00:00Z".into(),
-            programs: vec!["chat-node 0.3.0 (optimised)".into()],
-            other_work_percent: Some(3.0),
+            software_versions: vec!["chat-node 0.3.0 (optimised)".into()],
+            background_cpu_percent: Some(3.0),
             cpu_pressure_percent: Some(95.0),
-            were_kills_stops: false,
+            had_graceful_kills: false,
         });
         let html = render(&results);
         for fact in

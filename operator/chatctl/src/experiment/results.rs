@@ -60,7 +60,7 @@ pub(crate) struct Results {
 
 /// Returns the initial state for result files that have no `begin` key. The chatctl versions that wrote such
 /// files always started rooms cold.
-fn default_begin() -> InitialState {
+fn default_initial_state() -> InitialState {
     InitialState::Cold
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct Run {
     /// Samples of this run for `samples.csv`, which can have a higher resolution than `samples`. Empty if the
     /// run was read from `results.json`.
     #[serde(skip)]
-    pub(crate) rows: Vec<Totals>,
+    pub(crate) csv_rows: Vec<Totals>,
 }
 
 /// An experiment arm together with all of its completed runs.
@@ -121,7 +121,7 @@ pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> I
 
 impl Trial<'_> {
     pub(crate) fn recorder(&self, intervals: Intervals) -> Recorder {
-        Recorder::new(self.evaluation_criteria(), intervals)
+        Recorder::new(self.metrics_config(), intervals)
     }
 }
 
@@ -138,7 +138,7 @@ impl Results {
             format: 1,
             name: experiment.name.clone(),
             experiment: experiment.spec.clone(),
-            begin: experiment.begin(),
+            begin: experiment.initial_state(),
             simulated_start_seconds: None,
             check: None,
             cores: std::thread::available_parallelism().map_or(0, NonZero::get),
@@ -178,7 +178,7 @@ impl Results {
 
     /// Returns an error message if messages were lost, a channel's history could not be read, or an arm
     /// failed.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure_message(&self) -> Option<String> {
         let violations: usize = self.runs.iter().map(|run| run.violations.len()).sum();
         let unread: usize = self.runs.iter().map(|run| run.unread_channels).sum();
         let violations =
@@ -200,11 +200,11 @@ impl Results {
         let mut had_multiple_samples = false;
         for run in &mut self.runs {
             had_multiple_samples |= run.samples.len() > 1;
-            if run.rows.len() > run.samples.len() {
-                run.rows = worse_of_each_pair(&run.rows, |row| row);
+            if run.csv_rows.len() > run.samples.len() {
+                run.csv_rows = worse_of_each_pair(&run.csv_rows, |row| row);
             } else {
                 run.samples = worse_of_each_pair(&run.samples, |sample| &sample.totals);
-                run.rows = Vec::new();
+                run.csv_rows = Vec::new();
             }
         }
         had_multiple_samples
@@ -232,7 +232,7 @@ impl Run {
             unread_channels: 0,
             start_seconds: None,
             samples: recording.samples,
-            rows: recording.rows,
+            csv_rows: recording.rows,
         }
     }
 
@@ -244,7 +244,7 @@ impl Run {
     ///
     /// A room has not recovered if, throughout the final seconds, far fewer clients were connected than its
     /// nodes had capacity for.
-    pub(crate) fn collapsed_sample(&self) -> Option<&Totals> {
+    pub(crate) fn last_sample_if_unrecovered(&self) -> Option<&Totals> {
         let (first, last) = (self.totals().next()?, self.totals().next_back()?);
         let final_samples =
             self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSE_WINDOW_SECONDS);

@@ -30,7 +30,7 @@ pub(crate) async fn run(
     let Trial { experiment, arm, repeat, demand, .. } = *trial;
     let mut room = environment.start_room(trial).await?;
     let mut population = Population::new(room.endpoints(), &experiment.load, trial.seed());
-    if experiment.begin() == InitialState::Warm {
+    if experiment.initial_state() == InitialState::Warm {
         connect_initial_clients(&mut population, demand.initial_clients).await;
     }
     room.start_autoscaler(async |text| environment.report_progress(text).await).await?;
@@ -65,7 +65,7 @@ pub(crate) async fn run(
         last_sample_at = Instant::now();
         if applied_seconds % PROGRESS_INTERVAL_SECONDS == 1 {
             environment
-                .report_progress(&format!("{}, repeat {repeat}: {}", arm.name, describe(&totals)))
+                .report_progress(&format!("{}, repeat {repeat}: {}", arm.name, format_progress(&totals)))
                 .await;
         }
         recorder.record(totals, &nodes, room.replicas());
@@ -75,7 +75,7 @@ pub(crate) async fn run(
     let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
     room.shut_down().await?;
     let mut recording = recorder.finish(reconnects as u64);
-    let start_seconds = Some(std::mem::take(&mut recording.starts));
+    let start_seconds = Some(std::mem::take(&mut recording.start_times));
     Ok(Run { conditions, violations, unread_channels, start_seconds, ..Run::new(trial, recording) })
 }
 
@@ -92,7 +92,7 @@ async fn connect_initial_clients(population: &mut Population, clients: u32) {
     }
 }
 
-fn describe(totals: &Totals) -> String {
+fn format_progress(totals: &Totals) -> String {
     let Totals { seconds, connected, clients, serving, running, .. } = totals;
     format!(
         "{seconds:.0} s: {connected} of {clients} clients connected, {serving} of {running} nodes serving"

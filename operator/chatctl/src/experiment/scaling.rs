@@ -16,7 +16,7 @@ use super::{
     arm::{Arm, Scaler},
     file::Experiment,
     hpa::Target,
-    load::Clock,
+    load::CalendarClock,
     policy_process::{PolicyFailed, PolicyProcess},
 };
 
@@ -43,7 +43,7 @@ pub(crate) enum Scaling {
         policy: Policy,
         min: u32,
         schedule: Schedule,
-        clock: Clock,
+        clock: CalendarClock,
     },
     Hpa(Hpa),
     Program(PolicyProcess),
@@ -60,7 +60,7 @@ impl Trial<'_> {
         Hindsight::new(self.demand, self.arm.capacity, lead, required_nodes(&self.arm.room))
     }
 
-    pub(crate) fn evaluation_criteria(&self) -> MetricsConfig {
+    pub(crate) fn metrics_config(&self) -> MetricsConfig {
         let slo = self.experiment.spec.slo.as_ref();
         let hindsight_lead =
             |arm: &Arm| if let Scaler::Hindsight { lead } = arm.scaler { Some(lead) } else { None };
@@ -69,7 +69,7 @@ impl Trial<'_> {
             capacity: self.arm.capacity,
             has_slo: slo.is_some(),
             acknowledged_within_ms: slo.and_then(|slo| slo.acknowledged_within_milliseconds),
-            hindsight_nodes: Some(self.hindsight(lead).mean_replicas()),
+            ideal_mean_nodes: Some(self.hindsight(lead).mean_replicas()),
         }
     }
 
@@ -77,12 +77,12 @@ impl Trial<'_> {
     /// number.
     pub(crate) fn initial_replicas(&self) -> u32 {
         let Self { experiment, arm, demand, .. } = self;
-        if experiment.begin() == InitialState::Cold {
-            return arm.min;
+        if experiment.initial_state() == InitialState::Cold {
+            return arm.min_nodes;
         }
         let clients = demand.initial_clients;
         let chosen = match &arm.scaler {
-            Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min,
+            Scaler::BuiltIn { is_dry_run: true, .. } => return arm.min_nodes,
             Scaler::BuiltIn { policy, schedule, .. } => {
                 let deliveries = clients.saturating_mul(experiment.load.messages_per_second);
                 let for_load =
@@ -96,7 +96,7 @@ impl Trial<'_> {
             Scaler::Hindsight { lead } => self.hindsight(*lead).replicas(Duration::ZERO),
             Scaler::Fixed | Scaler::Program(_) => 0,
         };
-        chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min, arm.max)
+        chosen.max(clients.div_ceil(arm.capacity)).clamp(arm.min_nodes, arm.max_nodes)
     }
 
     /// Creates the autoscaler for this run, and returns it together with the initial number of chat nodes.
@@ -104,7 +104,9 @@ impl Trial<'_> {
     /// That number is `replicas`, unless the room starts under load and a user-defined policy asks for more.
     pub(crate) fn start(&self, mut replicas: u32) -> Result<(Scaling, u32), PolicyFailed> {
         let mut scaling = self.scaling()?;
-        if let (Scaling::Program(program), InitialState::Warm) = (&mut scaling, self.experiment.begin()) {
+        if let (Scaling::Program(program), InitialState::Warm) =
+            (&mut scaling, self.experiment.initial_state())
+        {
             let load = |index: u32| {
                 let share = self.demand.initial_clients.saturating_add(index) / replicas;
                 Some(Load { connections: share.min(self.arm.capacity), ..Load::default() })
@@ -126,9 +128,10 @@ impl Trial<'_> {
                 schedule: schedule.clone(),
                 clock: experiment.load.clock,
             },
-            Scaler::Hpa(hpa) => {
-                hpa.emulator_settings(arm.min, arm.max).map(Hpa::new).map_or(Scaling::None, Scaling::Hpa)
-            }
+            Scaler::Hpa(hpa) => hpa
+                .emulator_settings(arm.min_nodes, arm.max_nodes)
+                .map(Hpa::new)
+                .map_or(Scaling::None, Scaling::Hpa),
             Scaler::Program(policy) => Scaling::Program(PolicyProcess::start(policy, self)?),
             Scaler::Hindsight { lead } => Scaling::Hindsight(self.hindsight(*lead)),
         })
@@ -144,7 +147,7 @@ impl Scaling {
                 autoscaler.decide(policy, observation, now).replicas
             }
             Self::Hpa(hpa) => {
-                let (ready, connections) = observation.serving_totals();
+                let (ready, connections) = observation.count_nodes_and_connections();
                 hpa.decide(Pods { replicas: observation.replicas, ready, connections }, now)
             }
             Self::Program(program) => program.decide(observation, now)?,

@@ -60,8 +60,10 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
     });
     let check = check.transpose()?;
     if let Some(check) = &check {
-        println!("{}\n{}\n", check.introduction(), table::format_table(&check.rows()));
-        if let Some(failure) = check.failure().filter(|_| limits::ensure_fits_host(&experiment).is_err()) {
+        println!("{}\n{}\n", check.introduction(), table::format_table(&check.table_rows()));
+        if let Some(failure) =
+            check.failure_message().filter(|_| limits::ensure_fits_host(&experiment).is_err())
+        {
             bail!(
                 "the simulation failed validation, and this experiment is too large to confirm with real runs on one host: {failure}"
             );
@@ -77,7 +79,7 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
     });
     let measured =
         check.as_ref().map(|check| StartTime::constant(Duration::from_secs_f64(check.start_seconds)));
-    let start_time = experiment.start_time()?.or(measured).unwrap_or(DEFAULT_START_TIME);
+    let start_time = experiment.default_node_start_time()?.or(measured).unwrap_or(DEFAULT_START_TIME);
     let mut results = simulation::simulate(&experiment, start_time, &is_interrupted);
     results.notes.extend(accuracy_warning(&experiment, check.as_ref()));
     results.check = check;
@@ -93,7 +95,7 @@ pub(crate) async fn simulate(options: &SimulateOptions) -> Result<()> {
 
 fn accuracy_warning(experiment: &Experiment, check: Option<&SimulationCheck>) -> Option<String> {
     if let Some(check) = check {
-        return check.failure().map(|failure| {
+        return check.failure_message().map(|failure| {
             format!("Warning: the simulation failed validation against real runs: {failure}.")
         });
     }

@@ -186,7 +186,7 @@ fn is_stochastic(experiment: &Experiment) -> bool {
 /// Returns notes for the user about settings that the simulation ignores or only approximates.
 fn model_limitations(experiment: &Experiment, repeats: u32) -> Vec<String> {
     let Experiment { spec, arms, .. } = experiment;
-    let configured_paths: Vec<String> = arms.iter().flat_map(Arm::field_paths).collect();
+    let configured_paths: Vec<String> = arms.iter().flat_map(Arm::explicit_field_paths).collect();
     let is_configured = |field: &&str| configured_paths.iter().any(|path| path.starts_with(field));
     let mut ignored: Vec<String> =
         IGNORED_FIELDS.into_iter().filter(is_configured).map(|field| format!("room.{field}")).collect();

@@ -68,7 +68,7 @@ fn startup_times(run: &Run) -> Vec<f64> {
     })
 }
 
-fn median_start<'a>(runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
+fn median_startup_seconds<'a>(runs: impl Iterator<Item = &'a Run>) -> Option<f64> {
     let mut all: Vec<f64> = runs.flat_map(startup_times).collect();
     all.sort_by(f64::total_cmp);
     median(&all).filter(|seconds| (0.0..1e6).contains(seconds))
@@ -79,9 +79,9 @@ fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
     (count > 0.0).then(|| sum / count)
 }
 
-fn nodes_error(real: &Run, simulated: &Run) -> f64 {
+fn node_count_error_percent(real: &Run, simulated: &Run) -> f64 {
     let errors = real.totals().filter_map(|totals| {
-        let other = simulated.rows.get((totals.seconds as usize).checked_sub(1)?)?;
+        let other = simulated.csv_rows.get((totals.seconds as usize).checked_sub(1)?)?;
         Some(100.0 * f64::from(other.serving.abs_diff(totals.serving)) / f64::from(totals.serving.max(1)))
     });
     mean(errors).unwrap_or(100.0)
@@ -95,7 +95,7 @@ impl SimulationCheck {
         );
         let mut experiment = Experiment::from_spec(measured.name.clone(), measured.experiment.clone())?;
         experiment.spec.begin = Some(measured.begin);
-        let start_seconds = median_start(measured.runs.iter().filter(|run| has_scaled(run))).context(
+        let start_seconds = median_startup_seconds(measured.runs.iter().filter(|run| has_scaled(run))).context(
             "no room scaled up in these results, so they cannot validate the simulation: run an experiment with an \
              autoscaler and a rising load",
         )?;
@@ -115,7 +115,8 @@ impl SimulationCheck {
             let mut pairs = Vec::new();
             for real in measured.runs.iter().filter(|run| run.arm == arm.name) {
                 let others = measured.runs.iter().filter(|run| !std::ptr::eq(*run, real));
-                let fitted = || Some(StartTime::constant(Duration::from_secs_f64(median_start(others)?)));
+                let fitted =
+                    || Some(StartTime::constant(Duration::from_secs_f64(median_startup_seconds(others)?)));
                 let Some(start_time) = arm.start_time.or_else(fitted) else { continue };
                 let demand = experiment.load.demand(experiment.seed(real.repeat));
                 let trial =
@@ -146,7 +147,7 @@ impl SimulationCheck {
 
     /// Returns an error message if the simulated node count of any arm deviates by more than
     /// `MAX_ERROR_PERCENT`.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure_message(&self) -> Option<String> {
         let worst =
             self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
         (worst.nodes_error_percent > MAX_ERROR_PERCENT).then(|| {
@@ -170,7 +171,7 @@ impl SimulationCheck {
     }
 
     /// Returns the comparison as a table with one row per metric and one column per arm.
-    pub(crate) fn rows(&self) -> Vec<Vec<String>> {
+    pub(crate) fn table_rows(&self) -> Vec<Vec<String>> {
         let row = |first: &str, cell: &dyn Fn(&CheckedArm) -> String| {
             [first.to_owned()].into_iter().chain(self.arms.iter().map(cell)).collect::<Vec<_>>()
         };
@@ -199,7 +200,7 @@ impl SimulationCheck {
 
 impl CheckedArm {
     fn from_pairs(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<Self> {
-        let figures = COLUMNS.into_iter().filter(|column| column.is_simulated()).filter_map(|column| {
+        let figures = COLUMNS.into_iter().filter(|column| column.can_be_simulated()).filter_map(|column| {
             Some(MetricComparison {
                 key: column.key.to_owned(),
                 real: mean(pairs.iter().filter_map(|(real, _)| column.value_for(measured, real)))?,
@@ -208,7 +209,8 @@ impl CheckedArm {
                 )?,
             })
         });
-        let nodes_error_percent = mean(pairs.iter().map(|(real, simulated)| nodes_error(real, simulated)))?;
+        let nodes_error_percent =
+            mean(pairs.iter().map(|(real, simulated)| node_count_error_percent(real, simulated)))?;
         Some(Self { arm: arm.to_owned(), nodes_error_percent, figures: figures.collect() })
     }
 }

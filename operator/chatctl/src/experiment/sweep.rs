@@ -38,7 +38,7 @@ pub(crate) fn sweep_name(arm: &str) -> Option<&str> {
 pub(super) fn expand(spec: &mut Value) -> Result<()> {
     // A missing or malformed `arms` field is reported during deserialization.
     let Some(arms) = spec.get_mut("arms").and_then(Value::as_array_mut) else { return Ok(()) };
-    let schema = schema_of_an_arm();
+    let schema = arm_schema();
     for (index, arm) in std::mem::take(arms).into_iter().enumerate() {
         let variants = variants(&arm, &schema, "").with_context(|| format!("spec.arms[{index}]"))?;
         arms.extend(variants.into_iter().map(into_named_arm));
@@ -50,7 +50,7 @@ pub(super) fn expand(spec: &mut Value) -> Result<()> {
     Ok(())
 }
 
-fn schema_of_an_arm() -> Value {
+fn arm_schema() -> Value {
     let mut arm = yaml::schema()["properties"]["arms"]["items"].take();
     arm["properties"]["name"] = Value::Null;
     arm["properties"]["policy"]["properties"]["parameters"] = json!({"additionalProperties": {}});

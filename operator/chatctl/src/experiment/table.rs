@@ -14,7 +14,7 @@ pub(crate) const DIFFERENCES: &str = "Values are mean differences between runs w
     intervals (Student's t). * marks a significant difference, whose interval excludes 0.";
 
 fn columns(results: &Results) -> Vec<&'static Column> {
-    Column::available(results).filter(|column| column.is_important).collect()
+    Column::available(results).filter(|column| column.is_in_summary).collect()
 }
 
 fn headings(first: &[&str], columns: &[&Column]) -> Vec<String> {
@@ -23,7 +23,7 @@ fn headings(first: &[&str], columns: &[&Column]) -> Vec<String> {
 }
 
 fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &ArmRuns<'_>) -> Vec<String> {
-    let values = columns.iter().map(|column| column.cell(results, runs));
+    let values = columns.iter().map(|column| column.format_median(results, runs));
     first
         .iter()
         .map(|text| (*text).to_owned())
@@ -36,7 +36,7 @@ fn row(first: &[&str], columns: &[&Column], results: &Results, runs: &ArmRuns<'_
 /// and warnings. The baseline is the experiment's first arm.
 pub(crate) fn summary(results: &Results) -> String {
     let (front, columns) = (ParetoFront::from_results(results), columns(results));
-    let shown = front.highlighted();
+    let shown = front.points_to_display();
     let mut rows = vec![headings(&["arm"], &columns)];
     rows.extend(shown.iter().map(|point| row(&[&point.runs.arm.name], &columns, results, &point.runs)));
     let mut parts = vec![format_table(&rows)];
@@ -182,7 +182,7 @@ mod tests {
         results.runs[0].unread_channels = 3;
         assert!(first_arm(&results).ends_with(" unknown"));
         assert!(summary(&results).contains("at the end, 7 of 300 clients were connected"));
-        assert!(results.failure().unwrap().contains("3 channels"));
+        assert!(results.failure_message().unwrap().contains("3 channels"));
     }
 
     #[test]

@@ -20,7 +20,7 @@ fn find_column(key: &str) -> Option<&'static Column> {
     COLUMNS.into_iter().find(|column| column.key == key || column.key.strip_prefix("slo.") == Some(key))
 }
 
-fn applies(threshold: &Threshold, arm: &str) -> bool {
+fn applies_to_arm(threshold: &Threshold, arm: &str) -> bool {
     threshold.arm.as_deref().is_none_or(|name| name == arm || sweep::sweep_name(arm) == Some(name))
         && threshold.versus.as_deref() != Some(arm)
 }
@@ -39,7 +39,7 @@ pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
         ensure!(max.is_some() || min.is_some(), "{path}: set max, min or both");
         let example = spec.arms.first().map_or("", |arm| &arm.name);
         ensure!(
-            spec.arms.iter().any(|arm| applies(threshold, &arm.name)),
+            spec.arms.iter().any(|arm| applies_to_arm(threshold, &arm.name)),
             "{path}.arm: the experiment has no arm {:?}; its first arm is {example:?}",
             arm.as_deref().unwrap_or_default()
         );
@@ -60,7 +60,7 @@ pub(super) fn validate(spec: &ChatExperimentSpec) -> Result<()> {
 /// Returns the keys of the metrics that have a threshold but are unavailable in simulations.
 pub(super) fn unsimulated_metrics(spec: &ChatExperimentSpec) -> impl Iterator<Item = &'static str> {
     let columns = spec.thresholds.iter().filter_map(|threshold| find_column(&threshold.figure));
-    columns.filter(|column| !column.is_simulated()).map(|column| column.key)
+    columns.filter(|column| !column.can_be_simulated()).map(|column| column.key)
 }
 
 /// The range of a measured value that is compared with a threshold.
@@ -104,9 +104,11 @@ pub(crate) fn check(results: &Results) -> Result<(), ThresholdsViolated> {
     let mut crossed = Vec::new();
     for runs in results.by_arm() {
         let arm = &runs.arm.name;
-        for threshold in results.experiment.thresholds.iter().filter(|threshold| applies(threshold, arm)) {
+        for threshold in
+            results.experiment.thresholds.iter().filter(|threshold| applies_to_arm(threshold, arm))
+        {
             let column = find_column(&threshold.figure)
-                .filter(|column| column.is_simulated() || !results.is_simulated());
+                .filter(|column| column.can_be_simulated() || !results.is_simulated());
             let Some(column) = column else { continue };
             let bounds = metric_bounds(results, column, &runs, threshold.versus.as_deref());
             let violation = match (bounds, threshold.min, threshold.max) {

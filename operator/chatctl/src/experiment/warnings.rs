@@ -12,7 +12,7 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
         .runs
         .iter()
         .filter(|_| !results.is_simulated())
-        .filter_map(|run| Some((run, run.collapsed_sample()?)));
+        .filter_map(|run| Some((run, run.last_sample_if_unrecovered()?)));
     let collapsed = collapsed.next().map(|(run, end)| {
         format!(
             "The room of arm {:?} did not recover: at the end, {} of {} clients were connected, although its {} serving \
@@ -27,7 +27,7 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
     let graceful_kills = results
         .runs
         .iter()
-        .find(|run| run.conditions.as_ref().is_some_and(|conditions| conditions.were_kills_stops));
+        .find(|run| run.conditions.as_ref().is_some_and(|conditions| conditions.had_graceful_kills));
     let graceful_kills = graceful_kills.map(|run| {
         format!(
             "In arm {:?}, nodes were shut down gracefully, not killed. The killNodes fault requires chat-node 0.3.0 or later.",
@@ -38,7 +38,8 @@ pub(crate) fn run_warnings(results: &Results) -> Vec<String> {
         .failed
         .iter()
         .map(|run| format!("Arm {:?} failed in repeat {}: {}", run.arm, run.repeat, run.cause));
-    let others = [collapsed, graceful_kills, busy_host_warning(results), missing_columns_warning(results)];
+    let others =
+        [collapsed, graceful_kills, busy_host_warning(results), overstated_capacity_warning(results)];
     failed.chain(others.into_iter().flatten()).collect()
 }
 
@@ -57,7 +58,7 @@ fn busy_host_warning(results: &Results) -> Option<String> {
 
 /// Returns a warning if the configured capacity per node was too high to meet the SLO. The under- and
 /// over-provisioning metrics are omitted in that case.
-fn missing_columns_warning(results: &Results) -> Option<String> {
+fn overstated_capacity_warning(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| is_capacity_overstated(run))?;
     // Do not suggest calibrating on a busy host, where it would measure the background load.
     let remedy = if is_disturbed(run) {

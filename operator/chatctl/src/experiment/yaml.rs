@@ -1,14 +1,14 @@
 //! Parses experiment YAML, with error messages that point to the offending field.
 
 use anyhow::{Result, anyhow, bail};
-use contract::yaml::{self, Mistake};
-use operator::api::{custom_resource_definition, experiment_definition};
+use contract::yaml::{self, YamlError};
+use operator::api::{chat_experiment_crd, chat_room_crd};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(super) fn parse(text: &str) -> Result<Value> {
     serde_yaml::from_str(text).map_err(|error| {
-        let Mistake { key, reason, line } = yaml::explain(text, "", &error);
+        let YamlError { key, reason, line } = yaml::explain_error(text, "", &error);
         anyhow!("{}{key} {reason}", line.map(|line| format!("line {line}: ")).unwrap_or_default())
     })
 }
@@ -24,7 +24,7 @@ pub(super) fn deserialize_strict<T: DeserializeOwned>(value: Value, path_prefix:
     let parsed = parsed.map_err(|error| {
         let field_path = path(&track.path().to_string());
         let field_path = field_path.trim_end_matches('.');
-        let problem = yaml::explain_value(&error.to_string(), expected_string_at(field_path));
+        let problem = yaml::explain_value_error(&error.to_string(), expected_string_at(field_path));
         let problem = problem.replace("must be f64", "must be a number, without quotes or a unit");
         anyhow!("{field_path}: {problem}{}", example_at(field_path))
     })?;
@@ -39,8 +39,8 @@ pub(super) fn deserialize_strict<T: DeserializeOwned>(value: Value, path_prefix:
 pub(super) fn schema() -> Value {
     let spec =
         |crd| json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
-    let mut schema = spec(experiment_definition());
-    schema["properties"]["arms"]["items"]["properties"]["room"] = spec(custom_resource_definition());
+    let mut schema = spec(chat_experiment_crd());
+    schema["properties"]["arms"]["items"]["properties"]["room"] = spec(chat_room_crd());
     schema
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use contract::backup::{Report, size_text};
+use contract::backup::{Report, format_size};
 use k8s_openapi::{
     api::batch::v1::{CronJob, Job},
     apimachinery::pkg::apis::meta::v1::OwnerReference,
@@ -51,17 +51,17 @@ impl CommandOutput for BackupOutcome {
             return vec![format!("Started Job {} to back up ChatRoom {}", self.job, self.room)];
         };
         let warning = not_deleted.as_ref().map(|why| format!("Expired backups were not deleted: {why}"));
-        [format!("Backup {name} is stored ({})", size_text(*bytes))].into_iter().chain(warning).collect()
+        [format!("Backup {name} is stored ({})", format_size(*bytes))].into_iter().chain(warning).collect()
     }
 }
 
 pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOutcome> {
-    let job = manual_job(&current_cron_job(cluster, &options.room).await?);
+    let job = job_from_cron_job(&wait_for_cron_job(cluster, &options.room).await?);
     let job = cluster.request("create the Job", cluster.api().create(&post_params(), &job)).await?;
     let deadline = job.spec.as_ref().and_then(|spec| spec.active_deadline_seconds);
     let default_timeout =
         deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs()) + DEADLINE_MARGIN);
-    let stored = match options.limit(default_timeout.unwrap_or_default()) {
+    let stored = match options.wait_timeout(default_timeout.unwrap_or_default()) {
         Some(limit) => Some(wait_for_backup(cluster, &options.room, &job, limit).await?),
         None => None,
     };
@@ -76,16 +76,16 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<BackupOu
 /// Returns the room's backup CronJob, after waiting for the operator to apply the latest spec.
 ///
 /// The wait matters because users often take a backup right after correcting the spec.
-async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
+async fn wait_for_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
     let mut room = Room::get(cluster, name).await?;
     ensure!(
         room.spec()["backup"].is_object(),
         "ChatRoom {name} has no backup location: set spec.backup.to (see `kubectl explain chatroom.spec.backup.to`)"
     );
-    let observed = wait::until(OBSERVE_TIMEOUT, async || {
+    let observed = wait::poll_until_done(OBSERVE_TIMEOUT, async || {
         room = Room::get(cluster, name).await?;
         let waiting = || Progress::Pending("waiting for the operator to apply the latest spec".into());
-        Ok(if room.is_observed() { Progress::Done(()) } else { waiting() })
+        Ok(if room.is_generation_observed() { Progress::Done(()) } else { waiting() })
     })
     .await;
     let not_applied = match observed {
@@ -108,7 +108,9 @@ async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
         room.status.message
     );
     if let Some(why) = not_applied {
-        output::note(&format!("warning: this backup may use outdated spec.backup settings: {why}"));
+        output::print_to_stderr(&format!(
+            "warning: this backup may use outdated spec.backup settings: {why}"
+        ));
     }
     Ok(cron_job)
 }
@@ -116,7 +118,7 @@ async fn current_cron_job(cluster: &Cluster, name: &str) -> Result<CronJob> {
 /// Builds a Job from the CronJob's template, like `kubectl create job --from` but with a generated name.
 ///
 /// The CronJob owns the Job, so the operator reports the Job's result and Kubernetes cleans it up later.
-fn manual_job(cron_job: &CronJob) -> Job {
+fn job_from_cron_job(cron_job: &CronJob) -> Job {
     let template = cron_job.spec.job_template.clone();
     let mut job = Job { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
     job.metadata.generate_name = Some(format!("{}-now-", cron_job.name_any()));

@@ -68,7 +68,7 @@ impl Cluster {
         let limit = if self.request_timeout.is_zero() { Duration::MAX } else { self.request_timeout };
         let (code, cause) = match tokio::time::timeout(limit, request).await {
             Ok(Ok(response)) => return Ok(response),
-            Ok(Err(error)) => self.explain(&error),
+            Ok(Err(error)) => self.describe_error(&error),
             Err(_) => (
                 None,
                 format!(
@@ -101,7 +101,7 @@ impl Cluster {
         self.request(&format!("read the log of pod {name}"), read).await
     }
 
-    fn explain(&self, error: &kube::Error) -> (Option<u16>, String) {
+    fn describe_error(&self, error: &kube::Error) -> (Option<u16>, String) {
         let server = &self.server;
         match error {
             kube::Error::Api(status) => {

@@ -63,7 +63,7 @@ pub(super) struct Connection {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     insecure_skip_tls_verify: Option<bool>,
     /// Timeout for each request, such as 10s; 0 disables it.
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = wait::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = wait::parse_duration)]
     request_timeout: Duration,
 }
 

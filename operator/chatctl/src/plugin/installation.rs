@@ -17,7 +17,7 @@ pub(super) fn selector() -> String {
 ///
 /// An operator that watches this namespace explicitly is preferred over an operator that watches all
 /// namespaces.
-pub(super) async fn find(cluster: &Cluster) -> Result<Option<Deployment>, RequestError> {
+pub(super) async fn find_operator(cluster: &Cluster) -> Result<Option<Deployment>, RequestError> {
     let (everywhere, which) = (Api::<Deployment>::all(cluster.client.clone()), labelled(&selector()));
     let all = match cluster.request("find the operator", everywhere.list(&which)).await {
         Ok(all) => all.items,

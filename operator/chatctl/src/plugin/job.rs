@@ -47,7 +47,7 @@ pub(super) async fn wait_for_success(
 ) -> Result<Option<JobRun>> {
     let name = job.name_any();
     let mut stuck_since = None;
-    wait::until(limit, async || {
+    wait::poll_until_done(limit, async || {
         let Some(run) = observe(cluster, job).await? else { return Ok(Progress::Done(None)) };
         let has_successful_pod =
             || run.pods.iter().filter_map(pods::last_exit).any(|ended| ended.exit_code == 0);
@@ -91,15 +91,15 @@ async fn observe(cluster: &Cluster, job: &Job) -> Result<Option<JobRun>> {
     let mut pods: Vec<Pod> = cluster.list(&labelled(&format!("{}={uid}", jobs::UID_LABEL))).await?;
     pods.sort_by_key(ResourceExt::creation_timestamp);
     let pod_creation_error =
-        if pods.is_empty() { last_event(cluster, &uid, "FailedCreate").await } else { None };
+        if pods.is_empty() { last_event_message(cluster, &uid, "FailedCreate").await } else { None };
     Ok(Some(JobRun { job: job.into(), pods, pod_creation_error }))
 }
 
 /// Returns why the Job's latest pod cannot start or has failed, or `None` if there is no known problem.
 async fn diagnose(cluster: &Cluster, mut run: JobRun) -> Option<String> {
     run.pods = Vec::from_iter(run.pods.pop());
-    if let Some(pod) = run.pods.first().filter(|pod| pods::waits_for_volumes(pod)) {
-        let event = last_event(cluster, &pod.uid()?, "FailedMount").await;
+    if let Some(pod) = run.pods.first().filter(|pod| pods::is_waiting_for_volumes(pod)) {
+        let event = last_event_message(cluster, &pod.uid()?, "FailedMount").await;
         // Other mount failures are transient.
         if let Some(event) =
             event.filter(|event| event.contains("not found") || event.contains("non-existent"))
@@ -113,7 +113,7 @@ async fn diagnose(cluster: &Cluster, mut run: JobRun) -> Option<String> {
 /// Returns the message of the latest Event with `reason` for the object with `uid`.
 ///
 /// Returns `None` if there is no such Event or the user may not list Events.
-async fn last_event(cluster: &Cluster, uid: &str, reason: &str) -> Option<String> {
+async fn last_event_message(cluster: &Cluster, uid: &str, reason: &str) -> Option<String> {
     let which = ListParams::default().fields(&format!("involvedObject.uid={uid},reason={reason}"));
     let events: Vec<Event> = cluster.list(&which).await.ok()?;
     events.into_iter().max_by_key(|event| event.last_timestamp.clone())?.message

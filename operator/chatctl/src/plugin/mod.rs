@@ -109,7 +109,7 @@ impl Command {
             result
         });
         result.unwrap_or_else(|error| {
-            output::note(&format!("error: {error:#}"));
+            output::print_to_stderr(&format!("error: {error:#}"));
             if error.is::<wait::TimedOut>() { EXIT_TIMED_OUT.into() } else { ExitCode::FAILURE }
         })
     }

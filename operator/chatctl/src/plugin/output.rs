@@ -23,7 +23,7 @@ pub(super) trait CommandOutput: Serialize {
     fn lines(&self) -> Vec<String>;
 
     fn text(&self) -> String {
-        self.lines().iter().map(|line| printable(line.trim_end()) + "\n").collect()
+        self.lines().iter().map(|line| sanitize_line(line.trim_end()) + "\n").collect()
     }
 }
 
@@ -42,19 +42,19 @@ impl Format {
 }
 
 /// Writes a line to stderr. Write errors are ignored, so that the command continues if stderr is closed.
-pub(super) fn note(line: &str) {
-    let _ = writeln!(io::stderr(), "{}", printable(line));
+pub(super) fn print_to_stderr(line: &str) {
+    let _ = writeln!(io::stderr(), "{}", sanitize_line(line));
 }
 
 /// Converts `text` to a single line that is safe to print on a terminal.
 ///
 /// Line breaks and tabs become spaces, and other control characters are escaped.
-pub(super) fn printable(text: &str) -> String {
+pub(super) fn sanitize_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for char in text.chars() {
         match char {
             '\n' | '\r' | '\t' => line.push(' '),
-            char if controls_terminal(char) => line.extend(char.escape_unicode()),
+            char if is_terminal_control(char) => line.extend(char.escape_unicode()),
             char => line.push(char),
         }
     }
@@ -62,7 +62,7 @@ pub(super) fn printable(text: &str) -> String {
 }
 
 /// Returns whether `char` is a control character or a Unicode bidirectional formatting character.
-fn controls_terminal(char: char) -> bool {
+fn is_terminal_control(char: char) -> bool {
     char.is_control() || matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -72,7 +72,7 @@ fn controls_terminal(char: char) -> bool {
 fn to_safe_json(value: &impl Serialize) -> Result<String> {
     let mut text = String::new();
     for char in serde_json::to_string_pretty(value)?.chars().chain(['\n']) {
-        if char != '\n' && controls_terminal(char) {
+        if char != '\n' && is_terminal_control(char) {
             text.push_str(&format!("\\u{:04x}", u32::from(char)));
         } else {
             text.push(char);
@@ -82,7 +82,7 @@ fn to_safe_json(value: &impl Serialize) -> Result<String> {
 }
 
 /// Formats rows as a table with aligned columns. Columns that are empty in all rows are omitted.
-pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Vec<String> {
+pub(super) fn format_table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -> Vec<String> {
     let mut lines = vec![String::new(); rows.len() + 1];
     for (column, heading) in headings.into_iter().enumerate() {
         let cells = rows.iter().map(|row| row[column].as_str());
@@ -90,7 +90,7 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -
             continue;
         }
         let cells = cells.map(|cell| if cell.is_empty() { "-" } else { cell });
-        let cells: Vec<_> = [heading].into_iter().chain(cells).map(printable).collect();
+        let cells: Vec<_> = [heading].into_iter().chain(cells).map(sanitize_line).collect();
         let width = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or_default() + 3;
         for (line, cell) in lines.iter_mut().zip(cells) {
             line.push_str(&format!("{cell:width$}"));
@@ -100,7 +100,7 @@ pub(super) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) -
 }
 
 /// Formats the absolute difference between two times, such as `5m`.
-pub(super) fn age(at: Timestamp, now: Timestamp) -> String {
+pub(super) fn format_age(at: Timestamp, now: Timestamp) -> String {
     let seconds = now.duration_since(at).as_secs().abs();
     let units = [("d", 86_400), ("h", 3_600), ("m", 60)];
     let (unit, length) = units.into_iter().find(|(_, length)| seconds >= 2 * length).unwrap_or(("s", 1));
@@ -108,13 +108,13 @@ pub(super) fn age(at: Timestamp, now: Timestamp) -> String {
 }
 
 /// Formats a timestamp with its distance from `now`, such as `2027-01-15T03:00:00Z (5h ago)`.
-pub(super) fn time(at: Timestamp, now: Timestamp) -> String {
-    let age = age(at, now);
+pub(super) fn format_time(at: Timestamp, now: Timestamp) -> String {
+    let age = format_age(at, now);
     if at > now { format!("{at:.0} (in {age})") } else { format!("{at:.0} ({age} ago)") }
 }
 
 /// Formats a number with its noun in singular or plural, such as `1 node` or `3 nodes`.
-pub(super) fn count(number: impl Display, noun: &str) -> String {
+pub(super) fn format_count(number: impl Display, noun: &str) -> String {
     let number = format!("{number}");
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }

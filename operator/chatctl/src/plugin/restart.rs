@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{
     cluster::{Cluster, patch_params},
-    output::{self, CommandOutput, count},
+    output::{self, CommandOutput, format_count},
     room::{self, Room},
     wait::{self, Options, Progress},
 };
@@ -56,14 +56,16 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Restart>
     let old_pods = room::node_pods(cluster, name).await?;
     ensure!(!old_pods.is_empty(), "ChatRoom {name} has no node to restart: {}", room.status.message);
     if old_pods.len() == 1 && room.spec()["mode"]["stateful"].is_object() {
-        output::note("warning: the room has only one node, so it is unavailable during the restart");
+        output::print_to_stderr(
+            "warning: the room has only one node, so it is unavailable during the restart",
+        );
     }
     // Include milliseconds, so that consecutive requests have different values.
     let restarted_at = format!("{:.3}", Timestamp::now());
     let patch = json!({"metadata": {"annotations": {names::RESTART_ANNOTATION: restarted_at}}});
     let (api, params, patch) = (room::api(cluster), patch_params(), Patch::Merge(patch));
     cluster.request(&format!("annotate ChatRoom {name}"), api.patch(name, &params, &patch)).await?;
-    let pods = match options.limit(DEFAULT_TIMEOUT) {
+    let pods = match options.wait_timeout(DEFAULT_TIMEOUT) {
         Some(limit) => Some(wait_for_rollout(cluster, &room, &old_pods, &restarted_at, limit).await?),
         None => None,
     };
@@ -80,7 +82,7 @@ fn ensure_room_is_reconciled(room: &Room) -> Result<()> {
         bail!("{why}");
     }
     ensure!(!room.is_paused(), "cannot restart ChatRoom {name} while spec.paused is true");
-    match room.true_condition(STALLED).filter(|_| room.is_observed()) {
+    match room.true_condition(STALLED).filter(|_| room.is_generation_observed()) {
         // A name conflict does not block a ready room, which already has every object that its nodes need.
         Some(stalled)
             if stalled.reason == INVALID_SPEC
@@ -105,8 +107,8 @@ async fn wait_for_rollout(
 ) -> Result<Vec<String>> {
     let name = initial_room.name();
     let (start, mut has_started) = (Instant::now(), false);
-    wait::until(limit, async || {
-        let templates = room::templates(cluster, &names::selector_text(&name)).await?;
+    wait::poll_until_done(limit, async || {
+        let templates = room::list_pod_templates(cluster, &names::selector_text(&name)).await?;
         let mut all = room::node_pods(cluster, &name).await?;
         let room = Room::get(cluster, &name).await?;
         ensure_room_is_reconciled(&room)?;
@@ -129,7 +131,7 @@ async fn wait_for_rollout(
         all.retain(|pod| !pods::is_lost(pod, Timestamp::now()));
         let is_new = |pod: &&Pod| is_requested(&pod.metadata) && old_pods.iter().all(|old| old.uid() != pod.uid());
         let new: Vec<_> = all.iter().filter(is_new).filter(|pod| pods::is_ready(pod)).map(ResourceExt::name_any).collect();
-        let is_settled = room.is_observed() && room.true_condition(READY).is_some() && room.true_condition(RECONCILING).is_none();
+        let is_settled = room.is_generation_observed() && room.true_condition(READY).is_some() && room.true_condition(RECONCILING).is_none();
         if is_settled && !new.is_empty() && new.len() == all.len() {
             return Ok(Progress::Done(new));
         }
@@ -138,7 +140,7 @@ async fn wait_for_rollout(
             bail!("the restart is stalled: {}", stalled.message);
         }
         let doing = if is_settled { String::new() } else { format!(": {}", room.status.message) };
-        Ok(Progress::Pending(format!("{} of {} restarted{doing}", new.len(), count(old_pods.len().max(new.len()), "node"))))
+        Ok(Progress::Pending(format!("{} of {} restarted{doing}", new.len(), format_count(old_pods.len().max(new.len()), "node"))))
     })
     .await
 }

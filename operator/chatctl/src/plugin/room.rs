@@ -68,7 +68,7 @@ impl Room {
     }
 
     /// Returns whether the status reflects the current generation of the spec.
-    pub(super) fn is_observed(&self) -> bool {
+    pub(super) fn is_generation_observed(&self) -> bool {
         Some(self.status.observed_generation) >= self.object.metadata.generation
     }
 
@@ -124,7 +124,7 @@ pub(super) async fn node_pods(cluster: &Cluster, room: &str) -> Result<Vec<Pod>,
 }
 
 /// Returns the pod templates of the StatefulSets and Deployments that match the label selector.
-pub(super) async fn templates(
+pub(super) async fn list_pod_templates(
     cluster: &Cluster,
     selector: &str,
 ) -> Result<Vec<PodTemplateSpec>, RequestError> {

@@ -26,14 +26,14 @@ pub struct Options {
     no_wait: bool,
     /// How long to wait, such as 10m; 0 for no limit. Default: 30m for a restart, and spec.backup.timeout for
     /// a backup.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
 }
 
 impl Options {
     /// Returns the timeout, or `None` if the command should not wait. `default` applies if `--timeout` is not
     /// set.
-    pub(super) fn limit(&self, default: Duration) -> Option<Duration> {
+    pub(super) fn wait_timeout(&self, default: Duration) -> Option<Duration> {
         (self.wait && !self.no_wait).then(|| self.timeout.unwrap_or(default))
     }
 }
@@ -54,7 +54,7 @@ pub(super) enum Progress<T> {
 /// Calls `poll` until it returns `Done`, fails or times out, and prints each change of state.
 ///
 /// Transient API server errors are retried. A `limit` of zero disables the timeout.
-pub(super) async fn until<T>(
+pub(super) async fn poll_until_done<T>(
     limit: Duration,
     mut poll: impl AsyncFnMut() -> Result<Progress<T>>,
 ) -> Result<T> {
@@ -70,7 +70,7 @@ pub(super) async fn until<T>(
                 Err(error) => return Err(error),
             };
             if now != state {
-                output::note(&now);
+                output::print_to_stderr(&now);
                 state = now;
             }
             sleep(POLL_INTERVAL).await;
@@ -81,7 +81,7 @@ pub(super) async fn until<T>(
 }
 
 /// Parses a duration as kubectl does: `500ms`, `1m30s`, or a number of seconds.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let text = text.trim().to_ascii_lowercase();
     let with_unit = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
     let parsed = text.parse().ok().map(Duration::from_secs).or_else(with_unit);

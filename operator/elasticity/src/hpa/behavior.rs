@@ -12,7 +12,7 @@ pub(super) const DOWN_STABILIZATION: Duration = Duration::from_secs(300);
 
 /// The HPA's `selectPolicy`, which chooses between several scaling policies for one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Select {
+pub enum SelectPolicy {
     /// Uses the policy that allows the largest change.
     Max,
     /// Uses the policy that allows the smallest change.
@@ -31,7 +31,7 @@ pub enum Amount {
 
 /// An HPA scaling policy, which lets the replica count change by at most `amount` within `period`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StepPolicy {
+pub struct ScalingPolicy {
     pub amount: Amount,
     pub period: Duration,
 }
@@ -41,9 +41,9 @@ pub struct StepPolicy {
 pub struct Rules {
     /// Stabilization window. The HPA scales only as far as every recommendation within this window allows.
     pub stabilization: Duration,
-    pub select: Select,
+    pub select: SelectPolicy,
     /// Scaling policies for this direction. If empty, the Kubernetes defaults apply.
-    pub policies: Vec<StepPolicy>,
+    pub policies: Vec<ScalingPolicy>,
     /// Fraction by which the metric may deviate from its target in this direction without triggering scaling.
     pub tolerance: f64,
 }
@@ -57,10 +57,10 @@ pub struct Behavior {
 impl Default for Behavior {
     /// Returns the defaults that Kubernetes applies for `behavior: {}`.
     fn default() -> Self {
-        let policy = |amount| StepPolicy { amount, period: Duration::from_secs(15) };
+        let policy = |amount| ScalingPolicy { amount, period: Duration::from_secs(15) };
         let rules = |stabilization, policies| Rules {
             stabilization,
-            select: Select::Max,
+            select: SelectPolicy::Max,
             policies,
             tolerance: TOLERANCE,
         };
@@ -112,7 +112,13 @@ impl ScaleEvents {
 
     /// Returns the replica count closest to `wanted` that the scaling policies allow, starting from
     /// `replicas`.
-    pub(super) fn limit(&self, behavior: &Behavior, replicas: u32, wanted: u32, now: Duration) -> u32 {
+    pub(super) fn apply_rate_limit(
+        &self,
+        behavior: &Behavior,
+        replicas: u32,
+        wanted: u32,
+        now: Duration,
+    ) -> u32 {
         if wanted == replicas {
             return replicas;
         }
@@ -128,9 +134,9 @@ impl ScaleEvents {
             (sign * (end - f64::from(replicas))) as u32
         });
         let step = match rules.select {
-            Select::Max => allowed.max(),
-            Select::Min => allowed.min(),
-            Select::Disabled => None,
+            SelectPolicy::Max => allowed.max(),
+            SelectPolicy::Min => allowed.min(),
+            SelectPolicy::Disabled => None,
         };
         let step = step.unwrap_or(0);
         wanted.clamp(replicas.saturating_sub(step), replicas.saturating_add(step))

@@ -47,7 +47,7 @@ pub(super) fn recommend(settings: &Settings, pods: Pods) -> Option<u32> {
 /// Returns the range of metric-to-target ratios within which the HPA does not scale.
 fn tolerance_range(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
     let (down, up) = behavior.map_or((TOLERANCE, TOLERANCE), |it| (it.down.tolerance, it.up.tolerance));
-    1.0 - as_quantity(down)..=1.0 + as_quantity(up)
+    1.0 - round_like_quantity(down)..=1.0 + round_like_quantity(up)
 }
 
 /// Returns `tolerance` with the rounding error that Kubernetes introduces when it converts a `Quantity` to a
@@ -55,7 +55,7 @@ fn tolerance_range(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
 ///
 /// For example, the controller reads 0.7 as `700 * 0.001`, which is slightly larger. This changes the
 /// decision for a load exactly at the tolerance.
-fn as_quantity(tolerance: f64) -> f64 {
+fn round_like_quantity(tolerance: f64) -> f64 {
     let thousandths = (tolerance * 1000.0).round();
     if thousandths / 1000.0 == tolerance { thousandths * 0.001 } else { tolerance }
 }

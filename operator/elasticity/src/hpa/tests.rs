@@ -18,13 +18,13 @@ fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn parse_policy(text: &str) -> StepPolicy {
+fn parse_policy(text: &str) -> ScalingPolicy {
     let (amount, period) = text.split_once('/').unwrap();
     let amount = match amount.strip_suffix('%') {
         Some(percent) => Amount::Percent(percent.parse().unwrap()),
         None => Amount::Pods(amount.parse().unwrap()),
     };
-    StepPolicy { amount, period: at(period.parse().unwrap()) }
+    ScalingPolicy { amount, period: at(period.parse().unwrap()) }
 }
 
 fn parse_rules(text: &str) -> Rules {
@@ -32,9 +32,9 @@ fn parse_rules(text: &str) -> Rules {
     Rules {
         stabilization: at(words[0].parse().unwrap()),
         select: match words[1] {
-            "Max" => Select::Max,
-            "Min" => Select::Min,
-            "Disabled" => Select::Disabled,
+            "Max" => SelectPolicy::Max,
+            "Min" => SelectPolicy::Min,
+            "Disabled" => SelectPolicy::Disabled,
             other => panic!("{other} is not a selectPolicy"),
         },
         tolerance: words[2].parse().unwrap(),

@@ -7,7 +7,7 @@ use k8s_openapi::{
 };
 
 use super::{
-    metadata_of,
+    backup_metadata,
     pod::{self, NodeAccess, PodOptions},
 };
 use crate::{
@@ -25,7 +25,15 @@ pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 const MAX_WAIT_SECONDS: u64 = 120;
 
 pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob {
-    let Backup { spec, keep_for, timeout, recipients, label, lowered_retention, .. } = backup;
+    let Backup {
+        spec,
+        keep_for,
+        timeout,
+        recipients,
+        label,
+        pending_retention_reduction: lowered_retention,
+        ..
+    } = backup;
     let name = names::backup(&room.name);
     let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
     let mut args = vec![
@@ -60,9 +68,9 @@ pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob 
         template: pod::template(room, options),
         ..JobSpec::default()
     };
-    let mut metadata = metadata_of(room, name);
+    let mut metadata = backup_metadata(room, name);
     metadata.annotations =
-        lowered_retention.clone().map(|text| [(names::LOWERED_RETENTION_ANNOTATION.into(), text)].into());
+        lowered_retention.clone().map(|text| [(names::RETENTION_REDUCTION_ANNOTATION.into(), text)].into());
     CronJob {
         metadata,
         spec: CronJobSpec {

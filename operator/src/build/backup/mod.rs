@@ -51,7 +51,9 @@ pub fn objects(room: &Room, can_back_up: bool) -> BackupObjects {
         service: room.has_backup_clients().then(|| service::build(room).into()),
         network_policy: has_policy.then(|| network_policy::build(room).into()),
         restore_job: restore.map(|restore| restore::job(room, restore).into()).or_else(history_job),
-        restore_claim: restore.and(room.volume()).map(|volume| restore::claim(room, volume).into()),
+        restore_claim: restore
+            .and(room.volume())
+            .map(|volume| restore::first_node_claim(room, volume).into()),
     }
 }
 
@@ -64,6 +66,6 @@ fn selector(room: &Room) -> LabelSelector {
     LabelSelector { match_labels: Some(names::backup_pod_labels(&room.name)), ..LabelSelector::default() }
 }
 
-fn metadata_of(room: &Room, name: String) -> ObjectMeta {
+fn backup_metadata(room: &Room, name: String) -> ObjectMeta {
     ObjectMeta { labels: Some(names::backup_labels(&room.name)), ..metadata::for_room(room, name) }
 }

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicySpec};
 
-use super::{metadata_of, selector};
+use super::{backup_metadata, selector};
 use crate::{
     build::network_policy::{to_any_tcp_port, to_name_servers},
     names,
@@ -12,7 +12,7 @@ use crate::{
 
 pub(super) fn build(room: &Room) -> NetworkPolicy {
     NetworkPolicy {
-        metadata: metadata_of(room, names::backup(&room.name)),
+        metadata: backup_metadata(room, names::backup(&room.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(selector(room)),
             policy_types: Some(vec!["Ingress".into(), "Egress".into()]),

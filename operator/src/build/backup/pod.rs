@@ -158,6 +158,6 @@ pub fn template(room: &Room, options: PodOptions<'_>) -> PodTemplateSpec {
 fn default_resources(room: &Room) -> ResourceRequirements {
     let mut resources =
         ResourceRequirements { limits: room.resources.limits.clone(), ..Resources::default().requirements() };
-    quantity::lower_requests_to_limits(&mut resources);
+    quantity::cap_requests_at_limits(&mut resources);
     resources
 }

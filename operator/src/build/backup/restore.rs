@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 };
 
 use super::{
-    metadata_of,
+    backup_metadata,
     pod::{self, NodeAccess, PodOptions},
 };
 use crate::{
@@ -111,7 +111,7 @@ fn build_job(
         restart_policy: "OnFailure",
     };
     let template = pod::template(room, options);
-    let mut metadata = metadata_of(room, names::restore_job(&room.name));
+    let mut metadata = backup_metadata(room, names::restore_job(&room.name));
     metadata.annotations = Some([(names::TEMPLATE_HASH_ANNOTATION.into(), hash(&template))].into());
     Job {
         metadata,
@@ -131,7 +131,7 @@ fn key_volume(KeyRef { name, key }: &KeyRef) -> v1::Volume {
 }
 
 /// Builds the PVC of the first chat node (ordinal 0), exactly as the StatefulSet would create it.
-pub(super) fn claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
+pub(super) fn first_node_claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
     let mut claim =
         volumes::claim_template(names::labels(&room.name), volume.class_name.as_ref(), &volume.size);
     claim.metadata.name = Some(first_claim_name(room));
@@ -140,5 +140,5 @@ pub(super) fn claim(room: &Room, volume: &Volume) -> PersistentVolumeClaim {
 }
 
 fn first_claim_name(room: &Room) -> String {
-    names::claim(&names::pod(&room.name, 0))
+    names::pvc(&names::pod(&room.name, 0))
 }

@@ -4,9 +4,14 @@
 use contract::ports;
 use k8s_openapi::api::core::v1::Service;
 
-use super::metadata_of;
-use crate::{build::peer_service::headless, names, validate::Room};
+use super::backup_metadata;
+use crate::{build::peer_service::headless_service, names, validate::Room};
 
 pub(super) fn build(room: &Room) -> Service {
-    headless(room, metadata_of(room, names::backup(&room.name)), names::CONTROL_PORT, ports::CONTROL)
+    headless_service(
+        room,
+        backup_metadata(room, names::backup(&room.name)),
+        names::CONTROL_PORT,
+        ports::CONTROL,
+    )
 }

@@ -16,7 +16,7 @@ pub(super) const PORT: u16 = 6379;
 /// Name of the volume that contains the Valkey server's password.
 pub(super) const AUTH_VOLUME: &str = "auth";
 
-fn metadata_of(room: &Room, name: String) -> ObjectMeta {
+fn store_metadata(room: &Room, name: String) -> ObjectMeta {
     ObjectMeta { labels: Some(names::store_labels(&room.name)), ..metadata::for_room(room, name) }
 }
 

@@ -5,7 +5,7 @@ use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicySpec,
 };
 
-use super::{PORT, metadata_of, selector};
+use super::{PORT, selector, store_metadata};
 use crate::{
     build::{backup, metadata, network_policy::tcp},
     names,
@@ -17,7 +17,7 @@ pub(in crate::build) fn build(room: &Room) -> NetworkPolicy {
         NetworkPolicyPeer { pod_selector: Some(metadata::selector(room)), ..NetworkPolicyPeer::default() };
     let restore = room.pending_restore.as_ref().map(|_| backup::network_policy_peer(room));
     NetworkPolicy {
-        metadata: metadata_of(room, names::store(&room.name)),
+        metadata: store_metadata(room, names::store(&room.name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(selector(room)),
             policy_types: Some(vec!["Ingress".into(), "Egress".into()]),

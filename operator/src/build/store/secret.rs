@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 
-use super::{PORT, metadata_of};
+use super::{PORT, store_metadata};
 use crate::{
     names,
     validate::{ManagedStore, Room},
@@ -15,7 +15,7 @@ use crate::{
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, password: &str) -> Secret {
     let host = format!("{}.{}.svc", names::store(&room.name), room.namespace);
     Secret {
-        metadata: metadata_of(room, store.secret.clone()),
+        metadata: store_metadata(room, store.secret.clone()),
         type_: Some("Opaque".into()),
         string_data: Some(
             [

@@ -5,12 +5,12 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 
-use super::{PORT, metadata_of};
+use super::{PORT, store_metadata};
 use crate::{names, validate::Room};
 
 pub(in crate::build) fn build(room: &Room) -> Service {
     Service {
-        metadata: metadata_of(room, names::store(&room.name)),
+        metadata: store_metadata(room, names::store(&room.name)),
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".into()),
             selector: Some(names::store_selector(&room.name)),

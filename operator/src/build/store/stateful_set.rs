@@ -12,7 +12,7 @@ use k8s_openapi::{
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 
-use super::{AUTH_VOLUME, PORT, metadata_of, selector};
+use super::{AUTH_VOLUME, PORT, selector, store_metadata};
 use crate::{
     build::{BuildInputs, node_pod, pod_overrides, security, volumes},
     names, quantity,
@@ -42,7 +42,7 @@ const CPU_LIMIT: &str = "1";
 
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> StatefulSet {
     let name = names::store(&room.name);
-    let mut metadata = metadata_of(room, name.clone());
+    let mut metadata = store_metadata(room, name.clone());
     if build_inputs.limits_store_cpu {
         metadata
             .annotations
@@ -134,7 +134,7 @@ fn container(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> C
 /// The user's values from `spec.podTemplate` are merged over these defaults later. The defaults are adjusted
 /// so that no request then exceeds its limit.
 fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> ResourceRequirements {
-    let overrides = pod_overrides::container(room, names::STORE_CONTAINER);
+    let overrides = pod_overrides::find_container(room, names::STORE_CONTAINER);
     let overrides = overrides.and_then(|container| container.resources.clone()).unwrap_or_default();
     let quantity = |text: &str| Quantity(text.into());
     // Twice the data size leaves room for a copy while the server rewrites its append-only file.
@@ -152,7 +152,7 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
         limits: Some(limits.chain(overrides.limits.clone().into_iter().flatten()).collect()),
         claims: None,
     };
-    quantity::lower_requests_to_limits(&mut resources);
+    quantity::cap_requests_at_limits(&mut resources);
     resources
 }
 

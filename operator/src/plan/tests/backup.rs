@@ -9,7 +9,7 @@ use crate::{
     report::condition_types::{BACKED_UP, READY, RESTORED, find},
     testing::{
         Model,
-        backup::{exited_pod, with_state},
+        backup::{exited_pod, pod_with_container_state},
         small_room, stateful_room, stateless_room,
     },
 };
@@ -101,9 +101,9 @@ fn failed_backup_is_reported_with_the_last_successful_backup() {
             FAILED,
             "Job second: the bucket does not exist;",
         ),
-        (Some(with_state(&missing)), None, "secret \"keys\" not found"),
+        (Some(pod_with_container_state(&missing)), None, "secret \"keys\" not found"),
         (
-            Some(with_state(&json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}))),
+            Some(pod_with_container_state(&json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}))),
             FAILED,
             "spec.backup.resources",
         ),
@@ -117,7 +117,7 @@ fn failed_backup_is_reported_with_the_last_successful_backup() {
         // Kubernetes has deleted the first Job.
         model.observed.backups.runs.clear();
         model.run_backup("second", pod, ends);
-        model.run_backup("third", Some(with_state(&json!({"running": {}}))), None);
+        model.run_backup("third", Some(pod_with_container_state(&json!({"running": {}}))), None);
         model.settle();
         let text = condition(&model, BACKED_UP);
         assert!(
@@ -212,11 +212,11 @@ fn cancelled_restore_stops_before_nodes_start() {
 fn stuck_job_does_not_block_the_schedule() {
     let mut model = backed_up(small_room());
     let report = stored(24).and_then(|pod| crate::pods::last_exit(&pod)?.message.clone());
-    let beside_sidecar = with_state(
+    let beside_sidecar = pod_with_container_state(
         &json!({"terminated": {"exitCode": 0, "message": report, "finishedAt": model.now.to_string()}}),
     );
     model.run_backup("first", Some(beside_sidecar), None);
-    let mut lost = with_state(&json!({"running": {}}));
+    let mut lost = pod_with_container_state(&json!({"running": {}}));
     lost.metadata.deletion_timestamp = Some(Time(model.now));
     model.run_backup("second", Some(lost), Some(("FailureTarget", "DeadlineExceeded")));
     model.settle();

@@ -38,9 +38,9 @@ pub(super) fn condition<'a>(model: &'a Model, type_: &str) -> Option<&'a Conditi
 
 fn locked_olga(status: &mut NodeStatus) {
     let (kind, name) = (DeletionKind::Account, "olga");
-    let id = DeletionId::of(kind, name, 1_767_268_800_123);
+    let id = DeletionId::new(kind, name, 1_767_268_800_123);
     let olga = PendingDeletion { kind, name: name.into(), due_ms: 1_767_873_600_123, id };
-    status.pending_deletions = PendingDeletions::of(vec![olga]).map(Box::new);
+    status.pending_deletions = PendingDeletions::from_list(vec![olga]).map(Box::new);
 }
 
 fn confirmed(model: &Model) -> Vec<String> {

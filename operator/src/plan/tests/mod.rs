@@ -237,7 +237,7 @@ fn rejected_volume_expansion_is_reported() {
 
 #[test]
 fn operator_upgrade_updates_a_room_once_its_hold_is_lifted() {
-    let uids = |model: &Model| model.live().map(|pod| pod.metadata.uid.clone()).collect::<Vec<_>>();
+    let uids = |model: &Model| model.live_pods().map(|pod| pod.metadata.uid.clone()).collect::<Vec<_>>();
     for mut model in [started(), stateless::managed(3)] {
         model.settle();
         let before = uids(&model);
@@ -269,12 +269,13 @@ fn earlier_operator_keeps_an_image_that_can_read_the_log() {
     for mut model in [started(), stateless::managed(2)] {
         model.defaults.node_image = Some("chat-node:later".into());
         model.settle();
-        model.feature_level = feature_level::SUPPORTED + 1;
+        model.feature_level = feature_level::MAX_SUPPORTED + 1;
         model.settle();
         model.defaults.node_image = Some("chat-node:1".into());
         model.edit(|spec| spec.chat.motd = "Hello".into());
         model.settle();
-        let images = model.live().map(|pod| pod.spec.as_ref().unwrap().containers[0].image.clone().unwrap());
+        let images =
+            model.live_pods().map(|pod| pod.spec.as_ref().unwrap().containers[0].image.clone().unwrap());
         assert!(images.into_iter().all(|image| image == "chat-node:later"));
         let status = model.status();
         assert_eq!(status.summary, "Serving");

@@ -22,7 +22,7 @@ fn request(model: &mut Model, at: &str) {
 }
 
 fn uids(model: &Model) -> Vec<Option<String>> {
-    model.live().map(ResourceExt::uid).collect()
+    model.live_pods().map(ResourceExt::uid).collect()
 }
 
 #[test]

@@ -152,8 +152,12 @@ fn retained_store_of_another_identity_is_not_deleted_with_the_room() {
 fn new_store_waits_until_the_pvc_of_an_earlier_room_is_deleted() {
     let Model { room, observed, .. } = pruned_and_created_again(&with_store(&json!({})), &json!({}));
     let mut terminating = Vec::new();
-    let found =
-        adoption::store_claim(&room, &observed.objects, observed.store_claim.as_slice(), &mut terminating);
+    let found = adoption::find_store_claim(
+        &room,
+        &observed.objects,
+        observed.store_claim.as_slice(),
+        &mut terminating,
+    );
     assert_eq!(found, None);
     assert_eq!(terminating, ["PersistentVolumeClaim default/data-lounge-store-0"]);
 }

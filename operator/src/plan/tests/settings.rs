@@ -21,7 +21,7 @@ fn revision(model: &Model) -> Option<u64> {
 }
 
 fn uids(model: &Model) -> Vec<Option<String>> {
-    model.live().map(|pod| pod.metadata.uid.clone()).collect()
+    model.live_pods().map(|pod| pod.metadata.uid.clone()).collect()
 }
 
 fn set(model: &mut Model, path: &str, value: &Value) {

@@ -45,11 +45,11 @@ fn tolerance(model: &mut Model, failures: u16) {
 
 /// Returns the names of the pods that are not terminating.
 fn pods(model: &Model) -> Vec<String> {
-    model.live().map(|pod| pod.metadata.name.clone().unwrap()).collect()
+    model.live_pods().map(|pod| pod.metadata.name.clone().unwrap()).collect()
 }
 
 fn uids(model: &Model) -> Vec<String> {
-    model.live().map(|pod| pod.metadata.uid.clone().unwrap()).collect()
+    model.live_pods().map(|pod| pod.metadata.uid.clone().unwrap()).collect()
 }
 
 fn members(model: &Model) -> Vec<String> {

@@ -65,7 +65,7 @@ fn scale_down_removes_nodes_with_fewest_clients() {
     let mut model = started(2);
     scale(&mut model, 8);
     model.settle();
-    assert_eq!((model.status().ready_replicas, model.live().count()), (8, 8));
+    assert_eq!((model.status().ready_replicas, model.live_pods().count()), (8, 8));
     model.set_connections(&[5, 80, 7, 60, 5, 5, 5, 5]);
     scale(&mut model, 2);
     assert!(
@@ -154,7 +154,7 @@ fn manual_scaling_of_the_deployment_is_reverted() {
     model.step_kubernetes();
     assert!(matches!(model.reconcile().step, Some(Step::SetDeletionCosts { .. })));
     model.settle();
-    assert_eq!(model.live().count(), 2);
+    assert_eq!(model.live_pods().count(), 2);
 }
 
 #[test]

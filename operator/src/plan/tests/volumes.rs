@@ -32,8 +32,9 @@ fn new_pvcs_are_updated_only_after_scheduling_or_a_timeout() {
     let written = |model: &mut Model| {
         model.reconcile();
         let claims = model.observed.claims.iter();
-        let protected =
-            claims.clone().map(|claim| claim.annotations().contains_key(names::KEEP_CLAIM_ANNOTATIONS[0].0));
+        let protected = claims
+            .clone()
+            .map(|claim| claim.annotations().contains_key(names::ARGO_CD_NO_PRUNE_ANNOTATIONS[0].0));
         protected.zip(claims.map(|claim| !claim.owner_references().is_empty())).collect::<Vec<_>>()
     };
     assert_eq!(written(&mut model), [(false, false); 3]);

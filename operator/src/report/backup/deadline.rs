@@ -23,7 +23,7 @@ const EARLY_BACKUP_TOLERANCE: SignedDuration = SignedDuration::from_secs(30);
 /// Returns the time at which the backup after `last` becomes overdue.
 ///
 /// A running backup Job extends the deadline by the Job's timeout, unless the deadline was already missed.
-pub(super) fn deadline(
+pub(super) fn overdue_at(
     chat_room: &ChatRoom,
     cron: &Cron,
     last: Option<&LastBackup>,

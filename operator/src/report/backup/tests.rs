@@ -8,17 +8,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 use crate::{
-    report::{condition_types::BACKED_UP, status::next_status_change},
+    report::{condition_types::BACKED_UP, status::next_status_change_at},
     testing::{
         Model,
-        backup::{exited_pod, with_state},
+        backup::{exited_pod, pod_with_container_state},
         condition, stateless_room,
     },
 };
 
 /// Returns a simulated room that is backed up every night at 03:00 UTC. The simulated clock starts on
 /// 2027-01-15 at 08:00.
-fn scheduled() -> Model {
+fn room_with_backup_schedule() -> Model {
     let mut model = Model::new(stateless_room(1, &json!({"managed": {}})));
     let backup = json!({"to": {"volume": {"claimName": "backups"}}});
     model.edit(|spec| spec.backup = serde_json::from_value(backup).unwrap());
@@ -45,8 +45,8 @@ fn take_backup(model: &mut Model, at: Timestamp) {
     model.observed.backups.runs.clear();
 }
 
-fn backed_up() -> Model {
-    let mut model = scheduled();
+fn backed_up_room() -> Model {
+    let mut model = room_with_backup_schedule();
     let now = model.now;
     take_backup(&mut model, now);
     assert_backed_up(&model, "True BackupStored", "");
@@ -65,13 +65,13 @@ fn assert_backed_up(model: &Model, prefix: &str, substring: &str) {
 }
 
 #[test]
-fn operator_wakes_when_the_backup_is_too_old() {
-    let mut model = backed_up();
+fn reconcile_is_scheduled_for_the_backup_deadline() {
+    let mut model = backed_up_room();
     assert_eq!(json!(model.status())["nextBackupAt"], "2027-01-16T03:00:00Z");
     advance_to(&mut model, "2027-01-16T02:59:00Z");
     assert!(model.reconcile().is_empty());
     for (time, start) in [("2027-01-16T03:00:00Z", "True"), ("2027-01-16T03:01:00Z", "False BackupOverdue")] {
-        let wakes = next_status_change(model.status(), &model.observed, None, model.now).unwrap();
+        let wakes = next_status_change_at(model.status(), &model.observed, None, model.now).unwrap();
         assert_eq!(wakes.to_string(), time);
         // A reconcile of the model takes a second.
         model.now = wakes - SignedDuration::from_secs(1);
@@ -83,8 +83,8 @@ fn operator_wakes_when_the_backup_is_too_old() {
 }
 
 #[test]
-fn first_backup_that_never_comes_is_overdue() {
-    let mut model = scheduled();
+fn missing_first_backup_becomes_overdue() {
+    let mut model = room_with_backup_schedule();
     advance_to(&mut model, "2027-01-16T02:59:00Z");
     assert_backed_up(&model, "Unknown NoBackupYet", "");
     advance_to(&mut model, "2027-01-16T03:02:00Z");
@@ -92,9 +92,9 @@ fn first_backup_that_never_comes_is_overdue() {
 }
 
 #[test]
-fn running_job_has_its_timeout() {
-    let mut model = backed_up();
-    model.run_backup("slow", Some(with_state(&json!({"running": {}}))), None);
+fn running_job_extends_the_deadline_by_its_timeout() {
+    let mut model = backed_up_room();
+    model.run_backup("slow", Some(pod_with_container_state(&json!({"running": {}}))), None);
     advance_to(&mut model, "2027-01-16T03:59:00Z");
     assert_backed_up(&model, "True", "");
     advance_to(&mut model, "2027-01-16T04:02:00Z");
@@ -102,8 +102,8 @@ fn running_job_has_its_timeout() {
 }
 
 #[test]
-fn only_a_backup_ends_the_delay() {
-    let mut model = backed_up();
+fn only_a_successful_backup_clears_the_overdue_state() {
+    let mut model = backed_up_room();
     model.run_backup("failed", Some(exited_pod(1, "no")), Some(("Failed", "BackoffLimitExceeded")));
     advance_to(&mut model, "2027-01-16T03:05:00Z");
     assert_backed_up(
@@ -114,7 +114,7 @@ fn only_a_backup_ends_the_delay() {
     model.observed.backups.runs.clear();
     model.settle();
     assert_backed_up(&model, "False BackupOverdue", "was deleted");
-    model.run_backup("late", Some(with_state(&json!({"running": {}}))), None);
+    model.run_backup("late", Some(pod_with_container_state(&json!({"running": {}}))), None);
     model.settle();
     assert_backed_up(&model, "False BackupOverdue", "");
     model.observed.backups.runs.clear();
@@ -124,15 +124,15 @@ fn only_a_backup_ends_the_delay() {
 }
 
 #[test]
-fn job_whose_report_is_gone_is_no_evidence() {
-    let mut model = backed_up();
+fn job_without_a_report_does_not_count_as_a_backup() {
+    let mut model = backed_up_room();
     model.run_backup("silent", None, Some(("Complete", "CompletionsReached")));
     advance_to(&mut model, "2027-01-16T03:05:00Z");
     assert_backed_up(&model, "False BackupOverdue", "the pod of Job silent was deleted");
 }
 
 #[test]
-fn backup_grows_old_whatever_stops_the_schedule() {
+fn backup_becomes_overdue_whatever_stops_the_schedule() {
     type Change = fn(&mut crate::api::ChatRoomSpec);
     let cases: [(Change, &str, &str); 4] = [
         (|spec| spec.backup.as_mut().unwrap().suspend = true, "False BackupSuspended", "spec.backup.suspend"),
@@ -141,7 +141,7 @@ fn backup_grows_old_whatever_stops_the_schedule() {
         (|spec| spec.backup.as_mut().unwrap().timeout.0 = "0s".into(), "False BackupOverdue", ""),
     ];
     for (change, start, words) in cases {
-        let mut model = backed_up();
+        let mut model = backed_up_room();
         model.edit(change);
         model.settle();
         assert_backed_up(&model, "True", "");
@@ -153,7 +153,7 @@ fn backup_grows_old_whatever_stops_the_schedule() {
 
 #[test]
 fn paused_room_without_its_cron_job_is_not_backed_up() {
-    let mut model = backed_up();
+    let mut model = backed_up_room();
     model.edit(|spec| spec.paused = true);
     model.observed.backups.objects.cron_job = None;
     model.settle();
@@ -161,8 +161,8 @@ fn paused_room_without_its_cron_job_is_not_backed_up() {
 }
 
 #[test]
-fn schedule_that_never_comes_is_reported_at_once() {
-    for mut model in [scheduled(), backed_up()] {
+fn impossible_schedule_is_reported_immediately() {
+    for mut model in [room_with_backup_schedule(), backed_up_room()] {
         set_backup_field(&mut model, "schedule", json!("0 3 30 2 *"));
         assert_backed_up(&model, "False ScheduleNeverComes", "spec.backup.schedule");
         assert!(json!(model.status())["nextBackupAt"].is_null());
@@ -173,7 +173,7 @@ fn schedule_that_never_comes_is_reported_at_once() {
 
 #[test]
 fn backup_in_another_destination_does_not_count() {
-    let mut model = backed_up();
+    let mut model = backed_up_room();
     set_backup_field(&mut model, "to", json!({"s3": {"bucket": "new", "secretName": "keys"}}));
     assert_backed_up(&model, "Unknown NoBackupYet", "PersistentVolumeClaim backups");
     advance_to(&mut model, "2027-01-16T03:02:00Z");
@@ -189,16 +189,16 @@ fn backup_in_another_destination_does_not_count() {
 }
 
 #[test]
-fn backup_from_the_future_does_not_stay_young() {
-    let mut model = scheduled();
+fn future_dated_backup_does_not_postpone_the_deadline() {
+    let mut model = room_with_backup_schedule();
     take_backup(&mut model, "2031-01-01T00:00:00Z".parse().unwrap());
     advance_to(&mut model, "2027-01-16T03:02:00Z");
     assert_backed_up(&model, "False BackupOverdue", "clock");
 }
 
 #[test]
-fn clock_that_is_a_little_behind_costs_no_backup() {
-    let mut model = backed_up();
+fn slightly_early_backup_counts_for_its_scheduled_run() {
+    let mut model = backed_up_room();
     advance_to(&mut model, "2027-01-16T03:00:05Z");
     take_backup(&mut model, "2027-01-16T02:59:50Z".parse().unwrap());
     advance_to(&mut model, "2027-01-16T12:00:00Z");
@@ -207,9 +207,9 @@ fn clock_that_is_a_little_behind_costs_no_backup() {
 
 #[test]
 fn backup_that_takes_longer_than_the_interval_is_not_overdue() {
-    let mut model = backed_up();
+    let mut model = backed_up_room();
     let began = model.now;
-    model.run_backup("slow", Some(with_state(&json!({"running": {}}))), None);
+    model.run_backup("slow", Some(pod_with_container_state(&json!({"running": {}}))), None);
     set_backup_field(&mut model, "schedule", json!("* * * * *"));
     advance_to(&mut model, "2027-01-15T08:30:00Z");
     let cron_job = Arc::make_mut(model.observed.backups.objects.cron_job.as_mut().unwrap());
@@ -220,16 +220,16 @@ fn backup_that_takes_longer_than_the_interval_is_not_overdue() {
 }
 
 #[test]
-fn operator_that_has_not_read_the_jobs_does_not_know() {
-    let mut model = backed_up();
+fn status_is_unknown_until_the_jobs_are_read() {
+    let mut model = backed_up_room();
     model.observed.backups.is_incomplete = true;
     advance_to(&mut model, "2027-01-16T12:00:00Z");
     assert_backed_up(&model, "Unknown BackupOverdue", "Jobs");
 }
 
 #[test]
-fn run_that_summer_time_skips_is_announced() {
-    let mut model = backed_up();
+fn run_skipped_by_daylight_saving_time_is_reported() {
+    let mut model = backed_up_room();
     set_backup_field(&mut model, "timeZone", json!("Europe/Helsinki"));
     assert_backed_up(&model, "True", "will skip the run of 2027-03-28 at 03:00");
     set_backup_field(&mut model, "timeZone", json!("Europe/Berlin"));

@@ -12,11 +12,11 @@ use crate::{
     testing::{Model, stateless_room},
 };
 
-fn managed() -> Model {
+fn room_with_managed_store() -> Model {
     Model::new(stateless_room(2, &json!({"managed": {}})))
 }
 
-fn valkey() -> Model {
+fn room_with_external_valkey() -> Model {
     Model::new(stateless_room(
         2,
         &json!({"valkey": {"urlFrom": {"secretKeyRef": {"name": "cred", "key": "u"}}}}),
@@ -51,7 +51,7 @@ fn report_durability_with_caveat(model: &mut Model, durability: Durability, cave
 
 #[test]
 fn serving_room_reports_its_store_and_guarantees() {
-    let model = started(valkey());
+    let model = started(room_with_external_valkey());
     assert_eq!(
         condition(&model, "StoreReachable"),
         ("True", "StoreAnswers", "the nodes can reach the store")
@@ -70,7 +70,7 @@ fn serving_room_reports_its_store_and_guarantees() {
 
 #[test]
 fn managed_store_is_reported_as_evaluation_only() {
-    let model = started(managed());
+    let model = started(room_with_managed_store());
     assert!(
         model.status().message.ends_with("; its store is a single small server, for evaluation only"),
         "{}",
@@ -80,7 +80,7 @@ fn managed_store_is_reported_as_evaluation_only() {
 
 #[test]
 fn store_on_a_dead_kubernetes_node_is_reported_with_the_remedy() {
-    let mut model = started(managed());
+    let mut model = started(room_with_managed_store());
     model.store_error = Some("no answer".into());
     model.settle();
     let conditions =
@@ -98,7 +98,7 @@ fn store_on_a_dead_kubernetes_node_is_reported_with_the_remedy() {
     model.reconcile();
     let observed = crate::observe::Observed { pods: Vec::new(), ..model.observed.clone() };
     model.now =
-        crate::report::status::next_status_change(model.status(), &observed, None, model.now).unwrap();
+        crate::report::status::next_status_change_at(model.status(), &observed, None, model.now).unwrap();
     model.reconcile();
     for type_ in ["StoreReachable", "Ready"] {
         let message = condition(&model, type_).2;
@@ -108,11 +108,11 @@ fn store_on_a_dead_kubernetes_node_is_reported_with_the_remedy() {
 }
 
 #[test]
-fn store_is_not_called_reachable_while_the_nodes_are_silent_or_gone() {
-    let mut silent = started(valkey());
+fn store_reachability_is_unknown_without_node_reports() {
+    let mut silent = started(room_with_external_valkey());
     silent.observed.nodes.values_mut().for_each(|view| *view = NodeView::Unreachable("no line".into()));
     silent.reconcile();
-    let mut gone = started(valkey());
+    let mut gone = started(room_with_external_valkey());
     gone.edit(|spec| spec.replicas = Some(0));
     gone.settle();
     assert!(condition(&gone, "Ready").2.contains("clients cannot wake"));
@@ -125,7 +125,7 @@ fn store_is_not_called_reachable_while_the_nodes_are_silent_or_gone() {
 
 #[test]
 fn weak_durability_is_reported_with_a_remedy() {
-    let mut model = started(valkey());
+    let mut model = started(room_with_external_valkey());
     report_durability(&mut model, Durability::BestEffort);
     for text in [&model.status().message, condition(&model, "StoreReachable").2] {
         assert!(
@@ -141,15 +141,15 @@ fn weak_durability_is_reported_with_a_remedy() {
 }
 
 #[test]
-fn nodes_name_the_setting_to_change() {
-    let mut model = started(valkey());
+fn durability_advice_from_nodes_is_shown_only_for_external_stores() {
+    let mut model = started(room_with_external_valkey());
     let caveat = "a failover can lose the latest acknowledged messages: set synchronous_standby_names";
     report_durability_with_caveat(&mut model, Durability::LocalFsync, Some(caveat));
     for text in [&model.status().message, condition(&model, "StoreReachable").2] {
         assert!(text.ends_with(&format!("; {caveat}")), "{text}");
     }
     // The operator controls the settings of a managed store, so the node's advice does not apply.
-    let mut model = started(managed());
+    let mut model = started(room_with_managed_store());
     report_durability_with_caveat(&mut model, Durability::BestEffort, Some("set appendfsync always"));
     let message = condition(&model, "StoreReachable").2;
     assert!(message.contains("delete its pod") && !message.contains("set appendfsync"), "{message}");
@@ -157,7 +157,7 @@ fn nodes_name_the_setting_to_change() {
 
 #[test]
 fn store_outage_and_recovery_publish_one_event_each() {
-    let mut model = started(valkey());
+    let mut model = started(room_with_external_valkey());
     let reasons = |old: &crate::api::ChatRoomStatus, model: &Model| {
         events::for_status_change(Some(old), model.status())
             .into_iter()
@@ -187,11 +187,11 @@ fn store_outage_and_recovery_publish_one_event_each() {
 
 #[test]
 fn node_without_memory_does_not_blame_the_store() {
-    let mut model = started(valkey());
+    let mut model = started(room_with_external_valkey());
     for view in model.observed.nodes.values_mut() {
         let NodeView::Reported(status) = view else { panic!() };
         status.state = contract::status::NodeState::ReadOnly;
-        status.reason = contract::status::OUT_OF_MEMORY.to_owned();
+        status.reason = contract::status::OUT_OF_MEMORY_REASON.to_owned();
     }
     model.reconcile();
     assert_eq!(condition(&model, "StoreReachable").1, "StoreAnswers");
@@ -200,8 +200,8 @@ fn node_without_memory_does_not_blame_the_store() {
 }
 
 #[test]
-fn unreachable_store_gives_no_durability() {
-    let mut model = valkey();
+fn durability_is_unknown_until_the_store_is_reached() {
+    let mut model = room_with_external_valkey();
     model.store_error = Some("connection refused".into());
     model.settle();
     let (status, reason, message) = condition(&model, "StoreReachable");
@@ -215,7 +215,7 @@ fn unreachable_store_gives_no_durability() {
 
 #[test]
 fn managed_store_pod_problem_is_reported() {
-    let mut model = managed();
+    let mut model = room_with_managed_store();
     model.reconcile();
     model.step_kubernetes();
     model.observed.store_pods = vec![Arc::new(crate::testing::pod(
@@ -253,7 +253,7 @@ fn crash_first_node(model: &mut Model, code: i32, message: &str) {
 
 #[test]
 fn rejected_store_stalls_the_room() {
-    let mut model = started(valkey());
+    let mut model = started(room_with_external_valkey());
     crash_first_node(
         &mut model,
         2,
@@ -300,7 +300,7 @@ fn other_node_crash_does_not_blame_the_store() {
         (1, "chat-node: out of threads\n"),
         (2, "chat-node: listeners.ircs.keyFile: /etc/chat-ircs/tls.key: is not the key of the certificate\n"),
     ] {
-        let mut model = started(valkey());
+        let mut model = started(room_with_external_valkey());
         crash_first_node(&mut model, code, text);
         assert_eq!(condition(&model, "StoreReachable").0, "True");
         assert_eq!(condition(&model, "Ready").1, "Crashed");
@@ -311,7 +311,7 @@ fn other_node_crash_does_not_blame_the_store() {
 
 #[test]
 fn missing_store_secret_is_reported() {
-    let mut model = valkey();
+    let mut model = room_with_external_valkey();
     model.reconcile();
     model.step_kubernetes();
     for pod in &mut model.observed.pods {
@@ -330,7 +330,7 @@ fn missing_store_secret_is_reported() {
 
 #[test]
 fn exceeded_progress_deadline_stalls_a_ready_room() {
-    let mut model = started(valkey());
+    let mut model = started(room_with_external_valkey());
     model.edit(|spec| spec.node.image = Some("bad:1".into()));
     model.settle();
     let mut deployment = model.observed.objects.deployment.as_deref().unwrap().clone();

@@ -2,7 +2,7 @@
 
 use chat_entry::{
     command::{Command, CommonCommand, DirectoryCommand},
-    entry::{Entry, Proposal, Stamp},
+    entry::{Entry, ProducerStamp, Proposal},
     ids::{FeatureLevel, MemberId, Position},
 };
 
@@ -11,15 +11,15 @@ use super::*;
 const SHARD: ShardId = ShardId::DIRECTORY;
 const NOW: Duration = Duration::ZERO;
 
-fn register() -> Request {
+fn registration_request() -> Request {
     let command = DirectoryCommand::RegisterNode { member: MemberId(1), nonce: 2, level: FeatureLevel(1) };
     Request { origin: None, directory_position: Position(0), command: Command::Directory(command) }
 }
 
-fn stored(index: u64) -> StoredEntry {
-    let Request { origin, directory_position, command } = register();
+fn stored_entry(index: u64) -> StoredEntry {
+    let Request { origin, directory_position, command } = registration_request();
     let proposal = Proposal {
-        producer: Stamp { incarnation: Incarnation(0), sequence: 0 },
+        producer: ProducerStamp { incarnation: Incarnation(0), sequence: 0 },
         origin,
         directory_position,
         command,
@@ -37,10 +37,10 @@ fn a_node_registers_after_its_workers_caught_up() {
     let extent = Extent { first: Index(1), last: Index(2), snapshot: Index(0) };
     let mut log = SharedLog::new(vec![extent], SharedOptions::default());
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
-    log.enqueue(subscriber.id(), SHARD, vec![register()], Hint::All);
+    log.enqueue(subscriber.id(), SHARD, vec![registration_request()], Hint::All);
     let wanted = log.catch_up_reads();
     assert!(log.next_appends(NOW).is_empty(), "two entries were not delivered yet");
-    log.on_catch_up_read(wanted[0], Ok(vec![stored(1), stored(2)])).expect("in order");
+    log.on_catch_up_read(wanted[0], Ok(vec![stored_entry(1), stored_entry(2)])).expect("in order");
     assert!(log.catch_up_reads().is_empty());
     assert!(matches!(subscriber.try_next(), Some(Delivery::Committed(batch)) if batch.len() == 2));
     assert_eq!(log.next_appends(NOW).len(), 1);
@@ -59,9 +59,9 @@ fn a_node_registers_after_its_workers_processed_what_they_received() {
         move || was_notified.store(true, std::sync::atomic::Ordering::Relaxed)
     };
     let mut subscriber = log.subscribe(&BTreeMap::new(), on_drained).expect("from the oldest on");
-    log.enqueue(subscriber.id(), SHARD, vec![register()], Hint::All);
+    log.enqueue(subscriber.id(), SHARD, vec![registration_request()], Hint::All);
     let wanted = log.catch_up_reads();
-    log.on_catch_up_read(wanted[0], Ok((1..=last).map(stored).collect())).expect("in order");
+    log.on_catch_up_read(wanted[0], Ok((1..=last).map(stored_entry).collect())).expect("in order");
     assert!(log.catch_up_reads().is_empty());
     assert!(log.next_appends(NOW).is_empty(), "they wait for the worker");
     while subscriber.try_next().is_some() {}
@@ -76,18 +76,18 @@ fn workers_catch_up_while_other_nodes_write() {
     let extent = Extent { first: Index(1), last: Index(1), snapshot: Index(0) };
     let mut log = SharedLog::new(vec![extent; 3], SharedOptions::default());
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
-    let entry = |shard: u16, index| StoredEntry { shard: ShardId(shard), ..stored(index) };
+    let entry = |shard: u16, index| StoredEntry { shard: ShardId(shard), ..stored_entry(index) };
     let mut reads = 0;
     while let [wanted] = log.catch_up_reads()[..] {
         reads += 1;
         assert!(reads <= 3, "one read for each shard is enough");
         // During each read, an entry is appended to every shard.
-        log.read(Ok((0..3).map(|shard| entry(shard, 1 + reads)).collect::<Vec<_>>().into()), NOW)
+        log.on_read(Ok((0..3).map(|shard| entry(shard, 1 + reads)).collect::<Vec<_>>().into()), NOW)
             .expect("in order");
         let found = (wanted.after.0 + 1..=reads).map(|index| entry(wanted.shard.0, index)).collect();
         log.on_catch_up_read(wanted, Ok(found)).expect("in order");
     }
-    log.read(Ok(vec![entry(1, 5)].into()), NOW).expect("in order");
+    log.on_read(Ok(vec![entry(1, 5)].into()), NOW).expect("in order");
     let mut received = vec![Vec::new(); 3];
     while let Some(Delivery::Committed(batch)) = subscriber.try_next() {
         batch.iter().for_each(|(shard, entry)| received[usize::from(shard.0)].push(entry.index.0));
@@ -103,12 +103,15 @@ fn the_log_is_read_only_while_the_store_is_unreachable() {
     log.catch_up_reads();
     let unavailable = || Err(StoreError::Unavailable("silence".to_owned()));
     let later = SharedOptions::default().unreachable_timeout;
-    log.read(unavailable(), NOW).expect("it may come back");
+    log.on_read(unavailable(), NOW).expect("it may come back");
     assert!(subscriber.is_empty(), "not at once");
-    log.read(unavailable(), later).expect("it may come back");
+    log.on_read(unavailable(), later).expect("it may come back");
     let received = subscriber.try_next();
-    assert!(matches!(received, Some(Delivery::ReadOnly(Some(Reason::StoreUnreachable)))), "{received:?}");
-    log.on_heartbeat(Ok(Heartbeat::default()), later).expect("it is back");
+    assert!(
+        matches!(received, Some(Delivery::ReadOnly(Some(RejectReason::StoreUnreachable)))),
+        "{received:?}"
+    );
+    log.on_heartbeat(Ok(HeartbeatResponse::default()), later).expect("it is back");
     assert!(matches!(subscriber.try_next(), Some(Delivery::ReadOnly(None))));
 }
 
@@ -134,22 +137,22 @@ fn a_read_only_shard_does_not_block_others() {
     let later = SharedOptions::default().unreachable_timeout;
     assert_eq!(log.next_appends(later).len(), 1);
     // The node's heartbeats succeed all the time.
-    log.on_heartbeat(Ok(Heartbeat::default()), later).expect("not fatal");
+    log.on_heartbeat(Ok(HeartbeatResponse::default()), later).expect("not fatal");
     log.on_append_outcome(OTHER, number, &unavailable, later).expect("it may come back");
     let received: Vec<_> = std::iter::from_fn(|| subscriber.try_next()).collect();
-    let [Delivery::Refused { request: refused, reason, .. }, Delivery::InDoubt { request: doubtful, .. }] =
+    let [Delivery::Rejected { request: refused, reason, .. }, Delivery::InDoubt { request: doubtful, .. }] =
         &received[..]
     else {
         panic!("{received:?}");
     };
     assert_eq!(
         (refused.directory_position.0, *reason, doubtful.directory_position.0),
-        (3, Reason::StoreUnreachable, 1)
+        (3, RejectReason::StoreUnreachable, 1)
     );
-    assert_eq!(locked(&log.status).read_only, Some(Reason::StoreUnreachable));
+    assert_eq!(lock_status(&log.status).read_only, Some(RejectReason::StoreUnreachable));
 
     log.on_append_outcome(OTHER, number, &Ok(Index(1)), later).expect("not fatal");
-    assert_eq!(locked(&log.status).read_only, None);
+    assert_eq!(lock_status(&log.status).read_only, None);
 }
 
 #[test]
@@ -157,15 +160,15 @@ fn heartbeats_to_an_unreachable_store_back_off() {
     let mut log = SharedLog::new(vec![Extent::default()], SharedOptions::default());
     let mut fail_at = |seconds: u64| {
         let now = Duration::from_secs(seconds);
-        log.heartbeat_started();
+        log.on_heartbeat_started();
         log.next_appends(now);
         log.on_heartbeat(Err(StoreError::Unavailable("silence".to_owned())), now).expect("it may come back");
         // Other failures in the meantime do not postpone the heartbeat.
-        log.read(Err(StoreError::Unavailable("silence".to_owned())), now + Duration::from_millis(50))
+        log.on_read(Err(StoreError::Unavailable("silence".to_owned())), now + Duration::from_millis(50))
             .expect("it may come back");
         (log.next_heartbeat_at().expect("soon") - now).as_millis()
     };
     assert_eq!([0, 1, 4, 20, 3_600].map(&mut fail_at), [100, 100, 200, 500, 500]);
-    log.on_heartbeat(Ok(Heartbeat::default()), Duration::from_secs(3_601)).expect("it is back");
+    log.on_heartbeat(Ok(HeartbeatResponse::default()), Duration::from_secs(3_601)).expect("it is back");
     assert_eq!(log.next_heartbeat_at(), None);
 }

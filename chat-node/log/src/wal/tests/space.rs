@@ -3,23 +3,23 @@
 use super::*;
 
 #[test]
-fn a_full_disk_refuses_a_batch_as_a_whole_and_recovers() {
+fn a_full_disk_rejects_a_whole_batch_and_recovers() {
     let disk = MemoryDisk::new();
     let mut wal = create(&disk);
     append(&mut wal, &[entry(1, 1, b"kept")]).expect("space");
     // A file system that cannot reserve space: half of the batch gets into the file.
-    disk.fail_writes_full(true);
+    disk.fail_writes_with_disk_full(true);
     let refused = [entry(1, 2, &[7; 500]), entry(2, 1, &[8; 500])];
     assert!(matches!(append(&mut wal, &refused), Err(AppendError::Full)));
     let crashed = disk.copy();
-    for loss in [Loss::All, Loss::Nothing].into_iter().chain((0..40).map(Loss::Random)) {
+    for loss in [WriteLoss::All, WriteLoss::Nothing].into_iter().chain((0..40).map(WriteLoss::Random)) {
         let disk = crashed.copy();
         disk.crash(loss);
         let (wal, report) = reopen(&disk).expect("nothing is torn");
         assert_eq!(contents(&wal), [entry(1, 1, b"kept")]);
-        assert_eq!(report.cut_bytes, 0, "{loss:?}: a part of the refused batch came back");
+        assert_eq!(report.truncated_bytes, 0, "{loss:?}: a part of the refused batch came back");
     }
-    disk.fail_writes_full(false);
+    disk.fail_writes_with_disk_full(false);
     wal.probe_space(1000).expect("there is space again");
     append(&mut wal, &[entry(1, 2, b"other")]).expect("space");
     assert_eq!(contents(&wal), [entry(1, 1, b"kept"), entry(1, 2, b"other")]);
@@ -32,7 +32,7 @@ fn essential_batches_use_the_reserve_on_a_full_disk() {
     let mut wal = Wal::open(
         Arc::new(disk.clone()),
         WalOptions { disk_reserve_bytes: 4096, ..options() },
-        Expect::Nothing,
+        OpenMode::Create,
     )
     .expect("a new log")
     .0;
@@ -46,16 +46,16 @@ fn essential_batches_use_the_reserve_on_a_full_disk() {
     };
     assert!(matches!(refused, AppendError::Full));
     assert_eq!(wal.bytes(), 2 * 4096, "the reserve of the disk was left");
-    wal.append(&mut batch(&[entry(1, index, &[2; 100])]), Space::Reserved)
+    wal.append(&mut batch(&[entry(1, index, &[2; 100])]), SpacePolicy::AllowReserved)
         .expect("essential batches have space");
     assert!(matches!(wal.probe_space(100), Err(AppendError::Full)));
     // A snapshot frees the first segment, which makes space for a new one.
     wal.compact(1, index - 1).expect("removal");
     wal.probe_space(100).expect("space again");
     append(&mut wal, &[entry(1, index + 1, &[3; 100])]).expect("space again");
-    disk.crash(Loss::All);
+    disk.crash(WriteLoss::All);
     let options = WalOptions { disk_reserve_bytes: 4096, ..options() };
-    let (wal, _) = Wal::open(Arc::new(disk.clone()), options, Expect::Log).expect("whole");
+    let (wal, _) = Wal::open(Arc::new(disk.clone()), options, OpenMode::Existing).expect("whole");
     assert_eq!(wal.group(1).map(|group| group.last), Some(index + 1));
 }
 
@@ -67,13 +67,13 @@ fn a_small_disk_is_reused_after_compaction() {
         let disk = MemoryDisk::new();
         disk.set_capacity(Some(capacity));
         let (mut wal, _) =
-            Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), Expect::Nothing).expect("a new log");
+            Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), OpenMode::Create).expect("a new log");
         let payload = vec![7; usize::try_from(capacity / 100).expect("fits")];
         for index in 1..=200 {
             append(&mut wal, &[entry(1, index, &payload)]).unwrap_or_else(|error| {
-                panic!("{megabytes} MiB, after {index} % with {} segments: {error}", wal.segments())
+                panic!("{megabytes} MiB, after {index} % with {} segments: {error}", wal.segment_count())
             });
-            if wal.segments() > 1 {
+            if wal.segment_count() > 1 {
                 wal.compact(1, index).expect("removal");
             }
         }
@@ -85,7 +85,7 @@ fn freed_disk_space_is_used_again() {
     let disk = MemoryDisk::new();
     disk.set_capacity(Some(64 << 20));
     let (mut wal, _) =
-        Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), Expect::Nothing).expect("a new log");
+        Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), OpenMode::Create).expect("a new log");
     let mut index = 0;
     let mut fill = |wal: &mut Wal| loop {
         if let Err(error) = append(wal, &[entry(1, index + 1, &[7; 1 << 20])]) {
@@ -105,15 +105,15 @@ fn freed_disk_space_is_used_again() {
 }
 
 #[test]
-fn a_disk_that_is_too_small_is_refused_with_the_size_it_needs() {
+fn a_disk_that_is_too_small_is_rejected_with_the_required_size() {
     let disk = MemoryDisk::new();
     disk.set_capacity(Some(100 << 10));
-    let opened = Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), Expect::Nothing);
+    let opened = Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), OpenMode::Create);
     let needed = match opened {
         Err(WalError::NoSpace { needed }) => needed,
         other => panic!("{:?}", other.map(|(_, report)| report)),
     };
     disk.set_capacity(Some(needed));
-    Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), Expect::Nothing)
+    Wal::open(Arc::new(disk.clone()), WalOptions::new(LOG_ID), OpenMode::Create)
         .expect("the size is sufficient");
 }

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use chat_entry::ids::MemberId;
 use chat_raft::peers::{CallError, PeerOptions, Peers};
-use fixtures::{in_time, retry};
+use fixtures::{retry, with_timeout};
 use futures::{FutureExt, future};
 use tokio::{net::TcpStream, sync::mpsc};
 
-use super::nodes::{PATIENCE, echo, listen, me, options, peers, start};
+use super::nodes::{TIMEOUT, echo, listen, me, options, peers, start};
 
 const TWO: MemberId = MemberId(2);
 
@@ -18,13 +18,13 @@ fn is_over_limit(outcome: Option<Result<Bytes, CallError>>) -> bool {
 #[tokio::test]
 async fn queued_calls_are_bounded_in_number() {
     let (_mute, address) = listen().await;
-    let one = Peers::new(me(1), None, PeerOptions { calls_limit: 3, ..options() });
+    let one = Peers::new(me(1), None, PeerOptions { max_pending_calls: 3, ..options() });
     one.set_addresses(TWO, vec![address.to_string()]);
-    let mut waiting: Vec<_> = (0..3).map(|_| one.call(TWO, "hello".into(), PATIENCE)).collect();
-    assert!(is_over_limit(one.call(TWO, "hello".into(), PATIENCE).now_or_never()));
+    let mut waiting: Vec<_> = (0..3).map(|_| one.call(TWO, "hello".into(), TIMEOUT)).collect();
+    assert!(is_over_limit(one.call(TWO, "hello".into(), TIMEOUT).now_or_never()));
     waiting.pop();
     assert_eq!(
-        one.call(TWO, "hello".into(), PATIENCE).now_or_never(),
+        one.call(TWO, "hello".into(), TIMEOUT).now_or_never(),
         None,
         "a call was dropped, so there is space"
     );
@@ -33,20 +33,20 @@ async fn queued_calls_are_bounded_in_number() {
 #[tokio::test]
 async fn queued_calls_are_bounded_in_bytes() {
     let (_mute, address) = listen().await;
-    let one = Peers::new(me(1), None, PeerOptions { waiting_bytes_limit: 10, ..options() });
+    let one = Peers::new(me(1), None, PeerOptions { max_pending_bytes: 10, ..options() });
     one.set_addresses(TWO, vec![address.to_string()]);
-    let large = one.call(TWO, vec![0; 100].into(), PATIENCE);
-    assert!(is_over_limit(one.call(TWO, "hello".into(), PATIENCE).now_or_never()));
+    let large = one.call(TWO, vec![0; 100].into(), TIMEOUT);
+    assert!(is_over_limit(one.call(TWO, "hello".into(), TIMEOUT).now_or_never()));
     drop(large);
-    let _waiting = one.call(TWO, "hello".into(), PATIENCE);
-    assert!(is_over_limit(one.call(TWO, "hello more".into(), PATIENCE).now_or_never()));
+    let _waiting = one.call(TWO, "hello".into(), TIMEOUT);
+    assert!(is_over_limit(one.call(TWO, "hello more".into(), TIMEOUT).now_or_never()));
 }
 
 #[tokio::test]
 async fn a_request_larger_than_a_frame_is_not_sent() {
     let one = peers(me(1));
     one.set_addresses(TWO, vec!["node-2.invalid:7000".into()]);
-    let error = one.call(TWO, vec![0; 64 << 20].into(), PATIENCE).await.expect_err("too large");
+    let error = one.call(TWO, vec![0; 64 << 20].into(), TIMEOUT).await.expect_err("too large");
     assert_eq!(
         error.to_string(),
         "unreachable: a request of 67108864 bytes is too large, the limit is 67108855"
@@ -60,8 +60,8 @@ async fn an_oversized_answer_fails_only_its_own_call() {
     });
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
-    let large = one.call(TWO, "large".into(), PATIENCE);
-    let small = one.call(TWO, "small".into(), PATIENCE);
+    let large = one.call(TWO, "large".into(), TIMEOUT);
+    let small = one.call(TWO, "small".into(), TIMEOUT);
     let reason = "a response of 67108864 bytes is too large to be sent";
     assert_eq!(large.await, Err(CallError::Lost(reason.into())));
     assert_eq!(small.await.expect("answered"), "small");
@@ -74,30 +74,30 @@ async fn requests_in_progress_are_bounded() {
         arrived.send(body).expect("the receiver exists");
         future::pending()
     };
-    let two = start(me(2), None, PeerOptions { calls_limit: 2, ..options() }, answer);
+    let two = start(me(2), None, PeerOptions { max_pending_calls: 2, ..options() }, answer);
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
-    let _first = one.call(TWO, "first".into(), PATIENCE);
-    let _second = one.call(TWO, "second".into(), PATIENCE);
-    let third = one.call(TWO, "third".into(), PATIENCE).await;
+    let _first = one.call(TWO, "first".into(), TIMEOUT);
+    let _second = one.call(TWO, "second".into(), TIMEOUT);
+    let third = one.call(TWO, "third".into(), TIMEOUT).await;
     assert_eq!(third, Err(CallError::Unreachable("too many requests are waiting at the other node".into())));
-    assert_eq!(in_time("a request arrives", arrivals.recv()).await.expect("arrived"), "first");
-    assert_eq!(in_time("a request arrives", arrivals.recv()).await.expect("arrived"), "second");
+    assert_eq!(with_timeout("a request arrives", arrivals.recv()).await.expect("arrived"), "first");
+    assert_eq!(with_timeout("a request arrives", arrivals.recv()).await.expect("arrived"), "second");
     assert!(arrivals.try_recv().is_err(), "the third request was not processed");
 }
 
 #[tokio::test]
 async fn connections_are_bounded() {
-    let two = start(me(2), None, PeerOptions { connections_limit: 1, ..options() }, echo);
+    let two = start(me(2), None, PeerOptions { max_inbound_connections: 1, ..options() }, echo);
     let idle = TcpStream::connect(two.address).await.expect("connected");
     let one = peers(me(1));
     let address = two.address.to_string();
-    let error = one.ask(&address, "hello".into(), PATIENCE).await.expect_err("no free slot");
+    let error = one.call_address(&address, "hello".into(), TIMEOUT).await.expect_err("no free slot");
     assert!(matches!(error, CallError::Unreachable(_)), "{error}");
     drop(idle);
     // The other node may not have noticed the close yet.
     let (from, _) =
-        retry("the slot is free", async || match one.ask(&address, "hello".into(), PATIENCE).await {
+        retry("the slot is free", async || match one.call_address(&address, "hello".into(), TIMEOUT).await {
             Err(error @ CallError::Unreachable(_)) => Err(error),
             other => Ok(other.expect("answered")),
         })

@@ -11,14 +11,14 @@ use std::{
 use bytes::Bytes;
 use chat_entry::ids::MemberId;
 use chat_raft::peers::{CallError, PeerIdentity, serve};
-use fixtures::{in_time, retry};
+use fixtures::{retry, with_timeout};
 use futures::future;
 use tokio::{
     net::TcpListener,
     sync::{Notify, mpsc},
 };
 
-use super::nodes::{PATIENCE, echo, listen, me, options, peers, start, start_with};
+use super::nodes::{TIMEOUT, echo, listen, me, options, peers, start, start_with_background};
 
 const TWO: MemberId = MemberId(2);
 
@@ -49,14 +49,14 @@ async fn requests_take_effect_in_the_order_of_the_calls() {
     one.set_addresses(TWO, vec![two.address.to_string()]);
 
     let expected: Vec<_> = (0..5000).map(number).collect();
-    let calls: Vec<_> = expected.iter().map(|body| one.call(TWO, body.clone(), PATIENCE)).collect();
+    let calls: Vec<_> = expected.iter().map(|body| one.call(TWO, body.clone(), TIMEOUT)).collect();
     // The order in which the answers are awaited does not matter.
     let answers = future::join_all(calls.into_iter().rev()).await;
     for (answer, body) in answers.into_iter().rev().zip(&expected) {
         assert_eq!(answer.expect("answered"), body);
     }
     for body in expected {
-        assert_eq!(in_time("a request arrives", sightings.recv()).await, Some(body));
+        assert_eq!(with_timeout("a request arrives", sightings.recv()).await, Some(body));
     }
 }
 
@@ -79,9 +79,9 @@ async fn a_slow_answer_does_not_block_others() {
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
 
-    let slow = tokio::spawn(one.call(TWO, "slow".into(), PATIENCE));
+    let slow = tokio::spawn(one.call(TWO, "slow".into(), TIMEOUT));
     for n in 0..100 {
-        assert_eq!(one.call(TWO, number(n), PATIENCE).await.expect("answered"), number(n));
+        assert_eq!(one.call(TWO, number(n), TIMEOUT).await.expect("answered"), number(n));
     }
     assert!(!slow.is_finished());
     release.notify_one();
@@ -96,7 +96,7 @@ async fn large_and_small_bodies_share_a_connection() {
     let large = Bytes::from(vec![7; 20 << 20]);
     let calls = (0..200).map(|n| {
         let body = if n % 100 == 0 { large.clone() } else { number(n) };
-        let call = one.call(TWO, body.clone(), PATIENCE);
+        let call = one.call(TWO, body.clone(), TIMEOUT);
         async move { assert_eq!(call.await.expect("answered"), body) }
     });
     future::join_all(calls).await;
@@ -110,7 +110,7 @@ async fn a_timed_out_call_says_whether_it_was_sent() {
     let short = std::time::Duration::from_millis(50);
     // A call that times out before it is sent fails as `Unreachable`, and is never sent. Retry until a
     // request is sent in time, which must then fail as `TimedOut`.
-    let first = one.call(TWO, "first".into(), PATIENCE);
+    let first = one.call(TWO, "first".into(), TIMEOUT);
     drop(first);
     let sent =
         retry("a request is sent in time", async || match one.call(TWO, "request".into(), short).await {
@@ -123,7 +123,7 @@ async fn a_timed_out_call_says_whether_it_was_sent() {
 #[tokio::test]
 async fn a_member_without_address_is_unreachable() {
     let one = peers(me(1));
-    let error = one.call(TWO, "hello".into(), PATIENCE).await.expect_err("no address");
+    let error = one.call(TWO, "hello".into(), TIMEOUT).await.expect_err("no address");
     assert_eq!(error.to_string(), "unreachable: member 2 has no known address");
 }
 
@@ -137,39 +137,41 @@ async fn a_forgotten_member_is_unreachable() {
     let two = start(me(2), None, options(), answer);
     let one = peers(me(1));
     one.set_addresses(TWO, vec![two.address.to_string()]);
-    let call = one.call(TWO, "hello".into(), PATIENCE);
-    in_time("a request arrives", arrivals.recv()).await.expect("arrived");
-    one.forget(TWO);
+    let call = one.call(TWO, "hello".into(), TIMEOUT);
+    with_timeout("a request arrives", arrivals.recv()).await.expect("arrived");
+    one.forget_member(TWO);
     assert_eq!(call.await, Err(CallError::Lost("this member was forgotten".into())));
-    let error = one.call(TWO, "hello".into(), PATIENCE).await.expect_err("no address");
+    let error = one.call(TWO, "hello".into(), TIMEOUT).await.expect_err("no address");
     assert!(matches!(error, CallError::Unreachable(_)), "{error}");
 }
 
 #[tokio::test]
 async fn the_new_address_of_a_moved_member_is_learned_from_its_call() {
     let (listener, address) = listen().await;
-    let one = peers(PeerIdentity { advertise: address.to_string(), ..me(1) });
+    let one = peers(PeerIdentity { advertised_address: address.to_string(), ..me(1) });
     tokio::spawn(serve(listener, one.clone(), echo));
 
     let two = start(me(2), None, options(), echo);
     one.set_addresses(TWO, vec![two.address.to_string()]);
-    assert_eq!(one.call(TWO, "before".into(), PATIENCE).await.expect("answered"), "before");
+    assert_eq!(one.call(TWO, "before".into(), TIMEOUT).await.expect("answered"), "before");
     drop(two);
 
     // The member is back at another port, with a name that does not resolve yet. Only the source
     // address of its connection leads to it.
     let moved = peers(me(2));
     let (listener, elsewhere) = listen().await;
-    let moved_me = PeerIdentity { advertise: format!("node-2.invalid:{}", elsewhere.port()), ..me(2) };
+    let moved_me =
+        PeerIdentity { advertised_address: format!("node-2.invalid:{}", elsewhere.port()), ..me(2) };
     drop(moved);
     let moved = peers(moved_me);
     tokio::spawn(serve(listener, moved.clone(), echo));
-    let (from, answer) = moved.ask(&address.to_string(), "a question".into(), PATIENCE).await.expect("asked");
+    let (from, answer) =
+        moved.call_address(&address.to_string(), "a question".into(), TIMEOUT).await.expect("asked");
     assert_eq!((from, answer), (MemberId(1), "a question".into()));
 
     // The loss of the old connection may not have been noticed yet.
     let answer =
-        retry("the new connection is used", async || match one.call(TWO, "after".into(), PATIENCE).await {
+        retry("the new connection is used", async || match one.call(TWO, "after".into(), TIMEOUT).await {
             Err(error @ CallError::Lost(_)) => Err(error),
             other => Ok(other),
         });
@@ -186,11 +188,11 @@ async fn the_next_address_is_tried_when_one_does_not_answer() {
         TWO,
         vec!["nobody.invalid:7000".into(), gone.to_string(), mute.to_string(), two.address.to_string()],
     );
-    assert_eq!(one.call(TWO, "hello".into(), PATIENCE).await.expect("answered"), "hello");
+    assert_eq!(one.call(TWO, "hello".into(), TIMEOUT).await.expect("answered"), "hello");
 }
 
 #[tokio::test]
-async fn asking_a_name_skips_the_own_node() {
+async fn calling_a_name_skips_the_local_node() {
     // Two addresses with the same port. Whether `localhost` resolves to both depends on the host.
     let names_both = tokio::net::lookup_host("localhost:1").await.expect("resolved").count() == 2;
     let (listener, four) = retry("a port is free at both addresses", async || {
@@ -204,7 +206,7 @@ async fn asking_a_name_skips_the_own_node() {
     .await;
     let one = peers(me(1));
     tokio::spawn(serve(listener, one.clone(), echo));
-    let asked = one.ask(&format!("localhost:{}", four.port()), "hello".into(), PATIENCE).await;
+    let asked = one.call_address(&format!("localhost:{}", four.port()), "hello".into(), TIMEOUT).await;
     if names_both {
         assert_eq!(asked.expect("answered"), (TWO, "hello".into()));
     } else {
@@ -225,16 +227,16 @@ async fn two_nodes_call_each_other_concurrently() {
         let other = other.clone();
         async move {
             for n in 0..100 {
-                let answer = other.call(MemberId(1), number(n), PATIENCE).await;
+                let answer = other.call(MemberId(1), number(n), TIMEOUT).await;
                 assert_eq!(answer.expect("answered"), number(n));
             }
             done.send(()).expect("the receiver exists");
         }
     };
-    let two = start_with(other, TWO, echo, background);
+    let two = start_with_background(other, TWO, echo, background);
     one.set_addresses(TWO, vec![two.address.to_string()]);
     for n in 0..100 {
-        assert_eq!(one.call(TWO, number(n), PATIENCE).await.expect("answered"), number(n));
+        assert_eq!(one.call(TWO, number(n), TIMEOUT).await.expect("answered"), number(n));
     }
     asked.await.expect("all answered");
 }

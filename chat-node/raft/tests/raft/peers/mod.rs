@@ -3,7 +3,7 @@
 mod bounds;
 mod calls;
 mod loss;
+mod memory_net;
 mod nodes;
 mod refusals;
 mod tls;
-mod wire;

@@ -13,20 +13,20 @@ use chat_raft::peers::{PeerIdentity, PeerOptions, Peers, Tls, serve};
 use tokio::{net::TcpListener, sync::oneshot};
 
 /// Timeout that expires only if something is broken.
-pub(crate) const PATIENCE: Duration = fixtures::TIMEOUT;
+pub(crate) const TIMEOUT: Duration = fixtures::TIMEOUT;
 
 pub(crate) fn me(member: u64) -> PeerIdentity {
     PeerIdentity {
         room: "chat/main".into(),
         member: MemberId(member),
         name: format!("node-{member}"),
-        advertise: format!("node-{member}.invalid:1"),
+        advertised_address: format!("node-{member}.invalid:1"),
     }
 }
 
 /// Returns the default options, but with long timeouts so that no test fails on a slow host.
 pub(crate) fn options() -> PeerOptions {
-    PeerOptions { dial_deadline: PATIENCE, silence_timeout: PATIENCE, ..PeerOptions::default() }
+    PeerOptions { dial_timeout: TIMEOUT, read_timeout: TIMEOUT, ..PeerOptions::default() }
 }
 
 pub(crate) fn peers(me: PeerIdentity) -> Peers {
@@ -66,11 +66,11 @@ where
     F: Future<Output = Bytes> + Send + 'static,
 {
     let member = me.member;
-    start_with(Peers::new(me, tls, options), member, answer, async {})
+    start_with_background(Peers::new(me, tls, options), member, answer, async {})
 }
 
 /// Starts a node that serves requests with the handler `answer`, and also runs the `background` task.
-pub(crate) fn start_with<A, F>(
+pub(crate) fn start_with_background<A, F>(
     peers: Peers,
     member: MemberId,
     answer: A,
@@ -93,7 +93,7 @@ where
             let _ = stopped.await;
         });
     });
-    let address = told.recv_timeout(PATIENCE).expect("it listens");
+    let address = told.recv_timeout(TIMEOUT).expect("it listens");
     Node { address, member, stop: Some(stop), thread: Some(thread) }
 }
 

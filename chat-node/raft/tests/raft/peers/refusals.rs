@@ -3,17 +3,17 @@
 use bytes::Bytes;
 use chat_entry::ids::MemberId;
 use chat_raft::peers::{CallError, PeerIdentity, Peers, serve};
-use fixtures::{in_time, retry};
+use fixtures::{retry, with_timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::nodes::{PATIENCE, echo, listen, me, options, peers, start};
+use super::nodes::{TIMEOUT, echo, listen, me, options, peers, start};
 
 const TWO: MemberId = MemberId(2);
 
 async fn refusal(from: &Peers, to: &str) -> String {
     from.set_addresses(TWO, vec![to.to_owned()]);
-    let refused = from.call(TWO, Bytes::new(), PATIENCE).await;
-    let again = from.call(TWO, Bytes::new(), PATIENCE).await;
+    let refused = from.call(TWO, Bytes::new(), TIMEOUT).await;
+    let again = from.call(TWO, Bytes::new(), TIMEOUT).await;
     let Err(CallError::Refused(reason)) = refused else { panic!("{refused:?}") };
     assert_eq!(
         again,
@@ -40,12 +40,12 @@ async fn a_node_of_another_cluster_is_refused() {
     let one = peers(me(1));
     one.set_cluster(Some(1));
     one.set_addresses(TWO, vec![address.to_string()]);
-    let echoed = one.call(TWO, "hello".into(), PATIENCE).await;
+    let echoed = one.call(TWO, "hello".into(), TIMEOUT).await;
     assert_eq!(echoed.expect("no cluster matches any cluster"), "hello");
 
     // The established connection is refused nevertheless.
     two.set_cluster(Some(2));
-    let refused = retry("the call is refused", async || match one.call(TWO, Bytes::new(), PATIENCE).await {
+    let refused = retry("the call is refused", async || match one.call(TWO, Bytes::new(), TIMEOUT).await {
         Err(CallError::Refused(reason)) => Ok(reason),
         outcome @ (Err(CallError::Lost(_)) | Ok(_)) => Err(outcome),
         other => panic!("{other:?}"),
@@ -58,11 +58,10 @@ async fn a_node_of_another_cluster_is_refused() {
     );
 
     two.set_cluster(Some(1));
-    let echoed =
-        retry("the call is accepted", async || match one.call(TWO, "hello".into(), PATIENCE).await {
-            Err(error @ CallError::Refused(_)) => Err(error),
-            other => Ok(other),
-        });
+    let echoed = retry("the call is accepted", async || match one.call(TWO, "hello".into(), TIMEOUT).await {
+        Err(error @ CallError::Refused(_)) => Err(error),
+        other => Ok(other),
+    });
     assert_eq!(echoed.await.expect("both belong to the same cluster"), "hello");
 }
 
@@ -99,7 +98,9 @@ async fn a_client_that_is_not_a_node_is_refused() {
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("written");
     let mut received = Vec::new();
     stream.shutdown().await.expect("shut");
-    in_time("the node closes the connection", stream.read_to_end(&mut received)).await.expect("a goodbye");
+    with_timeout("the node closes the connection", stream.read_to_end(&mut received))
+        .await
+        .expect("a goodbye");
     let received = String::from_utf8_lossy(&received);
     assert!(
         received.ends_with("the peer does not use the chat node protocol (frame length 1195725856)"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_entry::ids::MemberId;
 use chat_raft::peers::{CallError, Peers, Tls};
-use fixtures::{Authority, in_time};
+use fixtures::{CertificateAuthority, with_timeout};
 use futures::future;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -13,18 +13,18 @@ use rustls::{
     server::WebPkiClientVerifier,
 };
 
-use super::nodes::{PATIENCE, echo, me, options, start};
+use super::nodes::{TIMEOUT, echo, me, options, start};
 
 const TWO: MemberId = MemberId(2);
 const NAME: &str = "node.chat.test";
 
-fn issue(authority: &Authority) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+fn issue(authority: &CertificateAuthority) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
     let pair = authority.issue(NAME);
     let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
     (vec![certificate], PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).expect("PEM"))
 }
 
-fn roots(authority: &Authority) -> Arc<RootCertStore> {
+fn roots(authority: &CertificateAuthority) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::from_pem_slice(authority.certificate.as_bytes()));
     Arc::new(roots)
@@ -32,7 +32,7 @@ fn roots(authority: &Authority) -> Arc<RootCertStore> {
 
 /// Returns a TLS configuration that presents a certificate from `issuer` and trusts certificates from
 /// `trusted`.
-fn tls(issuer: &Authority, trusted: &Authority) -> Tls {
+fn tls(issuer: &CertificateAuthority, trusted: &CertificateAuthority) -> Tls {
     let provider = Arc::new(ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(trusted), Arc::clone(&provider));
     let (chain, key) = issue(issuer);
@@ -53,33 +53,33 @@ fn tls(issuer: &Authority, trusted: &Authority) -> Tls {
     Tls {
         server: Arc::new(move || Arc::clone(&server)),
         client: Arc::new(move || Arc::clone(&client)),
-        name: NAME,
+        server_name: NAME,
     }
 }
 
 #[tokio::test]
 async fn nodes_with_the_same_ca_connect() {
-    let authority = Authority::default();
+    let authority = CertificateAuthority::default();
     let two = start(me(2), Some(tls(&authority, &authority)), options(), echo);
     let one = Peers::new(me(1), Some(tls(&authority, &authority)), options());
     one.set_addresses(TWO, vec![two.address.to_string()]);
     let large = bytes::Bytes::from(vec![7; 5 << 20]);
     let calls = (0..500).map(|n| {
         let body = if n % 250 == 0 { large.clone() } else { bytes::Bytes::from(vec![n as u8; 128]) };
-        let call = one.call(TWO, body.clone(), PATIENCE);
+        let call = one.call(TWO, body.clone(), TIMEOUT);
         async move { assert_eq!(call.await.expect("answered"), body) }
     });
     future::join_all(calls).await;
-    let mut lost_members = one.lost_members();
+    let mut lost_members = one.subscribe_to_lost_members();
     drop(two);
-    assert_eq!(in_time("the loss is reported", lost_members.recv()).await, Ok(TWO));
+    assert_eq!(with_timeout("the loss is reported", lost_members.recv()).await, Ok(TWO));
 }
 
 async fn refused(one: Option<Tls>, two: Option<Tls>) -> String {
     let two = start(me(2), two, options(), echo);
     let one = Peers::new(me(1), one, options());
     one.set_addresses(TWO, vec![two.address.to_string()]);
-    match one.call(TWO, "hello".into(), PATIENCE).await {
+    match one.call(TWO, "hello".into(), TIMEOUT).await {
         Err(CallError::Refused(reason)) => reason,
         other => panic!("{other:?}"),
     }
@@ -87,21 +87,21 @@ async fn refused(one: Option<Tls>, two: Option<Tls>) -> String {
 
 #[tokio::test]
 async fn the_client_refuses_a_certificate_of_another_ca() {
-    let (ours, other) = (Authority::default(), Authority::default());
+    let (ours, other) = (CertificateAuthority::default(), CertificateAuthority::default());
     let reason = refused(Some(tls(&ours, &ours)), Some(tls(&other, &ours))).await;
     assert!(reason.contains("the TLS handshake failed: invalid peer certificate"), "{reason}");
 }
 
 #[tokio::test]
 async fn the_server_refuses_a_certificate_of_another_ca() {
-    let (ours, other) = (Authority::default(), Authority::default());
+    let (ours, other) = (CertificateAuthority::default(), CertificateAuthority::default());
     let reason = refused(Some(tls(&other, &ours)), Some(tls(&ours, &ours))).await;
     assert!(reason.contains("the TLS handshake failed: received fatal alert"), "{reason}");
 }
 
 #[tokio::test]
 async fn a_node_without_tls_is_refused() {
-    let authority = Authority::default();
+    let authority = CertificateAuthority::default();
     let reason = refused(Some(tls(&authority, &authority)), None).await;
     assert!(reason.contains("the TLS handshake failed"), "{reason}");
     let reason = refused(None, Some(tls(&authority, &authority))).await;

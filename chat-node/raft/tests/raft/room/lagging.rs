@@ -22,7 +22,7 @@ async fn append_and_save(nodes: &[TestNode], text: &str) {
         until("the node has the entry", has_it).await;
         let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
         let snapshot = NewSnapshot::new(meta, Vec::new());
-        node.store().save(snapshot).await.expect("saved");
+        node.store().save_snapshot(snapshot).await.expect("saved");
     }
 }
 
@@ -32,7 +32,7 @@ fn of_shard<T>(node: &TestNode, read: impl Fn(&Group) -> T) -> T {
 
 /// Sends heartbeats, as a node's log thread would, until the node has purged its Raft log.
 async fn until_purged(node: &TestNode) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let covered = || {
         let metrics = of_shard(node, Group::metrics);
         metrics.snapshot.next_index() - metrics.purged.next_index()

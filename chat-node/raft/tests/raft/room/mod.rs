@@ -14,10 +14,10 @@ use chat_log::{
     clock::Clock,
     disk::{
         Disk, FileDisk,
-        memory::{Loss, MemoryDisk},
+        memory::{MemoryDisk, WriteLoss},
     },
     identity::{ClusterId, Identity},
-    log::Reason,
+    log::RejectReason,
     log_thread::OnFatal,
     shared::store::{Reader, Store, StoreError, StoredEntry},
     wal::WalOptions,
@@ -27,8 +27,8 @@ use chat_raft::{
     control::Control,
     data_dir::DataDir,
     group::Group,
-    messages::{Announcement, Answer, Refusal, Request, decode, encode},
-    open::{Environment, Opened, Options, open},
+    messages::{Announcement, RejectReason, Request, Response, decode, encode},
+    open::{Environment, OpenedMember, Options, open},
     peers::{Net, PeerIdentity, PeerOptions, Peers, Tcp},
     placement,
     store::RaftStore,
@@ -42,15 +42,15 @@ use tokio::{net::TcpListener, runtime, time};
 
 mod clocks;
 mod disk_faults;
-mod distant;
+mod high_latency;
+mod idle;
 mod lagging;
-mod one_name;
-mod quiet;
+mod shared_dns_name;
 mod unsafe_recovery;
 
-use clocks::WrongClock;
+use clocks::SkewedClock;
 
-use crate::stalling::StallingDisk;
+use crate::stalling_disk::StallingDisk;
 
 const SHARD: ShardId = ShardId(1);
 
@@ -67,24 +67,24 @@ struct TestNode {
     running: Option<Running>,
     /// Whether the disk is stalled. While this is set, every file sync blocks.
     stalled: Arc<AtomicBool>,
-    clock: Arc<WrongClock>,
+    clock: Arc<SkewedClock>,
     net: Arc<dyn Net>,
 }
 
 struct Running {
     control: Control,
     runtime: runtime::Runtime,
-    opened: tokio::sync::oneshot::Receiver<Opened>,
+    opened: tokio::sync::oneshot::Receiver<OpenedMember>,
     store: Option<RaftStore>,
     fatal: Arc<Mutex<Option<String>>>,
     /// The most recently reported reason why the node's startup is waiting.
-    waits: Arc<Mutex<String>>,
+    wait_reason: Arc<Mutex<String>>,
 }
 
-static NUMBERS: AtomicU64 = AtomicU64::new(1);
+static RANDOM_COUNTER: AtomicU64 = AtomicU64::new(1);
 
 /// Timeout that expires only if something is broken, even on a slow host.
-const PATIENCE: Duration = fixtures::TIMEOUT;
+const TIMEOUT: Duration = fixtures::TIMEOUT;
 
 impl TestNode {
     fn new(name: &str, peers: &[String]) -> Self {
@@ -143,8 +143,10 @@ impl TestNode {
                 Arc::new(TcpListener::from_std(listener).expect("a socket"))
             },
             tls: None,
-            random: Arc::new(|| NUMBERS.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-            consistent_cut: Arc::new(|_, entries| Ok(unsafe_recovery::ends(entries))),
+            random: Arc::new(|| {
+                RANDOM_COUNTER.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            }),
+            consistent_cut: Arc::new(|_, entries| Ok(unsafe_recovery::last_indexes(entries))),
             on_fatal: Arc::new(Mutex::new(Some(on_fatal))),
         };
         let waits = Arc::new(Mutex::new(String::new()));
@@ -152,7 +154,7 @@ impl TestNode {
         let on_wait = Box::new(move |reason| *reported.lock().expect("whole") = reason);
         let opening = open(options, environment, control.clone(), bootstrap_requests, on_wait);
         runtime.spawn(async move { drop(answer.send(opening.await.expect("it opens"))) });
-        self.running = Some(Running { control, runtime, opened, store: None, fatal, waits });
+        self.running = Some(Running { control, runtime, opened, store: None, fatal, wait_reason: waits });
         self.address.clone_from(&address);
         address
     }
@@ -173,12 +175,12 @@ impl TestNode {
     }
 
     async fn member(&self) -> MemberId {
-        until("the data directory is open", || self.control().member()).await
+        until("the data directory is open", || self.control().member_id()).await
     }
 
-    async fn opened(&mut self) {
+    async fn wait_until_open(&mut self) {
         let running = self.running.as_mut().expect("it runs");
-        let opened = time::timeout(PATIENCE, &mut running.opened).await;
+        let opened = time::timeout(TIMEOUT, &mut running.opened).await;
         running.store = Some(opened.expect("in time").expect("opened").store);
         // In a real node, the workers read this setting from the log.
         running.control.set_tolerated_failures(self.tolerate);
@@ -196,7 +198,7 @@ impl TestNode {
         drop((store, control));
         // Wait for the lock and the port to be released, as they would be when a process exits.
         let disk = self.disk();
-        fixtures::until("the data directory and the port are free", || {
+        fixtures::wait_until("the data directory and the port are free", || {
             disk.lock().is_ok() && std::net::TcpListener::bind(&self.address).is_ok()
         });
     }
@@ -232,15 +234,15 @@ async fn three_nodes_from(mut first: TestNode) -> Vec<TestNode> {
         nodes.push(node);
     }
     for node in &mut nodes {
-        node.opened().await;
+        node.wait_until_open().await;
     }
-    all_vote(&nodes).await;
+    wait_until_all_vote(&nodes).await;
     nodes
 }
 
 /// Waits until every node knows that all nodes vote in every shard, and that no change of voters is
 /// in progress.
-async fn all_vote(nodes: &[TestNode]) {
+async fn wait_until_all_vote(nodes: &[TestNode]) {
     let votes = |node: &TestNode| {
         let node = node.control().node()?;
         let is_done = |group: &Group| {
@@ -278,7 +280,7 @@ async fn read_to(node: &TestNode, last: &str) -> Vec<String> {
 async fn entries_to(node: &TestNode, last: &str) -> Vec<String> {
     let mut reader = node.store().reader(vec![Index(0); 3]);
     let mut texts = Vec::new();
-    let deadline = time::Instant::now() + PATIENCE;
+    let deadline = time::Instant::now() + TIMEOUT;
     while texts.last().map(String::as_str) != Some(last) {
         let entries = time::timeout_at(deadline, reader.next()).await;
         let entries =
@@ -308,7 +310,7 @@ async fn every_node_reads_what_one_appends() {
             assert_eq!(entries[*index as usize - 1], *text, "the entry has the index that its sender got");
         }
         assert_eq!(read_to(node, "message 8").await, expected);
-        assert_eq!(node.control().cluster().membership, Membership::Member);
+        assert_eq!(node.control().cluster_status().membership, Membership::Member);
     }
 }
 
@@ -325,7 +327,7 @@ async fn the_cluster_survives_the_restart_of_any_node() {
         append(&nodes[(victim + 1) % 3], &text).await;
         expected.push(text);
         nodes[victim].start();
-        nodes[victim].opened().await;
+        nodes[victim].wait_until_open().await;
         let members = nodes[victim].control().node().expect("it runs").members();
         assert!(
             members.values().any(|member| member.address == nodes[victim].address),
@@ -339,11 +341,11 @@ async fn the_cluster_survives_the_restart_of_any_node() {
 }
 
 /// Returns the index in `nodes` of the test shard's leader, if there is one.
-fn leader(nodes: &[TestNode]) -> Option<usize> {
+fn find_leader(nodes: &[TestNode]) -> Option<usize> {
     nodes.iter().position(|node| {
-        let cluster = node.control().cluster();
+        let cluster = node.control().cluster_status();
         let own = cluster.members.iter().find(|member| member.name == node.name).map(|member| &member.id);
-        cluster.groups[usize::from(SHARD.0)].current.len() > 1
+        cluster.groups[usize::from(SHARD.0)].caught_up.len() > 1
             && own == Some(&cluster.groups[usize::from(SHARD.0)].leader)
     })
 }
@@ -367,13 +369,13 @@ async fn leadership_is_not_transferred_to_a_node_that_declines() {
     let nodes = three_nodes().await;
     let own = format!("{:016x}", nodes[2].member().await.0);
     let terms = || -> Option<Vec<u64>> {
-        let groups = nodes[2].control().cluster().groups;
+        let groups = nodes[2].control().cluster_status().groups;
         groups
             .iter()
             .all(|group| group.leader == own)
             .then(|| groups.iter().map(|group| group.term).collect())
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         // Now the third node is the only one that accepts leadership.
         for node in &nodes[..2] {
@@ -409,7 +411,7 @@ async fn the_last_remaining_member_cannot_be_removed() {
             other => Ok(other),
         })
         .await;
-    assert!(matches!(&refused, Err(AdminError::Refused(_))), "{refused:?}");
+    assert!(matches!(&refused, Err(AdminError::Rejected(_))), "{refused:?}");
     append(&nodes[0], "the room continues").await;
 }
 
@@ -437,13 +439,13 @@ async fn a_data_dir_with_a_log_cannot_join_another_cluster() {
     other.memory = Some(disk);
     other.start();
     until("it reports what it needs", || {
-        let waits = other.running().waits.lock().expect("whole").clone();
+        let waits = other.running().wait_reason.lock().expect("whole").clone();
         waits.contains("needs an empty one").then_some(())
     })
     .await;
     // Longer than a node takes to join.
     time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(nodes[0].control().cluster().members.len(), 3);
+    assert_eq!(nodes[0].control().cluster_status().members.len(), 3);
 }
 
 #[tokio::test]
@@ -454,20 +456,19 @@ async fn a_leader_without_quorum_declares_no_member_removed() {
         room: "lounge".to_owned(),
         member: MemberId(77),
         name: "lounge-7".to_owned(),
-        advertise: "127.0.0.1:1".to_owned(),
+        advertised_address: "127.0.0.1:1".to_owned(),
     };
-    let options =
-        PeerOptions { dial_deadline: PATIENCE, silence_timeout: PATIENCE, ..PeerOptions::default() };
+    let options = PeerOptions { dial_timeout: TIMEOUT, read_timeout: TIMEOUT, ..PeerOptions::default() };
     let peers = Peers::new(me, None, options);
     let node = PeerNode { name: "lounge-7".to_owned(), ..PeerNode::default() };
     let announcement = Announcement { node, shards: 2, cluster: None, has_log: true };
     let request = encode(&Request::Announce(announcement));
     let is_removed = async |address: &str| {
-        let (_, answer) = peers.ask(address, request.clone(), PATIENCE).await.expect("answered");
-        matches!(decode::<Answer>(&answer).expect("an answer"), Answer::Refused(Refusal::Removed))
+        let (_, answer) = peers.call_address(address, request.clone(), TIMEOUT).await.expect("answered");
+        matches!(decode::<Response>(&answer).expect("an answer"), Response::Rejected(RejectReason::Removed))
     };
     // Only the directory's leader says that.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut leader = 0;
     while !is_removed(&nodes[leader].address).await {
         assert!(Instant::now() < deadline, "no node says that it was removed");
@@ -487,16 +488,16 @@ async fn a_moved_leader_updates_its_address() {
     node.start();
     let member = node.member().await;
     assert_eq!(node.control().bootstrap(member).await.expect("bootstrapped"), AdminOutcome::Accepted);
-    node.opened().await;
+    node.wait_until_open().await;
     assert_eq!(
         node.control().bootstrap(member).await.expect("bootstrapped before"),
         AdminOutcome::AlreadyDone
     );
     node.kill();
     let moved = node.start();
-    node.opened().await;
+    node.wait_until_open().await;
     until("the membership has the new address", || {
-        node.control().cluster().members.first().filter(|member| member.address == moved).map(drop)
+        node.control().cluster_status().members.first().filter(|member| member.address == moved).map(drop)
     })
     .await;
 }

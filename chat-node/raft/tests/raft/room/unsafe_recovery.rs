@@ -7,36 +7,36 @@ use contract::status::QuorumLoss;
 use super::*;
 
 /// Time after which a node cancels an unsafe recovery that it could not perform.
-const CANCELLED_AFTER: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the index of each shard's last entry. This is a consistent cut, because the entries in these tests
 /// never refer to each other.
-pub(crate) fn ends(entries: &[StoredEntry]) -> Vec<Index> {
+pub(crate) fn last_indexes(entries: &[StoredEntry]) -> Vec<Index> {
     let of = |shard| entries.iter().filter(move |entry| entry.shard == ShardId(shard));
     (0..3).map(|shard| of(shard).next_back().map_or(Index(0), |entry| entry.index)).collect()
 }
 
 fn cluster(node: &TestNode) -> ClusterId {
-    ClusterId(u64::from_str_radix(&node.control().cluster().id, 16).expect("a number"))
+    ClusterId(u64::from_str_radix(&node.control().cluster_status().id, 16).expect("a number"))
 }
 
-fn own(node: &TestNode) -> String {
-    format!("{:016x}", node.control().member().expect("it is open").0)
+fn member_id_hex(node: &TestNode) -> String {
+    format!("{:016x}", node.control().member_id().expect("it is open").0)
 }
 
-async fn loss(node: &TestNode) -> Box<QuorumLoss> {
-    until("it reports what would be lost", || node.control().cluster().loss).await
+async fn wait_for_quorum_loss(node: &TestNode) -> Box<QuorumLoss> {
+    until("it reports what would be lost", || node.control().cluster_status().loss).await
 }
 
 fn request_recovery(node: &TestNode, abandoned_cluster: ClusterId) -> Result<AdminOutcome, AdminError> {
-    node.control().start_unsafe_recovery(node.control().member().expect("it is open"), abandoned_cluster)
+    node.control().start_unsafe_recovery(node.control().member_id().expect("it is open"), abandoned_cluster)
 }
 
 /// Requests an unsafe recovery and returns the reason why it is rejected. Retries until the node knows which
 /// members are reachable.
-async fn refusal(node: &TestNode, abandoned_cluster: ClusterId) -> String {
+async fn expect_recovery_rejected(node: &TestNode, abandoned_cluster: ClusterId) -> String {
     until("it is refused", || match request_recovery(node, abandoned_cluster) {
-        Err(AdminError::Refused(reason)) => Some(reason),
+        Err(AdminError::Rejected(reason)) => Some(reason),
         Err(_) => None,
         Ok(_) => panic!("the recovery was accepted"),
     })
@@ -50,14 +50,14 @@ async fn restart_after_recovery(node: &mut TestNode) {
     assert!(reason.contains("unsafe recovery"), "{reason}");
     node.kill();
     node.start();
-    node.opened().await;
+    node.wait_until_open().await;
 }
 
 /// Starts a room of `count` nodes, and waits until every node replicates every shard and the voters are
 /// stable.
 ///
 /// `count` must be at least the number of voters needed to tolerate `tolerate` failures.
-async fn room(count: usize, tolerate: u16) -> Vec<TestNode> {
+async fn start_room(count: usize, tolerate: u16) -> Vec<TestNode> {
     let mut first = TestNode::new("lounge-0", &[]);
     first.tolerate = tolerate;
     let address = first.start();
@@ -70,16 +70,16 @@ async fn room(count: usize, tolerate: u16) -> Vec<TestNode> {
         nodes.push(node);
     }
     for node in &mut nodes {
-        node.opened().await;
+        node.wait_until_open().await;
     }
     let mut members = BTreeMap::new();
     for node in &nodes {
         members.insert(node.member().await.0, PeerNode::default());
     }
     until("the membership is complete", || {
-        let cluster = nodes[0].control().cluster();
-        let is_whole = |group: &contract::status::Group| {
-            let voters: BTreeSet<_> = placement::voters(group.shard, tolerate, &members)
+        let cluster = nodes[0].control().cluster_status();
+        let is_whole = |group: &contract::status::RaftGroup| {
+            let voters: BTreeSet<_> = placement::choose_voters(group.shard, tolerate, &members)
                 .into_iter()
                 .map(|id| format!("{id:016x}"))
                 .collect();
@@ -98,7 +98,7 @@ async fn room(count: usize, tolerate: u16) -> Vec<TestNode> {
                 }
             }
         };
-        time::timeout(PATIENCE, follow).await.expect("in time");
+        time::timeout(TIMEOUT, follow).await.expect("in time");
     }
     nodes
 }
@@ -118,23 +118,26 @@ async fn unsafe_recovery_from_one_member_then_new_members_join() {
     }
     assert_eq!(read_to(&nodes[0], "message 29").await, expected);
     let before = cluster(&nodes[0]);
-    let refused = refusal(&nodes[0], before).await;
+    let refused = expect_recovery_rejected(&nodes[0], before).await;
     assert!(refused.contains("nothing is lost"), "{refused}");
     nodes[2].kill();
     // Longer than the timeout of an unreachable member: nothing must change.
     time::sleep(Duration::from_secs(7)).await;
-    assert_eq!(refusal(&nodes[0], before).await, refused, "two of three are a majority");
+    assert_eq!(expect_recovery_rejected(&nodes[0], before).await, refused, "two of three are a majority");
     nodes[1].kill();
     // Drops the data directories of the other nodes as well.
     nodes.truncate(1);
 
-    let loss = loss(&nodes[0]).await;
-    assert_eq!((loss.silent.len(), loss.shards.len(), loss.better.as_str()), (2, 3, ""));
-    let refused = refusal(&nodes[0], ClusterId(before.0 + 1)).await;
+    let loss = wait_for_quorum_loss(&nodes[0]).await;
+    assert_eq!(
+        (loss.unreachable_members.len(), loss.shards.len(), loss.preferred_member.as_str()),
+        (2, 3, "")
+    );
+    let refused = expect_recovery_rejected(&nodes[0], ClusterId(before.0 + 1)).await;
     assert!(refused.contains(&format!("to cluster {before}")), "{refused}");
     let other = nodes[0].control().start_unsafe_recovery(MemberId(5), before);
     assert!(
-        matches!(&other, Err(AdminError::Refused(why)) if why.contains("not 0000000000000005")),
+        matches!(&other, Err(AdminError::Rejected(why)) if why.contains("not 0000000000000005")),
         "{other:?}"
     );
     request_recovery(&nodes[0], before).expect("accepted");
@@ -151,10 +154,10 @@ async fn unsafe_recovery_from_one_member_then_new_members_join() {
         nodes.push(node);
     }
     for node in &mut nodes[1..] {
-        node.opened().await;
+        node.wait_until_open().await;
         assert_eq!(messages(read_to(node, "message 30").await), expected);
     }
-    all_vote(&nodes).await;
+    wait_until_all_vote(&nodes).await;
     nodes[0].kill();
     append(&nodes[1], "message 31").await;
 }
@@ -169,10 +172,10 @@ async fn unsafe_recovery_works_while_the_node_is_starting() {
     }
     nodes.truncate(1);
     nodes[0].start();
-    loss(&nodes[0]).await;
+    wait_for_quorum_loss(&nodes[0]).await;
     let before = cluster(&nodes[0]);
     request_recovery(&nodes[0], before).expect("accepted");
-    nodes[0].opened().await;
+    nodes[0].wait_until_open().await;
     assert_ne!(cluster(&nodes[0]), before);
     append(&nodes[0], "message 1").await;
     assert_eq!(messages(read_to(&nodes[0], "message 1").await), ["message 0", "message 1"]);
@@ -180,23 +183,23 @@ async fn unsafe_recovery_works_while_the_node_is_starting() {
 
 #[tokio::test]
 async fn unsafe_recovery_is_refused_on_a_less_complete_member() {
-    let mut nodes = room(5, 2).await;
+    let mut nodes = start_room(5, 2).await;
     // The shard's leader must be among the lost nodes, or it would send the others the missing
     // entries.
     let leader = until("the preferred leader leads the shard", || {
-        let group = nodes[0].control().cluster().groups.remove(usize::from(SHARD.0));
+        let group = nodes[0].control().cluster_status().groups.remove(usize::from(SHARD.0));
         (group.leader == group.voters[usize::from(SHARD.0)]).then_some(group.leader)
     })
     .await;
-    let at = nodes.iter().position(|node| own(node) == leader).expect("one of them");
+    let at = nodes.iter().position(|node| member_id_hex(node) == leader).expect("one of them");
     nodes.swap(at, 4);
     append(&nodes[0], "message 0").await;
     read_to(&nodes[1], "message 0").await;
     nodes[1].kill();
     append(&nodes[2], "message 1").await;
     read_to(&nodes[0], "message 1").await;
-    let leads = |node: &TestNode| super::leader(std::slice::from_ref(node)).is_some();
-    let deadline = Instant::now() + PATIENCE;
+    let leads = |node: &TestNode| super::find_leader(std::slice::from_ref(node)).is_some();
+    let deadline = Instant::now() + TIMEOUT;
     while leads(&nodes[0]) {
         assert!(Instant::now() < deadline, "the first node keeps its leadership");
         transfer_leadership(&nodes[0]).await;
@@ -206,15 +209,15 @@ async fn unsafe_recovery_is_refused_on_a_less_complete_member() {
     }
     nodes[1].peers = vec![nodes[0].address.clone()];
     nodes[1].start();
-    let better = own(&nodes[0]);
+    let better = member_id_hex(&nodes[0]);
     until("it knows that the other node holds more", || {
-        nodes[1].control().cluster().loss.filter(|loss| loss.better == better)
+        nodes[1].control().cluster_status().loss.filter(|loss| loss.preferred_member == better)
     })
     .await;
     let before = cluster(&nodes[1]);
-    let refused = refusal(&nodes[1], before).await;
+    let refused = expect_recovery_rejected(&nodes[1], before).await;
     assert!(refused.contains(&better), "{refused}");
-    assert_eq!(loss(&nodes[0]).await.better, "");
+    assert_eq!(wait_for_quorum_loss(&nodes[0]).await.preferred_member, "");
     request_recovery(&nodes[0], before).expect("accepted");
     restart_after_recovery(&mut nodes[0]).await;
     append(&nodes[0], "message 2").await;
@@ -223,12 +226,12 @@ async fn unsafe_recovery_is_refused_on_a_less_complete_member() {
 }
 
 /// Returns two nodes whose loss leaves the test shard with a quorum, but another shard without one.
-fn pair(nodes: &[TestNode]) -> Option<(usize, usize)> {
-    let groups = nodes[0].control().cluster().groups;
-    let ids: Vec<_> = nodes.iter().map(own).collect();
+fn find_nodes_to_lose(nodes: &[TestNode]) -> Option<(usize, usize)> {
+    let groups = nodes[0].control().cluster_status().groups;
+    let ids: Vec<_> = nodes.iter().map(member_id_hex).collect();
     let mut pairs = (0..nodes.len()).flat_map(|one| (0..one).map(move |other| (one, other)));
     pairs.find(|(one, other)| {
-        let lost = |group: &contract::status::Group| {
+        let lost = |group: &contract::status::RaftGroup| {
             group.voters.contains(&ids[*one]) && group.voters.contains(&ids[*other])
         };
         groups.iter().any(lost) && !lost(&groups[usize::from(SHARD.0)])
@@ -238,23 +241,29 @@ fn pair(nodes: &[TestNode]) -> Option<(usize, usize)> {
 #[tokio::test]
 async fn unsafe_recovery_keeps_shards_that_have_a_quorum() {
     let (mut nodes, (one, other)) = retry("the shards of a room have different voters", async || {
-        let nodes = room(5, 1).await;
-        pair(&nodes).map(|pair| (nodes, pair)).ok_or("in rare cases all shards have the same voters")
+        let nodes = start_room(5, 1).await;
+        find_nodes_to_lose(&nodes)
+            .map(|pair| (nodes, pair))
+            .ok_or("in rare cases all shards have the same voters")
     })
     .await;
     for lost in [one, other] {
         nodes[lost].kill();
         nodes.remove(lost);
     }
-    let losses = [loss(&nodes[0]).await, loss(&nodes[1]).await, loss(&nodes[2]).await];
+    let losses = [
+        wait_for_quorum_loss(&nodes[0]).await,
+        wait_for_quorum_loss(&nodes[1]).await,
+        wait_for_quorum_loss(&nodes[2]).await,
+    ];
     // The hardest case is a node that leads nothing: the leaders of the shards that have a quorum
     // would rather have other voters.
     let is_kept =
-        |group: &contract::status::Group| losses[0].shards.iter().all(|loss| loss.shard != group.shard);
-    let mut groups = nodes[0].control().cluster().groups;
+        |group: &contract::status::RaftGroup| losses[0].shards.iter().all(|loss| loss.shard != group.shard);
+    let mut groups = nodes[0].control().cluster_status().groups;
     groups.retain(is_kept);
-    let led = |node: &TestNode| groups.iter().filter(|group| group.leader == own(node)).count();
-    let complete = (0..nodes.len()).filter(|n| losses[*n].better.is_empty());
+    let led = |node: &TestNode| groups.iter().filter(|group| group.leader == member_id_hex(node)).count();
+    let complete = (0..nodes.len()).filter(|n| losses[*n].preferred_member.is_empty());
     let best = complete.min_by_key(|n| led(&nodes[*n])).expect("one of them");
     request_recovery(&nodes[best], cluster(&nodes[best])).expect("accepted");
     // Appends continue at another node, also after the recovering node has ended.
@@ -263,12 +272,12 @@ async fn unsafe_recovery_keeps_shards_that_have_a_quorum() {
     let accepted = Instant::now();
     for n in 0.. {
         assert!(
-            accepted.elapsed() < CANCELLED_AFTER,
+            accepted.elapsed() < RECOVERY_TIMEOUT,
             "the recovery was not carried out: {:#?}",
             nodes
                 .iter()
                 .filter(|node| node.running.is_some())
-                .map(|node| node.control().cluster())
+                .map(|node| node.control().cluster_status())
                 .collect::<Vec<_>>()
         );
         let text = format!("message {n}");
@@ -283,7 +292,7 @@ async fn unsafe_recovery_keeps_shards_that_have_a_quorum() {
     }
     assert!(!acknowledged.is_empty());
     nodes[best].start();
-    nodes[best].opened().await;
+    nodes[best].wait_until_open().await;
     append(&nodes[best], "the end").await;
     let texts: BTreeSet<_> = read_to(&nodes[best], "the end").await.into_iter().collect();
     let missing: Vec<_> = acknowledged.iter().filter(|text| !texts.contains(*text)).collect();
@@ -299,7 +308,7 @@ async fn members_of_the_abandoned_cluster_are_refused_and_keep_their_data() {
     }
     nodes[1].kill();
     nodes[2].kill();
-    loss(&nodes[0]).await;
+    wait_for_quorum_loss(&nodes[0]).await;
     let before = cluster(&nodes[0]);
     request_recovery(&nodes[0], before).expect("accepted");
     restart_after_recovery(&mut nodes[0]).await;
@@ -313,7 +322,7 @@ async fn members_of_the_abandoned_cluster_are_refused_and_keep_their_data() {
     nodes[2].start();
     for node in &nodes[1..] {
         until("it reports what to do", || {
-            let waits = node.running().waits.lock().expect("whole").clone();
+            let waits = node.running().wait_reason.lock().expect("whole").clone();
             waits.contains("remove its data directory").then_some(())
         })
         .await;
@@ -337,7 +346,7 @@ async fn a_serving_quorum_of_the_abandoned_cluster_shuts_down() {
     let addresses: Vec<_> = nodes.iter().map(|node| node.address.clone()).collect();
     nodes[1].kill();
     nodes[2].kill();
-    loss(&nodes[0]).await;
+    wait_for_quorum_loss(&nodes[0]).await;
     request_recovery(&nodes[0], cluster(&nodes[0])).expect("accepted");
     until("it ends", || nodes[0].running().fatal.lock().expect("whole").clone()).await;
     nodes[0].kill();
@@ -346,11 +355,11 @@ async fn a_serving_quorum_of_the_abandoned_cluster_shuts_down() {
         nodes[n].start_at(&addresses[n]);
     }
     for node in &mut nodes[1..] {
-        node.opened().await;
+        node.wait_until_open().await;
     }
     append(&nodes[1], "message 1").await;
     nodes[0].start_at(&addresses[0]);
-    nodes[0].opened().await;
+    nodes[0].wait_until_open().await;
     for node in &nodes[1..] {
         let reason = until("it ends", || node.running().fatal.lock().expect("whole").clone()).await;
         assert!(reason.contains("remove its data directory"), "{reason}");

@@ -3,19 +3,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chat_history::{MemoryLimits, Options, PendingSnapshot, SegmentStore, SnapshotWriter};
+use chat_history::{MemoryLimits, PendingSnapshot, SegmentOptions, SegmentStore, SnapshotWriter};
 use chat_log::{
     disk::memory::MemoryDisk,
-    snapshot::{SnapshotStore, chunks_for_start},
+    snapshot::{SnapshotStore, chunks_needed_at_startup},
 };
 use chat_session::{Now, Worker};
 use chat_state::{channels::ChannelShard, directory::Directory, ids::ShardId};
 
-const OPTIONS: Options = Options {
+const OPTIONS: SegmentOptions = SegmentOptions {
     block_bytes: 100,
     chunk_bytes: 400,
-    small_bytes: 600,
-    quick_bytes: 1_500,
+    small_segment_bytes: 600,
+    inline_compaction_bytes: 1_500,
     purge_within: Duration::from_secs(60),
 };
 
@@ -36,15 +36,15 @@ impl Disk {
 
     /// Saves a snapshot of `shard`, which lets the worker drop the shard's messages from memory.
     pub(crate) fn save(&mut self, worker: &mut Worker, shard: ShardId) {
-        let pending = PendingSnapshot::of(worker.directory(), worker.channels(), shard);
+        let pending = PendingSnapshot::capture(worker.directory(), worker.channels(), shard);
         if let Some(new) = pending.and_then(|pending| self.writer.prepare(&pending).expect("the disk works"))
         {
-            self.writer.saved(shard, &Ok(self.snapshots.save(&new).expect("the disk works")));
-            while self.writer.compact() {}
+            self.writer.finish_save(shard, &Ok(self.snapshots.save(&new).expect("the disk works")));
+            while self.writer.step_compaction() {}
         }
         if !shard.is_directory() {
             let catalog = self.segments.catalog(shard);
-            worker.history_stored(shard, catalog.lineage, catalog.through);
+            worker.on_history_stored(shard, catalog.lineage, catalog.through);
         }
     }
 
@@ -54,8 +54,10 @@ impl Disk {
         let has_any = !jobs.is_empty();
         // Run the jobs in reverse, because they may finish in any order.
         for job in jobs.into_iter().rev() {
-            worker
-                .history_read(job.run(|query| Ok(self.segments.answer(query).expect("the disk works"))), now);
+            worker.complete_history_read(
+                job.run(|query| Ok(self.segments.execute_query(query).expect("the disk works"))),
+                now,
+            );
         }
         has_any
     }
@@ -65,7 +67,7 @@ impl Disk {
         let jobs = worker.take_search_jobs();
         let has_any = !jobs.is_empty();
         for job in jobs {
-            worker.searched(
+            worker.complete_search(
                 job.run(|search| {
                     Ok(self
                         .segments
@@ -84,7 +86,7 @@ impl Disk {
         let restore = |shard| {
             let snapshot = load(shard);
             let read = |chunk| self.snapshots.read_chunk(shard, chunk).expect("the disk works");
-            let chunks: Vec<_> = chunks_for_start(&snapshot.chunks).iter().map(read).collect();
+            let chunks: Vec<_> = chunks_needed_at_startup(&snapshot.chunks).iter().map(read).collect();
             ChannelShard::restore(&snapshot.state, chunks.iter().map(Vec::as_slice))
                 .expect("a valid snapshot")
         };

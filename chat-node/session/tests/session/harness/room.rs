@@ -6,14 +6,14 @@ use std::{
 };
 
 use chat_session::{
-    BackgroundJobs, ClientInfo, CloseReason, ConnectionId, Framing, Now, Person, SessionConfig,
-    SettingsRevision, Worker, password_keys,
+    BackgroundJobs, ClientInfo, CloseReason, ConnectionId, Framing, Now, ProviderUser, SessionConfig,
+    SettingsRevision, Worker, derive_password_keys,
 };
 use chat_state::{
     channels::ChannelShard,
     command::{Command, Credentials, DirectoryCommand, IdentityHash, NameSource},
     directory::Directory,
-    entry::{Entry, Proposal, Request, Stamp},
+    entry::{Entry, ProducerStamp, Proposal, Request},
     ids::{FeatureLevel, Incarnation, Index, Lineage, MemberId, ShardId},
     leadership::Leadership,
     settings::Settings,
@@ -172,7 +172,7 @@ impl Room {
         self.member = MemberId(self.member.0 + 1);
         self.replace_node();
         let alive = Some(Arc::new(self.worker.incarnation().into_iter().collect()));
-        self.background_jobs.set_leadership(Leadership { leads: true, alive });
+        self.background_jobs.set_leadership(Leadership { is_leader: true, alive });
         self.advance_until("the dead node is dropped", |room| room.worker.directory().nodes().count() == 1);
     }
 
@@ -189,7 +189,7 @@ impl Room {
         let random = Box::new(Seeded(self.nonce));
         self.worker = Worker::new(self.config.clone(), self.nonce, random, directory, channels);
         for (shard, entry) in &self.entries {
-            self.worker.committed(*shard, entry, self.now);
+            self.worker.on_committed(*shard, entry, self.now);
         }
         let settings = self.settings.clone();
         self.background_jobs =
@@ -242,7 +242,7 @@ impl Room {
 
     pub(crate) fn disconnect(&mut self, id: ConnectionId) {
         if self.worker.disconnect(id, "Connection reset", self.now) {
-            self.worker.forget(id);
+            self.worker.remove_connection(id);
         } else {
             self.left.insert(id);
         }
@@ -305,17 +305,17 @@ impl Room {
         for shard in self.paused_logs.clone() {
             let log = self.logs.get_mut(&shard).expect("only shards of the room are held");
             for request in std::mem::take(&mut log.waiting) {
-                self.worker.refused(request.origin, &request.command, reason, self.now);
+                self.worker.on_request_rejected(request.origin, &request.command, reason, self.now);
             }
         }
-        self.background_jobs.refused();
+        self.background_jobs.on_request_rejected();
         self.run_until_idle();
     }
 
     /// Tells the worker that the outcome of every request queued in a paused log is unknown.
     pub(crate) fn doubt(&mut self) {
         for request in self.paused_logs.iter().flat_map(|shard| &self.logs[shard].waiting) {
-            self.worker.in_doubt(request.origin, &request.command, self.now);
+            self.worker.on_request_in_doubt(request.origin, &request.command, self.now);
         }
         self.run_until_idle();
     }
@@ -324,9 +324,9 @@ impl Room {
     pub(crate) fn begin_lineage(&mut self, lineage: Lineage) {
         for (shard, log) in &mut self.logs {
             log.last = Index(log.last.0 + 1);
-            let proposals = vec![Proposal::begins_lineage(lineage)];
+            let proposals = vec![Proposal::begin_lineage(lineage)];
             let entry = Arc::new(Entry { index: log.last, time_ms: self.now.unix_ms, proposals });
-            self.worker.committed(*shard, &entry, self.now);
+            self.worker.on_committed(*shard, &entry, self.now);
             self.entries.push((*shard, Arc::clone(&entry)));
         }
         self.run_until_idle();
@@ -336,7 +336,7 @@ impl Room {
     /// of `None` removes the account from that file.
     pub(crate) fn manage_account(&mut self, account: &str, password: Option<&str>) {
         let credentials = password.map(|password| Credentials {
-            password: Some(password_keys(password, [7; 16], 1)),
+            password: Some(derive_password_keys(password, [7; 16], 1)),
             ..Credentials::default()
         });
         let command =
@@ -363,10 +363,10 @@ impl Room {
             {}
             for job in self.worker.take_token_jobs() {
                 let person = verify_token(job.token());
-                self.worker.token_verified(job.finish(person), self.now);
+                self.worker.on_token_verified(job.finish(person), self.now);
             }
             for job in self.worker.take_password_jobs() {
-                self.worker.password_hashed(job.run(), self.now);
+                self.worker.on_password_hashed(job.run(), self.now);
             }
             let requests = self.worker.take_requests();
             self.enqueue(requests);
@@ -376,7 +376,7 @@ impl Room {
             self.worker.take_resumed_reading();
             for (id, close) in self.worker.take_closing() {
                 if self.left.remove(&id) {
-                    self.worker.forget(id);
+                    self.worker.remove_connection(id);
                 } else {
                     self.closed.insert(id, close);
                 }
@@ -393,14 +393,14 @@ impl Room {
             let mut bytes = Vec::new();
             entry.encode(&mut bytes);
             assert_eq!(Entry::decode(&bytes).as_ref(), Ok(&*entry), "entries survive their bytes");
-            self.worker.committed(*shard, &entry, self.now);
+            self.worker.on_committed(*shard, &entry, self.now);
             self.entries.push((*shard, Arc::clone(&entry)));
             if self.repeats_entries {
                 log.last.0 += 1;
                 let again =
                     Entry { index: log.last, time_ms: entry.time_ms, proposals: entry.proposals.clone() };
                 let again = Arc::new(again);
-                self.worker.committed(*shard, &again, self.now);
+                self.worker.on_committed(*shard, &again, self.now);
                 self.entries.push((*shard, again));
             }
         }
@@ -409,11 +409,11 @@ impl Room {
 
 /// Verifies a token like a fake identity provider, which accepts any token of the form
 /// `<number>/<account>/<anything>`.
-fn verify_token(token: &str) -> Result<Person, String> {
+fn verify_token(token: &str) -> Result<ProviderUser, String> {
     let (number, account) = token.split_once('/').ok_or("The token has expired")?;
     let account = account.split('/').next().filter(|name| !name.is_empty()).ok_or("The token has expired")?;
     let number = number.parse().map_err(|_| "The token has expired")?;
-    Ok(Person {
+    Ok(ProviderUser {
         subject: format!("{number}"),
         identities: vec![IdentityHash([number; 32])],
         former_identities: Vec::new(),
@@ -431,10 +431,10 @@ impl Log {
             let registers =
                 matches!(request.command, Command::Directory(DirectoryCommand::RegisterNode { .. }));
             let producer = if registers {
-                Stamp { incarnation: Incarnation(0), sequence: 0 }
+                ProducerStamp { incarnation: Incarnation(0), sequence: 0 }
             } else {
                 *sequence += 1;
-                Stamp { incarnation, sequence: *sequence }
+                ProducerStamp { incarnation, sequence: *sequence }
             };
             let Request { origin, directory_position, command } = request;
             Proposal { producer, origin, directory_position, command }

@@ -154,32 +154,32 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
     }
 
     fn send(&mut self, client: usize, line: &[u8]) {
-        self.room.send(id(client), line);
+        self.room.send(connection_id(client), line);
     }
 
     fn receive(&mut self, client: usize) -> Vec<String> {
-        let bytes = self.room.output(id(client));
+        let bytes = self.room.output(connection_id(client));
         match self.framings[&client] {
             Framing::Tcp => {
                 let text = String::from_utf8(bytes).expect("the server writes UTF-8");
                 assert!(text.is_empty() || text.ends_with("\r\n"), "the last line is whole: {text}");
                 text.split("\r\n").filter(|line| !line.is_empty()).map(str::to_owned).collect()
             }
-            Framing::WebSocketText | Framing::WebSocketBinary => frames(&bytes),
+            Framing::WebSocketText | Framing::WebSocketBinary => parse_text_frames(&bytes),
         }
     }
 
     fn disconnect(&mut self, client: usize) {
-        self.room.disconnect(id(client));
+        self.room.disconnect(connection_id(client));
     }
 
-    fn closed(&mut self, client: usize) -> Option<u16> {
-        let close = self.room.closed.remove(&id(client))?;
-        self.room.worker.forget(id(client));
+    fn close_code(&mut self, client: usize) -> Option<u16> {
+        let close = self.room.closed.remove(&connection_id(client))?;
+        self.room.worker.remove_connection(connection_id(client));
         Some(close.code().into())
     }
 
-    fn control(&mut self, verb: &str, rest: &str, client: Option<usize>) -> Result<(), String> {
+    fn run_directive(&mut self, verb: &str, rest: &str, client: Option<usize>) -> Result<(), String> {
         let number = || rest.parse::<u32>().map_err(|_| format!("`@{verb} <number>`"));
         let room = &mut self.room;
         match verb {
@@ -222,20 +222,20 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             }
             "drain" => room.drain(),
             "keep" => room.move_clients(number()? as usize),
-            "hang-up" => room.worker.hung_up(id(client.ok_or("there is no such client")?)),
-            "too-long" => room.send_too_long(id(client.ok_or("there is no such client")?)),
+            "hang-up" => room.worker.mark_hung_up(connection_id(client.ok_or("there is no such client")?)),
+            "too-long" => room.send_too_long(connection_id(client.ok_or("there is no such client")?)),
             _ => return Err("unknown step".into()),
         }
         Ok(())
     }
 }
 
-fn id(client: usize) -> ConnectionId {
+fn connection_id(client: usize) -> ConnectionId {
     ConnectionId(client.try_into().expect("it was an id before"))
 }
 
 /// Parses unmasked WebSocket text frames and returns their payloads.
-fn frames(mut bytes: &[u8]) -> Vec<String> {
+fn parse_text_frames(mut bytes: &[u8]) -> Vec<String> {
     let mut texts = Vec::new();
     while let [opcode, short, rest @ ..] = bytes {
         assert_eq!(*opcode, 0x81, "whole text frames");

@@ -62,9 +62,9 @@ impl Received {
 
     /// Returns the remaining parameters if the line's command is `verb` and its parameters start with
     /// `first`.
-    pub(crate) fn after(&self, verb: &str, first: &[&str]) -> Option<Vec<&str>> {
+    pub(crate) fn params_after(&self, verb: &str, first: &[&str]) -> Option<Vec<&str>> {
         // The substring check avoids parsing most lines.
-        let line = self.0.contains(verb).then(|| self.line()).filter(|line| line.is(verb))?;
+        let line = self.0.contains(verb).then(|| self.line()).filter(|line| line.is_command(verb))?;
         let (head, rest) = line.params.as_slice().split_at_checked(first.len())?;
         (head == first).then(|| rest.to_vec())
     }
@@ -75,8 +75,8 @@ impl Received {
     }
 }
 
-pub(crate) fn has(lines: &[Received], verb: &str, first: &[&str]) -> bool {
-    lines.iter().any(|line| line.after(verb, first).is_some())
+pub(crate) fn contains_line(lines: &[Received], verb: &str, first: &[&str]) -> bool {
+    lines.iter().any(|line| line.params_after(verb, first).is_some())
 }
 
 pub(crate) fn quote(lines: &[Received]) -> String {
@@ -123,7 +123,7 @@ impl Clients {
         clients
     }
 
-    pub(crate) fn take(&mut self, step: Step, context: Context) {
+    pub(crate) fn execute(&mut self, step: Step, context: Context) {
         match step {
             Step::Connect { device, nick, account } => self.connect(device, nick, account),
             Step::By(device, action) => self.act(device, action, context),
@@ -151,7 +151,7 @@ impl Clients {
                 self.replace_node("upgrade", Room::restart);
             }
         }
-        if ends_in_background(step) {
+        if needs_background_jobs(step) {
             self.room.advance_time(BACKGROUND_JOBS_MS);
         }
     }
@@ -336,11 +336,11 @@ impl Clients {
         let Some(connection) = self.client(device).connection else { return Vec::new() };
         let text = String::from_utf8(self.room.output(connection)).expect("the server writes UTF-8");
         let lines: Vec<Received> = text.lines().map(|line| Received(line.to_owned())).collect();
-        if let Some(token) = lines.iter().find_map(|line| line.after("RESUME", &["TOKEN"])) {
+        if let Some(token) = lines.iter().find_map(|line| line.params_after("RESUME", &["TOKEN"])) {
             self.client(device).token = token.concat();
         }
         if self.room.closed.remove(&connection).is_some() {
-            self.room.worker.forget(connection);
+            self.room.worker.remove_connection(connection);
             self.client(device).connection = None;
         }
         lines
@@ -351,7 +351,7 @@ impl Clients {
     }
 }
 
-fn ends_in_background(step: Step) -> bool {
+fn needs_background_jobs(step: Step) -> bool {
     use Action::{ChangePassword, Drop, DropEverything, DropEverythingAndFailOver, RemoveCertificate};
     match step {
         Step::By(_, action) => {

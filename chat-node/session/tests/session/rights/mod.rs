@@ -9,10 +9,10 @@
 //!
 //! `RIGHTS_SEEDS=500` runs 500 seeds, and `RIGHTS_SEEDS=17..18` runs only seed 17.
 
-mod choice;
 mod clients;
+mod generator;
+mod history_checks;
 mod model;
-mod reading;
 mod report;
 mod run;
 mod steps;
@@ -23,15 +23,15 @@ use std::{
 };
 
 use self::{
-    choice::{Choice, Focus},
-    model::{Obstacle, Right},
+    generator::{Focus, StepGenerator},
+    model::{JoinRestriction, Right},
     run::{Run, Setup, Violation},
     steps::Step,
 };
 
 const SEEDS_ENV_VAR: &str = "RIGHTS_SEEDS";
-const EVERYDAY_SEEDS: u64 = 44;
-const SCENES: usize = 400;
+const DEFAULT_SEED_COUNT: u64 = 44;
+const SCENES_PER_RUN: usize = 400;
 const SCENES_BEFORE_UPGRADE: usize = 80;
 
 #[test]
@@ -42,7 +42,7 @@ fn joins_and_reads_match_the_permission_model() {
         let setup =
             Setup { shards: if seed.is_multiple_of(2) { 1 } else { 4 }, awaits_upgrade: seed % 5 == 3 };
         let mut run = Run::new(setup);
-        let result = play(&mut run, seed, &mut most_presences);
+        let result = run_seed(&mut run, seed, &mut most_presences);
         decisive.append(&mut run.decisive);
         if let Err(violation) = result {
             let failure = failures.entry(violation.rule);
@@ -57,9 +57,14 @@ fn joins_and_reads_match_the_permission_model() {
         )
     });
     assert!(failures.is_empty(), "{}", reports.collect::<String>());
-    if seeds().count() as u64 >= EVERYDAY_SEEDS {
-        let obstacles =
-            [Obstacle::Ban, Obstacle::InviteOnly, Obstacle::AccountsOnly, Obstacle::Key, Obstacle::Limit];
+    if seeds().count() as u64 >= DEFAULT_SEED_COUNT {
+        let obstacles = [
+            JoinRestriction::Ban,
+            JoinRestriction::InviteOnly,
+            JoinRestriction::AccountsOnly,
+            JoinRestriction::Key,
+            JoinRestriction::Limit,
+        ];
         let rights = Right::ALL.map(|right| format!("{right:?}"));
         for rule in rights.into_iter().chain(obstacles.map(|obstacle| format!("{obstacle:?}"))) {
             assert!(decisive.contains(&rule), "the runs prove nothing about {rule}: it decided no JOIN");
@@ -72,25 +77,26 @@ fn joins_and_reads_match_the_permission_model() {
 }
 
 fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var(SEEDS_ENV_VAR) else { return 0..EVERYDAY_SEEDS };
+    let Ok(text) = std::env::var(SEEDS_ENV_VAR) else { return 0..DEFAULT_SEED_COUNT };
     let number =
         |part: &str| part.parse().unwrap_or_else(|_| panic!("{SEEDS_ENV_VAR}={text} is no number or range"));
     let (first, end) = text.split_once("..").unwrap_or(("0", &text));
     number(first)..number(end)
 }
 
-fn play(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), Violation> {
-    let take =
-        |run: &mut Run, steps: Vec<Step>| steps.into_iter().try_for_each(|step| run.take_and_read(step));
+fn run_seed(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), Violation> {
+    let take = |run: &mut Run, steps: Vec<Step>| {
+        steps.into_iter().try_for_each(|step| run.execute_and_check_history(step))
+    };
     let focus = match seed % 24 {
         0 | 3 => Focus::ManyPresences,
         1..12 => Focus::Everything,
-        _ => Focus::Entering,
+        _ => Focus::Joining,
     };
-    let mut choice = Choice::new(seed, focus);
-    for scene in 0..SCENES {
+    let mut choice = StepGenerator::new(seed, focus);
+    for scene in 0..SCENES_PER_RUN {
         if scene == SCENES_BEFORE_UPGRADE {
-            run.take_and_read(Step::Upgrade)?;
+            run.execute_and_check_history(Step::Upgrade)?;
         }
         if focus == Focus::ManyPresences && scene % 5 < 3 {
             take(run, choice.regular_user_steps(&run.model))?;
@@ -99,7 +105,7 @@ fn play(run: &mut Run, seed: u64, most_presences: &mut usize) -> Result<(), Viol
     }
     *most_presences =
         run.model.accounts.values().map(|account| account.presences).fold(*most_presences, usize::max);
-    for steps in choice.finale(&run.model) {
+    for steps in choice.final_steps(&run.model) {
         take(run, steps)?;
         run.read_all()?;
     }

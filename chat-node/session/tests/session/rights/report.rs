@@ -6,13 +6,13 @@ use super::{
 };
 
 /// Maximum total number of steps replayed while shrinking. Reaching the limit only makes the report longer.
-const MAX_REPLAYED: usize = 200_000;
+const MAX_REPLAYED_STEPS: usize = 200_000;
 
 pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> String {
     let (mut chunk, mut replayed) = (run.steps.len().div_ceil(2), 0);
     while chunk > 0 {
         let (before, mut end) = (run.steps.len(), run.steps.len());
-        while end > 0 && replayed < MAX_REPLAYED {
+        while end > 0 && replayed < MAX_REPLAYED_STEPS {
             let start = end.saturating_sub(chunk);
             let fewer = [&run.steps[..start], &run.steps[end..]].concat();
             let mut shorter = Run::new(setup);
@@ -35,6 +35,6 @@ pub(crate) fn describe(setup: Setup, mut run: Run, mut violation: Violation) -> 
 /// Replays `steps` and then checks all history. One check at the end is enough, because a failed run ends
 /// with the failing step.
 fn replay(run: &mut Run, steps: &[Step]) -> Result<(), Violation> {
-    steps.iter().try_for_each(|step| run.take(*step))?;
+    steps.iter().try_for_each(|step| run.execute(*step))?;
     run.read_all()
 }

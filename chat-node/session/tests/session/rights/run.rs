@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    clients::{Clients, Context, Received, has, quote},
-    model::{Conversation, Expected, Model, Obstacle},
+    clients::{Clients, Context, Received, contains_line, quote},
+    model::{Conversation, Expected, JoinRestriction, Model},
     steps::{Action, Device, Step, is_channel},
 };
 
@@ -57,9 +57,9 @@ impl Run {
         }
     }
 
-    pub(crate) fn take_and_read(&mut self, step: Step) -> Result<(), Violation> {
+    pub(crate) fn execute_and_check_history(&mut self, step: Step) -> Result<(), Violation> {
         let before = self.steps.len();
-        self.take(step)?;
+        self.execute(step)?;
         match self.steps.len() {
             taken if taken == before => Ok(()),
             taken if taken.is_multiple_of(READ_ALL_EVERY) => self.read_all(),
@@ -69,7 +69,7 @@ impl Run {
 
     /// Applies `step` to the model and the room, and compares the results. Skips the step if the model does
     /// not define its outcome.
-    pub(crate) fn take(&mut self, step: Step) -> Result<(), Violation> {
+    pub(crate) fn execute(&mut self, step: Step) -> Result<(), Violation> {
         let actor = step.actor();
         let mut context = Context::default();
         if let Some(device) = actor.filter(|device| self.model.sessions.contains_key(device)) {
@@ -92,40 +92,46 @@ impl Run {
             self.clients.room.now.unix_ms += STEP_MS;
         }
         self.written_to = written_to;
-        self.clients.take(step, context);
+        self.clients.execute(step, context);
         if written_to.is_none() {
             // Timers and background jobs run among the steps.
             self.clients.room.advance_time(STEP_MS);
         }
         self.clients.receive_all();
         if let Some(device) = actor {
-            self.check_answer(device, step, &expected)?;
+            self.check_reply(device, step, &expected)?;
         }
         self.check_sessions()?;
         self.check_deliveries(matches!(step, Step::Resume(_)))
     }
 
-    fn check_answer(&mut self, device: Device, step: Step, expected: &Expected) -> Result<(), Violation> {
+    fn check_reply(&mut self, device: Device, step: Step, expected: &Expected) -> Result<(), Violation> {
         let answer = &self.clients.all[&device].inbox;
         let details = || format!("expected {expected:?}, got{}", quote(answer));
         match expected {
             Expected::Nothing => Ok(()),
             Expected::Said(..) => {
-                let refusals = ["477", "486", "531"].into_iter().filter(|numeric| has(answer, numeric, &[]));
+                let refusals =
+                    ["477", "486", "531"].into_iter().filter(|numeric| contains_line(answer, numeric, &[]));
                 self.decisive.extend(refusals.map(str::to_owned));
                 Ok(())
             }
             Expected::Redacted(_, told) if told.is_empty() => {
-                let refusal =
-                    answer.iter().find_map(|line| Some(line.after("FAIL", &["REDACT"])?[0].to_owned()));
+                let refusal = answer
+                    .iter()
+                    .find_map(|line| Some(line.params_after("FAIL", &["REDACT"])?[0].to_owned()));
                 self.decisive.extend(refusal.clone());
                 require(refusal.is_some(), "nobody else deletes a message", details)
             }
             Expected::Redacted(_, told) => {
                 self.decisive.insert("REDACT".to_owned());
-                require(has(answer, "REDACT", &[]), "authors and moderators delete a message", details)?;
+                require(
+                    contains_line(answer, "REDACT", &[]),
+                    "authors and moderators delete a message",
+                    details,
+                )?;
                 self.clients.all.iter().try_for_each(|(device, client)| {
-                    let is_right = has(&client.inbox, "REDACT", &[]) == told.contains(device);
+                    let is_right = contains_line(&client.inbox, "REDACT", &[]) == told.contains(device);
                     require(
                         is_right,
                         "the readers of a message are told of its deletion, and only they",
@@ -134,10 +140,10 @@ impl Run {
                 })
             }
             Expected::NotSignedIn => {
-                require(!has(answer, "900", &[]), "one account for a connection", details)
+                require(!contains_line(answer, "900", &[]), "one account for a connection", details)
             }
             Expected::SignedIn => {
-                require(has(answer, "900", &[]), "the password signs in", details)?;
+                require(contains_line(answer, "900", &[]), "the password signs in", details)?;
                 // A new account has no channels but those that the client is in.
                 if matches!(step, Step::By(_, Action::Register)) {
                     Ok(())
@@ -147,19 +153,20 @@ impl Run {
             }
             Expected::Joined(rights) => {
                 self.decisive.extend(rights.iter().map(|right| format!("{right:?}")));
-                require(has(answer, "JOIN", &[]), "who has the right enters", details)
+                require(contains_line(answer, "JOIN", &[]), "who has the right enters", details)
             }
             Expected::NotJoined(obstacles) => {
                 if let [only] = obstacles[..] {
                     self.decisive.insert(format!("{only:?}"));
                 }
-                require(!has(answer, "JOIN", &[]), "nobody else enters", details)?;
-                let is_named = obstacles.iter().any(|obstacle| has(answer, numeric(*obstacle), &[]));
+                require(!contains_line(answer, "JOIN", &[]), "nobody else enters", details)?;
+                let is_named =
+                    obstacles.iter().any(|obstacle| contains_line(answer, numeric(*obstacle), &[]));
                 require(is_named, "a refusal names an obstacle that applies", details)
             }
             Expected::Erased(open_pages) => open_pages
                 .iter()
-                .try_for_each(|(device, conversation)| self.check_told(*device, *conversation)),
+                .try_for_each(|(device, conversation)| self.check_erasure_notice(*device, *conversation)),
         }
     }
 
@@ -170,7 +177,8 @@ impl Run {
         let matters = |name: &&str| {
             self.model.channel_history(device, name).is_none() && !account.earlier_channels.contains(name)
         };
-        let lists = self.clients.all[&device].inbox.iter().filter_map(|line| line.after("CHANNELS", &[]));
+        let lists =
+            self.clients.all[&device].inbox.iter().filter_map(|line| line.params_after("CHANNELS", &[]));
         let listed: BTreeSet<&str> =
             lists.flatten().flat_map(|list| list.split(',')).filter(matters).collect();
         let expected: BTreeSet<&str> = account.channels.iter().copied().filter(matters).collect();
@@ -179,9 +187,9 @@ impl Run {
         })
     }
 
-    fn check_told(&self, device: Device, conversation: Conversation) -> Result<(), Violation> {
+    fn check_erasure_notice(&self, device: Device, conversation: Conversation) -> Result<(), Violation> {
         let inbox = &self.clients.all[&device].inbox;
-        let mut notes = inbox.iter().filter_map(|line| line.after("NOTE", &["CHATHISTORY", "ERASED"]));
+        let mut notes = inbox.iter().filter_map(|line| line.params_after("NOTE", &["CHATHISTORY", "ERASED"]));
         let is_told = notes.any(|note| match conversation {
             Conversation::Channel(name) => note[0] == name,
             Conversation::Direct(..) => !is_channel(note[0]),
@@ -198,7 +206,7 @@ impl Run {
             let is_open = client.connection.is_some();
             if let Some(session) = self.model.sessions.get(&device) {
                 require(is_open == session.is_connected, "other clients stay connected", details)?;
-                let is_refused = has(&client.inbox, "FAIL", &["RESUME"]);
+                let is_refused = contains_line(&client.inbox, "FAIL", &["RESUME"]);
                 require(!is_refused, "other clients can resume", details)?;
                 continue;
             }
@@ -206,7 +214,7 @@ impl Run {
             let sent = self.clients.sent.len();
             self.clients.resume(device);
             let answer = std::mem::take(&mut self.clients.client(device).inbox);
-            let is_refused = has(&answer, "FAIL", &["RESUME", "INVALID_TOKEN"]);
+            let is_refused = contains_line(&answer, "FAIL", &["RESUME", "INVALID_TOKEN"]);
             require(is_refused, "a session that has ended cannot resume", || quote(&answer))?;
             self.clients.disconnect(device);
             self.clients.all.remove(&device);
@@ -239,12 +247,12 @@ impl Run {
     }
 }
 
-fn numeric(obstacle: Obstacle) -> &'static str {
+fn numeric(obstacle: JoinRestriction) -> &'static str {
     match obstacle {
-        Obstacle::Limit => "471",
-        Obstacle::InviteOnly => "473",
-        Obstacle::Ban | Obstacle::OlderBan => "474",
-        Obstacle::Key => "475",
-        Obstacle::AccountsOnly => "477",
+        JoinRestriction::Limit => "471",
+        JoinRestriction::InviteOnly => "473",
+        JoinRestriction::Ban | JoinRestriction::OlderBan => "474",
+        JoinRestriction::Key => "475",
+        JoinRestriction::AccountsOnly => "477",
     }
 }

@@ -14,7 +14,7 @@ impl ChannelShard {
     /// Returns whether the history may contain messages from `users` that have not been erased.
     pub fn has_messages_of(&self, users: &BTreeSet<UserId>) -> bool {
         match &self.history {
-            History::Early(legacy) => legacy.has_messages_of(users),
+            History::Legacy(legacy) => legacy.has_messages_of(users),
             History::Summarized(summaries) => {
                 guests(users).any(|guest| summaries.may_have_messages_of(guest))
             }
@@ -22,15 +22,15 @@ impl ChannelShard {
     }
 
     /// Erases all messages sent by `users`. Used for deleted accounts that predate account numbers.
-    pub(crate) fn erase(&mut self, users: &BTreeSet<UserId>) -> Result<EventKind, Refusal> {
+    pub(crate) fn erase_messages_of(&mut self, users: &BTreeSet<UserId>) -> Result<EventKind, Refusal> {
         if !self.has_messages_of(users) {
             return Err(Refusal::NoChange);
         }
-        if let History::Early(legacy) = &mut self.history {
+        if let History::Legacy(legacy) = &mut self.history {
             legacy.erase(users);
-            self.unlist_ended_conversations();
+            self.unindex_removed_conversations();
         } else {
-            self.erase_people(&guests(users).collect());
+            self.erase_authors(&guests(users).collect());
         }
         Ok(EventKind::Erased)
     }
@@ -53,24 +53,24 @@ impl ChannelShard {
             if let ConversationKey::Channel(channel) = key {
                 let has_any = owners.iter().any(|owner| summary.may_have_messages_of(*owner));
                 channels.extend(has_any.then_some(*channel));
-            } else if let Some((one, other)) = key.people()
+            } else if let Some((one, other)) = key.participants()
                 && summary.newest.iter().any(|last| last.stamp.author.is_some_and(|by| owners.contains(&by)))
-                && let Some(newest) = self.part_of(*key).newest()
+                && let Some(newest) = self.conversation_part(*key).latest_message()
             {
                 let (owner, reader) = if owners.contains(&one) { (one, other) } else { (other, one) };
                 let nicks = nicks.iter().map(String::as_str).chain([newest.nick_of(owner)]);
                 readers.extend(nicks.map(|nick| (reader, nick.into())));
             }
         }
-        self.erase_people(&owners);
+        self.erase_authors(&owners);
         EventKind::MessagesErased { channels, readers: readers.into_iter().collect() }
     }
 
-    fn erase_people(&mut self, people: &BTreeSet<PersonId>) {
+    fn erase_authors(&mut self, people: &BTreeSet<PersonId>) {
         if let History::Summarized(summaries) = &mut self.history {
             summaries.erase(people, self.state.common.next_position());
         }
-        self.unlist_ended_conversations();
+        self.unindex_removed_conversations();
         self.replay_buffer.erase(|event| event.author().is_some_and(|author| people.contains(&author)));
     }
 }

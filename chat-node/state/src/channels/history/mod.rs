@@ -10,8 +10,8 @@
 //!   many conversations.
 //! - `legacy.rs`: the rules below feature level 5.
 
-mod early;
 mod erasure;
+mod legacy;
 mod part;
 mod query;
 mod record;
@@ -24,23 +24,25 @@ mod tail;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-pub use chat_entry::conversation::{ConversationKey, Stamp};
+pub use chat_entry::conversation::{ConversationKey, MessageStamp};
 
 pub(super) use self::{
-    early::{Conversation, EarlyHistory, EarlyLimits},
+    legacy::{Conversation, LegacyHistory, LegacyLimits},
     summaries::Summaries,
     tail::Tail,
 };
 pub use self::{
-    part::{DirectPart, Direction, Events, Newest, Part, Scan, Segments, Window},
+    part::{
+        ConversationPart, DirectPart, Direction, LatestMessage, MessageWindow, RecordFilter, Scan, Segments,
+    },
     query::{Anchor, Page, Query},
     record::Record,
     retention::Retention,
-    search::{Matches, Scope, Search},
+    search::{Matches, Search, SearchScope},
     shedding::SheddingStep,
 };
 use crate::{
-    channels::{ChannelShard, Derived},
+    channels::{ChannelShard, Indexes},
     ids::{ChannelId, FeatureLevel, PersonId, Position, UserId, home_shard},
 };
 
@@ -49,32 +51,32 @@ pub const SEGMENTS_SINCE: FeatureLevel = FeatureLevel(5);
 
 /// Upper bound on the bytes that one message counts against the history limit, with text and tags of maximum
 /// length.
-const LARGEST_MESSAGE_BYTES: u64 = 21 << 10;
+const MAX_MESSAGE_BYTES: u64 = 21 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) enum History {
-    Early(EarlyHistory),
+    Legacy(LegacyHistory),
     Summarized(Summaries),
 }
 
 impl History {
     pub(super) fn keys(&self) -> Vec<ConversationKey> {
         match self {
-            Self::Early(legacy) => legacy.conversations.keys().copied().collect(),
+            Self::Legacy(legacy) => legacy.conversations.keys().copied().collect(),
             Self::Summarized(summaries) => summaries.conversations.keys().copied().collect(),
         }
     }
 
-    fn has(&self, key: ConversationKey) -> bool {
+    fn contains(&self, key: ConversationKey) -> bool {
         match self {
-            Self::Early(legacy) => legacy.conversations.contains_key(&key),
+            Self::Legacy(legacy) => legacy.conversations.contains_key(&key),
             Self::Summarized(summaries) => summaries.conversations.contains_key(&key),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         match self {
-            Self::Early(legacy) => legacy.conversations.is_empty(),
+            Self::Legacy(legacy) => legacy.conversations.is_empty(),
             Self::Summarized(summaries) => summaries.conversations.is_empty(),
         }
     }
@@ -82,7 +84,7 @@ impl History {
     /// Returns the sequence number of a conversation's latest message, or 0 if it has had no messages.
     pub(super) fn last_number(&self, key: ConversationKey) -> u64 {
         match self {
-            Self::Early(legacy) => legacy.conversations.get(&key).map_or(0, |found| found.last_number),
+            Self::Legacy(legacy) => legacy.conversations.get(&key).map_or(0, |found| found.last_number),
             Self::Summarized(summaries) => {
                 summaries.conversations.get(&key).map_or(0, |found| found.last_number)
             }
@@ -93,7 +95,7 @@ impl History {
     /// does not exist.
     pub(super) fn owners_mut(&mut self, key: ConversationKey) -> Option<&mut BTreeSet<UserId>> {
         Some(match self {
-            Self::Early(legacy) => &mut Arc::make_mut(legacy.conversations.get_mut(&key)?).owners,
+            Self::Legacy(legacy) => &mut Arc::make_mut(legacy.conversations.get_mut(&key)?).owners,
             Self::Summarized(summaries) => &mut Arc::make_mut(summaries.conversations.get_mut(&key)?).owners,
         })
     }
@@ -101,14 +103,14 @@ impl History {
 
 /// Read access to the history.
 impl ChannelShard {
-    pub fn history(&self, channel: ChannelId) -> Part<'_> {
-        self.part_of(ConversationKey::Channel(channel))
+    pub fn history(&self, channel: ChannelId) -> ConversationPart<'_> {
+        self.conversation_part(ConversationKey::Channel(channel))
     }
 
     /// Returns this shard's part of the direct conversation between two accounts or guests. Covers only
     /// messages sent from feature level 5 on.
-    pub fn history_between(&self, one: PersonId, other: PersonId) -> Part<'_> {
-        self.part_of(ConversationKey::between(one, other))
+    pub fn history_between(&self, one: PersonId, other: PersonId) -> ConversationPart<'_> {
+        self.conversation_part(ConversationKey::between(one, other))
     }
 
     /// Returns this shard's parts of the direct conversations of an account or guest.
@@ -116,22 +118,22 @@ impl ChannelShard {
     /// Each direct message is stored in its recipient's home shard, so a conversation may span several
     /// shards.
     pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectPart<'_>> {
-        let keys = self.derived.directs.get(&person).into_iter().flatten();
-        keys.flat_map(|key| [Some(*key), self.early_copies(*key)]).flatten().filter_map(move |key| {
-            let (one, other) = key.people()?;
+        let keys = self.indexes.direct_conversations.get(&person).into_iter().flatten();
+        keys.flat_map(|key| [Some(*key), self.legacy_copies_key(*key)]).flatten().filter_map(move |key| {
+            let (one, other) = key.participants()?;
             let early_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
             Some(DirectPart {
                 peer: if one == person { other } else { one },
-                early_user,
-                messages: self.part_of(key),
+                legacy_user: early_user,
+                messages: self.conversation_part(key),
             })
         })
     }
 
     /// Returns the key that selects the messages copied from another shard in a legacy direct conversation.
     /// Returns `None` if the conversation cannot contain copies.
-    fn early_copies(&self, key: ConversationKey) -> Option<ConversationKey> {
-        let (History::Early(_), ConversationKey::Direct(one, other)) = (&self.history, key) else {
+    fn legacy_copies_key(&self, key: ConversationKey) -> Option<ConversationKey> {
+        let (History::Legacy(_), ConversationKey::Direct(one, other)) = (&self.history, key) else {
             return None;
         };
         let mut homes = [one, other].into_iter().map(|user| home_shard(user, self.state.shards));
@@ -141,14 +143,14 @@ impl ChannelShard {
     /// Returns the total size of all conversations in bytes, as counted against the history limit.
     pub fn history_bytes(&self) -> u64 {
         match &self.history {
-            History::Early(legacy) => legacy.bytes,
+            History::Legacy(legacy) => legacy.bytes,
             History::Summarized(summaries) => summaries.bytes,
         }
     }
 
     /// Returns whether the shard's history is within one maximum-size message of its size limit.
     pub fn is_history_full(&self) -> bool {
-        self.history_bytes() + LARGEST_MESSAGE_BYTES > self.history_limits().max_bytes
+        self.history_bytes() + MAX_MESSAGE_BYTES > self.history_limits().max_bytes
     }
 }
 
@@ -167,7 +169,7 @@ impl ChannelShard {
 
     /// Returns the size in bytes of the messages that are not yet stored in a segment, excluding those from
     /// before the upgrade to feature level 5.
-    pub fn new_tail_bytes(&self) -> u64 {
+    pub fn tail_bytes_since_upgrade(&self) -> u64 {
         self.tail.bytes - self.tail.inherited_bytes
     }
 
@@ -188,10 +190,10 @@ impl ChannelShard {
     /// `record` must have the conversation's next sequence number. `owners` is used only if the conversation
     /// has no owners yet.
     pub(super) fn add_to_history(&mut self, key: ConversationKey, record: Record, owners: BTreeSet<UserId>) {
-        self.derived.index_direct(key);
-        let limits = self.early_limits();
+        self.indexes.add_direct_conversation(key);
+        let limits = self.legacy_limits();
         match &mut self.history {
-            History::Early(legacy) => {
+            History::Legacy(legacy) => {
                 legacy.add(key, (Record { number: 0, ..record.clone() }, record.number), owners, limits);
             }
             History::Summarized(summaries) => {
@@ -199,11 +201,11 @@ impl ChannelShard {
                 self.tail.push(key, record);
             }
         }
-        self.unlist_ended_conversations();
+        self.unindex_removed_conversations();
     }
 
-    fn early_limits(&self) -> EarlyLimits {
-        EarlyLimits {
+    fn legacy_limits(&self) -> LegacyLimits {
+        LegacyLimits {
             history: self.history_limits(),
             max_conversation_bytes: self.settings().bounds.history_bytes,
         }
@@ -211,23 +213,23 @@ impl ChannelShard {
 
     /// Enforces the current message count and size limits on every conversation.
     pub(super) fn enforce_history_limits(&mut self) {
-        let limits = self.early_limits();
+        let limits = self.legacy_limits();
         match &mut self.history {
-            History::Early(legacy) => legacy.enforce(limits),
-            History::Summarized(summaries) => summaries.enforce(limits.history),
+            History::Legacy(legacy) => legacy.enforce_limits(limits),
+            History::Summarized(summaries) => summaries.enforce_limits(limits.history),
         }
-        self.unlist_ended_conversations();
+        self.unindex_removed_conversations();
     }
 
     /// Removes messages that are older than the settings allow.
     pub(super) fn expire_history(&mut self) {
         let before_ms = self.age_ms().saturating_sub(self.history_limits().max_age_ms);
         match &mut self.history {
-            History::Early(legacy) => legacy.expire(before_ms),
+            History::Legacy(legacy) => legacy.expire(before_ms),
             History::Summarized(summaries) => summaries.expire(before_ms),
         }
-        self.unlist_ended_conversations();
-        self.expire_visits(before_ms);
+        self.unindex_removed_conversations();
+        self.expire_former_guests(before_ms);
     }
 
     /// Deletes a channel's messages up to and including sequence number `through`.
@@ -237,41 +239,41 @@ impl ChannelShard {
             && summaries.conversations.contains_key(&key)
         {
             summaries
-                .change(key, |found| found.remove_oldest((through + 1).saturating_sub(found.first_number())));
+                .update(key, |found| found.remove_oldest((through + 1).saturating_sub(found.first_number())));
             summaries.deleted_at = self.state.common.next_position();
         }
     }
 
     /// Records that the next event deletes messages whose storage space may be needed immediately.
-    pub(super) fn note_freed_history(&mut self) {
+    pub(super) fn mark_history_space_freed(&mut self) {
         if let History::Summarized(summaries) = &mut self.history {
             summaries.freed_at = self.state.common.next_position();
             summaries.deleted_at = summaries.freed_at;
         }
-        self.unlist_ended_conversations();
+        self.unindex_removed_conversations();
     }
 
     /// Removes a conversation with its messages.
-    pub(super) fn end_history(&mut self, key: ConversationKey) {
+    pub(super) fn remove_conversation(&mut self, key: ConversationKey) {
         match &mut self.history {
-            History::Early(legacy) => legacy.end(key),
-            History::Summarized(summaries) => summaries.end(key),
+            History::Legacy(legacy) => legacy.remove(key),
+            History::Summarized(summaries) => summaries.remove(key),
         }
-        self.unlist_ended_conversations();
+        self.unindex_removed_conversations();
     }
 
-    fn unlist_ended_conversations(&mut self) {
-        let (History::Early(EarlyHistory { ended, .. }) | History::Summarized(Summaries { ended, .. })) =
-            &mut self.history;
-        for key in std::mem::take(ended).into_iter().filter(|key| !self.history.has(*key)) {
-            for person in key.people().into_iter().flat_map(<[_; 2]>::from) {
-                let directs = &mut self.derived.directs;
+    fn unindex_removed_conversations(&mut self) {
+        let (History::Legacy(LegacyHistory { removed_keys: ended, .. })
+        | History::Summarized(Summaries { removed_keys: ended, .. })) = &mut self.history;
+        for key in std::mem::take(ended).into_iter().filter(|key| !self.history.contains(*key)) {
+            for person in key.participants().into_iter().flat_map(<[_; 2]>::from) {
+                let directs = &mut self.indexes.direct_conversations;
                 let Some(keys) = directs.get_mut(&person) else { continue };
                 let was_listed = keys.remove(&key);
                 if was_listed && keys.is_empty() {
                     directs.remove(&person);
                     if let Some(guest) = person.guest() {
-                        self.people.last_nicks.remove(&guest);
+                        self.user_accounts.last_nicks.remove(&guest);
                     }
                 }
             }
@@ -280,19 +282,19 @@ impl ChannelShard {
 
     /// Converts the legacy history to conversation summaries when the log reaches feature level 5. All
     /// messages stay in memory until they are written to a segment.
-    pub(super) fn summarize_history(&mut self) {
-        let History::Early(legacy) = &self.history else { return };
+    pub(super) fn migrate_legacy_history(&mut self) {
+        let History::Legacy(legacy) = &self.history else { return };
         let mut summaries = Summaries::default();
         for (key, conversation) in &legacy.conversations {
-            for key in [Some(*key), self.early_copies(*key)].into_iter().flatten() {
+            for key in [Some(*key), self.legacy_copies_key(*key)].into_iter().flatten() {
                 let records = || {
                     conversation
                         .records
                         .iter()
-                        .filter(|record| record.source == key.source(self.state.common.shard))
+                        .filter(|record| record.source == key.source_shard(self.state.common.shard))
                 };
                 let tail = &mut self.tail;
-                summaries.change(key, |summary| {
+                summaries.update(key, |summary| {
                     summary.owners.clone_from(&conversation.owners);
                     summary.last_number = conversation.last_number.saturating_sub(records().count() as u64);
                     for record in records() {
@@ -303,19 +305,19 @@ impl ChannelShard {
                 });
             }
         }
-        summaries.ended.clear();
+        summaries.removed_keys.clear();
         self.tail.inherited_bytes = self.tail.bytes;
         self.history = History::Summarized(summaries);
-        self.derived.last_pending_copy.clear();
-        self.derived.directs.clear();
-        self.history.keys().into_iter().for_each(|key| self.derived.index_direct(key));
+        self.indexes.last_pending_copy.clear();
+        self.indexes.direct_conversations.clear();
+        self.history.keys().into_iter().for_each(|key| self.indexes.add_direct_conversation(key));
     }
 }
 
-impl Derived {
-    pub(super) fn index_direct(&mut self, key: ConversationKey) {
-        for person in key.people().into_iter().flat_map(<[_; 2]>::from) {
-            self.directs.entry(person).or_default().insert(key);
+impl Indexes {
+    pub(super) fn add_direct_conversation(&mut self, key: ConversationKey) {
+        for person in key.participants().into_iter().flat_map(<[_; 2]>::from) {
+            self.direct_conversations.entry(person).or_default().insert(key);
         }
     }
 }

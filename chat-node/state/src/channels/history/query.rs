@@ -4,8 +4,9 @@
 use std::{cmp::Ordering, ops::ControlFlow};
 
 use super::{
+    ConversationPart,
     Direction::{self, Backward, Forward},
-    Events, Part, Record, Scan, Segments, Window,
+    MessageWindow, Record, RecordFilter, Scan, Segments,
     part::DetachedPart,
 };
 use crate::ids::{Position, ShardId};
@@ -42,29 +43,29 @@ pub struct Query {
     page: Page,
     limit: usize,
     max_messages: u64,
-    events: Events,
+    events: RecordFilter,
 }
 
 /// The sort key for merging messages from different shards: timestamp, storing shard, and position in that
 /// shard.
-type Place = (u64, ShardId, Position);
+type SortKey = (u64, ShardId, Position);
 
 /// A boundary between two consecutive messages of a conversation.
 #[derive(Clone, Copy)]
-struct Cut {
+struct Boundary {
     /// The sort key of the first message after the boundary.
-    place: Place,
+    sort_key: SortKey,
     /// The source shard and position of the boundary, if it was given as a `msgid`. Messages from that shard
     /// are compared by position only, because its clock may have jumped.
     msgid: Option<(ShardId, Position)>,
 }
 
-impl Cut {
+impl Boundary {
     const START: Self = Self::at_time(0);
     const END: Self = Self::at_time(u64::MAX);
 
     const fn at_time(time_ms: u64) -> Self {
-        Self { place: (time_ms, ShardId::DIRECTORY, Position(0)), msgid: None }
+        Self { sort_key: (time_ms, ShardId::DIRECTORY, Position(0)), msgid: None }
     }
 
     fn position_in(self, part: &DetachedPart) -> Option<Position> {
@@ -73,8 +74,8 @@ impl Cut {
 
     /// Returns the boundary as a `(timestamp, position)` pair within `part`. Returns `None` if the boundary's
     /// `msgid` applies to `part` instead.
-    fn place_in(self, part: &DetachedPart) -> Option<(u64, Position)> {
-        let (time_ms, shard, at) = self.place;
+    fn sort_key_in(self, part: &DetachedPart) -> Option<(u64, Position)> {
+        let (time_ms, shard, at) = self.sort_key;
         self.position_in(part).is_none().then_some(match part.shard.cmp(&shard) {
             Ordering::Less => (time_ms.saturating_add(1), Position(0)),
             Ordering::Equal => (time_ms, at),
@@ -85,8 +86,8 @@ impl Cut {
 
 /// The boundaries immediately before and after an [`Anchor`].
 struct AnchorBoundaries {
-    before: Cut,
-    after: Cut,
+    before: Boundary,
+    after: Boundary,
 }
 
 struct NoSegments;
@@ -105,60 +106,66 @@ impl Query {
     /// Only the latest `max_messages` across all parts are visible. The query enforces this because each
     /// shard limits only its own part.
     pub fn new<'a>(
-        parts: impl IntoIterator<Item = Part<'a>>,
+        parts: impl IntoIterator<Item = ConversationPart<'a>>,
         page: Page,
         limit: usize,
         max_messages: u32,
     ) -> Self {
         let parts = parts.into_iter().filter_map(|part| part.detach()).collect();
-        Self { parts, page, limit, max_messages: max_messages.into(), events: Events::ALL }
+        Self { parts, page, limit, max_messages: max_messages.into(), events: RecordFilter::ALL }
     }
 
     /// Restricts the query to the selected kinds of records. Excluded records do not count against the limit.
     #[must_use]
-    pub fn with(self, events: Events) -> Self {
+    pub fn with_filter(self, events: RecordFilter) -> Self {
         Self { events, ..self }
     }
 
     /// Runs the query on the in-memory messages. Returns `None` if a segment would have to be read.
-    pub fn answer_from_memory(&self) -> Option<Vec<Record>> {
-        self.answer(&NoSegments).ok()
+    pub fn execute_in_memory(&self) -> Option<Vec<Record>> {
+        self.execute(&NoSegments).ok()
     }
 
     /// Runs the query and returns the messages, oldest first.
-    pub fn answer<S: Segments>(&self, segments: &S) -> Result<Vec<Record>, S::Error> {
-        let oldest_ms = oldest_of_newest(&self.parts, self.max_messages, segments)?;
+    pub fn execute<S: Segments>(&self, segments: &S) -> Result<Vec<Record>, S::Error> {
+        let oldest_ms = oldest_visible_time_ms(&self.parts, self.max_messages, segments)?;
         let reader = Reader { parts: &self.parts, segments, oldest_ms, events: self.events };
         let limit = self.limit;
         match self.page {
-            Page::Before(at) => reader.take((Cut::START, reader.cuts(at)?.before), Backward, limit),
-            Page::After(at) => reader.take((reader.cuts(at)?.after, Cut::END), Forward, limit),
-            Page::Latest(None) => reader.take((Cut::START, Cut::END), Backward, limit),
-            Page::Latest(Some(at)) => reader.take((reader.cuts(at)?.after, Cut::END), Backward, limit),
+            Page::Before(at) => {
+                reader.read_page((Boundary::START, reader.resolve_anchor(at)?.before), Backward, limit)
+            }
+            Page::After(at) => {
+                reader.read_page((reader.resolve_anchor(at)?.after, Boundary::END), Forward, limit)
+            }
+            Page::Latest(None) => reader.read_page((Boundary::START, Boundary::END), Backward, limit),
+            Page::Latest(Some(at)) => {
+                reader.read_page((reader.resolve_anchor(at)?.after, Boundary::END), Backward, limit)
+            }
             Page::Around(at) => {
                 // If there are too few messages on one side, the other side fills the limit.
-                let middle = reader.cuts(at)?.before;
-                let mut later = reader.take((middle, Cut::END), Forward, limit)?;
+                let middle = reader.resolve_anchor(at)?.before;
+                let mut later = reader.read_page((middle, Boundary::END), Forward, limit)?;
                 let wanted = limit - later.len().min(limit - limit / 2);
-                let mut page = reader.take((Cut::START, middle), Backward, wanted)?;
+                let mut page = reader.read_page((Boundary::START, middle), Backward, wanted)?;
                 later.truncate(limit - page.len());
                 page.append(&mut later);
                 Ok(page)
             }
             Page::Only(position) => {
-                let window = Window {
+                let window = MessageWindow {
                     positions: position..Position(position.0.saturating_add(1)),
                     events: self.events,
-                    ..Window::ALL
+                    ..MessageWindow::ALL
                 };
-                let found = self.parts.iter().map(|part| part.take(&window, Forward, 1, segments));
+                let found = self.parts.iter().map(|part| part.read_messages(&window, Forward, 1, segments));
                 Ok(found.collect::<Result<Vec<_>, _>>()?.concat())
             }
             Page::Between(from, to) => {
-                let (from, to) = (reader.cuts(from)?, reader.cuts(to)?);
-                let forward = reader.take((from.after, to.before), Forward, limit)?;
+                let (from, to) = (reader.resolve_anchor(from)?, reader.resolve_anchor(to)?);
+                let forward = reader.read_page((from.after, to.before), Forward, limit)?;
                 if forward.is_empty() {
-                    reader.take((to.after, from.before), Backward, limit)
+                    reader.read_page((to.after, from.before), Backward, limit)
                 } else {
                     Ok(forward)
                 }
@@ -173,17 +180,17 @@ struct Reader<'a, S> {
     /// The timestamp of the oldest visible message. Older messages exceed the conversation's message count
     /// limit.
     oldest_ms: u64,
-    events: Events,
+    events: RecordFilter,
 }
 
 impl<S: Segments> Reader<'_, S> {
     /// Returns the boundaries immediately before and after an anchor.
-    fn cuts(&self, anchor: Anchor) -> Result<AnchorBoundaries, S::Error> {
+    fn resolve_anchor(&self, anchor: Anchor) -> Result<AnchorBoundaries, S::Error> {
         let (source, position) = match anchor {
             Anchor::Time(time_ms) => {
                 return Ok(AnchorBoundaries {
-                    before: Cut::at_time(time_ms),
-                    after: Cut::at_time(time_ms.saturating_add(1)),
+                    before: Boundary::at_time(time_ms),
+                    after: Boundary::at_time(time_ms.saturating_add(1)),
                 });
             }
             Anchor::Message { source, position } => (source, position),
@@ -192,34 +199,39 @@ impl<S: Segments> Reader<'_, S> {
         if self.parts.iter().any(|part| part.source() != source) {
             // In parts from other shards, a msgid stands for the sort key of the first message at or after
             // that msgid.
-            let window = Window { positions: position..Position(u64::MAX), ..Window::ALL };
+            let window = MessageWindow { positions: position..Position(u64::MAX), ..MessageWindow::ALL };
             for part in self.parts.iter().filter(|part| part.source() == source) {
-                firsts.extend(self.take_of(part, &window, Forward, 1)?);
+                firsts.extend(self.read_part(part, &window, Forward, 1)?);
             }
         }
         let first = firsts.iter().min_by_key(|(_, record)| record.event.position);
-        let place = first.map_or(Cut::END.place, |(place, _)| *place);
-        let cut = |position| Cut { place, msgid: Some((source, position)) };
+        let place = first.map_or(Boundary::END.sort_key, |(place, _)| *place);
+        let cut = |position| Boundary { sort_key: place, msgid: Some((source, position)) };
         Ok(AnchorBoundaries { before: cut(position), after: cut(Position(position.0.saturating_add(1))) })
     }
 
-    fn window(&self, (from, to): (Cut, Cut), part: &DetachedPart) -> Window {
-        let Window { positions: all, places, .. } = Window::ALL;
-        let start = from.place_in(part).unwrap_or(places.start).max((self.oldest_ms, Position(0)));
+    fn window(&self, (from, to): (Boundary, Boundary), part: &DetachedPart) -> MessageWindow {
+        let MessageWindow { positions: all, sort_keys: places, .. } = MessageWindow::ALL;
+        let start = from.sort_key_in(part).unwrap_or(places.start).max((self.oldest_ms, Position(0)));
         let positions = from.position_in(part).unwrap_or(all.start)..to.position_in(part).unwrap_or(all.end);
-        Window {
+        MessageWindow {
             positions,
             events: self.events,
-            ..Window::between(start, to.place_in(part).unwrap_or(places.end))
+            ..MessageWindow::between(start, to.sort_key_in(part).unwrap_or(places.end))
         }
     }
 
     /// Reads up to `limit` messages between two boundaries, scanning in `direction`. Returns the messages
     /// oldest first.
-    fn take(&self, cuts: (Cut, Cut), direction: Direction, limit: usize) -> Result<Vec<Record>, S::Error> {
-        let mut page: Vec<(Place, Record)> = Vec::new();
+    fn read_page(
+        &self,
+        boundaries: (Boundary, Boundary),
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Record>, S::Error> {
+        let mut page: Vec<(SortKey, Record)> = Vec::new();
         for part in self.parts {
-            let mut window = self.window(cuts, part);
+            let mut window = self.window(boundaries, part);
             // Once the page is full, narrow the time range. With many parts, most then need not be read.
             if let Some(((last_ms, ..), _)) = page.last().filter(|_| page.len() == limit) {
                 let (start, end) = (window.times_ms.start, window.times_ms.end);
@@ -228,7 +240,7 @@ impl<S: Segments> Reader<'_, S> {
                     Backward => start.max(*last_ms)..end,
                 };
             }
-            page = merge(page, self.take_of(part, &window, direction, limit)?, direction);
+            page = merge(page, self.read_part(part, &window, direction, limit)?, direction);
             page.truncate(limit);
         }
         if direction == Backward {
@@ -237,30 +249,30 @@ impl<S: Segments> Reader<'_, S> {
         Ok(page.into_iter().map(|(_, record)| record).collect())
     }
 
-    fn take_of(
+    fn read_part(
         &self,
         part: &DetachedPart,
-        window: &Window,
+        window: &MessageWindow,
         direction: Direction,
         limit: usize,
-    ) -> Result<Vec<(Place, Record)>, S::Error> {
-        let records = part.take(window, direction, limit, self.segments)?.into_iter();
+    ) -> Result<Vec<(SortKey, Record)>, S::Error> {
+        let records = part.read_messages(window, direction, limit, self.segments)?.into_iter();
         Ok(records.map(|record| ((record.event.time_ms, part.shard, record.at), record)).collect())
     }
 }
 
 /// Returns the timestamp of the oldest message among the latest `max_messages` across all parts. Returns 0 if
 /// the limit excludes no messages, or if there is only one part.
-pub(super) fn oldest_of_newest<S: Segments>(
+pub(super) fn oldest_visible_time_ms<S: Segments>(
     parts: &[DetachedPart],
     max_messages: u64,
     segments: &S,
 ) -> Result<u64, S::Error> {
-    if parts.len() < 2 || parts.iter().map(DetachedPart::count).sum::<u64>() <= max_messages {
+    if parts.len() < 2 || parts.iter().map(DetachedPart::max_message_count).sum::<u64>() <= max_messages {
         return Ok(0);
     }
     let count = |time_ms| {
-        let window = Window { times_ms: time_ms..u64::MAX, ..Window::ALL };
+        let window = MessageWindow { times_ms: time_ms..u64::MAX, ..MessageWindow::ALL };
         parts.iter().map(|part| part.count_in(&window, segments)).sum::<Result<u64, _>>()
     };
     let (mut low, mut high) = (0, if count(0)? > max_messages { u64::MAX } else { 0 });
@@ -278,14 +290,14 @@ pub(super) fn oldest_of_newest<S: Segments>(
 /// Merges two message lists by sort key. Each list keeps its internal order, even if its timestamps are not
 /// monotonic.
 fn merge(
-    one: Vec<(Place, Record)>,
-    other: Vec<(Place, Record)>,
+    one: Vec<(SortKey, Record)>,
+    other: Vec<(SortKey, Record)>,
     direction: Direction,
-) -> Vec<(Place, Record)> {
+) -> Vec<(SortKey, Record)> {
     let mut merged = Vec::with_capacity(one.len() + other.len());
     let mut other = other.into_iter().peekable();
     for item in one {
-        let is_first = |next: &(Place, Record)| (next.0 < item.0) == (direction == Forward);
+        let is_first = |next: &(SortKey, Record)| (next.0 < item.0) == (direction == Forward);
         merged.extend(std::iter::from_fn(|| other.next_if(is_first)));
         merged.push(item);
     }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use chat_entry::conversation::Stamp;
+use chat_entry::conversation::MessageStamp;
 
 use crate::{
     command::{Message, Target},
     event::{Event, EventKind},
     ids::{Position, ShardId},
-    replay_buffer::weight,
+    replay_buffer::estimated_size,
 };
 
 /// A message in history: a text message, a reaction or a redaction.
@@ -26,7 +26,7 @@ pub struct Record {
 impl Record {
     /// Returns the size in bytes that this record counts against the history limits.
     pub fn bytes(&self) -> u64 {
-        weight(&self.event) as u64
+        estimated_size(&self.event) as u64
     }
 
     pub fn message(&self) -> Option<(&Target, &Message)> {
@@ -34,7 +34,12 @@ impl Record {
         Some((target, message))
     }
 
-    pub fn stamp(&self) -> Stamp {
-        Stamp { at: self.at, number: self.number, time_ms: self.event.time_ms, author: self.event.author() }
+    pub fn stamp(&self) -> MessageStamp {
+        MessageStamp {
+            at: self.at,
+            number: self.number,
+            time_ms: self.event.time_ms,
+            author: self.event.author(),
+        }
     }
 }

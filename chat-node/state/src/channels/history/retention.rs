@@ -10,12 +10,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConversationKey, Stamp, summaries::Summaries, summary::Summary};
+use super::{ConversationKey, MessageStamp, summaries::Summaries, summary::Summary};
 use crate::ids::{PersonId, Position};
 
 /// Markers for expired and erased messages, which apply to all conversations of a shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Removed {
+pub(super) struct Tombstones {
     /// Messages with an earlier timestamp have expired. This value never decreases, even if `maxAge` is
     /// raised.
     pub(super) expired_before_ms: u64,
@@ -24,8 +24,8 @@ pub(super) struct Removed {
     pub(super) erased: Arc<BTreeMap<PersonId, Position>>,
 }
 
-impl Removed {
-    pub(super) fn has(&self, stamp: &Stamp) -> bool {
+impl Tombstones {
+    pub(super) fn covers(&self, stamp: &MessageStamp) -> bool {
         let erased_at = stamp.author.and_then(|author| self.erased.get(&author));
         stamp.time_ms < self.expired_before_ms || erased_at.is_some_and(|erased_at| stamp.at < *erased_at)
     }
@@ -33,7 +33,7 @@ impl Removed {
 
 /// The retained messages of a conversation: where they start, and which ones were redacted.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Start {
+pub(super) struct RetainedRange {
     /// A lower bound on the positions of the retained messages. It excludes messages of an earlier
     /// conversation between the same users, which used the same sequence numbers.
     pub(super) at: Position,
@@ -41,19 +41,19 @@ pub(super) struct Start {
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
-impl Start {
+impl RetainedRange {
     /// Returns the retained range of a conversation, or `None` if the conversation has no messages.
-    pub(super) fn of(summary: &Summary) -> Option<Self> {
+    pub(super) fn from_summary(summary: &Summary) -> Option<Self> {
         let (at, number) = (summary.runs.front()?.first, summary.first_number());
         Some(Self { at, number, redacted: summary.redacted.clone() })
     }
 
-    fn precedes(&self, stamp: &Stamp) -> bool {
+    fn starts_at_or_before(&self, stamp: &MessageStamp) -> bool {
         stamp.at >= self.at && stamp.number >= self.number
     }
 
-    pub(super) fn admits(&self, stamp: &Stamp) -> bool {
-        self.precedes(stamp)
+    pub(super) fn contains(&self, stamp: &MessageStamp) -> bool {
+        self.starts_at_or_before(stamp)
             && self.redacted.as_ref().is_none_or(|numbers| numbers.binary_search(&stamp.number).is_err())
     }
 }
@@ -69,15 +69,17 @@ pub(super) struct Redactions(Arc<BTreeMap<u64, Position>>);
 impl Redactions {
     /// Number of consecutive log positions that share one index entry. The entry holds the position of the
     /// latest redaction that affected this range.
-    const SPAN: u64 = 16_384;
+    const POSITIONS_PER_ENTRY: u64 = 16_384;
 
-    pub(super) fn note(&mut self, original: Position, at: Position) {
-        Arc::make_mut(&mut self.0).insert(original.0 / Self::SPAN, at);
+    pub(super) fn record(&mut self, original: Position, at: Position) {
+        Arc::make_mut(&mut self.0).insert(original.0 / Self::POSITIONS_PER_ENTRY, at);
     }
 
     fn latest(&self, first: Position, last: Position) -> Option<Position> {
-        let spans =
-            self.0.range(first.0 / Self::SPAN..).take_while(|(span, _)| **span <= last.0 / Self::SPAN);
+        let spans = self
+            .0
+            .range(first.0 / Self::POSITIONS_PER_ENTRY..)
+            .take_while(|(span, _)| **span <= last.0 / Self::POSITIONS_PER_ENTRY);
         spans.map(|(_, at)| *at).max()
     }
 }
@@ -96,15 +98,16 @@ pub struct Retention {
     /// The position of the latest event that deleted messages to free storage space.
     pub freed_at: Position,
     redactions: Redactions,
-    removed: Removed,
-    starts: BTreeMap<ConversationKey, Start>,
+    tombstones: Tombstones,
+    starts: BTreeMap<ConversationKey, RetainedRange>,
 }
 
 impl Retention {
     pub(crate) fn new(summaries: &Summaries, position: Position, time_ms: u64, max_bytes: u64) -> Self {
         let Summaries { deleted_at, freed_at, .. } = *summaries;
         let starts = summaries.conversations.iter();
-        let starts = starts.filter_map(|(key, summary)| Some((*key, Start::of(summary)?))).collect();
+        let starts =
+            starts.filter_map(|(key, summary)| Some((*key, RetainedRange::from_summary(summary)?))).collect();
         Self {
             position,
             time_ms,
@@ -112,28 +115,28 @@ impl Retention {
             deleted_at,
             freed_at,
             redactions: summaries.redactions.clone(),
-            removed: summaries.removed.clone(),
+            tombstones: summaries.tombstones.clone(),
             starts,
         }
     }
 
-    pub fn keeps(&self, key: ConversationKey, stamp: &Stamp) -> bool {
-        self.starts.get(&key).is_some_and(|start| start.admits(stamp)) && !self.removed.has(stamp)
+    pub fn retains(&self, key: ConversationKey, stamp: &MessageStamp) -> bool {
+        self.starts.get(&key).is_some_and(|start| start.contains(stamp)) && !self.tombstones.covers(stamp)
     }
 
     /// Returns whether this message and all earlier messages of its conversation have been removed from
     /// history.
-    pub fn has_lost_through(&self, key: ConversationKey, stamp: &Stamp) -> bool {
-        stamp.time_ms < self.removed.expired_before_ms
-            || self.starts.get(&key).is_none_or(|start| !start.precedes(stamp))
+    pub fn is_removed_through(&self, key: ConversationKey, stamp: &MessageStamp) -> bool {
+        stamp.time_ms < self.tombstones.expired_before_ms
+            || self.starts.get(&key).is_none_or(|start| !start.starts_at_or_before(stamp))
     }
 
     /// Returns the position of the latest event that may have deleted a message in the range `first..=last`.
-    pub fn deleted_at(&self, first: Position, last: Position) -> Position {
+    pub fn latest_deletion_in(&self, first: Position, last: Position) -> Position {
         self.redactions.latest(first, last).unwrap_or_default().max(self.deleted_at)
     }
 
     pub fn expired_before_ms(&self) -> u64 {
-        self.removed.expired_before_ms
+        self.tombstones.expired_before_ms
     }
 }

@@ -6,8 +6,8 @@ use std::ops::Range;
 use chat_protocol::search::SearchRequest;
 
 use super::{
-    ConversationKey, Direction, Events, Part, Record, Scan, Segments, Window, part::DetachedPart,
-    query::oldest_of_newest,
+    ConversationKey, ConversationPart, Direction, MessageWindow, Record, RecordFilter, Scan, Segments,
+    part::DetachedPart, query::oldest_visible_time_ms,
 };
 use crate::ids::ShardId;
 
@@ -31,9 +31,9 @@ pub struct Matches {
 }
 
 /// The text messages of one conversation part that fall within a search's time range.
-pub struct Scope<'a> {
+pub struct SearchScope<'a> {
     part: &'a DetachedPart,
-    window: Window,
+    window: MessageWindow,
     /// The segment scan for these messages, or `None` if no segment contains any of them.
     pub scan: Option<Scan>,
 }
@@ -43,10 +43,11 @@ impl Search {
     /// `max_messages` of each conversation are searched.
     pub fn new<'a>(
         request: SearchRequest,
-        conversations: impl IntoIterator<Item = Vec<Part<'a>>>,
+        conversations: impl IntoIterator<Item = Vec<ConversationPart<'a>>>,
         max_messages: u32,
     ) -> Self {
-        let detached = |parts: Vec<Part<'_>>| parts.iter().filter_map(Part::detach).collect();
+        let detached =
+            |parts: Vec<ConversationPart<'_>>| parts.iter().filter_map(ConversationPart::detach).collect();
         let conversations = conversations.into_iter().map(detached).collect();
         Self { request, conversations, max_messages: max_messages.into() }
     }
@@ -60,33 +61,38 @@ impl Search {
         after.map_or(0, |after| after.0)..before.map_or(u64::MAX, |before| before.0.saturating_add(1))
     }
 
-    pub fn scopes<S: Segments>(&self, segments: &S) -> Result<Vec<Scope<'_>>, S::Error> {
+    pub fn scopes<S: Segments>(&self, segments: &S) -> Result<Vec<SearchScope<'_>>, S::Error> {
         let Range { start, end } = self.times_ms();
         let mut scopes = Vec::new();
         for parts in &self.conversations {
-            let start = start.max(oldest_of_newest(parts, self.max_messages, segments)?);
-            let window = Window { times_ms: start..end, events: Events::NONE, ..Window::ALL };
-            let scope =
-                |part| Scope { part, window: window.clone(), scan: part.scan(&window, self.direction()) };
+            let start = start.max(oldest_visible_time_ms(parts, self.max_messages, segments)?);
+            let window =
+                MessageWindow { times_ms: start..end, events: RecordFilter::NONE, ..MessageWindow::ALL };
+            let scope = |part| SearchScope {
+                part,
+                window: window.clone(),
+                scan: part.plan_scan(&window, self.direction()),
+            };
             scopes.extend(parts.iter().map(scope));
         }
         Ok(scopes)
     }
 }
 
-impl Scope<'_> {
+impl SearchScope<'_> {
     pub fn id(&self) -> (ShardId, ConversationKey) {
         (self.part.shard, self.part.key)
     }
 
     /// Returns the messages in this scope that are still in memory, oldest first.
     pub fn tail(&self) -> impl DoubleEndedIterator<Item = &Record> {
-        self.part.tail.iter().filter(|record| self.part.shows(record, &self.window))
+        self.part.tail.iter().filter(|record| self.part.is_visible(record, &self.window))
     }
 
     /// Returns whether a record read from a segment is within this scope. The record must belong to the
     /// scope's conversation.
-    pub fn has_stored(&self, record: &Record) -> bool {
-        self.scan.as_ref().is_some_and(|scan| scan.reaches(record)) && self.part.shows(record, &self.window)
+    pub fn contains_stored_record(&self, record: &Record) -> bool {
+        self.scan.as_ref().is_some_and(|scan| scan.covers(record))
+            && self.part.is_visible(record, &self.window)
     }
 }

@@ -9,8 +9,8 @@ use crate::{
 
 /// Each shedding step removes about `1 / STEP_SIZE_DIVISOR` of a shard's history, but at least
 /// [`MIN_STEP_BYTES`].
-const STEPS: u64 = 16;
-const SMALLEST_STEP_BYTES: u64 = 64 << 10;
+const STEP_SIZE_DIVISOR: u64 = 16;
+const MIN_STEP_BYTES: u64 = 64 << 10;
 
 /// The next batch of messages to remove from a shard to free storage space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub struct SheddingStep {
 
 /// The per-conversation history limits that will apply once their grace period ends.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct PendingLimits {
     oldest_ms: u64,
     messages: u64,
     bytes: u64,
@@ -35,17 +35,17 @@ struct Excess {
     bytes: u64,
 }
 
-impl Wanted {
+impl PendingLimits {
     /// Returns the number and size of the messages up to position `through` that these limits would remove.
     fn excess(self, summary: &Summary, through: Position) -> Excess {
-        let too_large = summary.count_within(summary.bytes().saturating_sub(self.bytes));
+        let too_large = summary.count_oldest_within_bytes(summary.bytes().saturating_sub(self.bytes));
         let too_many = summary.count().saturating_sub(self.messages);
-        let max_count = summary.count_older(self.oldest_ms).max(too_large).max(too_many);
+        let max_count = summary.count_older_than(self.oldest_ms).max(too_large).max(too_many);
         let mut excess = Excess { count: 0, bytes: 0 };
         for run in &summary.runs {
-            let count = run.count_through(through).min(max_count - excess.count);
+            let count = run.estimate_count_through(through).min(max_count - excess.count);
             excess.count += count;
-            excess.bytes += run.bytes_of(count);
+            excess.bytes += run.estimate_bytes(count);
         }
         excess
     }
@@ -55,13 +55,13 @@ impl ChannelShard {
     /// Returns the next batch of messages to remove to free storage space. Returns `None` unless pending
     /// lower history limits would remove messages.
     pub fn next_shedding_step(&self) -> Option<SheddingStep> {
-        let (wanted, summaries) = self.wanted_limits()?;
+        let (wanted, summaries) = self.pending_limits()?;
         let all = summaries.conversations.values();
         let over: Vec<_> = all.filter(|summary| wanted.excess(summary, self.position()).count > 0).collect();
         let oldest_ms = over.iter().filter_map(|summary| Some(summary.runs.front()?.newest_ms)).min()?;
         let bytes =
             |through| over.iter().map(|summary| wanted.excess(summary, Position(through)).bytes).sum::<u64>();
-        let step = (summaries.bytes / STEPS).max(SMALLEST_STEP_BYTES).min(bytes(self.position().0));
+        let step = (summaries.bytes / STEP_SIZE_DIVISOR).max(MIN_STEP_BYTES).min(bytes(self.position().0));
         let (mut low, mut high) = (0, self.position().0);
         while low < high {
             let middle = low.midpoint(high);
@@ -76,12 +76,12 @@ impl ChannelShard {
 
     pub(crate) fn shed_history(&mut self, through: Position, until_ms: u64) -> Result<EventKind, Refusal> {
         let (wanted, _) =
-            self.wanted_limits().filter(|_| self.time_ms() <= until_ms).ok_or(Refusal::NoChange)?;
+            self.pending_limits().filter(|_| self.time_ms() <= until_ms).ok_or(Refusal::NoChange)?;
         let History::Summarized(summaries) = &mut self.history else { return Err(Refusal::NoChange) };
-        if !summaries.remove_from_each(|summary| wanted.excess(summary, through).count) {
+        if !summaries.remove_oldest_from_each(|summary| wanted.excess(summary, through).count) {
             return Err(Refusal::NoChange);
         }
-        self.note_freed_history();
+        self.mark_history_space_freed();
         // Snapshots also contain the replay buffer, so evict its events too.
         while self.replay_buffer.oldest() <= through
             && let Some(event) = self.replay_buffer.pop_oldest()
@@ -93,19 +93,20 @@ impl ChannelShard {
 
     /// Returns the lowered history limits that are in their grace period, with the conversation summaries.
     /// Returns `None` if no limits are pending.
-    fn wanted_limits(&self) -> Option<(Wanted, &Summaries)> {
-        self.held_limits()?;
+    fn pending_limits(&self) -> Option<(PendingLimits, &Summaries)> {
+        self.deferred_history_limits()?;
         let History::Summarized(summaries) = &self.history else { return None };
-        let HistoryLimits { max_age_ms, max_messages, max_bytes } = HistoryLimits::of(self.settings());
+        let HistoryLimits { max_age_ms, max_messages, max_bytes } =
+            HistoryLimits::from_settings(self.settings());
         let oldest_ms = self.age_ms().saturating_sub(max_age_ms);
-        let bytes = conversation_bytes(summaries, max_bytes);
-        Some((Wanted { oldest_ms, messages: max_messages.into(), bytes }, summaries))
+        let bytes = max_conversation_bytes(summaries, max_bytes);
+        Some((PendingLimits { oldest_ms, messages: max_messages.into(), bytes }, summaries))
     }
 }
 
 /// Returns the size to which the largest conversations must be trimmed for the whole shard to fit in
 /// `budget_bytes`. Returns `u64::MAX` if the shard already fits.
-fn conversation_bytes(summaries: &Summaries, mut budget_bytes: u64) -> u64 {
+fn max_conversation_bytes(summaries: &Summaries, mut budget_bytes: u64) -> u64 {
     let larger = (1..=summaries.by_size.len() as u64).rev();
     for ((bytes, _), count) in summaries.by_size.iter().zip(larger) {
         if *bytes > budget_bytes / count {

@@ -9,8 +9,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ConversationKey, Record, Stamp,
-    retention::{Redactions, Removed},
+    ConversationKey, MessageStamp, Record,
+    retention::{Redactions, Tombstones},
     summary::Summary,
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summaries {
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
-    pub(super) removed: Removed,
+    pub(super) tombstones: Tombstones,
     /// The position of the latest event that explicitly deleted messages.
     pub(crate) deleted_at: Position,
     /// The position of the latest event that deleted messages to free storage space.
@@ -37,17 +37,17 @@ pub(crate) struct Summaries {
     pub(super) bytes: u64,
     /// Conversations that were removed and have yet to be dropped from the shard's indexes.
     #[serde(skip)]
-    pub(super) ended: Vec<ConversationKey>,
+    pub(super) removed_keys: Vec<ConversationKey>,
 }
 
 impl Summaries {
     /// Returns a copy without the indexes, which a snapshot does not need.
     pub(crate) fn without_indexes(&self) -> Self {
         let Self { deleted_at, freed_at, .. } = *self;
-        let (conversations, removed) = (self.conversations.clone(), self.removed.clone());
+        let (conversations, removed) = (self.conversations.clone(), self.tombstones.clone());
         Self {
             conversations,
-            removed,
+            tombstones: removed,
             deleted_at,
             freed_at,
             redactions: self.redactions.clone(),
@@ -56,16 +56,16 @@ impl Summaries {
     }
 
     /// Validates summaries that were decoded from a snapshot taken at `position`, and rebuilds their indexes.
-    pub(crate) fn indexed(mut self, position: Position) -> Result<Self, RestoreError> {
+    pub(crate) fn rebuild_indexes(mut self, position: Position) -> Result<Self, RestoreError> {
         for (key, summary) in std::mem::take(&mut self.conversations) {
             if !summary.is_valid(position) || self.bytes >= 1 << 62 {
-                return Err(RestoreError::Contradiction(
+                return Err(RestoreError::Inconsistent(
                     "a conversation summary has invalid positions, counts or sizes",
                 ));
             }
-            self.change(key, |empty| *empty = Arc::unwrap_or_clone(summary));
+            self.update(key, |empty| *empty = Arc::unwrap_or_clone(summary));
         }
-        self.ended.clear();
+        self.removed_keys.clear();
         Ok(self)
     }
 
@@ -78,7 +78,7 @@ impl Summaries {
         owners: BTreeSet<UserId>,
         limits: HistoryLimits,
     ) {
-        self.change(key, |summary| {
+        self.update(key, |summary| {
             if summary.owners.is_empty() {
                 summary.owners = owners;
             }
@@ -88,9 +88,9 @@ impl Summaries {
         self.enforce_size(limits.max_bytes);
     }
 
-    pub(super) fn enforce(&mut self, limits: HistoryLimits) {
+    pub(super) fn enforce_limits(&mut self, limits: HistoryLimits) {
         let excess = |summary: &Summary| summary.count().saturating_sub(limits.max_messages.into());
-        self.remove_from_each(excess);
+        self.remove_oldest_from_each(excess);
         self.enforce_size(limits.max_bytes);
     }
 
@@ -101,33 +101,35 @@ impl Summaries {
     fn enforce_size(&mut self, max_bytes: u64) {
         /// Divisor for the bytes removed per iteration, so that a much lower limit does not take one
         /// iteration per message.
-        const STEPS: u64 = 64;
+        const STEP_SIZE_DIVISOR: u64 = 64;
         while self.bytes > max_bytes
             && let Some((bytes, largest)) = self.by_size.last().copied()
         {
-            let step = (self.bytes - max_bytes).min(bytes) / STEPS;
-            self.change(largest, |summary| summary.remove_oldest(summary.count_within(step).max(1)));
+            let step = (self.bytes - max_bytes).min(bytes) / STEP_SIZE_DIVISOR;
+            self.update(largest, |summary| {
+                summary.remove_oldest(summary.count_oldest_within_bytes(step).max(1))
+            });
         }
     }
 
     pub(super) fn expire(&mut self, before_ms: u64) {
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::ExpiredReturn) {
-            self.removed.expired_before_ms = 0;
+            self.tombstones.expired_before_ms = 0;
         }
-        self.removed.expired_before_ms = self.removed.expired_before_ms.max(before_ms);
+        self.tombstones.expired_before_ms = self.tombstones.expired_before_ms.max(before_ms);
         while let Some((_, key)) = self.by_age.first().copied().filter(|(newest, _)| *newest < before_ms) {
-            self.change(key, |summary| summary.remove_oldest(summary.count_older(before_ms)));
+            self.update(key, |summary| summary.remove_oldest(summary.count_older_than(before_ms)));
         }
     }
 
     /// Removes the oldest `count(summary)` messages from each conversation. Returns whether any messages were
     /// removed.
-    pub(super) fn remove_from_each(&mut self, count: impl Fn(&Summary) -> u64) -> bool {
+    pub(super) fn remove_oldest_from_each(&mut self, count: impl Fn(&Summary) -> u64) -> bool {
         let counts = self.conversations.iter().map(|(key, summary)| (*key, count(summary)));
         let counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
         for (key, count) in &counts {
-            self.change(*key, |summary| summary.remove_oldest(*count));
+            self.update(*key, |summary| summary.remove_oldest(*count));
         }
         !counts.is_empty()
     }
@@ -135,7 +137,7 @@ impl Summaries {
     /// Returns whether the history may contain messages from `person`. Returns `false` if that author's
     /// messages were already erased.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
-        !self.removed.erased.contains_key(&person)
+        !self.tombstones.erased.contains_key(&person)
             && self.conversations.values().any(|summary| summary.may_have_messages_of(person))
     }
 
@@ -153,7 +155,7 @@ impl Summaries {
         }
         let firsts = self.conversations.values().filter_map(|summary| summary.runs.front());
         let oldest = firsts.map(|run| run.first).min().unwrap_or(at);
-        let marks = Arc::make_mut(&mut self.removed.erased);
+        let marks = Arc::make_mut(&mut self.tombstones.erased);
         marks.retain(|_, erased_at| *erased_at > oldest);
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::ErasureForgotten) {
@@ -164,20 +166,20 @@ impl Summaries {
             |summary: &Summary| summary.newest.iter().any(|last| is_erased(last.stamp.author));
         let found = self.conversations.iter().filter(|(_, summary)| ends_with_any(summary));
         for key in found.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.change(key, |summary| summary.newest.retain(|last| !is_erased(last.stamp.author)));
+            self.update(key, |summary| summary.newest.retain(|last| !is_erased(last.stamp.author)));
         }
     }
 
     /// Marks the message `original` as redacted by the event at position `at`.
-    pub(crate) fn redact(&mut self, key: ConversationKey, original: &Stamp, at: Position) {
-        self.change(key, |summary| summary.redact(original.number));
-        self.redactions.note(original.at, at);
+    pub(crate) fn redact(&mut self, key: ConversationKey, original: &MessageStamp, at: Position) {
+        self.update(key, |summary| summary.redact(original.number));
+        self.redactions.record(original.at, at);
     }
 
-    pub(super) fn end(&mut self, key: ConversationKey) {
+    pub(super) fn remove(&mut self, key: ConversationKey) {
         if self.conversations.contains_key(&key) {
-            self.change(key, |summary| *summary = Summary::default());
-            self.ended.extend(self.conversations.remove(&key).map(|_| key));
+            self.update(key, |summary| *summary = Summary::default());
+            self.removed_keys.extend(self.conversations.remove(&key).map(|_| key));
         }
     }
 
@@ -186,18 +188,18 @@ impl Summaries {
     ///
     /// A direct conversation is removed once it has no messages. If the same users talk again, sequence
     /// numbers restart at 1.
-    pub(super) fn change(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) {
+    pub(super) fn update(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) {
         let summary = Arc::make_mut(self.conversations.entry(key).or_default());
         let measure = |summary: &Summary| (summary.runs.front().map(|run| run.newest_ms), summary.bytes());
         let (expiry_before, bytes_before) = measure(summary);
         change(summary);
         // A direct conversation has at most two authors, and `newest` tracks both. If `newest` is empty, no
         // messages remain.
-        let has_ended = key.people().is_some() && summary.newest.is_empty();
+        let has_ended = key.participants().is_some() && summary.newest.is_empty();
         let (expiry, bytes) = if has_ended { (None, 0) } else { measure(summary) };
         if has_ended {
             self.conversations.remove(&key);
-            self.ended.push(key);
+            self.removed_keys.push(key);
         }
         if expiry != expiry_before {
             expiry_before.map(|before| self.by_age.remove(&(before, key)));

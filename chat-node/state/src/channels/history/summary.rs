@@ -9,7 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Record, Stamp};
+use super::{MessageStamp, Record};
 use crate::{
     event::EventKind,
     ids::{PersonId, Position, UserId},
@@ -17,7 +17,7 @@ use crate::{
 
 /// A run of messages grows until it holds `1 / RUN_SIZE_DIVISOR` of its conversation's bytes. Sizes are exact
 /// only for whole runs.
-const RUN_SHARE: u64 = 8;
+const RUN_SIZE_DIVISOR: u64 = 8;
 const MAX_RUNS: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,20 +52,20 @@ pub(super) struct Run {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct LastMessage {
-    pub(super) stamp: Stamp,
+    pub(super) stamp: MessageStamp,
     pub(super) prefix: Arc<str>,
     pub(super) to_nick: String,
 }
 
 impl Run {
-    fn of(record: &Record) -> Self {
+    fn from_record(record: &Record) -> Self {
         Self {
             first: record.at,
             last: record.at,
             count: 1,
             bytes: record.bytes(),
             newest_ms: record.event.time_ms,
-            authors: record.event.author().map_or(0, filter_bits),
+            authors: record.event.author().map_or(0, bloom_filter_bits),
         }
     }
 
@@ -78,23 +78,23 @@ impl Run {
     }
 
     /// Estimates the size in bytes of `count` messages, using the run's average message size.
-    pub(super) fn bytes_of(&self, count: u64) -> u64 {
-        share(self.bytes, count.min(self.count), self.count)
+    pub(super) fn estimate_bytes(&self, count: u64) -> u64 {
+        scale_by_ratio(self.bytes, count.min(self.count), self.count)
     }
 
     /// Estimates how many of the run's messages are at or before `position`, assuming they are evenly
     /// distributed.
-    pub(super) fn count_through(&self, position: Position) -> u64 {
+    pub(super) fn estimate_count_through(&self, position: Position) -> u64 {
         let reached = position.min(self.last).0.saturating_add(1).saturating_sub(self.first.0);
-        share(self.count, reached, self.last.0 - self.first.0 + 1)
+        scale_by_ratio(self.count, reached, self.last.0 - self.first.0 + 1)
     }
 }
 
-fn share(whole: u64, part: u64, of: u64) -> u64 {
+fn scale_by_ratio(whole: u64, part: u64, of: u64) -> u64 {
     u64::try_from(u128::from(whole) * u128::from(part) / u128::from(of)).expect("a part is not larger")
 }
 
-fn filter_bits(person: PersonId) -> u64 {
+fn bloom_filter_bits(person: PersonId) -> u64 {
     let number = match person {
         PersonId::Guest(user) => !user.0,
         PersonId::Account(account) => account.0,
@@ -119,13 +119,13 @@ impl Summary {
     /// Appends a message to the summary. `record` must have the conversation's next sequence number.
     pub(super) fn push(&mut self, record: &Record) {
         self.last_number = record.number;
-        let full = self.bytes() / RUN_SHARE;
+        let full = self.bytes() / RUN_SIZE_DIVISOR;
         match self.runs.back_mut() {
-            Some(run) if run.bytes < full => run.append(Run::of(record)),
+            Some(run) if run.bytes < full => run.append(Run::from_record(record)),
             _ => {
-                self.join_smallest_runs();
+                self.merge_smallest_runs();
                 self.runs.reserve_exact(1);
-                self.runs.push_back(Run::of(record));
+                self.runs.push_back(Run::from_record(record));
             }
         }
         let EventKind::Message { message, .. } = &record.event.kind else { return };
@@ -137,7 +137,7 @@ impl Summary {
         self.newest.insert(0, LastMessage { stamp, prefix, to_nick });
     }
 
-    fn join_smallest_runs(&mut self) {
+    fn merge_smallest_runs(&mut self) {
         if self.runs.len() >= MAX_RUNS
             && let Some(second) =
                 (1..self.runs.len()).min_by_key(|at| self.runs[at - 1].bytes + self.runs[*at].bytes)
@@ -153,7 +153,7 @@ impl Summary {
             count -= run.count;
         }
         if let Some(run) = self.runs.front_mut() {
-            run.bytes -= run.bytes_of(count);
+            run.bytes -= run.estimate_bytes(count);
             run.count -= count;
         }
         let first = self.first_number();
@@ -173,16 +173,16 @@ impl Summary {
     }
 
     /// Returns how many of the oldest messages are known to be older than `time_ms`.
-    pub(super) fn count_older(&self, time_ms: u64) -> u64 {
+    pub(super) fn count_older_than(&self, time_ms: u64) -> u64 {
         self.runs.iter().take_while(|run| run.newest_ms < time_ms).map(|run| run.count).sum()
     }
 
     /// Estimates how many of the oldest messages fit in `bytes`.
-    pub(super) fn count_within(&self, mut bytes: u64) -> u64 {
+    pub(super) fn count_oldest_within_bytes(&self, mut bytes: u64) -> u64 {
         let mut count = 0;
         for run in &self.runs {
             if run.bytes > bytes {
-                return count + share(run.count, bytes, run.bytes);
+                return count + scale_by_ratio(run.count, bytes, run.bytes);
             }
             (count, bytes) = (count + run.count, bytes - run.bytes);
         }
@@ -192,7 +192,7 @@ impl Summary {
     /// Returns whether the conversation may contain messages from `person`. False positives are possible, but
     /// false negatives are not.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
-        let bits = filter_bits(person);
+        let bits = bloom_filter_bits(person);
         self.runs.iter().any(|run| run.authors & bits == bits)
     }
 
@@ -221,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn expired_messages_count_with_at_most_a_fifth() {
+    fn expired_messages_inflate_the_count_by_at_most_a_fifth() {
         for kept in [5, 100, 10_000] {
             let mut summary = Summary::default();
             for n in 1..=10 * kept {
                 summary.push(&record(n));
-                summary.remove_oldest(summary.count_older((n + 1).saturating_sub(kept)));
+                summary.remove_oldest(summary.count_older_than((n + 1).saturating_sub(kept)));
                 let exact = kept.min(n);
                 assert!(
                     (exact..=exact + exact / 5).contains(&summary.count()),

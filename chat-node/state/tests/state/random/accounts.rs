@@ -2,9 +2,9 @@
 
 use chat_state::{
     command::{
-        Attestation, AttestedPerson, ChannelCommand, Command, Credentials, DirectoryCommand, Fact, HostKey,
-        IdentityHash, MemberPrefix, NameSource, OpenSession, PasswordKeys, Proof, ProviderCommand, SignedIn,
-        TokenHash,
+        Attestation, AttestedUser, ChannelCommand, Command, Credentials, DirectoryCommand, Fact, HostKey,
+        IdentityHash, MemberRank, NameSource, OpenSession, PasswordKeys, ProviderCommand, SignInProof,
+        SignedIn, TokenHash,
     },
     directory::Account,
     event::EventKind,
@@ -15,7 +15,7 @@ use chat_state::{
 use super::{ClientSession, KnownClient, NICKS, Scenario};
 
 /// Number of account actions that `run_account_step` supports.
-pub const KINDS: u8 = 19;
+pub const ACTION_COUNT: u8 = 19;
 
 fn password(n: usize) -> PasswordKeys {
     let byte = n as u8;
@@ -23,24 +23,24 @@ fn password(n: usize) -> PasswordKeys {
 }
 
 fn signed_in_to(account: &Account) -> SignedIn {
-    SignedIn { account: account.name.to_string(), proof: Proof::PasswordSetAt(account.password_set_at) }
+    SignedIn { account: account.name.to_string(), proof: SignInProof::PasswordSetAt(account.password_set_at) }
 }
 
-fn proof_of_provider(n: usize) -> Proof {
+fn proof_of_provider(n: usize) -> SignInProof {
     let identity = IdentityHash([n as u8; 32]);
     let name_source = match n % 3 {
-        0 => NameSource::Address,
+        0 => NameSource::EmailAddress,
         1 => NameSource::Link,
-        _ => return Proof::Identity(identity),
+        _ => return SignInProof::Identity(identity),
     };
     let attestation = Attestation { facts: [Fact([n as u8; 32])].into(), issued_at_s: n as u64 };
-    Proof::Attested(Box::new(AttestedPerson { identity, aliases: Vec::new(), name_source, attestation }))
+    SignInProof::Attested(Box::new(AttestedUser { identity, aliases: Vec::new(), name_source, attestation }))
 }
 
 impl Scenario {
     /// Performs the action numbered `kind` (below [`ACTION_COUNT`]) as `client`. `n` selects the account or
     /// channel.
-    pub fn take_with_account(&mut self, client: ClientSession, kind: u8, n: usize) {
+    pub fn run_account_step(&mut self, client: ClientSession, kind: u8, n: usize) {
         let command = match kind {
             0 => DirectoryCommand::RegisterAccount { password: password(n) },
             1 => match self.room.directory.account(NICKS[n]) {
@@ -61,9 +61,9 @@ impl Scenario {
                 return;
             }
             9 if n == 2 => {
-                DirectoryCommand::Provider(ProviderCommand::ServerOperator { account: NICKS[0].into() })
+                DirectoryCommand::Provider(ProviderCommand::GrantServerOperator { account: NICKS[0].into() })
             }
-            9 => DirectoryCommand::ServerOperator { is_operator: n.is_multiple_of(2) },
+            9 => DirectoryCommand::SetServerOperator { is_operator: n.is_multiple_of(2) },
             10 => match self.known_client(n) {
                 Some(KnownClient { client, .. }) => {
                     DirectoryCommand::Kill { user: client.user, reason: "spam".into() }
@@ -79,7 +79,7 @@ impl Scenario {
                 Some(account) => DirectoryCommand::RememberDevice {
                     signed_in: signed_in_to(account),
                     token: TokenHash([n as u8; 32]),
-                    most: 2,
+                    max_devices: 2,
                 },
                 None => return,
             },
@@ -90,7 +90,7 @@ impl Scenario {
                 account: NICKS[n].into(),
                 password: password(n),
             },
-            11 => return self.end_what_has_no_account(client),
+            11 => return self.run_account_cleanup_jobs(client),
             _ => return self.change_registration(client, kind, n),
         };
         self.room.directory_request(client, command);
@@ -108,7 +108,7 @@ impl Scenario {
             token: None,
             shards: self.room.shard_count(),
         };
-        let command = DirectoryCommand::OpenAs {
+        let command = DirectoryCommand::OpenWithIdentity {
             signed_in: Some(signed_in_to(account)),
             host_key: n.is_multiple_of(3).then_some(HostKey([n as u8; 32])),
             open: Box::new(open),
@@ -126,16 +126,16 @@ impl Scenario {
 
     /// Runs the background jobs that remove expired offline users and drop the channel registrations of
     /// deleted accounts.
-    fn end_what_has_no_account(&mut self, client: ClientSession) {
-        let absent: Vec<UserId> = self.room.directory.ended_absences(self.room.now_ms).collect();
+    fn run_account_cleanup_jobs(&mut self, client: ClientSession) {
+        let absent: Vec<UserId> = self.room.directory.expired_absent_users(self.room.now_ms).collect();
         for user in absent {
-            self.room.propose_to_directory(client.node, DirectoryCommand::EndAbsence { user });
+            self.room.propose_to_directory(client.node, DirectoryCommand::CloseAbsentUser { user });
         }
         for shard in (1..=self.room.shard_count()).map(ShardId) {
             let abandoned: Vec<ChannelId> =
                 self.room.shard(shard).abandoned_channels(&self.room.directory).collect();
             for channel in abandoned {
-                let command = Command::Channel(ChannelCommand::Abandon { channel });
+                let command = Command::Channel(ChannelCommand::UnregisterOrphaned { channel });
                 self.room.propose_as_node(client.node, shard, command);
             }
         }
@@ -152,7 +152,7 @@ impl Scenario {
             12 if is_registered => ChannelCommand::Unregister { channel, by: own },
             12 => ChannelCommand::Register { channel, founder: own },
             _ => {
-                let rank = MemberPrefix::ALL.get(n).copied();
+                let rank = MemberRank::ALL.get(n).copied();
                 ChannelCommand::SetAccess { channel, by: own.clone(), account: own, rank }
             }
         };

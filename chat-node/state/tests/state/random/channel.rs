@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_state::{
     command::{
-        ChannelCommand, ChannelFlag, Command, FloodLimit, ListKind, MemberPrefix, Message, MessageKind,
+        ChannelCommand, ChannelFlag, Command, FloodLimit, ListKind, MemberRank, Message, MessageKind,
         ModeChange, Target,
     },
     ids::{Generation, home_shard},
@@ -16,7 +16,7 @@ use super::{
 };
 
 impl Scenario {
-    pub(super) fn take_in_channel(&mut self, client: ClientSession, step: &Step) {
+    pub(super) fn run_channel_step(&mut self, client: ClientSession, step: &Step) {
         let (Step::Part { channel, .. }
         | Step::Kick { channel, .. }
         | Step::Topic { channel, .. }
@@ -62,7 +62,7 @@ impl Scenario {
             }
             Step::ChannelMessage { kind, id, text, .. } => {
                 let (message, at_least) = message(&self.room, client, kind, id, text);
-                let target = Target::Channel { channel, at_least };
+                let target = Target::Channel { channel, min_rank: at_least };
                 let command = ChannelCommand::Message { target, message };
                 self.last_sent = Some((client.session, channel.shard, command.clone()));
                 self.room.request(client, channel.shard, command);
@@ -73,7 +73,7 @@ impl Scenario {
                 let stamp = self.room.next_stamp(client.node, channel.shard);
                 self.room.send_to_channel(client, channel, "after a gap", None);
                 let late = self.room.message(client, MessageKind::Privmsg, "late", None);
-                let target = Target::Channel { channel, at_least: None };
+                let target = Target::Channel { channel, min_rank: None };
                 let mut proposal = self.room.proposal(
                     client.node,
                     channel.shard,
@@ -111,12 +111,12 @@ fn message(
     kind: u8,
     id: Option<u64>,
     text: u8,
-) -> (Arc<Message>, Option<MemberPrefix>) {
+) -> (Arc<Message>, Option<MemberRank>) {
     let (kind, at_least) = match kind {
         0 => (MessageKind::Tagmsg, None),
         1 => (MessageKind::Notice, None),
-        2 => (MessageKind::Privmsg, Some(MemberPrefix::Operator)),
-        3 => (MessageKind::Privmsg, Some(MemberPrefix::Voice)),
+        2 => (MessageKind::Privmsg, Some(MemberRank::Operator)),
+        3 => (MessageKind::Privmsg, Some(MemberRank::Voice)),
         _ => (MessageKind::Privmsg, None),
     };
     (room.message(client, kind, &format!("text {text}"), id), at_least)
@@ -127,9 +127,9 @@ fn changes(what: u8, target: ClientSession) -> Vec<ModeChange> {
     let rank = |prefix, set| ModeChange::Member { prefix, user: target.user, nick: "n".into(), set };
     let list = |list, mask: &str, set| ModeChange::List { list, mask: mask.into(), set };
     match what {
-        0 => vec![rank(MemberPrefix::Operator, true)],
-        1 => vec![rank(MemberPrefix::Operator, false), rank(MemberPrefix::Voice, true)],
-        2 => vec![rank(MemberPrefix::Voice, false)],
+        0 => vec![rank(MemberRank::Operator, true)],
+        1 => vec![rank(MemberRank::Operator, false), rank(MemberRank::Voice, true)],
+        2 => vec![rank(MemberRank::Voice, false)],
         3 => vec![flag(ChannelFlag::NoExternal, false), flag(ChannelFlag::OpTopic, false)],
         4 => vec![flag(ChannelFlag::Moderated, true)],
         5 => vec![flag(ChannelFlag::Moderated, false), flag(ChannelFlag::InviteOnly, false)],
@@ -147,11 +147,11 @@ fn changes(what: u8, target: ClientSession) -> Vec<ModeChange> {
         10 => vec![list(ListKind::Ban, "ann", true), list(ListKind::Ban, "bob!*@*", true)],
         11 => vec![list(ListKind::Ban, "ANN", false)],
         12 => vec![list(ListKind::Exception, "ann", true), list(ListKind::Invitation, "dee", true)],
-        13 => vec![rank(MemberPrefix::HalfOperator, true), rank(MemberPrefix::Admin, true)],
+        13 => vec![rank(MemberRank::HalfOperator, true), rank(MemberRank::Admin, true)],
         _ => vec![
-            rank(MemberPrefix::Operator, true),
-            rank(MemberPrefix::Operator, false),
-            rank(MemberPrefix::Operator, true),
+            rank(MemberRank::Operator, true),
+            rank(MemberRank::Operator, false),
+            rank(MemberRank::Operator, true),
         ],
     }
 }

@@ -74,11 +74,11 @@ impl Scenario {
         for shard in all_shards(&scenario.room) {
             scenario.room.propose_as_node(nodes[0], shard, raise.clone());
         }
-        scenario.set(0);
+        scenario.apply_settings(0);
         scenario
     }
 
-    fn set(&mut self, n: u8) {
+    fn apply_settings(&mut self, n: u8) {
         self.revision += 1;
         let mut settings = Settings {
             revision: self.revision,
@@ -146,7 +146,7 @@ impl Scenario {
             Step::Sweep => self.room.release_closing_users(node),
             Step::Copy => self.room.copy_direct_messages(node),
             Step::Resend => self.resend(),
-            Step::Settings { n } => self.set(n),
+            Step::Settings { n } => self.apply_settings(n),
             Step::Restart { node } => {
                 self.nonce += 1;
                 self.nodes[node] = self.room.register(node as u64 + 1, self.nonce);
@@ -228,7 +228,7 @@ impl Scenario {
         };
         let Some(KnownClient { client, .. }) = self.known_client(client) else { return };
         if let Step::Account { kind, n, .. } = *step {
-            return self.take_with_account(client, kind, n);
+            return self.run_account_step(client, kind, n);
         }
         let (session, generation) = (client.session, client.generation);
         let node = self.nodes[1];
@@ -269,14 +269,14 @@ impl Scenario {
             Step::ForgetOnly { .. } => {
                 // This shard is ahead of the others.
                 let closing = room.directory.closing_user(client.user);
-                if closing.is_some_and(|closing| closing.user.reach.contains(&ShardId(1))) {
+                if closing.is_some_and(|closing| closing.user.shards.contains(&ShardId(1))) {
                     room.forget(node, ShardId(1), client.user);
                 }
             }
             Step::Join { channel, key, .. } => {
                 room.join_with(client, CHANNELS[channel], key.then_some("key"));
             }
-            _ => self.take_in_channel(client, step),
+            _ => self.run_channel_step(client, step),
         }
     }
 }

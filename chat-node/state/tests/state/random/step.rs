@@ -154,7 +154,7 @@ pub fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(client, channel, kind, id, text)| Step::ChannelMessage { client, channel, kind, id, text }),
         6 => (client.clone(), client.clone(), id, 0..2_u8)
             .prop_map(|(client, target, id, text)| Step::DirectMessage { client, target, id, text }),
-        12 => (client.clone(), 0..accounts::KINDS, 0..NICKS.len())
+        12 => (client.clone(), 0..accounts::ACTION_COUNT, 0..NICKS.len())
             .prop_map(|(client, kind, n)| Step::Account { client, kind, n }),
         2 => Just(Step::Copy),
         4 => Just(Step::Resend),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, ops::ControlFlow};
 use chat_state::{
     channels::{
         ChannelShard,
-        history::{ConversationKey, Direction, Page, Part, Query, Record, Scan, Segments},
+        history::{ConversationKey, ConversationPart, Direction, Page, Query, Record, Scan, Segments},
     },
     ids::{PersonId, Position, UserId},
 };
@@ -38,8 +38,8 @@ impl StoredMessages {
             .expect("a snapshot restores")
     }
 
-    pub fn read<'a>(&self, parts: impl IntoIterator<Item = Part<'a>>) -> Vec<Record> {
-        let Ok(records) = Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX).answer(self);
+    pub fn read<'a>(&self, parts: impl IntoIterator<Item = ConversationPart<'a>>) -> Vec<Record> {
+        let Ok(records) = Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX).execute(self);
         records
     }
 }
@@ -49,9 +49,9 @@ pub fn restarted(shard: &ChannelShard) -> ChannelShard {
 }
 
 /// Returns all messages of `parts`. Panics unless they are all in memory.
-pub fn records<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> Vec<Record> {
+pub fn records<'a>(parts: impl IntoIterator<Item = ConversationPart<'a>>) -> Vec<Record> {
     Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX)
-        .answer_from_memory()
+        .execute_in_memory()
         .expect("all are in memory")
 }
 
@@ -62,5 +62,5 @@ pub fn direct_records(shard: &ChannelShard, owner: UserId, peer: UserId) -> Vec<
 }
 
 pub fn early_chunks(shard: &ChannelShard, after: Position) -> Vec<Vec<u8>> {
-    shard.snapshot().encode_early_history(after, usize::MAX).into_iter().map(|(_, bytes)| bytes).collect()
+    shard.snapshot().encode_legacy_history(after, usize::MAX).into_iter().map(|(_, bytes)| bytes).collect()
 }

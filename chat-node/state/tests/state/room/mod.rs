@@ -14,11 +14,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use chat_state::{
     channels::ChannelShard,
     command::{
-        AttachSession, ChannelCommand, Command, CommonCommand, DirectoryCommand, Identity, MemberPrefix,
+        AttachSession, ChannelCommand, Command, CommonCommand, DirectoryCommand, Identity, MemberRank,
         Message, MessageKind, OpenSession, Target, TokenHash,
     },
     directory::Directory,
-    entry::{Entry, Origin, Proposal, Stamp},
+    entry::{Entry, Origin, ProducerStamp, Proposal},
     event::{Event, EventKind},
     ids::{
         ChannelId, FeatureLevel, Generation, Incarnation, Index, Lineage, MemberId, Position, SessionId,
@@ -134,10 +134,10 @@ impl Room {
         self.apply(shard, vec![proposal]).remove(0)
     }
 
-    pub fn next_stamp(&mut self, node: Incarnation, shard: ShardId) -> Stamp {
+    pub fn next_stamp(&mut self, node: Incarnation, shard: ShardId) -> ProducerStamp {
         let sequence = self.sequences.entry((node, shard)).or_default();
         *sequence += 1;
-        Stamp { incarnation: node, sequence: *sequence }
+        ProducerStamp { incarnation: node, sequence: *sequence }
     }
 
     /// Resets each node's sequence number for `shard` to that of the last proposal that the shard accepted.
@@ -146,7 +146,8 @@ impl Room {
             DIRECTORY => self.directory.producers(),
             shard => self.shard(shard).producers(),
         };
-        let last: Vec<_> = producers.open().map(|(node, producer)| (node, producer.last_sequence)).collect();
+        let last: Vec<_> =
+            producers.active().map(|(node, producer)| (node, producer.last_sequence)).collect();
         for (node, sequence) in last {
             self.sequences.insert((node, shard), sequence);
         }
@@ -200,7 +201,7 @@ impl Room {
             nonce,
             level: FeatureLevel::SUPPORTED,
         };
-        let stamp = Stamp { incarnation: Incarnation(0), sequence: 0 };
+        let stamp = ProducerStamp { incarnation: Incarnation(0), sequence: 0 };
         let directory_position = self.directory.position();
         let proposal = Proposal {
             producer: stamp,
@@ -267,7 +268,7 @@ impl Room {
         new: TokenHash,
         secure: bool,
     ) -> Outcome {
-        let attach = AttachSession { request: 8, shown, token: new, secure };
+        let attach = AttachSession { request: 8, presented_token: shown, new_token: new, secure };
         self.propose_to_directory(node, DirectoryCommand::Attach(Box::new(attach)))
     }
 
@@ -281,10 +282,10 @@ impl Room {
     /// Returns `false` if the shard is not in that set afterwards, for example because the user had already
     /// left.
     pub fn extend_reach(&mut self, client: ClientSession, shard: ShardId) -> bool {
-        self.directory_request(client, DirectoryCommand::Reach { shards: vec![shard] });
+        self.directory_request(client, DirectoryCommand::AllowShards { shards: vec![shard] });
         let closing = self.directory.closing_user(client.user).map(|closing| &closing.user);
         let user = self.directory.user(client.user).or(closing);
-        user.is_some_and(|user| user.reach.contains(&shard))
+        user.is_some_and(|user| user.shards.contains(&shard))
     }
 
     pub fn join_with(&mut self, client: ClientSession, name: &str, key: Option<&str>) -> Outcome {
@@ -303,7 +304,7 @@ impl Room {
             Some(address) => {
                 let account = self.directory.account_of(client.user).map(|account| account.name.clone());
                 let identity = Identity { address: Some(address.clone()), account };
-                ChannelCommand::JoinAs { identity, join: Box::new(join) }
+                ChannelCommand::JoinWithIdentity { identity, join: Box::new(join) }
             }
             None => join,
         };
@@ -348,7 +349,7 @@ impl Room {
         id: Option<u64>,
     ) -> Outcome {
         let message = self.message(client, MessageKind::Privmsg, text, id);
-        let target = Target::Channel { channel, at_least: None };
+        let target = Target::Channel { channel, min_rank: None };
         self.request(client, channel.shard, ChannelCommand::Message { target, message })
     }
 
@@ -417,12 +418,12 @@ impl Room {
     pub fn forget(&mut self, node: Incarnation, shard: ShardId, user: UserId) -> Outcome {
         let closing = self.directory.closing_user(user).map_or(Position(0), |closing| closing.at);
         let (prefix, reason) = ("x!y@z".into(), "bye".into());
-        let command = if let Some(account) = self.directory.account_of_closing(user) {
-            ChannelCommand::ForgetAs { account, user, closing, prefix, reason }
-        } else if self.directory.keeps_account_of_former(user) {
-            ChannelCommand::ForgetSignedIn { user, closing, prefix, reason }
+        let command = if let Some(account) = self.directory.account_of_closing_user(user) {
+            ChannelCommand::ForgetUserOfAccount { account, user, closing, prefix, reason }
+        } else if self.directory.is_former_user_retained(user) {
+            ChannelCommand::ForgetSignedInUser { user, closing, prefix, reason }
         } else {
-            ChannelCommand::Forget { user, closing, prefix, reason }
+            ChannelCommand::ForgetUser { user, closing, prefix, reason }
         };
         self.propose_as_node(node, shard, Command::Channel(command))
     }
@@ -433,13 +434,14 @@ impl Room {
         let closing: Vec<(UserId, Vec<ShardId>)> = self
             .directory
             .closing()
-            .map(|(user, closing)| (user, closing.user.reach.iter().copied().collect()))
+            .map(|(user, closing)| (user, closing.user.shards.iter().copied().collect()))
             .collect();
         for (user, reach) in closing {
             let mut forgotten = Vec::new();
             for shard in reach {
                 self.forget(node, shard, user);
-                let at = self.shard(shard).forgotten(user).expect("the shard has just forgotten the user").at;
+                let at =
+                    self.shard(shard).forgotten_user(user).expect("the shard has just forgotten the user").at;
                 forgotten.push((shard, at));
             }
             self.propose_to_directory(node, DirectoryCommand::ReleaseNick { user, forgotten });
@@ -449,9 +451,10 @@ impl Room {
     /// Releases the nick of a user that every shard has already removed. This is the second half of
     /// [`Self::release_closing_users`].
     pub fn release_nick(&mut self, node: Incarnation, user: UserId) {
-        let reach = self.directory.closing_user(user).expect("the user is closing").user.reach.clone();
-        let at =
-            |shard: ShardId| self.shard(shard).forgotten(user).expect("the shard has forgotten the user").at;
+        let reach = self.directory.closing_user(user).expect("the user is closing").user.shards.clone();
+        let at = |shard: ShardId| {
+            self.shard(shard).forgotten_user(user).expect("the shard has forgotten the user").at
+        };
         let forgotten = reach.into_iter().map(|shard| (shard, at(shard))).collect();
         self.propose_to_directory(node, DirectoryCommand::ReleaseNick { user, forgotten });
     }
@@ -462,7 +465,7 @@ impl Room {
             let dest = ShardId(dest);
             for source in 1..=self.shard_count() {
                 let source = ShardId(source);
-                let cursor = self.shard(dest).copied(source);
+                let cursor = self.shard(dest).copy_cursor(source);
                 let due: Vec<_> = self.shard(source).pending_copies(dest, cursor).collect();
                 for command in due {
                     self.propose_as_node(node, dest, Command::Channel(command));
@@ -479,11 +482,11 @@ impl Room {
             .iter()
             .map(|(user, member)| {
                 let prefix = match member.highest_prefix() {
-                    Some(MemberPrefix::Founder) => "~",
-                    Some(MemberPrefix::Admin) => "&",
-                    Some(MemberPrefix::Operator) => "@",
-                    Some(MemberPrefix::HalfOperator) => "%",
-                    Some(MemberPrefix::Voice) => "+",
+                    Some(MemberRank::Founder) => "~",
+                    Some(MemberRank::Admin) => "&",
+                    Some(MemberRank::Operator) => "@",
+                    Some(MemberRank::HalfOperator) => "%",
+                    Some(MemberRank::Voice) => "+",
                     None => "",
                 };
                 format!("{prefix}{}", self.directory.user(*user).map_or("?", |user| &user.nick))

@@ -15,7 +15,7 @@ use crate::names::Names;
 impl TestServer {
     /// Returns the sequence number of the last message with the given subject, or 0 if there is none.
     pub fn last_sequence(&self, subject: &str) -> u64 {
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let stream = context.get_stream(Names::new(ROOM).stream).await.ok()?;
             match stream.get_last_raw_message_by_subject(subject).await {
                 Ok(message) => Some(message.sequence),
@@ -27,18 +27,19 @@ impl TestServer {
 
     /// Returns the configuration and messages of the room's stream as text that [`Self::load`] can restore.
     pub fn dump(&self) -> String {
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let names = Names::new(ROOM);
             let stream = context.get_stream(&names.stream).await.ok()?;
             let info = stream.cached_info();
             let mut text = serde_json::to_string(&info.config).ok()? + "\n";
             let mut next = info.state.first_sequence;
             while next <= info.state.last_sequence {
-                let message = match stream.get_first_raw_message_by_subject(names.stored(), next).await {
-                    Ok(message) => message,
-                    Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => break,
-                    Err(_) => return None,
-                };
+                let message =
+                    match stream.get_first_raw_message_by_subject(names.all_stored_filter(), next).await {
+                        Ok(message) => message,
+                        Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => break,
+                        Err(_) => return None,
+                    };
                 let payload = STANDARD.encode(&message.payload);
                 writeln!(text, "{} {} {payload}", message.sequence, message.subject).ok()?;
                 next = message.sequence + 1;
@@ -49,7 +50,7 @@ impl TestServer {
 
     /// Replaces the room's stream with the contents of a dump.
     pub fn load(&self, dump: &str) {
-        self.admin(|context| async move {
+        self.retry_as_admin(|context| async move {
             let names = Names::new(ROOM);
             // The stream may not exist.
             let _ = context.delete_stream(&names.stream).await;
@@ -67,14 +68,14 @@ impl TestServer {
                 let sequence: u64 = sequence.parse().expect("a sequence");
                 // Publish placeholders for the sequence numbers of purged messages.
                 while last + 1 < sequence {
-                    last = context.publish(names.probe(), "".into()).await.ok()?.await.ok()?.sequence;
+                    last = context.publish(names.probe_subject(), "".into()).await.ok()?.await.ok()?.sequence;
                 }
                 let payload = STANDARD.decode(payload).expect("Base64");
                 let published = context.publish(subject.to_owned(), payload.into()).await.ok()?;
                 last = published.await.ok()?.sequence;
                 assert_eq!(last, sequence, "the server counts all messages");
             }
-            stream.purge().filter(names.probe()).await.ok().map(drop)
+            stream.purge().filter(names.probe_subject()).await.ok().map(drop)
         });
     }
 }

@@ -9,11 +9,11 @@ use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
 use chat_log::{
     log::Durability,
     shared::{
-        opening::{OpenError, Opened},
+        opening::{OpenError, OpenedStore},
         store::Store,
     },
 };
-use fixtures::{PATIENCE, StoreServer, StoreSetup, store_tests, until};
+use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, store_tests, wait_until};
 
 use futures::StreamExt;
 use tokio::runtime;
@@ -27,7 +27,7 @@ struct Cluster {
 
 fn options(servers: &TestServer, shards: u16) -> Options {
     // Use a short timeout, because a request to a dead leader gets no response.
-    Options { answer_within: Duration::from_secs(3), ..servers.options(shards) }
+    Options { request_timeout: Duration::from_secs(3), ..servers.options(shards) }
 }
 
 impl StoreSetup for Cluster {
@@ -37,10 +37,10 @@ impl StoreSetup for Cluster {
         Self { servers: TestServer::start_cluster() }
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<JetStreamStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<JetStreamStore>, OpenError> {
         // Retry, as a real node does: on slow disks, creating the stream takes longer than the request
         // timeout.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROCESS_TIMEOUT;
         loop {
             match JetStreamStore::open(options(&self.servers, shards)).await {
                 Err(OpenError::Unavailable(_)) if Instant::now() < deadline => {
@@ -64,7 +64,7 @@ fn requests_have_one_outcome_when_the_leader_is_killed() {
         cluster.servers.wait_until_replicated();
         // Returns once another server is the leader. The nodes keep writing in the meantime.
         cluster.servers.kill_leader();
-        cluster.servers.run();
+        cluster.servers.start_and_wait();
     });
 }
 
@@ -72,11 +72,11 @@ fn requests_have_one_outcome_when_the_leader_is_killed() {
 #[test]
 fn nodes_start_while_a_server_is_dead() {
     let mut servers = TestServer::start_cluster();
-    let options = Options { answer_within: Duration::from_secs(30), ..servers.options(1) };
-    until("the stream is created", || open(options.clone()).is_ok());
+    let options = Options { request_timeout: Duration::from_secs(30), ..servers.options(1) };
+    wait_until("the stream is created", || open(options.clone()).is_ok());
     servers.wait_until_replicated();
     servers.kill_leader();
-    until("the servers have their leaders again", || open(options.clone()).is_ok());
+    wait_until("the servers have their leaders again", || open(options.clone()).is_ok());
     for _ in 0..20 {
         assert_eq!(open(options.clone()).err().map(|error| error.to_string()), None);
     }
@@ -90,7 +90,7 @@ fn a_stream_has_three_replicas_unless_another_number_is_configured() {
         let options = Options { replicas, ..options(&servers, 1) };
         // The servers elect a new leader after each change.
         let mut durability = None;
-        until("the stream can be opened", || match open(options.clone()) {
+        wait_until("the stream can be opened", || match open(options.clone()) {
             Ok((opened, _runtime)) => {
                 durability = Some(opened.store.durability());
                 true
@@ -108,9 +108,9 @@ fn a_stream_has_three_replicas_unless_another_number_is_configured() {
 #[test]
 fn nodes_that_create_a_room_at_the_same_time_do_not_disturb_each_other() {
     let servers = TestServer::start_cluster();
-    until("the stream is created", || open(options(&servers, 1)).is_ok());
+    wait_until("the stream is created", || open(options(&servers, 1)).is_ok());
     let subject = "chatroom.lounge.store.room";
-    servers.admin(|context| async move {
+    servers.retry_as_admin(|context| async move {
         let stream = context.get_stream("chatroom-lounge").await.ok()?;
         stream.purge().filter(subject).await.ok()
     });
@@ -129,12 +129,12 @@ fn nodes_that_create_a_room_at_the_same_time_do_not_disturb_each_other() {
             attempts.send(()).expect("the test waits");
         });
     });
-    second.recv_timeout(PATIENCE).expect("a subscription");
+    second.recv_timeout(PROCESS_TIMEOUT).expect("a subscription");
     let nodes = [(); 2].map(|()| {
         let options = options(&servers, 1);
         std::thread::spawn(move || open(options).err().map(|error| error.to_string()))
     });
-    second.recv_timeout(PATIENCE).expect("two attempts");
+    second.recv_timeout(PROCESS_TIMEOUT).expect("two attempts");
     servers.resume_followers();
     assert_eq!(nodes.map(|node| node.join().expect("a node")), [None, None]);
 }
@@ -143,11 +143,11 @@ fn nodes_that_create_a_room_at_the_same_time_do_not_disturb_each_other() {
 fn a_stream_with_one_replica_begins_a_lineage_when_its_server_restarts() {
     let mut servers = TestServer::start_cluster();
     let mut node = node(Options { replicas: Some(1), ..options(&servers, 1) }, 1);
-    node.store_one();
+    node.commit_message();
     let before = lineages(&node).len();
     servers.restart_leader();
-    node.store_one();
-    until("a lineage begins", || lineages(&node).len() > before);
+    node.commit_message();
+    wait_until("a lineage begins", || lineages(&node).len() > before);
 }
 
 #[test]
@@ -157,9 +157,9 @@ fn nodes_leave_a_server_that_is_cut_off_from_its_cluster() {
     // server.
     let start = |incarnation| node(options(&servers, 1), incarnation);
     let mut nodes: Vec<_> = (1..=12).map(start).collect();
-    nodes[0].store_one();
+    nodes[0].commit_message();
     servers.isolate_first();
     for node in &mut nodes {
-        node.store_one();
+        node.commit_message();
     }
 }

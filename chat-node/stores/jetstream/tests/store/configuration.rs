@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use chat_jetstream::{
     Options,
-    test_server::{Admin, TestServer},
+    test_server::{AdminAuth, TestServer},
 };
 use chat_log::{log::Durability, shared::store::Store};
 use fixtures::StoreServer;
 
-use crate::{node, open, refusal};
+use crate::{node, open, open_error};
 
 /// The permissions of a room's user, as documented in `docs/jetstream.md`.
 const PUBLISH: [&str; 10] = [
@@ -36,49 +36,49 @@ fn users(publish: &[&str], subscribe: &[&str]) -> String {
 
 #[test]
 fn a_user_with_the_documented_permissions_can_do_everything() {
-    let server = TestServer::start_with(&users(&PUBLISH, &SUBSCRIBE), Admin::Password);
+    let server = TestServer::start_with(&users(&PUBLISH, &SUBSCRIBE), AdminAuth::Password);
     server.write_url(&format!("nats://chat:wrong@{}", server.address()));
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("refuse the user, password, token or credentials file"), "{error}");
     server.write_url(&format!("nats://chat:sesame%26more@{}", server.address()));
     let mut nodes = [node(server.options(1), 1), node(server.options(1), 2)];
     for _ in 0..3 {
         for node in &mut nodes {
-            node.store_one();
+            node.commit_message();
         }
         nodes[0].save_snapshot();
     }
     drop(nodes);
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(opened.snapshots.of.len(), 1);
+    assert_eq!(opened.snapshots.by_shard.len(), 1);
 }
 
 #[test]
 fn a_missing_permission_is_reported() {
     for missing in ["$JS.API.STREAM.CREATE.chatroom-lounge", "chatroom.lounge.>"] {
         let publish: Vec<_> = PUBLISH.into_iter().filter(|subject| *subject != missing).collect();
-        let server = TestServer::start_with(&users(&publish, &SUBSCRIBE), Admin::Password);
+        let server = TestServer::start_with(&users(&publish, &SUBSCRIBE), AdminAuth::Password);
         server.write_url(&format!("nats://chat:sesame%26more@{}", server.address()));
-        let error = refusal(server.options(1));
+        let error = open_error(server.options(1));
         let named = missing.trim_end_matches('>');
         assert!(error.contains("lacks a permission") && error.contains(named), "{error}");
     }
-    let server = TestServer::start_with(&users(&PUBLISH, &SUBSCRIBE[1..]), Admin::Password);
+    let server = TestServer::start_with(&users(&PUBLISH, &SUBSCRIBE[1..]), AdminAuth::Password);
     server.write_url(&format!("nats://chat:sesame%26more@{}", server.address()));
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("lacks a permission") && error.contains("_INBOX"), "{error}");
 }
 
 #[test]
 fn a_port_that_is_not_for_clients_is_explained() {
     let monitoring = harness::reserve();
-    let server = TestServer::start_with(&format!("http: \"{monitoring}\""), Admin::Anybody);
+    let server = TestServer::start_with(&format!("http: \"{monitoring}\""), AdminAuth::Anonymous);
     server.write_url(&format!("nats://{monitoring}"));
-    let options = Options { connect_within: Duration::from_millis(500), ..server.options(1) };
-    let error = refusal(options);
+    let options = Options { connect_timeout: Duration::from_millis(500), ..server.options(1) };
+    let error = open_error(options);
     assert!(error.contains("Is this the port for clients (4222)"), "{error}");
     server.write_url(&format!("nats://{}", harness::reserve()));
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("cannot be reached: Connection refused"), "{error}");
 }
 
@@ -87,16 +87,16 @@ fn an_account_without_jetstream_is_explained() {
     let accounts = "accounts { \
         one: { jetstream: enabled, users: [ { user: admin, password: admin } ] }, \
         two: { users: [ { user: chat, password: sesame } ] } }";
-    let server = TestServer::start_with(accounts, Admin::Password);
+    let server = TestServer::start_with(accounts, AdminAuth::Password);
     server.write_url(&format!("nats://chat:sesame@{}", server.address()));
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("jetstream: enabled"), "{error}");
 }
 
 #[test]
 fn a_server_with_a_small_message_limit_is_rejected() {
-    let server = TestServer::start_with("max_payload: 64KB", Admin::Anybody);
-    let error = refusal(server.options(1));
+    let server = TestServer::start_with("max_payload: 64KB", AdminAuth::Anonymous);
+    let error = open_error(server.options(1));
     assert!(error.contains("at most 65536 bytes") && error.contains("Set max_payload: 1MB"), "{error}");
 }
 
@@ -105,13 +105,13 @@ fn a_stream_that_could_lose_entries_is_rejected() {
     let server = TestServer::start();
     drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     server.edit_stream(|config| config.max_age = Duration::from_secs(3_600));
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("Set its max_age to 0"), "{error}");
     server.edit_stream(|config| {
         config.max_age = Duration::ZERO;
         config.subjects = vec!["orders".to_owned()];
     });
-    let error = refusal(server.options(1));
+    let error = open_error(server.options(1));
     assert!(error.contains("another program uses it"), "{error}");
 }
 
@@ -119,7 +119,7 @@ fn a_stream_that_could_lose_entries_is_rejected() {
 fn a_room_with_another_number_of_shards_is_rejected() {
     let server = TestServer::start();
     drop(open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
-    let error = refusal(Options { shards: 7, ..server.options(1) });
+    let error = open_error(Options { shards: 7, ..server.options(1) });
     assert!(error.contains("has 1 shards, but 7 are configured"), "{error}");
     let another = Options { room: "bar".to_owned(), shards: 7, ..server.options(1) };
     assert!(open(another).is_ok(), "another room in the same account");

@@ -4,18 +4,18 @@ use std::{cell::Cell, fmt::Write as _, net::SocketAddr, sync::mpsc, thread, time
 
 use chat_jetstream::{
     Options,
-    test_server::{Admin, TestServer},
+    test_server::{AdminAuth, TestServer},
 };
-use chat_log::log::Reason;
+use chat_log::log::RejectReason;
 use fixtures::{
-    PATIENCE, StoreServer,
-    relay::{self, unchanged},
-    replace_file, until,
+    PROCESS_TIMEOUT, StoreServer,
+    relay::{self, forward_unchanged},
+    replace_file, wait_until,
 };
 use nkeys::{KeyPair, KeyPairType};
 use serde_json::{Value, json};
 
-use crate::{node, refusal};
+use crate::{node, open_error};
 
 #[test]
 fn a_changed_password_is_reloaded() {
@@ -24,22 +24,25 @@ fn a_changed_password_is_reloaded() {
             "authorization {{ users: [ {{ user: admin, password: admin }}, {{ user: chat, password: {password} }} ] }}"
         )
     };
-    let mut server = TestServer::start_with(&users("first"), Admin::Password);
+    let mut server = TestServer::start_with(&users("first"), AdminAuth::Password);
     let url = |password: &str| format!("nats://chat:{password}@{}", server.address());
     let (first, second) = (url("first"), url("second"));
     server.write_url(&first);
     let mut node = node(server.options(1), 1);
-    node.store_one();
-    server.restart_with(&users("second"), Admin::Password);
-    node.wait_until_read_only(Some(Reason::StoreUnreachable));
+    node.commit_message();
+    server.restart_with(&users("second"), AdminAuth::Password);
+    node.wait_until_read_only(Some(RejectReason::StoreUnreachable));
     server.write_url(&second);
     node.wait_until_read_only(None);
-    node.store_one();
+    node.commit_message();
 }
 
 /// Returns the server's connection list from its monitoring endpoint.
 fn connections(monitoring: SocketAddr) -> String {
-    harness::admin::Admin::at(monitoring).within(PATIENCE).get("/connz?auth=1").expect("a report")
+    harness::admin::Admin::at(monitoring)
+        .with_timeout(PROCESS_TIMEOUT)
+        .get("/connz?auth=1")
+        .expect("a report")
 }
 
 #[test]
@@ -49,24 +52,24 @@ fn a_connection_is_replaced_when_its_user_changes() {
         "http: \"{monitoring}\"\nauthorization {{ users: [ {{ user: admin, password: admin }}, \
          {{ user: old, password: sesame }}, {{ user: new, password: sesame }} ] }}"
     );
-    let server = TestServer::start_with(&settings, Admin::Password);
+    let server = TestServer::start_with(&settings, AdminAuth::Password);
     server.write_url(&format!("nats://old:sesame@{}", server.address()));
     let mut node = node(server.options(1), 1);
-    node.store_one();
+    node.commit_message();
     assert!(connections(monitoring).contains("\"old\""));
     server.write_url(&format!("nats://new:sesame@{}", server.address()));
-    until("only the new user is connected", || {
+    wait_until("only the new user is connected", || {
         let connections = connections(monitoring);
         connections.contains("\"new\"") && !connections.contains("\"old\"")
     });
-    node.store_one();
+    node.commit_message();
 }
 
 #[test]
 fn a_token_signs_in() {
-    let server = TestServer::start_with("authorization { token: sesame }", Admin::Token("sesame"));
+    let server = TestServer::start_with("authorization { token: sesame }", AdminAuth::Token("sesame"));
     server.write_url(&format!("nats://sesame@{}", server.address()));
-    node(server.options(1), 1).store_one();
+    node(server.options(1), 1).commit_message();
 }
 
 /// Encodes `bytes` as unpadded base64url, as used in JWTs.
@@ -141,31 +144,31 @@ fn operator(account: &KeyPair, time: u64) -> (String, String) {
 fn a_credentials_file_signs_in_and_is_reloaded() {
     let account = KeyPair::new(KeyPairType::Account);
     let (settings, credentials) = operator(&account, 10);
-    let mut server = TestServer::start_with(&settings, Admin::Credentials(credentials.clone()));
-    let file = server.write("credentials", "nothing");
+    let mut server = TestServer::start_with(&settings, AdminAuth::Credentials(credentials.clone()));
+    let file = server.write_file("credentials", "nothing");
     let options = Options { credentials_file: Some(file), ..server.options(1) };
-    let error = refusal(options.clone());
+    let error = open_error(options.clone());
     assert!(error.contains("does not hold the JWT and the nkey seed"), "{error}");
     let another = KeyPair::new(KeyPairType::Account);
-    server.write("credentials", &operator(&another, 10).1);
-    let error = refusal(options.clone());
+    server.write_file("credentials", &operator(&another, 10).1);
+    let error = open_error(options.clone());
     assert!(error.contains("refuse the user, password, token or credentials file"), "{error}");
-    server.write("credentials", &credentials);
+    server.write_file("credentials", &credentials);
     let mut node = node(options, 1);
-    node.store_one();
+    node.commit_message();
     let (settings, credentials) = operator(&account, 20);
-    server.restart_with(&settings, Admin::Credentials(credentials.clone()));
-    node.wait_until_read_only(Some(Reason::StoreUnreachable));
-    server.write("credentials", &credentials);
+    server.restart_with(&settings, AdminAuth::Credentials(credentials.clone()));
+    node.wait_until_read_only(Some(RejectReason::StoreUnreachable));
+    server.write_file("credentials", &credentials);
     node.wait_until_read_only(None);
-    node.store_one();
+    node.commit_message();
 }
 
 #[test]
 fn a_url_that_changes_while_the_node_connects_is_used() {
     let server = TestServer::start();
     let mut node = node(server.options(1), 1);
-    node.store_one();
+    node.commit_message();
     let (address, url_file, url) = (server.address(), server.url_file(), server.url());
     let (connecting, is_connecting) = mpsc::channel();
     let (nobody, is_first) = (harness::reserve(), Cell::new(true));
@@ -180,7 +183,12 @@ fn a_url_that_changes_while_the_node_connects_is_used() {
         let _ = connecting.send(());
         address
     };
-    server.write_url(&server.url_at(relay::start(harness::reserve(), slow, unchanged, unchanged)));
-    is_connecting.recv_timeout(PATIENCE).expect("the node follows the URL");
-    node.store_one();
+    server.write_url(&server.url_at(relay::start(
+        harness::reserve(),
+        slow,
+        forward_unchanged,
+        forward_unchanged,
+    )));
+    is_connecting.recv_timeout(PROCESS_TIMEOUT).expect("the node follows the URL");
+    node.commit_message();
 }

@@ -9,9 +9,9 @@ use chat_entry::{
 use chat_jetstream::test_server::TestServer;
 use chat_log::log::{Delivery, Log};
 use fixtures::{
-    PATIENCE, StoreServer,
+    PROCESS_TIMEOUT, StoreServer,
     store_tests::{Node, SHARD},
-    until,
+    wait_until,
 };
 
 use crate::node;
@@ -22,7 +22,7 @@ pub(crate) fn lineages(node: &Node<chat_jetstream::JetStreamStore>) -> Vec<Linea
     let mut subscriber = node.log.subscribe(BTreeMap::new()).expect("from the oldest on");
     let last = node.log.status().shards[&SHARD].last;
     let mut found = Vec::new();
-    until("all entries are read", || {
+    wait_until("all entries are read", || {
         while let Some(delivery) = subscriber.try_next() {
             let Delivery::Committed(batch) = delivery else { continue };
             for (_, entry) in batch.iter().filter(|(shard, _)| *shard == SHARD) {
@@ -44,19 +44,19 @@ pub(crate) fn lineages(node: &Node<chat_jetstream::JetStreamStore>) -> Vec<Linea
 fn a_restored_stream_starts_a_lineage_and_stops_nodes_that_are_ahead() {
     let mut server = TestServer::start();
     let mut first = node(server.options(1), 1);
-    first.store_one();
+    first.commit_message();
     assert_eq!(lineages(&first), []);
     server.kill();
     let backup = server.back_up();
-    server.run();
-    first.store_one();
+    server.start_and_wait();
+    first.commit_message();
     server.kill();
     server.restore(&backup);
-    server.run();
-    let reason = first.fatal.recv_timeout(PATIENCE).expect("a reason");
+    server.start_and_wait();
+    let reason = first.fatal_errors.recv_timeout(PROCESS_TIMEOUT).expect("a reason");
     assert!(reason.contains("came back with another history"), "{reason}");
     let mut second = node(server.options(1), 2);
-    second.store_one();
+    second.commit_message();
     let found = lineages(&second);
     assert!(!found.is_empty() && found.is_sorted(), "{found:?}");
 }
@@ -65,9 +65,9 @@ fn a_restored_stream_starts_a_lineage_and_stops_nodes_that_are_ahead() {
 fn a_deleted_stream_stops_the_node() {
     let server = TestServer::start();
     let mut node = node(server.options(1), 1);
-    node.store_one();
-    server.admin(|context| async move { context.delete_stream("chatroom-lounge").await.ok() });
-    let reason = node.fatal.recv_timeout(PATIENCE).expect("a reason");
+    node.commit_message();
+    server.retry_as_admin(|context| async move { context.delete_stream("chatroom-lounge").await.ok() });
+    let reason = node.fatal_errors.recv_timeout(PROCESS_TIMEOUT).expect("a reason");
     assert!(reason.contains("it was deleted"), "{reason}");
 }
 
@@ -75,15 +75,15 @@ fn a_deleted_stream_stops_the_node() {
 fn one_node_leads_until_it_stops() {
     let server = TestServer::start();
     let [first, second] = [1, 2].map(|incarnation| node(server.options(1), incarnation));
-    let leads = |node: &Node<_>| node.log.leadership().leads;
-    until("one node leads", || leads(&first) != leads(&second));
+    let leads = |node: &Node<_>| node.log.leadership().is_leader;
+    wait_until("one node leads", || leads(&first) != leads(&second));
     let (leader, other) = if leads(&first) { (first, second) } else { (second, first) };
-    until("the nodes hear each other", || {
+    wait_until("the nodes hear each other", || {
         let alive = |node: &Node<_>| node.log.leadership().alive.map_or(0, |alive| alive.len());
         alive(&leader) == 2 && alive(&other) == 2
     });
     drop(leader);
-    until("the other node leads alone", || {
+    wait_until("the other node leads alone", || {
         leads(&other) && other.log.leadership().alive.is_some_and(|alive| alive.len() == 1)
     });
 }

@@ -12,8 +12,8 @@ mod tls;
 use std::time::Duration;
 
 use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
-use chat_log::shared::opening::{OpenError, Opened};
-use fixtures::store_tests::{self, Node, block_on};
+use chat_log::shared::opening::{OpenError, OpenedStore};
+use fixtures::store_tests::{self, Node, open_on_new_runtime};
 use tokio::runtime::Runtime;
 
 #[test]
@@ -21,16 +21,16 @@ fn passes_the_shared_store_tests() {
     store_tests::run_all::<TestServer>();
 }
 
-fn open(options: Options) -> Result<(Opened<JetStreamStore>, Runtime), OpenError> {
-    block_on(JetStreamStore::open(options))
+fn open(options: Options) -> Result<(OpenedStore<JetStreamStore>, Runtime), OpenError> {
+    open_on_new_runtime(JetStreamStore::open(options))
 }
 
 fn node(options: Options, incarnation: u64) -> Node<JetStreamStore> {
     let opened = open(options).unwrap_or_else(|error| panic!("{error}"));
-    Node::on(opened, incarnation, Duration::from_millis(100))
+    Node::with_log(opened, incarnation, Duration::from_millis(100))
 }
 
 /// Returns the error message from opening the log. Panics if the log opens.
-fn refusal(options: Options) -> String {
+fn open_error(options: Options) -> String {
     open(options).err().expect("refused").to_string()
 }

@@ -34,14 +34,15 @@ impl Relay {
     pub(crate) fn start(server: &TestServer) -> Self {
         let (server, lag) = (server.address(), Arc::new(Mutex::new(Lag::default())));
         let of_threads = Arc::clone(&lag);
-        let replies = move |from: &TcpStream, to: &TcpStream| pass_on(BufReader::new(from), to, &of_threads);
-        let address = relay::start(harness::reserve(), move || server, relay::unchanged, replies);
+        let replies =
+            move |from: &TcpStream, to: &TcpStream| forward_replies(BufReader::new(from), to, &of_threads);
+        let address = relay::start(harness::reserve(), move || server, relay::forward_unchanged, replies);
         Self { address, lag }
     }
 
     /// Returns the options for a node that connects through this relay.
     pub(crate) fn options(&self, server: &TestServer, shards: u16) -> Options {
-        let url = server.write("relay", &format!("nats://{}\n", self.address));
+        let url = server.write_file("relay", &format!("nats://{}\n", self.address));
         Options { files: CredentialFiles { url, ca: None }, ..server.options(shards) }
     }
 
@@ -62,7 +63,7 @@ impl Relay {
 /// Forwards the server's output to the client, applying `lag`.
 ///
 /// The NATS protocol is line-based. `MSG` and `HMSG` lines end with the size of the payload that follows.
-fn pass_on(mut server: impl BufRead, mut client: &TcpStream, lag: &Mutex<Lag>) -> io::Result<()> {
+fn forward_replies(mut server: impl BufRead, mut client: &TcpStream, lag: &Mutex<Lag>) -> io::Result<()> {
     loop {
         let mut line = String::new();
         if server.read_line(&mut line)? == 0 {

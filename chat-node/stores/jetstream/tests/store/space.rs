@@ -12,11 +12,11 @@ use chat_entry::{
 use chat_jetstream::test_server::TestServer;
 use chat_log::{
     conformance_tests::{read_until, save},
-    log::{Delivery, Log, Reason},
+    log::{Delivery, Log, RejectReason},
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
 };
 use fixtures::{
-    PATIENCE,
+    PROCESS_TIMEOUT,
     store_tests::{Node, SHARD, request},
 };
 
@@ -28,7 +28,7 @@ fn snapshot(node: &StoreNode, state: Vec<u8>, chunk: Vec<u8>) -> NewSnapshot {
     let index = node.log.status().shards[&SHARD].last;
     let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
     let new_chunks = vec![NewChunk { first: Position(1), last: Position(1), bytes: chunk }];
-    NewSnapshot { meta, state, kept_chunks: Vec::new(), new_chunks, place: Vec::new() }
+    NewSnapshot { meta, state, kept_chunks: Vec::new(), new_chunks, log_metadata: Vec::new() }
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn large_snapshots_are_stored_and_obsolete_ones_removed() {
     let (state, chunk) = (vec![7; 3 << 20], vec![8; (1 << 20) + 1]);
     let mut sizes = Vec::new();
     for _ in 0..5 {
-        node.store_one();
+        node.commit_message();
         let new = snapshot(&node, state.clone(), chunk.clone());
         save(&node.log, new).expect("saved");
         sizes.push(server.stream_bytes());
@@ -49,7 +49,7 @@ fn large_snapshots_are_stored_and_obsolete_ones_removed() {
     let error = save(&node.log, late).expect_err("not newer");
     assert!(error.to_string().contains("is not newer"), "{error}");
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
-    let (loaded, chunks) = &opened.snapshots.of[&SHARD];
+    let (loaded, chunks) = &opened.snapshots.by_shard[&SHARD];
     assert!(loaded.state == state && *chunks == [chunk]);
 }
 
@@ -66,7 +66,7 @@ fn the_largest_request_fits_into_a_message() {
     message.text = "x".repeat((1 << 20) - 128 - message.prefix.len());
     node.log.append(node.subscriber.id(), SHARD, vec![largest]).expect("space in the queue");
     read_until(&mut node.subscriber, "the request is stored", |delivery| match delivery {
-        Delivery::Refused { reason, .. } => panic!("{reason}"),
+        Delivery::Rejected { reason, .. } => panic!("{reason}"),
         _ => matches!(delivery, Delivery::Committed(_)).then_some(()),
     });
 }
@@ -79,7 +79,7 @@ fn snapshots_free_space_in_a_full_stream() {
     let (mut was_full, mut is_read_only) = (false, false);
     let (mut sent, mut stored, mut refused) = (0, 0, 0);
     // Three times as much as the stream may hold.
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * PROCESS_TIMEOUT;
     while stored < 60_000 {
         assert!(Instant::now() < deadline, "{stored} requests are stored, read-only: {is_read_only}");
         if !is_read_only && sent == stored + refused {
@@ -92,8 +92,8 @@ fn snapshots_free_space_in_a_full_stream() {
                 let proposals = batch.iter().flat_map(|(_, entry)| &entry.proposals);
                 stored += u32::try_from(proposals.count()).expect("a few");
             }
-            Some(Delivery::Refused { reason, .. }) => {
-                assert_eq!(reason, Reason::StoreFull);
+            Some(Delivery::Rejected { reason, .. }) => {
+                assert_eq!(reason, RejectReason::StoreFull);
                 refused += 1;
             }
             Some(Delivery::ReadOnly(reason)) => {

@@ -5,7 +5,7 @@ use chat_entry::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
 use chat_log::{
     log::Log,
     shared::{
-        opening::{OpenError, Opened},
+        opening::{OpenError, OpenedStore},
         store::Store,
     },
     snapshot::{NewSnapshot, SnapshotMeta},
@@ -14,7 +14,7 @@ use chat_postgres::{PostgresStore, test_server::TestServer};
 use fixtures::{
     StoreServer, StoreSetup,
     store_tests::{self, SHARD},
-    until,
+    wait_until,
 };
 
 use crate::{node, open};
@@ -27,13 +27,13 @@ fn format(server: &TestServer) -> String {
 }
 
 /// Sets the store's feature level and makes it the leader by sending a heartbeat.
-async fn lead(store: &PostgresStore, level: FeatureLevel) {
+async fn become_leader(store: &PostgresStore, level: FeatureLevel) {
     store.set_feature_level(level);
-    assert!(store.heartbeat(ME).await.expect("a heartbeat").leads);
+    assert!(store.heartbeat(ME).await.expect("a heartbeat").is_leader);
 }
 
 /// Appends `entries` entries, with a heartbeat after each, and then saves a snapshot.
-async fn work(store: &PostgresStore, entries: u64) {
+async fn append_and_snapshot(store: &PostgresStore, entries: u64) {
     let mut index = Index(0);
     for _ in 0..entries {
         index = store.append(SHARD, [0; 500].into()).await.expect("an append");
@@ -41,7 +41,7 @@ async fn work(store: &PostgresStore, entries: u64) {
     }
     let meta = SnapshotMeta { shard: SHARD, lineage: Lineage(0), index, position: Position(index.0) };
     let snapshot = NewSnapshot::new(meta, vec![1]);
-    store.save(snapshot).await.expect("a snapshot");
+    store.save_snapshot(snapshot).await.expect("a snapshot");
     let extent = store.extents().await.expect("the extents")[1];
     assert_eq!((extent.first, extent.last), (Index((index.0 - entries).max(1)), index));
 }
@@ -55,12 +55,13 @@ fn query_cost_does_not_grow_during_a_long_transaction() {
         "shared_preload_libraries=pg_stat_statements",
     ]);
     server.execute("CREATE EXTENSION pg_stat_statements");
-    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    let (OpenedStore { store, .. }, runtime) =
+        open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     server.execute("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
-    runtime.block_on(lead(&store, LEVEL));
+    runtime.block_on(become_leader(&store, LEVEL));
     let append_and_clean_up = |entries| {
-        runtime.block_on(work(&store, entries));
-        until("the previous snapshot is deleted", || {
+        runtime.block_on(append_and_snapshot(&store, entries));
+        wait_until("the previous snapshot is deleted", || {
             runtime.block_on(store.heartbeat(ME)).expect("a heartbeat");
             server.execute("SELECT name FROM chatroom_lounge.files").len() == 1
         });
@@ -87,10 +88,11 @@ fn query_cost_does_not_grow_during_a_long_transaction() {
 #[test]
 fn a_room_at_an_older_feature_level_keeps_the_first_format() {
     let server = TestServer::start();
-    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    let (OpenedStore { store, .. }, runtime) =
+        open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     runtime.block_on(async {
-        lead(&store, FeatureLevel(LEVEL.0 - 1)).await;
-        work(&store, 3).await;
+        become_leader(&store, FeatureLevel(LEVEL.0 - 1)).await;
+        append_and_snapshot(&store, 3).await;
         store.append(SHARD, [0].into()).await.expect("an append");
     });
     assert_eq!(format(&server), "1");
@@ -104,10 +106,10 @@ fn a_node_that_missed_the_change_of_the_format_appends_at_the_end() {
     let [(leader, of_leader), (late, of_late)] =
         [(); 2].map(|()| open(server.options(1)).unwrap_or_else(|error| panic!("{error}")));
     of_leader.block_on(async {
-        lead(&leader.store, LEVEL).await;
+        become_leader(&leader.store, LEVEL).await;
         // The second snapshot removes entries, whose indexes must not be reused.
-        work(&leader.store, 5).await;
-        work(&leader.store, 5).await;
+        append_and_snapshot(&leader.store, 5).await;
+        append_and_snapshot(&leader.store, 5).await;
         leader.store.append(SHARD, [0].into()).await.expect("an append");
     });
     assert_eq!(format(&server), "2");
@@ -122,9 +124,10 @@ fn a_user_who_may_not_create_anything_continues_in_the_first_format() {
         "GRANT USAGE ON SCHEMA chatroom_lounge TO guest; GRANT ALL ON ALL TABLES IN SCHEMA chatroom_lounge TO guest",
     );
     server.write_url(&server.url().replace("chat:", "guest:"));
-    let (Opened { store, .. }, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
-    runtime.block_on(lead(&store, LEVEL));
-    runtime.block_on(work(&store, 3));
+    let (OpenedStore { store, .. }, runtime) =
+        open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    runtime.block_on(become_leader(&store, LEVEL));
+    runtime.block_on(append_and_snapshot(&store, 3));
     assert_eq!(format(&server), "1");
 }
 
@@ -139,11 +142,11 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
         for node in &mut nodes {
             scope.spawn(move || {
                 node.log.set_feature_level(LEVEL);
-                until("the format changes", || {
-                    (0..20).for_each(|_| node.store_one());
+                wait_until("the format changes", || {
+                    (0..20).for_each(|_| node.commit_message());
                     format(server) == "2"
                 });
-                (0..20).for_each(|_| node.store_one());
+                (0..20).for_each(|_| node.commit_message());
             });
         }
     });
@@ -153,7 +156,7 @@ pub(crate) fn changes_the_format_while_nodes_write(server: &TestServer) {
     );
     let counted =
         || server.execute("SELECT incarnation FROM chatroom_lounge.heartbeats WHERE beats > 1").len();
-    until("all nodes count their heartbeats", || counted() == nodes.len());
+    wait_until("all nodes count their heartbeats", || counted() == nodes.len());
     drop(nodes);
     assert_eq!(counted(), 0);
 }
@@ -168,9 +171,9 @@ impl StoreSetup for Upgraded {
         Self(TestServer::start())
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<PostgresStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<PostgresStore>, OpenError> {
         const PREDECESSOR: Incarnation = Incarnation(1_000);
-        let Opened { store, .. } = self.0.open(shards).await?;
+        let OpenedStore { store, .. } = self.0.open(shards).await?;
         store.set_feature_level(LEVEL);
         store.heartbeat(PREDECESSOR).await?;
         store.leave(PREDECESSOR).await?;

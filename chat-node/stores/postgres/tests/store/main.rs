@@ -8,9 +8,9 @@ mod tls;
 
 use std::time::Duration;
 
-use chat_log::shared::opening::{OpenError, Opened};
+use chat_log::shared::opening::{OpenError, OpenedStore};
 use chat_postgres::{Options, PostgresStore, test_server::TestServer};
-use fixtures::store_tests::{self, Node, block_on};
+use fixtures::store_tests::{self, Node, open_on_new_runtime};
 use tokio::runtime::Runtime;
 
 #[test]
@@ -18,17 +18,17 @@ fn passes_the_shared_store_tests() {
     store_tests::run_all::<TestServer>();
 }
 
-fn open(options: Options) -> Result<(Opened<PostgresStore>, Runtime), OpenError> {
-    block_on(PostgresStore::open(options))
+fn open(options: Options) -> Result<(OpenedStore<PostgresStore>, Runtime), OpenError> {
+    open_on_new_runtime(PostgresStore::open(options))
 }
 
 /// Asserts that opening the store fails with an error that contains `message`.
-fn is_refused(options: Options, message: &str) {
+fn assert_open_fails(options: Options, message: &str) {
     let error = open(options).err().unwrap_or_else(|| panic!("accepted, instead of {message:?}"));
     assert!(error.to_string().contains(message), "{error}");
 }
 
 fn node(options: Options, incarnation: u64) -> Node<PostgresStore> {
     let opened = open(options).unwrap_or_else(|error| panic!("{error}"));
-    Node::on(opened, incarnation, Duration::from_millis(100))
+    Node::with_log(opened, incarnation, Duration::from_millis(100))
 }

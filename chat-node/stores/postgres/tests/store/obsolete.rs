@@ -8,7 +8,7 @@ use chat_log::{
     snapshot::{NewChunk, NewSnapshot, SnapshotMeta},
 };
 use chat_postgres::{Options, PostgresStore, test_server::TestServer};
-use fixtures::{store_tests::SHARD, until};
+use fixtures::{store_tests::SHARD, wait_until};
 use tokio::runtime::Runtime;
 
 use crate::open;
@@ -25,7 +25,7 @@ async fn save(store: &PostgresStore, chunks: u64) {
     let chunk = |n| NewChunk { first: Position(n), last: Position(n), bytes: vec![1] };
     let new =
         NewSnapshot { new_chunks: (1..=chunks).map(chunk).collect(), ..NewSnapshot::new(meta, vec![1]) };
-    store.save(new).await.expect("a snapshot");
+    store.save_snapshot(new).await.expect("a snapshot");
 }
 
 fn before_each_deletion(server: &TestServer, statement: &str) {
@@ -43,12 +43,12 @@ fn files(server: &TestServer) -> usize {
 #[test]
 fn slow_deletions_do_not_block_snapshots_appends_or_heartbeats() {
     let server = TestServer::start_with(&["fsync=off"]);
-    let (store, runtime) = store(Options { answer_within: Duration::from_secs(5), ..server.options(1) });
+    let (store, runtime) = store(Options { statement_timeout: Duration::from_secs(5), ..server.options(1) });
     runtime.block_on(save(&store, 30));
     before_each_deletion(&server, "PERFORM pg_sleep(0.2)");
     runtime.block_on(save(&store, 0));
     let mut appended_meanwhile = 0;
-    until("only the snapshot is left", || {
+    wait_until("only the snapshot is left", || {
         runtime.block_on(store.append(SHARD, [0].into())).expect("an append");
         runtime.block_on(store.heartbeat(Incarnation(1))).expect("a heartbeat");
         let is_done = files(&server) == 1;
@@ -76,7 +76,7 @@ fn other_nodes_delete_the_obsolete_files_of_a_stopped_node() {
     drop(leave_files(1));
     before_each_deletion(&server, "NULL");
     let staying = store(server.options(1));
-    until("a node that starts deletes them", || {
+    wait_until("a node that starts deletes them", || {
         beat(&staying, 2);
         files(&server) == 1
     });
@@ -86,7 +86,7 @@ fn other_nodes_delete_the_obsolete_files_of_a_stopped_node() {
     leaving.1.block_on(leaving.0.leave(Incarnation(3))).expect("it leaves");
     drop(leaving);
     before_each_deletion(&server, "NULL");
-    until("a node that stays deletes them", || {
+    wait_until("a node that stays deletes them", || {
         beat(&staying, 2);
         files(&server) == 1
     });
@@ -99,7 +99,7 @@ fn a_file_that_cannot_be_deleted_does_not_block_other_deletions() {
     runtime.block_on(save(&store, 9));
     before_each_deletion(&server, "IF OLD.name LIKE '%chunk-5-%' THEN RAISE 'damaged'; END IF");
     runtime.block_on(save(&store, 0));
-    until("only it and the snapshot are left", || {
+    wait_until("only it and the snapshot are left", || {
         runtime.block_on(store.heartbeat(Incarnation(1))).expect("a heartbeat");
         files(&server) == 2
     });

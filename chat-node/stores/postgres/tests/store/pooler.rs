@@ -12,9 +12,9 @@ use chat_log::{
 };
 use chat_postgres::{PostgresStore, test_server::TestServer};
 use fixtures::{
-    StoreServer, TIMEOUT, in_time,
+    StoreServer, TIMEOUT,
     store_tests::{Node, SHARD},
-    until,
+    wait_until, with_timeout,
 };
 use harness::process::{Process, find_program};
 
@@ -57,8 +57,8 @@ impl Pooler {
     }
 }
 
-fn sees_a_message(node: &mut Node<PostgresStore>) {
-    until("the node sees a message of the other one", || {
+fn wait_for_message(node: &mut Node<PostgresStore>) {
+    wait_until("the node sees a message of the other one", || {
         matches!(node.subscriber.try_next(), Some(Delivery::Committed(_)))
     });
 }
@@ -70,15 +70,15 @@ fn nodes_work_through_a_pooler() {
     server.write_url(&format!("postgresql://chat:sesame@{}/chat", pooler.address));
     let (mut one, mut two) = (node(server.options(1), 1), node(server.options(1), 2));
     for _ in 0..10 {
-        one.store_one();
-        sees_a_message(&mut two);
+        one.commit_message();
+        wait_for_message(&mut two);
     }
     one.save_snapshot();
     // The pooler keeps the nodes' connections while the server restarts.
     server.kill();
-    server.run();
-    one.store_one();
-    two.store_one();
+    server.start_and_wait();
+    one.commit_message();
+    two.commit_message();
     let ends = [&one, &two].map(|node| node.log.status().shards[&SHARD].last);
     assert!(ends[0] > chat_entry::ids::Index(11), "{ends:?}");
 }
@@ -93,9 +93,10 @@ fn a_node_behind_a_pooler_polls_instead_of_waiting_for_hints() {
     let mut sender = node(server.options(1), 1);
     sender.hint = Hint::Nodes(vec![Incarnation(1), Incarnation(2)]);
     for _ in 0..3 {
-        sender.store_one();
-        let read = runtime.block_on(in_time("it polls", reader.next_hinted(Incarnation(2), 2 * TIMEOUT)));
-        assert!(read.is_ok_and(|batch| !batch.entries.is_empty() && !batch.is_by_timer));
+        sender.commit_message();
+        let read =
+            runtime.block_on(with_timeout("it polls", reader.next_hinted(Incarnation(2), 2 * TIMEOUT)));
+        assert!(read.is_ok_and(|batch| !batch.entries.is_empty() && !batch.wait_timed_out));
     }
 }
 
@@ -127,7 +128,7 @@ fn a_strict_isolation_level_behind_a_pooler_is_reported() {
         for (opened, runtime) in &writers {
             scope.spawn(|| {
                 let append = || runtime.block_on(opened.store.append(SHARD, [0].into()));
-                until("two appends meet", || {
+                wait_until("two appends meet", || {
                     if let Some(error) = (0..20).find_map(|_| append().err()) {
                         refusal.get_or_init(|| error.to_string());
                     }

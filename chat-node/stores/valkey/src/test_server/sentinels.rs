@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::Path, process::Stdio};
 use fixtures::StoreServer;
 use harness::{process::Process, valkey};
 
-use super::{TestServer, connect, until};
+use super::{TestServer, connect, wait_until};
 
 /// Time in milliseconds after which the sentinels consider an unresponsive primary down. It is long enough to
 /// avoid false alarms on a busy host.
@@ -44,22 +44,22 @@ impl TestSentinels {
                 watched.port(),
             );
             std::fs::write(&file, text).expect("the directory can be written");
-            let mut command = valkey::program().expect("a server");
+            let mut command = valkey::server_command().expect("a server");
 Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).expect("a sentinel")
         });
         let _processes = processes.collect();
         let sentinels = Self { addresses, password: password.map(str::to_owned), _processes, directory };
-        sentinels.wait_until_complete(replica_count);
+        sentinels.wait_for_discovery(replica_count);
         sentinels
     }
 
     /// Waits until the sentinels have discovered each other and the replicas, which a failover requires.
-    fn wait_until_complete(&self, replica_count: usize) {
+    fn wait_for_discovery(&self, replica_count: usize) {
         let knows = |address: &SocketAddr, what: &str, count: usize| {
             let found: Option<Vec<redis::Value>> = self.query(*address, &[what, MASTER]);
             found.is_some_and(|found| found.len() >= count)
         };
-        until("the sentinels find each other and the replicas", || {
+        wait_until("the sentinels find each other and the replicas", || {
             self.addresses
                 .iter()
                 .all(|address| knows(address, "SENTINELS", 2) && knows(address, "REPLICAS", replica_count))

@@ -15,7 +15,7 @@ use chat_log::{
     },
 };
 use chat_valkey::{Options, test_server::TestServer};
-use fixtures::{StoreServer, store_tests::Node, until};
+use fixtures::{StoreServer, store_tests::Node, wait_until};
 
 use crate::{node, open, proxy};
 
@@ -30,21 +30,21 @@ fn a_changed_password_is_reloaded() {
     };
     acl(&mut admin, &["on", ">first", "~chatroom:*", "+@all"]);
     server.write_url(&url("first"));
-    node.store_one();
+    node.commit_message();
     // The old credentials are revoked once the new user is in use.
-    until("only this test is the default user", || {
+    wait_until("only this test is the default user", || {
         let clients: String = redis::cmd("CLIENT").arg("LIST").query(&mut admin).expect("a list");
         clients.matches("user=default").count() == 1
     });
     let () = redis::cmd("ACL").arg("LOG").arg("RESET").query(&mut admin).expect("emptied");
     acl(&mut admin, &[">second", "<first"]);
     let () = redis::cmd("CLIENT").arg("KILL").arg("USER").arg("chat").query(&mut admin).expect("killed");
-    until("the node is refused", || {
+    wait_until("the node is refused", || {
         let refusals: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut admin).expect("a log");
         !refusals.is_empty()
     });
     server.write_url(&url("second"));
-    node.store_one();
+    node.commit_message();
 }
 
 /// A node detects a new password when it rereads the files at a heartbeat, or earlier if one of its
@@ -65,20 +65,20 @@ fn a_password_change_detected_by_one_connection_applies_to_all() {
     let reading = runtime.spawn(async move { reader.next().await });
     // The reader task makes progress only while `run` drives the runtime.
     let run = || runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
-    until("the reader uses the new password", || {
+    wait_until("the reader uses the new password", || {
         run();
         users("chat") > 0
     });
-    until("the store answers", || {
+    wait_until("the store answers", || {
         run();
         runtime.block_on(opened.store.heartbeat(Incarnation(1))).is_ok()
     });
-    until("only this test is the default user", || users("default") == 1);
+    wait_until("only this test is the default user", || users("default") == 1);
     reading.abort();
 }
 
 /// Opens the store and returns its durability and the accompanying caveat, which is empty if there is none.
-fn promise(server: &TestServer) -> (Durability, String) {
+fn reported_durability(server: &TestServer) -> (Durability, String) {
     let (opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
     (opened.store.durability(), opened.store.durability_caveat().unwrap_or_default())
 }
@@ -86,7 +86,7 @@ fn promise(server: &TestServer) -> (Durability, String) {
 #[test]
 fn weak_durability_settings_are_reported_with_a_fix() {
     let server = TestServer::start();
-    assert_eq!(promise(&server), (Durability::LocalFsync, String::new()));
+    assert_eq!(reported_durability(&server), (Durability::LocalFsync, String::new()));
     for (setting, value, durability, remedy) in [
         // With this setting, the server acknowledges writes without fsync while it rewrites its append-only
         // file.
@@ -94,8 +94,8 @@ fn weak_durability_settings_are_reported_with_a_fix() {
         ("appendfsync", "everysec", Durability::BestEffort, "last second or so"),
         ("appendonly", "no", Durability::Memory, "set appendonly yes"),
     ] {
-        server.set(setting, value);
-        let (promised, caveat) = promise(&server);
+        server.set_config(setting, value);
+        let (promised, caveat) = reported_durability(&server);
         assert!(promised == durability && caveat.contains(remedy), "{promised:?}: {caveat}");
     }
 }
@@ -105,18 +105,20 @@ fn settings_that_change_are_noticed_by_running_nodes() {
     let server = TestServer::start();
     let node = node(Options { check_interval: Duration::from_millis(50), ..server.options(1) });
     assert_eq!((node.log.durability(), node.log.durability_caveat()), (Durability::LocalFsync, None));
-    server.set("appendfsync", "everysec");
-    until("the node reports it", || node.log.durability() == Durability::BestEffort);
+    server.set_config("appendfsync", "everysec");
+    wait_until("the node reports it", || node.log.durability() == Durability::BestEffort);
     assert!(node.log.durability_caveat().is_some_and(|caveat| caveat.contains("set appendfsync always")));
-    server.set("appendfsync", "always");
-    until("the node reports it", || node.log.durability_caveat().is_none());
+    server.set_config("appendfsync", "always");
+    wait_until("the node reports it", || node.log.durability_caveat().is_none());
 }
 
 #[test]
 fn the_risk_of_a_failover_without_replica_confirmation_is_reported() {
     let (primary, replica) = (TestServer::start(), TestServer::start());
-    replica.follow(&primary);
-    until("the replica is connected", || promise(&primary).1.contains("a failover of the store can lose"));
+    replica.replicate_from(&primary);
+    wait_until("the replica is connected", || {
+        reported_durability(&primary).1.contains("a failover of the store can lose")
+    });
 }
 
 #[test]
@@ -128,10 +130,10 @@ fn a_server_that_cannot_replay_its_aof_is_not_durable() {
     };
     acl("chat", &["on", ">sesame", "~*", "&*", "+@all"]);
     server.write_url(&format!("redis://chat:sesame@{}", server.address()));
-    assert_eq!(promise(&server).0, Durability::LocalFsync);
+    assert_eq!(reported_durability(&server).0, Durability::LocalFsync);
     // A common way to lock down a server that has its own users.
     acl("default", &["off", "-@all"]);
-    let (durability, caveat) = promise(&server);
+    let (durability, caveat) = reported_durability(&server);
     assert!(durability == Durability::Memory && caveat.contains("with a password"), "{caveat}");
 }
 
@@ -193,11 +195,11 @@ fn a_server_that_is_not_valkey_is_reported() {
 fn a_large_state_passes_a_slow_link() {
     let server = TestServer::start();
     server.write_url(&format!("redis://{}", proxy::start_slow(server.address(), 4_000_000)));
-    let options = Options { answer_within: Duration::from_millis(400), ..server.options(1) };
+    let options = Options { request_timeout: Duration::from_millis(400), ..server.options(1) };
     let mut node = node(options.clone());
-    node.store_one();
-    node.save_state(vec![7; 3_000_000]);
+    node.commit_message();
+    node.save_snapshot_with_state(vec![7; 3_000_000]);
     drop(node);
     let (opened, _runtime) = open(options).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(opened.snapshots.of[&ShardId(1)].0.state.len(), 3_000_000);
+    assert_eq!(opened.snapshots.by_shard[&ShardId(1)].0.state.len(), 3_000_000);
 }

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use chat_entry::ids::{Lineage, Position, ShardId};
 use chat_log::{
-    log::{Delivery, Log, Reason},
+    log::{Delivery, Log, RejectReason},
     snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta},
 };
 use chat_valkey::{ValkeyStore, test_server::TestServer};
-use fixtures::{PATIENCE, StoreSetup, store_tests::Node};
+use fixtures::{PROCESS_TIMEOUT, StoreSetup, store_tests::Node};
 
-use crate::{ServerOf, cluster::Single, hosted::Hosted, replicas::Replicated};
+use crate::{ServerOf, cluster::SingleNodeCluster, hosted::Hosted, replicas::Replicated};
 
 /// Size of the history in the snapshots. It is much larger than the space left for entries.
 const HISTORY_BYTES: usize = 8 << 20;
@@ -20,7 +20,7 @@ const HISTORY_BYTES: usize = 8 << 20;
 const SPACE_BYTES: u64 = 256 << 10;
 
 /// Number of concurrent requests, enough to produce an entry of the maximum size.
-const BURST: usize = 5_000;
+const BURST_REQUESTS: usize = 5_000;
 
 /// Saves a snapshot as a worker would. History is stored in chunks, which later snapshots reuse.
 fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, new: Vec<NewChunk>) {
@@ -28,7 +28,7 @@ fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, n
     let meta = SnapshotMeta { shard, lineage: Lineage(0), index, position: Position(index.0) };
     let kept_chunks = if shard == ShardId(1) { history.clone() } else { Vec::new() };
     let state = b"what a replica holds".to_vec();
-    let new = NewSnapshot { meta, state, kept_chunks, new_chunks: new, place: Vec::new() };
+    let new = NewSnapshot { meta, state, kept_chunks, new_chunks: new, log_metadata: Vec::new() };
     // Saving fails if the store already has this snapshot.
     if let Ok(saved) = chat_log::conformance_tests::save(&node.log, new)
         && shard == ShardId(1)
@@ -37,17 +37,17 @@ fn save(node: &Node<ValkeyStore>, shard: ShardId, history: &mut Vec<ChunkRef>, n
     }
 }
 
-fn recovers<S: StoreSetup<Store = ValkeyStore>>() {
+fn assert_recovers_when_full<S: StoreSetup<Store = ValkeyStore>>() {
     let mut server = S::start();
     let mut node = Node::start(&server, 1);
-    node.store_one();
+    node.commit_message();
     let mut history = Vec::new();
     let bytes = vec![7; HISTORY_BYTES];
     save(&node, ShardId(1), &mut history, vec![NewChunk { first: Position(1), last: Position(1), bytes }]);
     assert_eq!(history.len(), 1);
     // Without a memory limit, the test would prove nothing.
-    assert!(server.server().fill(SPACE_BYTES));
-    let deadline = Instant::now() + PATIENCE;
+    assert!(server.server().limit_free_space(SPACE_BYTES));
+    let deadline = Instant::now() + PROCESS_TIMEOUT;
     let (mut was_full, mut stored_after) = (false, 0);
     // Many requests at once fill the server with a few large entries. Later ones are sent one by one.
     let mut in_flight = 0;
@@ -55,16 +55,16 @@ fn recovers<S: StoreSetup<Store = ValkeyStore>>() {
         assert!(Instant::now() < deadline, "was full: {was_full}; then stored {stored_after}");
         match node.subscriber.try_next() {
             Some(Delivery::SnapshotWanted { shard }) => save(&node, shard, &mut history, Vec::new()),
-            Some(Delivery::ReadOnly(Some(Reason::StoreFull))) => (was_full, stored_after) = (true, 0),
+            Some(Delivery::ReadOnly(Some(RejectReason::StoreFull))) => (was_full, stored_after) = (true, 0),
             Some(Delivery::Committed(batch)) => {
                 stored_after += usize::from(was_full);
                 let stored = batch.iter().flat_map(|(_, entry)| &entry.proposals).count();
                 in_flight -= stored.min(in_flight);
             }
-            Some(Delivery::Refused { .. }) => in_flight = in_flight.saturating_sub(1),
+            Some(Delivery::Rejected { .. }) => in_flight = in_flight.saturating_sub(1),
             Some(Delivery::Fatal(reason)) => panic!("{reason}"),
             Some(_) => {}
-            None if in_flight > if was_full { 0 } else { BURST } => {
+            None if in_flight > if was_full { 0 } else { BURST_REQUESTS } => {
                 std::thread::sleep(Duration::from_millis(1));
             }
             None => {
@@ -77,20 +77,20 @@ fn recovers<S: StoreSetup<Store = ValkeyStore>>() {
 
 #[test]
 fn a_full_server_recovers() {
-    recovers::<TestServer>();
+    assert_recovers_when_full::<TestServer>();
 }
 
 #[test]
 fn a_full_server_with_confirmations_recovers() {
-    recovers::<Replicated>();
+    assert_recovers_when_full::<Replicated>();
 }
 
 #[test]
 fn a_full_cluster_recovers() {
-    recovers::<ServerOf<Single>>();
+    assert_recovers_when_full::<ServerOf<SingleNodeCluster>>();
 }
 
 #[test]
 fn a_full_hosted_store_recovers() {
-    recovers::<ServerOf<Hosted>>();
+    assert_recovers_when_full::<ServerOf<Hosted>>();
 }

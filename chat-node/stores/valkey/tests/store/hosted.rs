@@ -4,7 +4,7 @@ use chat_log::{log::Durability, shared::store::Store};
 use chat_valkey::test_server::TestServer;
 use fixtures::{StoreServer, store_tests};
 
-use crate::{Kind, ServerOf, open};
+use crate::{ServerOf, ServerVariant, open};
 
 /// A server that denies the commands that would reveal its configuration.
 pub(crate) struct Hosted;
@@ -13,7 +13,7 @@ pub(crate) struct Hosted;
 const USER: [&str; 11] =
     ["--user", "guest", "on", ">sesame", "~*", "+@all", "-info", "-config", "-acl", "-script", "-cluster"];
 
-impl Kind for Hosted {
+impl ServerVariant for Hosted {
     fn start() -> TestServer {
         let durable = ["--appendonly", "yes", "--appendfsync", "always"];
         let server = TestServer::start_with(&[&durable[..], &USER[..]].concat());

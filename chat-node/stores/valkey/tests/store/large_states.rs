@@ -17,7 +17,7 @@ fn large_state() -> Vec<u8> {
 
 fn stored_state(server: &TestServer) -> Vec<u8> {
     let (mut opened, _runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
-    opened.snapshots.of.remove(&SHARD).expect("a snapshot").0.state
+    opened.snapshots.by_shard.remove(&SHARD).expect("a snapshot").0.state
 }
 
 fn snapshot_keys(server: &TestServer) -> Vec<String> {
@@ -34,16 +34,16 @@ fn a_large_state_passes_a_proxy_that_limits_requests() {
     server.write_url(&format!("redis://{}", proxy::start_limited(server.address(), 10_000_000)));
     let mut node = node(server.options(1));
     node.log.set_feature_level(LEVEL);
-    node.store_one();
-    node.save_state(large_state());
+    node.commit_message();
+    node.save_snapshot_with_state(large_state());
     assert!(stored_state(&server) == large_state());
     assert_eq!(format(&server), 2);
     for key in snapshot_keys(&server) {
         let seconds: i64 = server.client().expect("a connection").ttl(&key).expect("an answer");
         assert_eq!(seconds, -1, "{key} expires");
     }
-    node.store_one();
-    node.save_state(vec![1]);
+    node.commit_message();
+    node.save_snapshot_with_state(vec![1]);
     assert_eq!((stored_state(&server), snapshot_keys(&server).len()), (vec![1], 1));
 }
 
@@ -52,8 +52,8 @@ fn a_large_state_stays_one_value_while_earlier_nodes_may_read_it() {
     let server = TestServer::start();
     let mut node = node(server.options(1));
     node.log.set_feature_level(FeatureLevel(LEVEL.0 - 1));
-    node.store_one();
-    node.save_state(large_state());
+    node.commit_message();
+    node.save_snapshot_with_state(large_state());
     assert_eq!((format(&server), snapshot_keys(&server).len()), (1, 1));
     assert!(stored_state(&server) == large_state());
 }
@@ -63,8 +63,8 @@ fn a_missing_piece_is_reported() {
     let server = TestServer::start();
     let mut node = node(server.options(1));
     node.log.set_feature_level(LEVEL);
-    node.store_one();
-    node.save_state(large_state());
+    node.commit_message();
+    node.save_snapshot_with_state(large_state());
     let last = snapshot_keys(&server).into_iter().max().expect("a key");
     let () = server.client().expect("a connection").del(last).expect("deleted");
     let error = open(server.options(1)).err().expect("refused").to_string();

@@ -13,11 +13,11 @@ mod tls;
 
 use std::{marker::PhantomData, time::Duration};
 
-use chat_log::shared::opening::{OpenError, Opened};
+use chat_log::shared::opening::{OpenError, OpenedStore};
 use chat_valkey::{Options, ValkeyStore, test_server::TestServer};
 use fixtures::{
     StoreServer, StoreSetup,
-    store_tests::{self, Node, block_on},
+    store_tests::{self, Node, open_on_new_runtime},
 };
 use tokio::runtime::Runtime;
 
@@ -27,20 +27,20 @@ fn passes_the_shared_store_tests() {
 }
 
 /// A server variant for the shared store tests. Variants differ only in how the server is started.
-trait Kind: Send + Sync + 'static {
+trait ServerVariant: Send + Sync + 'static {
     fn start() -> TestServer;
 }
 
 struct ServerOf<K>(TestServer, PhantomData<K>);
 
-impl<K: Kind> StoreSetup for ServerOf<K> {
+impl<K: ServerVariant> StoreSetup for ServerOf<K> {
     type Store = ValkeyStore;
 
     fn start() -> Self {
         Self(K::start(), PhantomData)
     }
 
-    async fn open(&self, shards: u16) -> Result<Opened<ValkeyStore>, OpenError> {
+    async fn open(&self, shards: u16) -> Result<OpenedStore<ValkeyStore>, OpenError> {
         StoreSetup::open(&self.0, shards).await
     }
 
@@ -49,11 +49,11 @@ impl<K: Kind> StoreSetup for ServerOf<K> {
     }
 }
 
-fn open(options: Options) -> Result<(Opened<ValkeyStore>, Runtime), OpenError> {
-    block_on(ValkeyStore::open(options))
+fn open(options: Options) -> Result<(OpenedStore<ValkeyStore>, Runtime), OpenError> {
+    open_on_new_runtime(ValkeyStore::open(options))
 }
 
 fn node(options: Options) -> Node<ValkeyStore> {
     let opened = open(options).unwrap_or_else(|error| panic!("{error}"));
-    Node::on(opened, 1, Duration::from_millis(100))
+    Node::with_log(opened, 1, Duration::from_millis(100))
 }

@@ -14,17 +14,19 @@ use fixtures::relay;
 /// It imitates the proxy that Redis Cloud and Redis Software put in front of a sharded store. Clients see a
 /// single server on which EXISTS accepts keys from several slots, but XREAD does not.
 pub(crate) fn start(node: SocketAddr) -> SocketAddr {
-    before(node, |client, node| pass_on(BufReader::new(client), node, usize::MAX))
+    start_with_forwarder(node, |client, node| forward_commands(BufReader::new(client), node, usize::MAX))
 }
 
 /// Starts a proxy that closes the connection when a request is larger than `request_bytes`.
 pub(crate) fn start_limited(server: SocketAddr, request_bytes: usize) -> SocketAddr {
-    before(server, move |client, server| pass_on(BufReader::new(client), server, request_bytes))
+    start_with_forwarder(server, move |client, server| {
+        forward_commands(BufReader::new(client), server, request_bytes)
+    })
 }
 
 /// Starts a proxy that limits each client's upload rate to `bytes_per_second`.
 pub(crate) fn start_slow(server: SocketAddr, bytes_per_second: u32) -> SocketAddr {
-    before(server, move |mut client, mut server| {
+    start_with_forwarder(server, move |mut client, mut server| {
         let mut buffer = vec![0; 64 << 10];
         loop {
             let length = client.read(&mut buffer)?;
@@ -39,20 +41,20 @@ pub(crate) fn start_slow(server: SocketAddr, bytes_per_second: u32) -> SocketAdd
     })
 }
 
-fn before(
+fn start_with_forwarder(
     server: SocketAddr,
     requests: impl Fn(&TcpStream, &TcpStream) -> io::Result<()> + Clone + Send + 'static,
 ) -> SocketAddr {
-    relay::start(harness::reserve(), move || server, requests, relay::unchanged)
+    relay::start(harness::reserve(), move || server, requests, relay::forward_unchanged)
 }
 
 /// Forwards a client's commands, each a RESP array of bulk strings. Fails if a command is larger than
 /// `request_bytes`.
-fn pass_on(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize) -> io::Result<()> {
+fn forward_commands(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize) -> io::Result<()> {
     loop {
-        let mut arguments = vec![Vec::new(); length(&mut client, '*')?];
+        let mut arguments = vec![Vec::new(); read_length(&mut client, '*')?];
         for argument in &mut arguments {
-            *argument = vec![0; length(&mut client, '$')? + "\r\n".len()];
+            *argument = vec![0; read_length(&mut client, '$')? + "\r\n".len()];
             client.read_exact(argument)?;
         }
         if arguments[0].eq_ignore_ascii_case(b"EXISTS\r\n") {
@@ -72,7 +74,7 @@ fn pass_on(mut client: impl BufRead, mut node: &TcpStream, request_bytes: usize)
     }
 }
 
-fn length(client: &mut impl BufRead, kind: char) -> io::Result<usize> {
+fn read_length(client: &mut impl BufRead, kind: char) -> io::Result<usize> {
     let mut line = String::new();
     if client.read_line(&mut line)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());

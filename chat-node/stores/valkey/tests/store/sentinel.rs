@@ -10,67 +10,67 @@ use chat_valkey::{
         sentinels::{MASTER, TestSentinels},
     },
 };
-use fixtures::{StoreServer, until};
+use fixtures::{StoreServer, wait_until};
 
 use crate::{node, open};
 
 /// Starts a primary and a replica.
-fn pair() -> (TestServer, TestServer) {
+fn start_primary_and_replica() -> (TestServer, TestServer) {
     let (primary, replica) = (TestServer::start(), TestServer::start());
-    replica.follow(&primary);
+    replica.replicate_from(&primary);
     (primary, replica)
 }
 
 #[test]
 fn nodes_find_the_new_primary_when_the_old_one_dies() {
-    let (mut primary, replica) = pair();
+    let (mut primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
     // The URL file belongs to the replica's test server, but the URL points to the sentinels.
     replica.write_url(&format!("redis-sentinel://{}/{MASTER}", sentinels.hosts()));
     let mut node = node(replica.options(1));
-    node.store_one();
-    replica.wait_for_data(&primary);
+    node.commit_message();
+    replica.wait_until_caught_up(&primary);
     primary.kill();
-    node.store_one();
+    node.commit_message();
     // The old primary restarts, and acts as a primary until the sentinels demote it.
-    primary.run();
-    until("the old primary is a replica", || primary.is_replica());
-    node.store_one();
+    primary.start_and_wait();
+    wait_until("the old primary is a replica", || primary.is_replica());
+    node.commit_message();
 }
 
 #[test]
 fn nodes_follow_a_failover_that_an_administrator_starts() {
-    let (primary, replica) = pair();
+    let (primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
     replica.write_url(&format!("redis+sentinel://{}/{MASTER}/0", sentinels.hosts()));
     let mut node = node(replica.options(1));
-    node.store_one();
-    replica.wait_for_data(&primary);
+    node.commit_message();
+    replica.wait_until_caught_up(&primary);
     sentinels.fail_over();
-    until("the old primary is a replica", || primary.is_replica());
-    node.store_one();
+    wait_until("the old primary is a replica", || primary.is_replica());
+    node.commit_message();
 }
 
 /// A replaced primary still responds to nodes, but its writes are lost when it rejoins as a replica.
 #[test]
 fn nodes_leave_a_primary_that_the_sentinels_have_replaced() {
-    let (primary, replica) = pair();
+    let (primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
     primary.write_url(&format!("redis-sentinel://{}?sentinelMasterId={MASTER}", sentinels.hosts()));
     let mut node = node(Options { check_interval: Duration::from_millis(100), ..primary.options(1) });
-    node.store_one();
-    replica.replace(&primary);
+    node.commit_message();
+    replica.take_over_from(&primary);
     sentinels.redirect(&replica);
     let clients = || replica.execute::<String>("CLIENT", &["LIST"]);
-    until("the node reads from the new primary", || clients().contains("cmd=xread"));
-    node.store_one();
+    wait_until("the node reads from the new primary", || clients().contains("cmd=xread"));
+    node.commit_message();
 }
 
 #[test]
 fn sentinels_and_servers_may_have_different_passwords() {
     let server = TestServer::start();
     let sentinels = TestSentinels::start(&server, 0, Some("of-the-sentinels"));
-    server.set("requirepass", "of-the-server");
+    server.set_config("requirepass", "of-the-server");
     let refusal = |url: &str| {
         server.write_url(url);
         open(server.options(1)).err().expect("refused").to_string()
@@ -89,7 +89,7 @@ fn sentinels_and_servers_may_have_different_passwords() {
 fn sentinels_may_share_the_password_of_the_servers() {
     let server = TestServer::start();
     let sentinels = TestSentinels::start(&server, 0, Some("shared"));
-    server.set("requirepass", "shared");
+    server.set_config("requirepass", "shared");
     server.write_url(&format!("redis-sentinel://:shared@{}/{MASTER}", sentinels.hosts()));
     open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
 }

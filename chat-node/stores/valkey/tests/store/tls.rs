@@ -4,38 +4,43 @@
 use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};
 
 use chat_log::{
-    log::{Durability, Reason},
+    log::{Durability, RejectReason},
     shared::{
         opening::{CredentialFiles, OpenError},
         store::Store,
     },
 };
 use chat_valkey::{Options, test_server::TestServer};
-use fixtures::{Authority, Pair, StoreServer};
+use fixtures::{CertificateAndKey, CertificateAuthority, StoreServer};
 use harness::reserve;
 use tempfile::TempDir;
 
 use crate::{node, open};
 
 /// The ACL rules for a room's user, as documented in `docs/valkey.md`.
-pub(crate) const RIGHTS: &str = "~chatroom:* +info +config|get +acl|dryrun +eval +evalsha +time +exists +hset +hget \
+pub(crate) const ACL_RULES: &str = "~chatroom:* +info +config|get +acl|dryrun +eval +evalsha +time +exists +hset +hget \
     +hmget +hgetall +hincrby +hdel +xadd +xrange +xread +xtrim +get +set +expire +persist +unlink +sadd +srem +smembers";
 
 /// A server with a TLS port, and a plaintext port for the test's own connections.
-struct Secure {
+struct TlsServer {
     files: TempDir,
     server: TestServer,
     /// Address of the TLS port.
     address: SocketAddr,
 }
 
-impl Secure {
-    fn start(authority: &Authority) -> Self {
+impl TlsServer {
+    fn start(authority: &CertificateAuthority) -> Self {
         let address = reserve();
         Self::start_at(address, &authority.issue(&address.ip().to_string()), authority, "no")
     }
 
-    fn start_at(address: SocketAddr, pair: &Pair, authority: &Authority, auth_clients: &str) -> Self {
+    fn start_at(
+        address: SocketAddr,
+        pair: &CertificateAndKey,
+        authority: &CertificateAuthority,
+        auth_clients: &str,
+    ) -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let file = |name: &str, text: &str| {
             let path = files.path().join(name);
@@ -63,7 +68,8 @@ impl Secure {
     }
 
     fn options(&self, ca: Option<&str>) -> Options {
-        let files = CredentialFiles { ca: ca.map(|ca| self.write("trusted", ca)), ..self.server.files() };
+        let files =
+            CredentialFiles { ca: ca.map(|ca| self.write("trusted", ca)), ..self.server.credential_files() };
         Options { files, ..self.server.options(1) }
     }
 
@@ -72,33 +78,33 @@ impl Secure {
     }
 
     /// Restarts the server with another certificate.
-    fn restart_with(&mut self, pair: &Pair) {
+    fn restart_with(&mut self, pair: &CertificateAndKey) {
         self.server.kill();
         self.write("certificate", &pair.certificate);
         self.write("key", &pair.key);
-        self.server.run();
+        self.server.start_and_wait();
     }
 
-    fn refusal(&self, ca: Option<&str>) -> OpenError {
+    fn open_error(&self, ca: Option<&str>) -> OpenError {
         open(self.options(ca)).err().expect("refused")
     }
 }
 
 #[test]
 fn a_user_with_the_documented_acl_works_over_tls() {
-    let ours = Authority::default();
-    let secure = Secure::start(&ours);
+    let ours = CertificateAuthority::default();
+    let secure = TlsServer::start(&ours);
     let mut admin = secure.server.client().expect("a connection");
     let acl = redis::cmd("ACL")
         .arg("SETUSER")
         .arg("market")
         .arg(&["on", ">sesame&more"])
-        .arg(RIGHTS.split_whitespace().collect::<Vec<_>>())
+        .arg(ACL_RULES.split_whitespace().collect::<Vec<_>>())
         .query(&mut admin);
     let () = acl.expect("a user");
     let url = |password: &str| format!("rediss://market:{password}@{}/0", secure.address);
     secure.server.write_url(&url("sesame"));
-    let refusal = secure.refusal(Some(&ours.certificate)).to_string();
+    let refusal = secure.open_error(Some(&ours.certificate)).to_string();
     assert!(refusal.ends_with("refuses the user or password of its URL"), "{refusal}");
     secure.server.write_url(&url("sesame%26more"));
     let options = secure.options(Some(&ours.certificate));
@@ -107,12 +113,12 @@ fn a_user_with_the_documented_acl_works_over_tls() {
     let mut node = node(options.clone());
     // The second snapshot reuses a chunk of the first.
     for _ in 0..2 {
-        node.store_one();
+        node.commit_message();
         node.save_snapshot();
     }
     drop(node);
     let (opened, _runtime) = open(options).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(opened.snapshots.of.len(), 1);
+    assert_eq!(opened.snapshots.by_shard.len(), 1);
     // The ACL log lists every denied command, even if the denial caused no visible failure.
     let refused: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut admin).expect("its log");
     let refused: Vec<_> =
@@ -122,14 +128,14 @@ fn a_user_with_the_documented_acl_works_over_tls() {
 
 #[test]
 fn untrusted_servers_are_rejected_with_a_reason() {
-    let (ours, theirs) = (Authority::default(), Authority::default());
+    let (ours, theirs) = (CertificateAuthority::default(), CertificateAuthority::default());
     let trusted = Some(&*ours.certificate);
-    let secure = Secure::start(&ours);
+    let secure = TlsServer::start(&ours);
     let (address, plain) = (secure.address, secure.server.address());
     let url = |url: String| secure.server.write_url(&url);
     let assert_unavailable =
         |ca: Option<&str>, message: &str| assert_unavailable(secure.options(ca), message);
-    let assert_unusable = |ca: Option<&str>, message: &str| match secure.refusal(ca) {
+    let assert_unusable = |ca: Option<&str>, message: &str| match secure.open_error(ca) {
         OpenError::Unusable(reason) => assert!(reason.contains(message), "{reason}"),
         OpenError::Unavailable(reason) => panic!("only unavailable: {reason}"),
     };
@@ -152,7 +158,7 @@ fn untrusted_servers_are_rejected_with_a_reason() {
     assert_unavailable(None, "If so, the URL must begin with rediss://");
     url(format!("rediss://{plain}"));
     // Both sides wait for the other to send first.
-    let silent = Options { connect_within: Duration::from_secs(1), ..secure.options(trusted) };
+    let silent = Options { connect_timeout: Duration::from_secs(1), ..secure.options(trusted) };
     self::assert_unavailable(silent, "If not, the URL must begin with redis://");
 }
 
@@ -166,82 +172,83 @@ fn assert_unavailable(options: Options, message: &str) {
 
 #[test]
 fn a_certificate_for_another_name_is_rejected() {
-    let ours = Authority::default();
+    let ours = CertificateAuthority::default();
     let other = ours.issue_until("store.test", 2090);
-    let secure = Secure::start_at(reserve(), &other, &ours, "no");
+    let secure = TlsServer::start_at(reserve(), &other, &ours, "no");
     assert_unavailable(secure.options(Some(&ours.certificate)), "for another name than the one in its URL");
 }
 
 #[test]
 fn a_self_signed_certificate_is_trusted_when_it_is_configured() {
     let address = reserve();
-    let [own, other] = [(); 2].map(|()| Pair::self_signed(&address.ip().to_string()));
-    let secure = Secure::start_at(address, &own, &Authority::default(), "no");
+    let [own, other] = [(); 2].map(|()| CertificateAndKey::self_signed(&address.ip().to_string()));
+    let secure = TlsServer::start_at(address, &own, &CertificateAuthority::default(), "no");
     assert_unavailable(secure.options(None), "(caFile; caFrom in a ChatRoom)");
     assert_unavailable(secure.options(Some(&other.certificate)), "(caFile; caFrom in a ChatRoom)");
-    node(secure.options(Some(&own.certificate))).store_one();
+    node(secure.options(Some(&own.certificate))).commit_message();
 }
 
 #[test]
 fn an_expired_certificate_is_rejected() {
-    let ours = Authority::default();
+    let ours = CertificateAuthority::default();
     let address = reserve();
-    let secure = Secure::start_at(address, &ours.issue_until(&address.ip().to_string(), 2020), &ours, "no");
-    let refusal = secure.refusal(Some(&ours.certificate)).to_string();
+    let secure =
+        TlsServer::start_at(address, &ours.issue_until(&address.ip().to_string(), 2020), &ours, "no");
+    let refusal = secure.open_error(Some(&ours.certificate)).to_string();
     assert!(refusal.contains("invalid certificate: certificate expired"), "{refusal}");
 }
 
 #[test]
 fn a_server_that_requires_client_certificates_is_explained() {
-    let ours = Authority::default();
+    let ours = CertificateAuthority::default();
     let address = reserve();
-    let secure = Secure::start_at(address, &ours.issue(&address.ip().to_string()), &ours, "yes");
-    let refusal = secure.refusal(Some(&ours.certificate)).to_string();
+    let secure = TlsServer::start_at(address, &ours.issue(&address.ip().to_string()), &ours, "yes");
+    let refusal = secure.open_error(Some(&ours.certificate)).to_string();
     assert!(refusal.contains("Set tls-auth-clients no"), "{refusal}");
 }
 
 #[test]
 fn a_renewed_certificate_needs_no_restart() {
-    let ours = Authority::default();
-    let mut secure = Secure::start(&ours);
+    let ours = CertificateAuthority::default();
+    let mut secure = TlsServer::start(&ours);
     let mut node = node(secure.options(Some(&ours.certificate)));
-    node.store_one();
+    node.commit_message();
     secure.restart_with(&ours.issue(&secure.address.ip().to_string()));
-    node.store_one();
+    node.commit_message();
 }
 
 #[test]
 fn the_ca_can_be_rotated() {
-    let (old, new) = (Authority::default(), Authority::default());
-    let mut secure = Secure::start(&old);
+    let (old, new) = (CertificateAuthority::default(), CertificateAuthority::default());
+    let mut secure = TlsServer::start(&old);
     let mut node = node(secure.options(Some(&old.certificate)));
-    node.store_one();
+    node.commit_message();
     // A node does not write to a server that it does not trust yet, but it keeps running.
     secure.restart_with(&new.issue(&secure.address.ip().to_string()));
-    node.wait_until_read_only(Some(Reason::StoreUnreachable));
+    node.wait_until_read_only(Some(RejectReason::StoreUnreachable));
     secure.write("trusted", &format!("{}{}", old.certificate, new.certificate));
     node.wait_until_read_only(None);
-    node.store_one();
+    node.commit_message();
     secure.write("trusted", &new.certificate);
-    node.store_one();
+    node.commit_message();
 }
 
 #[test]
 fn invalid_files_do_not_stop_a_running_node() {
-    let ours = Authority::default();
-    let mut secure = Secure::start(&ours);
+    let ours = CertificateAuthority::default();
+    let mut secure = TlsServer::start(&ours);
     let mut node = node(secure.options(Some(&ours.certificate)));
-    node.store_one();
+    node.commit_message();
     let url = fs::read_to_string(secure.server.url_file()).expect("read");
     secure.server.write_url("rediss//mistyped");
     secure.write("trusted", "nothing");
     // Existing connections continue, and new ones wait.
-    node.store_one();
+    node.commit_message();
     secure.server.kill();
-    secure.server.run();
-    node.wait_until_read_only(Some(Reason::StoreUnreachable));
+    secure.server.start_and_wait();
+    node.wait_until_read_only(Some(RejectReason::StoreUnreachable));
     secure.server.write_url(url.trim());
     secure.write("trusted", &ours.certificate);
     node.wait_until_read_only(None);
-    node.store_one();
+    node.commit_message();
 }

@@ -7,120 +7,124 @@ use std::{
 
 use anyhow::Result;
 
-use super::{FaultEnv, Proof};
+use super::{FaultEffect, FaultEnv};
 
 /// How long a flapping link stays in each state, down or up.
-const FLAPS_EVERY: Duration = Duration::from_millis(200);
+const FLAP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns a `(source, destination)` pair for every link from a node in `from` to a node in `to`.
-fn one_way(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
+fn one_way_links(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
     from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))).collect()
 }
 
-fn both_ways(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
-    [one_way(some, others), one_way(others, some)].concat()
+fn two_way_links(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
+    [one_way_links(some, others), one_way_links(others, some)].concat()
 }
 
 /// Drops all packets on `blocked_links` for the duration of the fault. Checks that writes still succeed on
 /// `healthy_nodes`, which can reach a quorum.
-fn cut(env: &mut FaultEnv<'_>, blocked_links: &[(usize, usize)], healthy_nodes: &[usize]) -> Result<Proof> {
-    env.affected.extend(env.others(healthy_nodes));
+fn partition(
+    env: &mut FaultEnv<'_>,
+    blocked_links: &[(usize, usize)],
+    healthy_nodes: &[usize],
+) -> Result<FaultEffect> {
+    env.affected_nodes.extend(env.nodes_except(healthy_nodes));
     env.infrastructure.drop_packets(blocked_links, 100)?;
     thread::sleep(env.duration);
     env.wait_progress_at(healthy_nodes)?;
     heal(env)
 }
 
-fn heal(env: &FaultEnv<'_>) -> Result<Proof> {
+fn heal(env: &FaultEnv<'_>) -> Result<FaultEffect> {
     Ok(match env.infrastructure.heal()? {
-        0 => Proof::NotSeen("no packet was lost".to_owned()),
-        packets => Proof::Seen(format!("{packets} packets lost")),
+        0 => FaultEffect::NotObserved("no packet was lost".to_owned()),
+        packets => FaultEffect::Observed(format!("{packets} packets lost")),
     })
 }
 
 /// Partitions the largest possible minority from the other nodes. The minority includes the node that leads
 /// the most shards.
-pub(super) fn cut_off_minority(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let leader = env.leader()?;
-    let nodes = env.room.nodes();
+pub(super) fn isolate_minority(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    let leader = env.busiest_leader()?;
+    let nodes = env.room.node_count();
     let minority: Vec<_> = (0..(nodes - 1) / 2).map(|n| (leader + n) % nodes).collect();
-    let majority = env.others(&minority);
-    cut(env, &both_ways(&minority, &majority), &majority)
+    let majority = env.nodes_except(&minority);
+    partition(env, &two_way_links(&minority, &majority), &majority)
 }
 
-pub(super) fn cut_off_follower(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn isolate_follower(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let follower = env.random_node();
     env.room.transfer_leadership(follower)?;
-    let others = env.others(&[follower]);
-    cut(env, &both_ways(&[follower], &others), &others)
+    let others = env.nodes_except(&[follower]);
+    partition(env, &two_way_links(&[follower], &others), &others)
 }
 
-pub(super) fn leader_cannot_receive(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let leader = env.leader()?;
-    let others = env.others(&[leader]);
-    cut(env, &one_way(&others, &[leader]), &others)
+pub(super) fn leader_cannot_receive(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    let leader = env.busiest_leader()?;
+    let others = env.nodes_except(&[leader]);
+    partition(env, &one_way_links(&others, &[leader]), &others)
 }
 
-pub(super) fn leader_cannot_send(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let leader = env.leader()?;
-    let others = env.others(&[leader]);
-    cut(env, &one_way(&[leader], &others), &others)
+pub(super) fn leader_cannot_send(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    let leader = env.busiest_leader()?;
+    let others = env.nodes_except(&[leader]);
+    partition(env, &one_way_links(&[leader], &others), &others)
 }
 
 /// Partitions the room into two halves, except for one node that can still reach both.
-pub(super) fn bridge(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn partition_with_bridge_node(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let middle = env.random_node();
-    let others = env.others(&[middle]);
+    let others = env.nodes_except(&[middle]);
     let (some, rest) = others.split_at(others.len() / 2);
-    cut(env, &both_ways(some, rest), &[middle])
+    partition(env, &two_way_links(some, rest), &[middle])
 }
 
 /// Partitions a minority that includes the leader, but keeps one link between the leader and a node of the
 /// majority.
-pub(super) fn leader_reaches_one(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let leader = env.leader()?;
-    let others = env.others(&[leader]);
-    let (isolated, majority) = others.split_at((env.room.nodes() - 1) / 2 - 1);
-    let rest = env.others(isolated);
-    let lost = [both_ways(isolated, &rest), both_ways(&[leader], &majority[1..])].concat();
+pub(super) fn isolate_minority_except_one_link(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    let leader = env.busiest_leader()?;
+    let others = env.nodes_except(&[leader]);
+    let (isolated, majority) = others.split_at((env.room.node_count() - 1) / 2 - 1);
+    let rest = env.nodes_except(isolated);
+    let lost = [two_way_links(isolated, &rest), two_way_links(&[leader], &majority[1..])].concat();
     // With three nodes, the leader and its remaining peer form a quorum, so only that peer is sure to make
     // progress.
     let healthy_nodes = if isolated.is_empty() { &majority[..1] } else { majority };
-    cut(env, &lost, healthy_nodes)
+    partition(env, &lost, healthy_nodes)
 }
 
-pub(super) fn flapping(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    let leader = env.leader()?;
-    env.affected.insert(leader);
-    let others = env.others(&[leader]);
-    let lost = both_ways(&[leader], &others);
+pub(super) fn flap_leader_links(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    let leader = env.busiest_leader()?;
+    env.affected_nodes.insert(leader);
+    let others = env.nodes_except(&[leader]);
+    let lost = two_way_links(&[leader], &others);
     let end = Instant::now() + env.duration;
     let (mut packets, mut times) = (0, 0);
     while Instant::now() < end {
         env.infrastructure.drop_packets(&lost, 100)?;
-        thread::sleep(FLAPS_EVERY);
+        thread::sleep(FLAP_INTERVAL);
         packets += env.infrastructure.heal()?;
-        thread::sleep(FLAPS_EVERY);
+        thread::sleep(FLAP_INTERVAL);
         times += 1;
     }
     env.wait_progress_at(&others)?;
     Ok(match packets {
-        0 => Proof::NotSeen("no packet was lost".to_owned()),
-        _ => Proof::Seen(format!("{times} times, {packets} packets lost")),
+        0 => FaultEffect::NotObserved("no packet was lost".to_owned()),
+        _ => FaultEffect::Observed(format!("{times} times, {packets} packets lost")),
     })
 }
 
-pub(super) fn lose_a_few(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    lossy(env, 5)
+pub(super) fn drop_5_percent(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    inject_packet_loss(env, 5)
 }
 
-pub(super) fn lose_many(env: &mut FaultEnv<'_>) -> Result<Proof> {
-    lossy(env, 20)
+pub(super) fn drop_20_percent(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
+    inject_packet_loss(env, 20)
 }
 
-fn lossy(env: &mut FaultEnv<'_>, percent: u8) -> Result<Proof> {
-    let nodes = env.others(&[]);
-    let mut all = one_way(&nodes, &nodes);
+fn inject_packet_loss(env: &mut FaultEnv<'_>, percent: u8) -> Result<FaultEffect> {
+    let nodes = env.nodes_except(&[]);
+    let mut all = one_way_links(&nodes, &nodes);
     all.retain(|(from, to)| from != to);
     env.infrastructure.drop_packets(&all, percent)?;
     thread::sleep(env.duration);

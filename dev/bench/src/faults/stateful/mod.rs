@@ -16,10 +16,10 @@ use harness::wait_until;
 
 use self::switch::Switch;
 use super::{
-    RunOptions, Runner, clocks,
-    env::{self, Proof},
+    RunOptions, ScenarioRunner, clocks,
+    env::{self, FaultEffect},
     evidence::Infrastructure,
-    report::Row,
+    report::ScenarioResult,
 };
 use crate::{
     failover::{busiest_leader, parse_node_count},
@@ -50,29 +50,29 @@ pub(crate) struct Options {
 
 impl FaultEnv<'_> {
     /// Returns the index of the node that leads the most shards.
-    pub(super) fn leader(&self) -> Result<usize> {
+    pub(super) fn busiest_leader(&self) -> Result<usize> {
         let leaders = wait_until("every shard has a leader", || self.room.leaders())?;
-        Ok(busiest_leader(&leaders, self.room.nodes()))
+        Ok(busiest_leader(&leaders, self.room.node_count()))
     }
 
     /// Returns the sum of the Raft terms of all shards. Every election increases the sum by at least one.
-    pub(super) fn terms(&self) -> Result<u64> {
+    pub(super) fn term_sum(&self) -> Result<u64> {
         let terms =
             |status: NodeStatus| status.cluster.map(|room| room.groups.iter().map(|group| group.term).sum());
-        let of_all = (0..self.room.nodes()).filter_map(|node| self.room.status(node).and_then(terms));
+        let of_all = (0..self.room.node_count()).filter_map(|node| self.room.status(node).and_then(terms));
         of_all.max().context("no node reports its terms")
     }
 
     /// Returns the highest feature level (log format version) that any node reports.
-    pub(super) fn level(&self) -> Result<u16> {
-        let levels = (0..self.room.nodes()).filter_map(|node| self.room.status(node));
+    pub(super) fn feature_level(&self) -> Result<u16> {
+        let levels = (0..self.room.node_count()).filter_map(|node| self.room.status(node));
         levels.map(|status| status.feature_level).max().context("no node reports a feature level")
     }
 
     /// Returns whether the node accepts channel mode `+C`, which the first release did not support.
     pub(super) fn accepts_new_mode(&mut self, node: usize) -> Result<bool> {
         let name = format!("modest{}", self.random.below(usize::MAX));
-        self.runtime.block_on(accepts_mode(self.room.irc(node), &name, 'C'))
+        self.runtime.block_on(accepts_mode(self.room.irc_address(node), &name, 'C'))
     }
 }
 
@@ -85,10 +85,10 @@ impl Infrastructure for Switch {
 struct Scenario {
     name: &'static str,
     /// Description of the fault, shown in the results table.
-    what: &'static str,
-    inject_fault: fn(&mut FaultEnv<'_>) -> Result<Proof>,
+    description: &'static str,
+    inject_fault: fn(&mut FaultEnv<'_>) -> Result<FaultEffect>,
     /// Whether one node's data directory is placed on a small file system.
-    small_disk: bool,
+    uses_small_disk: bool,
     /// Whether the nodes initially run an earlier release.
     starts_with_earlier_version: bool,
 }
@@ -96,9 +96,15 @@ struct Scenario {
 const fn scenario(
     name: &'static str,
     what: &'static str,
-    inject_fault: fn(&mut FaultEnv<'_>) -> Result<Proof>,
+    inject_fault: fn(&mut FaultEnv<'_>) -> Result<FaultEffect>,
 ) -> Scenario {
-    Scenario { name, what, inject_fault, small_disk: false, starts_with_earlier_version: false }
+    Scenario {
+        name,
+        description: what,
+        inject_fault,
+        uses_small_disk: false,
+        starts_with_earlier_version: false,
+    }
 }
 
 const SCENARIOS: [Scenario; 22] = [
@@ -110,40 +116,47 @@ const SCENARIOS: [Scenario; 22] = [
     scenario("kill-follower", "a node that leads no shard is killed", processes::kill_follower),
     scenario("kill-all", "all nodes are killed at once, repeatedly", processes::kill_all),
     scenario("freeze", "the node that leads the most shards is frozen", processes::freeze_leader),
-    scenario("minority", "a minority with the leader is cut off", links::cut_off_minority),
-    scenario("alone", "a node that leads no shard is cut off", links::cut_off_follower),
+    scenario("minority", "a minority with the leader is cut off", links::isolate_minority),
+    scenario("alone", "a node that leads no shard is cut off", links::isolate_follower),
     scenario("deaf", "the leader can send to the others but not receive", links::leader_cannot_receive),
     scenario("mute", "the leader can receive from the others but not send", links::leader_cannot_send),
-    scenario("bridge", "two halves are connected by one node only", links::bridge),
+    scenario("bridge", "two halves are connected by one node only", links::partition_with_bridge_node),
     scenario(
         "one-link",
         "a minority is cut off, but its leader still reaches one of the others",
-        links::leader_reaches_one,
+        links::isolate_minority_except_one_link,
     ),
-    scenario("flapping", "the leader is cut off for 200 ms, every 400 ms", links::flapping),
-    scenario("loss-5", "5 % of the packets between nodes are lost", links::lose_a_few),
-    scenario("loss-20", "20 % of the packets between nodes are lost", links::lose_many),
+    scenario("flapping", "the leader is cut off for 200 ms, every 400 ms", links::flap_leader_links),
+    scenario("loss-5", "5 % of the packets between nodes are lost", links::drop_5_percent),
+    scenario("loss-20", "20 % of the packets between nodes are lost", links::drop_20_percent),
     Scenario {
         name: "disk-full",
-        what: "the disk of a node is full, then space is freed",
-        inject_fault: disks::full,
-        small_disk: true,
+        description: "the disk of a node is full, then space is freed",
+        inject_fault: disks::fill_disk,
+        uses_small_disk: true,
         starts_with_earlier_version: false,
     },
-    scenario("flush-fails", "flushes of the leader's disk fail (EIO)", disks::flush_fails),
-    scenario("flush-stalls", "a flush of the leader's disk stalls", disks::flush_stalls),
-    scenario("flushes-slow", "every flush of every node takes 400 ms", disks::flushes_slow),
-    scenario("disk-lost", "the leader loses its disk and restarts with an empty one", disks::disk_lost),
-    scenario("disk-old", "a voter restarts with an old copy of its disk", disks::disk_old),
+    scenario("flush-fails", "flushes of the leader's disk fail (EIO)", disks::fail_fsyncs),
+    scenario("flush-stalls", "a flush of the leader's disk stalls", disks::stall_fsync),
+    scenario("flushes-slow", "every flush of every node takes 400 ms", disks::slow_down_fsyncs),
+    scenario("disk-lost", "the leader loses its disk and restarts with an empty one", disks::wipe_disk),
+    scenario("disk-old", "a voter restarts with an old copy of its disk", disks::roll_back_disk),
     scenario("clock-ahead", "the leader's clock is 30 days ahead, then corrected", |env| {
-        clocks::leader_ahead(env, busiest_leader(&env.room.wait_leaders_stable()?[1..], env.room.nodes()))
+        clocks::skew_leader_clock(
+            env,
+            busiest_leader(&env.room.wait_leaders_stable()?[1..], env.room.node_count()),
+        )
     }),
-    scenario("clocks-ahead", "the clocks of all nodes are 30 days ahead, then corrected", clocks::all_ahead),
+    scenario(
+        "clocks-ahead",
+        "the clocks of all nodes are 30 days ahead, then corrected",
+        clocks::skew_all_clocks,
+    ),
     Scenario {
         name: "upgrade",
-        what: "the nodes are upgraded one after the other",
-        inject_fault: processes::upgrade,
-        small_disk: false,
+        description: "the nodes are upgraded one after the other",
+        inject_fault: processes::rolling_upgrade,
+        uses_small_disk: false,
         starts_with_earlier_version: true,
     },
 ];
@@ -151,17 +164,17 @@ const SCENARIOS: [Scenario; 22] = [
 pub(crate) fn run(options: &Options) -> Result<()> {
     let nodes = options.nodes + usize::from(options.split_history);
     let mut switch = Switch::new(nodes)?;
-    let mut runner = Runner::new(&options.run)?;
+    let mut runner = ScenarioRunner::new(&options.run)?;
     let wanted = |scenario: &&Scenario| {
         options.only.is_empty() || options.only.iter().any(|name| name == scenario.name)
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
-        let mut room = Room::stateful(&options.run.chat_node, nodes, options.run.shards)?;
-        room.tolerate = Some(u16::try_from(options.nodes / 2)?);
+        let mut room = Room::new_stateful(&options.run.chat_node, nodes, options.run.shards)?;
+        room.tolerated_failures = Some(u16::try_from(options.nodes / 2)?);
         room.splits_history = options.split_history;
         let split = if options.split_history { " --split-history" } else { "" };
         let repeat = format!("--nodes {}{split}", options.nodes);
-        runner.run_scenario((scenario.name, scenario.what), &repeat, room, |runner, room, row| {
+        runner.run_scenario((scenario.name, scenario.description), &repeat, room, |runner, room, row| {
             inject_fault(options, &mut switch, scenario, runner, room, row)
         });
     }
@@ -172,21 +185,21 @@ fn inject_fault(
     options: &Options,
     switch: &mut Switch,
     scenario: &Scenario,
-    runner: &Runner<'_>,
+    runner: &ScenarioRunner<'_>,
     room: &mut Room,
-    row: &mut Row,
-) -> Result<Proof> {
+    row: &mut ScenarioResult,
+) -> Result<FaultEffect> {
     switch.heal()?;
     switch.connect(room)?;
-    let _disk = scenario.small_disk.then(|| disks::small_disk(room)).transpose()?;
+    let _disk = scenario.uses_small_disk.then(|| disks::mount_small_disk(room)).transpose()?;
     if scenario.starts_with_earlier_version {
         room.use_earlier_version(options.earlier.as_deref());
     }
-    let proof = runner.under_load(room, Room::bootstrap, switch, row, scenario.inject_fault)?;
-    let mut histories = (0..room.nodes()).filter_map(|n| room.status(n)?.cluster?.history);
+    let proof = runner.run_under_load(room, Room::bootstrap, switch, row, scenario.inject_fault)?;
+    let mut histories = (0..room.node_count()).filter_map(|n| room.status(n)?.cluster?.history);
     if options.split_history && histories.all(|history| history.shards_with(HistoryExtent::Newest).is_empty())
     {
-        return Ok(Proof::NotSeen("no node has dropped history: increase --seconds".to_owned()));
+        return Ok(FaultEffect::NotObserved("no node has dropped history: increase --seconds".to_owned()));
     }
     Ok(proof)
 }

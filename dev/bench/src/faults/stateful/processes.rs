@@ -6,65 +6,65 @@ use anyhow::{Result, ensure};
 use chat_entry::ids::FeatureLevel;
 use harness::{process::Signal, wait_until};
 
-use super::{super::STOPS, FaultEnv, Proof};
+use super::{super::FREEZE_DURATIONS, FaultEffect, FaultEnv};
 use crate::process::is_stopped;
 
-pub(super) fn kill_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn kill_leader(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let end = Instant::now() + env.duration;
     let mut killed = 0;
     while killed == 0 || Instant::now() < end {
-        let victim = env.leader()?;
-        env.affected.insert(victim);
+        let victim = env.busiest_leader()?;
+        env.affected_nodes.insert(victim);
         env.room.kill(victim);
         env.room.wait_leaders_moved(victim)?;
-        thread::sleep(env.random_time(0, 2_000));
+        thread::sleep(env.random_duration(0, 2_000));
         env.room.start_node(victim)?;
         env.wait_settled()?;
         killed += 1;
     }
-    Ok(Proof::Seen(format!("{killed} killed, other nodes led their shards")))
+    Ok(FaultEffect::Observed(format!("{killed} killed, other nodes led their shards")))
 }
 
-pub(super) fn kill_follower(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn kill_follower(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let victim = env.random_node();
-    env.affected.insert(victim);
+    env.affected_nodes.insert(victim);
     env.room.transfer_leadership(victim)?;
     let led = env.room.leaders().is_none_or(|leaders| leaders.contains(&victim));
     env.room.kill(victim);
     thread::sleep(env.duration);
-    env.wait_progress_at(&env.others(&[victim]))?;
+    env.wait_progress_at(&env.nodes_except(&[victim]))?;
     env.room.start_node(victim)?;
     env.wait_settled()?;
     if led {
-        return Ok(Proof::NotSeen("the node led a shard when it was killed".to_owned()));
+        return Ok(FaultEffect::NotObserved("the node led a shard when it was killed".to_owned()));
     }
-    Ok(Proof::Seen("the node led no shard when it was killed".to_owned()))
+    Ok(FaultEffect::Observed("the node led no shard when it was killed".to_owned()))
 }
 
-pub(super) fn kill_all(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn kill_all(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let end = Instant::now() + env.duration;
-    let nodes = env.others(&[]);
-    env.affected.extend(&nodes);
+    let nodes = env.nodes_except(&[]);
+    env.affected_nodes.extend(&nodes);
     let mut times = 0;
     while times == 0 || Instant::now() < end {
         nodes.iter().for_each(|node| env.room.kill(*node));
-        thread::sleep(env.random_time(0, 1_000));
+        thread::sleep(env.random_duration(0, 1_000));
         for node in &nodes {
             env.room.start_node(*node)?;
-            thread::sleep(env.random_time(0, 300));
+            thread::sleep(env.random_duration(0, 300));
         }
         env.wait_settled()?;
         env.wait_progress_at(&nodes)?;
         times += 1;
     }
-    Ok(Proof::Seen(format!("all nodes were down at once, {times} times")))
+    Ok(FaultEffect::Observed(format!("all nodes were down at once, {times} times")))
 }
 
-pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let mut were_stopped = true;
-    for stop in STOPS {
-        let victim = env.leader()?;
-        env.affected.insert(victim);
+    for stop in FREEZE_DURATIONS {
+        let victim = env.busiest_leader()?;
+        env.affected_nodes.insert(victim);
         let id = env.room.process(victim)?.id();
         env.room.signal(victim, Signal::STOP)?;
         thread::sleep(stop);
@@ -72,43 +72,46 @@ pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<Proof> {
         env.room.signal(victim, Signal::CONT)?;
         env.wait_settled()?;
     }
-    let stops = STOPS.map(|stop| format!("{} s", stop.as_secs_f64())).join(", ");
+    let stops = FREEZE_DURATIONS.map(|stop| format!("{} s", stop.as_secs_f64())).join(", ");
     Ok(match were_stopped {
-        true => Proof::Seen(format!("stopped for {stops}")),
-        false => Proof::NotSeen("a process was not frozen".to_owned()),
+        true => FaultEffect::Observed(format!("stopped for {stops}")),
+        false => FaultEffect::NotObserved("a process was not frozen".to_owned()),
     })
 }
 
 /// The feature level (log format version) that introduced channel mode `+C`.
-const NEW_MODE_SINCE: u16 = 2;
+const NEW_MODE_FEATURE_LEVEL: u16 = 2;
 
 /// Performs a rolling upgrade, and checks that new log features are enabled only after the last node is
 /// upgraded.
-pub(super) fn upgrade(env: &mut FaultEnv<'_>) -> Result<Proof> {
+pub(super) fn rolling_upgrade(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let supported = FeatureLevel::SUPPORTED.0;
-    let nodes = env.others(&[]);
-    env.affected.extend(&nodes);
+    let nodes = env.nodes_except(&[]);
+    env.affected_nodes.extend(&nodes);
     // An earlier release may support any feature level, including the current one.
-    let earlier = env.room.held_level(nodes[0]).map_or_else(|| env.level(), Ok)?;
+    let earlier = env.room.max_feature_level(nodes[0]).map_or_else(|| env.feature_level(), Ok)?;
     for node in &nodes {
         let name = env.room.name(*node).to_owned();
         ensure!(
-            env.level()? <= earlier,
+            env.feature_level()? <= earlier,
             "the feature level rose while {name} ran a version that does not support it"
         );
         ensure!(
-            earlier >= NEW_MODE_SINCE || !env.accepts_new_mode(*node)?,
+            earlier >= NEW_MODE_FEATURE_LEVEL || !env.accepts_new_mode(*node)?,
             "{name} accepts a command that other nodes cannot read"
         );
         env.room.signal(*node, Signal::TERM)?;
-        env.room.wait_ended(*node)?;
-        env.room.use_present_version(*node);
+        env.room.wait_for_exit(*node)?;
+        env.room.use_current_version(*node);
         env.room.start_node(*node)?;
         env.wait_settled()?;
     }
-    wait_until("the feature level has risen", || (env.level().ok()? == supported).then_some(()))?;
+    wait_until("the feature level has risen", || (env.feature_level().ok()? == supported).then_some(()))?;
     wait_until("the room accepts the new channel mode", || {
         env.accepts_new_mode(nodes[0]).ok()?.then_some(())
     })?;
-    Ok(Proof::Seen(format!("{} nodes upgraded, from feature level {earlier} to {supported}", nodes.len())))
+    Ok(FaultEffect::Observed(format!(
+        "{} nodes upgraded, from feature level {earlier} to {supported}",
+        nodes.len()
+    )))
 }

@@ -11,22 +11,22 @@ use harness::{
     wait_until,
 };
 
-use crate::{process::in_network, room::Room};
+use crate::{process::command_in_netns, room::Room};
 
 /// Returns the IP address of the node at `index` on the bridge network.
-fn address(index: usize) -> String {
+fn node_ip(index: usize) -> String {
     format!("10.77.0.{}", index + 1)
 }
 
 pub(super) struct Switch {
     /// One sleeping process per node, which keeps the node's network namespace alive.
-    holders: Vec<Process>,
+    namespace_holders: Vec<Process>,
 }
 
 impl Switch {
     pub(super) fn new(nodes: usize) -> Result<Self> {
-        ensure_own_network()?;
-        ip(
+        ensure_own_network_namespace()?;
+        run_ip_batch(
             None,
             "link set lo up\nlink add br0 type bridge\nlink set br0 up\naddr add 10.77.0.254/24 dev br0\n",
         )?;
@@ -38,23 +38,26 @@ impl Switch {
             wait_until("a process has its own network", || {
                 fs::read_link(format!("/proc/{id}/ns/net")).ok().filter(|network| *network != here)
             })?;
-            ip(
+            run_ip_batch(
                 None,
                 &format!(
                     "link add node{n} type veth peer name eth0 netns {id}\nlink set node{n} master br0 up\n"
                 ),
             )?;
-            let address = address(n);
-            ip(Some(id), &format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"))?;
+            let address = node_ip(n);
+            run_ip_batch(
+                Some(id),
+                &format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"),
+            )?;
             holders.push(holder);
         }
-        Ok(Self { holders })
+        Ok(Self { namespace_holders: holders })
     }
 
     /// Assigns each node of `room` to its own network namespace. Must be called before the nodes start.
     pub(super) fn connect(&self, room: &mut Room) -> Result<()> {
-        for (n, holder) in self.holders.iter().enumerate() {
-            room.move_to_network(n, holder.id(), address(n).parse()?);
+        for (n, holder) in self.namespace_holders.iter().enumerate() {
+            room.move_to_network(n, holder.id(), node_ip(n).parse()?);
         }
         Ok(())
     }
@@ -63,7 +66,7 @@ impl Switch {
     /// earlier rules.
     pub(super) fn drop_packets(&self, pairs: &[(usize, usize)], percent: u8) -> Result<()> {
         let pairs: Vec<_> =
-            pairs.iter().map(|(from, to)| format!("{} . {}", address(*from), address(*to))).collect();
+            pairs.iter().map(|(from, to)| format!("{} . {}", node_ip(*from), node_ip(*to))).collect();
         let random_match =
             if percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
         let rules = format!(
@@ -78,12 +81,12 @@ impl Switch {
     pub(super) fn heal(&self) -> Result<u64> {
         let rules = run(Command::new("nft").args(["list", "ruleset"]), "")?;
         run(Command::new("nft").args(["flush", "ruleset"]), "")?;
-        Ok(dropped(&rules))
+        Ok(count_dropped_packets(&rules))
     }
 }
 
 /// Returns the sum of the packet counters in the output of `nft list ruleset`.
-fn dropped(rules: &str) -> u64 {
+fn count_dropped_packets(rules: &str) -> u64 {
     let counts = rules
         .split("counter packets ")
         .skip(1)
@@ -93,7 +96,7 @@ fn dropped(rules: &str) -> u64 {
 
 /// Fails unless this process runs in its own network namespace. This protects the host's network
 /// configuration.
-fn ensure_own_network() -> Result<()> {
+fn ensure_own_network_namespace() -> Result<()> {
     let devices = fs::read_to_string("/proc/self/net/dev")?;
     let has_other_devices =
         devices.lines().skip(2).filter_map(|line| line.split(':').next()).any(|name| name.trim() != "lo");
@@ -106,8 +109,9 @@ fn ensure_own_network() -> Result<()> {
 
 /// Runs a batch of `ip` commands, one per line. If `netns_pid` is set, they run in the network namespace of
 /// that process.
-fn ip(netns_pid: Option<u32>, batch: &str) -> Result<()> {
-    let mut command = netns_pid.map_or_else(|| Command::new("ip"), |netns_pid| in_network(netns_pid, "ip"));
+fn run_ip_batch(netns_pid: Option<u32>, batch: &str) -> Result<()> {
+    let mut command =
+        netns_pid.map_or_else(|| Command::new("ip"), |netns_pid| command_in_netns(netns_pid, "ip"));
     run(command.args(["-batch", "-"]), batch).map(drop)
 }
 
@@ -118,7 +122,7 @@ mod tests {
     #[test]
     fn dropped_packets_are_read_from_the_rules() {
         let rules = "ip saddr . ip daddr { 10.77.0.1 . 10.77.0.2 } counter packets 12 bytes 720 drop\n}";
-        assert_eq!(dropped(rules), 12);
-        assert_eq!(dropped(""), 0);
+        assert_eq!(count_dropped_packets(rules), 12);
+        assert_eq!(count_dropped_packets(""), 0);
     }
 }

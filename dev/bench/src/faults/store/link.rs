@@ -23,13 +23,13 @@ use tokio::{
 };
 
 /// Maximum number of bytes that the proxy forwards in one write.
-const SEGMENT_BYTES: usize = 4 << 10;
+const MAX_SEGMENT_BYTES: usize = 4 << 10;
 /// Minimum and maximum delay per forwarded segment on a slow link, in milliseconds. This gives an average
 /// throughput of about 150 kB/s.
-const SEGMENT_MS: (usize, usize) = (5, 50);
+const SEGMENT_DELAY_RANGE_MS: (usize, usize) = (5, 50);
 
 /// Time after which the store's side of a half-open connection is reset, to simulate a TCP keepalive timeout.
-const KEEPALIVE: Duration = Duration::from_secs(20);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A TCP proxy between a node and its store that can reset, stall or delay connections. Dropping it closes
 /// all its connections.
@@ -40,7 +40,7 @@ pub(super) struct Link {
 }
 
 struct State {
-    condition: watch::Sender<Condition>,
+    condition: watch::Sender<LinkCondition>,
     random: Mutex<Random>,
     resets: AtomicUsize,
     half_open: AtomicUsize,
@@ -48,11 +48,11 @@ struct State {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Condition {
+struct LinkCondition {
     is_cut: bool,
     is_slow: bool,
     /// A counter that is incremented to make all existing connections half-open.
-    forgotten: usize,
+    generation: usize,
 }
 
 impl Link {
@@ -83,8 +83,8 @@ impl Link {
 
     /// Makes all existing connections half-open: their sockets stay open, but no data is forwarded. New
     /// connections work normally.
-    pub(super) fn forget_connections(&self) {
-        self.state.condition.send_modify(|condition| condition.forgotten += 1);
+    pub(super) fn make_half_open(&self) {
+        self.state.condition.send_modify(|condition| condition.generation += 1);
     }
 
     pub(super) fn repair(&self) {
@@ -95,17 +95,17 @@ impl Link {
     }
 
     /// Returns the number of connections that the proxy has reset.
-    pub(super) fn resets(&self) -> usize {
+    pub(super) fn reset_count(&self) -> usize {
         self.state.resets.load(Ordering::Relaxed)
     }
 
     /// Returns the number of connections that the proxy has made half-open.
-    pub(super) fn half_open(&self) -> usize {
+    pub(super) fn half_open_count(&self) -> usize {
         self.state.half_open.load(Ordering::Relaxed)
     }
 
     /// Returns the number of data segments that the proxy has delayed.
-    pub(super) fn delayed(&self) -> usize {
+    pub(super) fn delayed_segment_count(&self) -> usize {
         self.state.delayed.load(Ordering::Relaxed)
     }
 }
@@ -122,25 +122,25 @@ async fn accept(listener: TcpListener, server: SocketAddr, state: Arc<State>) {
     loop {
         // Ignore accept errors: the peer may have closed the connection before it was accepted.
         let Ok((node, _)) = listener.accept().await else { continue };
-        connections.spawn(connect(node, server, Arc::clone(&state)));
+        connections.spawn(proxy_connection(node, server, Arc::clone(&state)));
         while connections.try_join_next().is_some() {}
     }
 }
 
 /// Proxies one connection until it is closed, reset or made half-open.
-async fn connect(mut node: TcpStream, server: SocketAddr, state: Arc<State>) {
+async fn proxy_connection(mut node: TcpStream, server: SocketAddr, state: Arc<State>) {
     let mut condition = state.condition.subscribe();
-    let Condition { is_cut, forgotten, .. } = *condition.borrow();
+    let LinkCondition { is_cut, generation: forgotten, .. } = *condition.borrow();
     // If the store is down, the node sees its connection close immediately.
     let Ok(mut store) = TcpStream::connect(server).await else { return };
     let _ = (node.set_nodelay(true), store.set_nodelay(true));
-    let changed = condition.wait_for(|now| is_cut || now.is_cut || now.forgotten != forgotten);
+    let changed = condition.wait_for(|now| is_cut || now.is_cut || now.generation != forgotten);
     let is_cut = tokio::select! {
         // Check for a fault first, so that no data is forwarded after the fault starts.
         biased;
-        changed = changed => changed.is_ok_and(|now| now.forgotten == forgotten),
+        changed = changed => changed.is_ok_and(|now| now.generation == forgotten),
         // One side closed the connection, or an I/O error occurred.
-        _ = carry(&mut node, &mut store, &state) => return,
+        _ = forward_both_ways(&mut node, &mut store, &state) => return,
     };
     if is_cut {
         state.resets.fetch_add(1, Ordering::Relaxed);
@@ -149,20 +149,20 @@ async fn connect(mut node: TcpStream, server: SocketAddr, state: Arc<State>) {
     } else {
         state.half_open.fetch_add(1, Ordering::Relaxed);
         // Keep both sockets open without reading from them.
-        sleep(KEEPALIVE).await;
+        sleep(KEEPALIVE_TIMEOUT).await;
         let _ = store.set_zero_linger();
         drop(store);
         std::future::pending::<()>().await;
     }
 }
 
-async fn carry(node: &mut TcpStream, store: &mut TcpStream, state: &State) -> io::Result<()> {
+async fn forward_both_ways(node: &mut TcpStream, store: &mut TcpStream, state: &State) -> io::Result<()> {
     let ((from_node, to_node), (from_store, to_store)) = (node.split(), store.split());
-    tokio::try_join!(copy(from_node, to_store, state), copy(from_store, to_node, state)).map(drop)
+    tokio::try_join!(forward(from_node, to_store, state), forward(from_store, to_node, state)).map(drop)
 }
 
-async fn copy(mut from: tcp::ReadHalf<'_>, mut to: tcp::WriteHalf<'_>, state: &State) -> io::Result<()> {
-    let mut segment = [0; SEGMENT_BYTES];
+async fn forward(mut from: tcp::ReadHalf<'_>, mut to: tcp::WriteHalf<'_>, state: &State) -> io::Result<()> {
+    let mut segment = [0; MAX_SEGMENT_BYTES];
     loop {
         let read = from.read(&mut segment).await?;
         if read == 0 {
@@ -178,7 +178,7 @@ async fn copy(mut from: tcp::ReadHalf<'_>, mut to: tcp::WriteHalf<'_>, state: &S
 
 impl State {
     fn random_delay(&self) -> Duration {
-        let (shortest, longest) = SEGMENT_MS;
+        let (shortest, longest) = SEGMENT_DELAY_RANGE_MS;
         let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
         Duration::from_millis((shortest + random.below(longest - shortest)) as u64)
     }
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     /// Starts an echo server behind a proxy, and opens a connection through the proxy.
-    fn connected() -> (Runtime, Link, TcpStream) {
+    fn connect_through_link() -> (Runtime, Link, TcpStream) {
         let runtime = Runtime::new().expect("a runtime");
         let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
         let server = listener.local_addr().expect("an address");
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_cut_link_resets_connections_until_it_is_repaired() {
-        let (_runtime, link, mut socket) = connected();
+        let (_runtime, link, mut socket) = connect_through_link();
         link.cut();
         let error = socket.read_exact(&mut [0; 1]).expect_err("the connection ends");
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
@@ -226,25 +226,25 @@ mod tests {
         again().expect_err("new connections end as well");
         link.repair();
         again().expect("new connections work");
-        assert_eq!(link.resets(), 2);
+        assert_eq!(link.reset_count(), 2);
     }
 
     #[test]
     fn a_half_open_connection_stays_silent_while_new_ones_work() {
-        let (_runtime, link, mut socket) = connected();
-        link.forget_connections();
+        let (_runtime, link, mut socket) = connect_through_link();
+        link.make_half_open();
         let error = echo(&mut socket).expect_err("no answer");
         assert_eq!(error.kind(), ErrorKind::WouldBlock);
         let mut socket = TcpStream::connect(link.address).expect("connected");
         echo(&mut socket).expect("a new connection works");
-        assert_eq!(link.half_open(), 1);
+        assert_eq!(link.half_open_count(), 1);
     }
 
     #[test]
     fn a_slow_link_delays_what_it_carries() {
-        let (_runtime, link, mut socket) = connected();
+        let (_runtime, link, mut socket) = connect_through_link();
         link.slow_down();
         echo(&mut socket).expect("it still works");
-        assert_eq!(link.delayed(), 2);
+        assert_eq!(link.delayed_segment_count(), 2);
     }
 }

@@ -1,7 +1,7 @@
 //! Fault scenarios for the store of a stateless room, and for the network links to the store.
 
 mod link;
-mod servers;
+mod scenarios;
 
 use std::path::Path;
 
@@ -12,10 +12,10 @@ use tokio::runtime::Runtime;
 
 use self::link::Link;
 use super::{
-    RunOptions, Runner, clocks,
-    env::{FaultEnv, Proof},
+    RunOptions, ScenarioRunner, clocks,
+    env::{FaultEffect, FaultEnv},
     evidence::Infrastructure,
-    report::Row,
+    report::ScenarioResult,
     small_disk::SmallDisk,
 };
 use crate::{
@@ -41,99 +41,99 @@ pub(crate) struct Options {
 struct Scenario {
     name: &'static str,
     /// Description of the fault, shown in the results table.
-    what: &'static str,
+    description: &'static str,
     fault: Fault,
 }
 
 /// A function that injects a fault, tagged with the store setup that it requires.
 enum Fault {
-    Single(fn(&mut FaultEnv<'_, LinkedStore>) -> Result<Proof>),
+    SingleServer(fn(&mut FaultEnv<'_, ProxiedStore>) -> Result<FaultEffect>),
     /// A fault that requires a single store server on a small file system.
-    SmallDisk(fn(&mut FaultEnv<'_, LinkedStore>) -> Result<Proof>),
-    Replicated(fn(&mut FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<Proof>),
+    SmallDisk(fn(&mut FaultEnv<'_, ProxiedStore>) -> Result<FaultEffect>),
+    Replicated(fn(&mut FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<FaultEffect>),
 }
 
 const SCENARIOS: [Scenario; 9] = [
     Scenario {
         name: "kill-store",
-        what: "the store is killed repeatedly",
-        fault: Fault::Single(servers::kill_store),
+        description: "the store is killed repeatedly",
+        fault: Fault::SingleServer(scenarios::kill_store),
     },
     Scenario {
         name: "freeze-store",
-        what: "the store is frozen",
-        fault: Fault::Single(servers::freeze_store),
+        description: "the store is frozen",
+        fault: Fault::SingleServer(scenarios::freeze_store),
     },
     Scenario {
         name: "cut",
-        what: "connections to the store are reset, repeatedly",
-        fault: Fault::Single(servers::cut_links),
+        description: "connections to the store are reset, repeatedly",
+        fault: Fault::SingleServer(scenarios::cut_links),
     },
     Scenario {
         name: "half-open",
-        what: "connections to the store become half-open",
-        fault: Fault::Single(servers::half_open_links),
+        description: "connections to the store become half-open",
+        fault: Fault::SingleServer(scenarios::half_open_links),
     },
     Scenario {
         name: "slow-link",
-        what: "the links to the store are slow",
-        fault: Fault::Single(servers::slow_links),
+        description: "the links to the store are slow",
+        fault: Fault::SingleServer(scenarios::slow_links),
     },
     Scenario {
         name: "disk-full",
-        what: "the disk of the store is full, then space is freed",
-        fault: Fault::SmallDisk(servers::fill_disk),
+        description: "the disk of the store is full, then space is freed",
+        fault: Fault::SmallDisk(scenarios::fill_disk),
     },
     Scenario {
         name: "failover",
-        what: "the store fails over to another server, repeatedly",
-        fault: Fault::Replicated(servers::fail_over),
+        description: "the store fails over to another server, repeatedly",
+        fault: Fault::Replicated(scenarios::fail_over),
     },
     Scenario {
         name: "kill-node",
-        what: "chat nodes are killed while the store works",
-        fault: Fault::Single(servers::kill_nodes),
+        description: "chat nodes are killed while the store works",
+        fault: Fault::SingleServer(scenarios::kill_nodes),
     },
     Scenario {
         name: "clocks-ahead",
-        what: "the clocks of the chat nodes are 30 days ahead, then corrected",
-        fault: Fault::Single(clocks::ahead_of_store),
+        description: "the clocks of the chat nodes are 30 days ahead, then corrected",
+        fault: Fault::SingleServer(clocks::skew_stateless_clocks),
     },
 ];
 
 /// Size of the store's file system in the disk-full scenario. An empty PostgreSQL server needs about 40 MiB.
-const SMALL_MIB: u32 = 256;
+const SMALL_DISK_MIB: u32 = 256;
 
 /// A single store server that each node reaches through its own fault-injecting TCP proxy.
-struct LinkedStore {
+struct ProxiedStore {
     // Declared first, so that it is dropped while the server is still running.
     _disk: Option<SmallDisk>,
     links: Vec<Link>,
     server: Box<dyn StoreServer>,
 }
 
-impl LinkedStore {
+impl ProxiedStore {
     fn start(kind: StoreKind, room: &Room, runtime: &Runtime, seed: u64, small_disk: bool) -> Result<Self> {
         let mut server = kind.start();
         let disk = if small_disk {
             server.kill();
-            let disk = SmallDisk::below(server.directory(), SMALL_MIB)?;
-            server.run();
+            let disk = SmallDisk::mount_with_contents(server.directory(), SMALL_DISK_MIB)?;
+            server.start_and_wait();
             Some(disk)
         } else {
             None
         };
         let mut links = Vec::new();
-        for n in 0..room.nodes() {
+        for n in 0..room.node_count() {
             let link = Link::new(runtime, server.address(), seed + n as u64)?;
-            room.write_url(n, &server.url_at(link.address))?;
+            room.write_store_url(n, &server.url_at(link.address))?;
             links.push(link);
         }
         Ok(Self { _disk: disk, links, server })
     }
 }
 
-impl Infrastructure for LinkedStore {
+impl Infrastructure for ProxiedStore {
     fn directories(&self) -> Vec<&Path> {
         vec![self.server.directory()]
     }
@@ -146,15 +146,15 @@ impl Infrastructure for Box<dyn ReplicatedStore> {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let mut runner = Runner::new(&options.run)?;
+    let mut runner = ScenarioRunner::new(&options.run)?;
     let wanted = |scenario: &&Scenario| {
         options.only.is_empty() || options.only.iter().any(|name| name == scenario.name)
     };
     for scenario in SCENARIOS.iter().filter(wanted) {
         let RunOptions { chat_node, shards, .. } = &options.run;
-        let room = Room::over_store(chat_node, options.store, options.nodes as usize, *shards)?;
-        let repeat = format!("--store {} --nodes {}", options.store.key(), options.nodes);
-        runner.run_scenario((scenario.name, scenario.what), &repeat, room, |runner, room, row| {
+        let room = Room::new_stateless(chat_node, options.store, options.nodes as usize, *shards)?;
+        let repeat = format!("--store {} --nodes {}", options.store.cli_name(), options.nodes);
+        runner.run_scenario((scenario.name, scenario.description), &repeat, room, |runner, room, row| {
             inject_fault(options.store, &scenario.fault, runner, room, row)
         });
     }
@@ -164,20 +164,20 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn inject_fault(
     kind: StoreKind,
     fault: &Fault,
-    runner: &Runner<'_>,
+    runner: &ScenarioRunner<'_>,
     room: &mut Room,
-    row: &mut Row,
-) -> Result<Proof> {
+    row: &mut ScenarioResult,
+) -> Result<FaultEffect> {
     match fault {
-        Fault::Single(inject_fault) | Fault::SmallDisk(inject_fault) => {
+        Fault::SingleServer(inject_fault) | Fault::SmallDisk(inject_fault) => {
             let small_disk = matches!(fault, Fault::SmallDisk(_));
-            let mut store = LinkedStore::start(kind, room, &runner.runtime, runner.seed, small_disk)?;
-            runner.under_load(room, Room::start_nodes, &mut store, row, inject_fault)
+            let mut store = ProxiedStore::start(kind, room, &runner.runtime, runner.seed, small_disk)?;
+            runner.run_under_load(room, Room::start_nodes, &mut store, row, inject_fault)
         }
         Fault::Replicated(inject_fault) => {
             let mut store = kind.start_replicated();
-            (0..room.nodes()).try_for_each(|n| room.write_url(n, &store.url()))?;
-            runner.under_load(room, Room::start_nodes, &mut store, row, inject_fault)
+            (0..room.node_count()).try_for_each(|n| room.write_store_url(n, &store.url()))?;
+            runner.run_under_load(room, Room::start_nodes, &mut store, row, inject_fault)
         }
     }
 }

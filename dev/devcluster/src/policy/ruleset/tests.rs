@@ -6,12 +6,12 @@ use super::*;
 ///
 /// The namespace `chat` has two pods on node0 and one pod on node1. The namespace `people` has one pod on
 /// node1.
-fn rules_of(policies: &[Value]) -> String {
-    rules_with(policies, |ipv4| json!([{"ip": ipv4}]))
+fn ruleset_for(policies: &[Value]) -> String {
+    ruleset_with_addresses(policies, |ipv4| json!([{"ip": ipv4}]))
 }
 
 /// Like [`ruleset_for`], but `addresses` maps each pod's IPv4 address to its `podIPs` list.
-fn rules_with(policies: &[Value], addresses: impl Fn(&str) -> Value) -> String {
+fn ruleset_with_addresses(policies: &[Value], addresses: impl Fn(&str) -> Value) -> String {
     let pod = |namespace: &str, name: &str, app: &str, node: &str, ip: &str| {
         json!({
             "metadata": {"namespace": namespace, "name": name, "labels": {"app": app}},
@@ -47,7 +47,7 @@ fn policy(spec: &Value) -> Value {
 /// Returns the rules of the named chain, or `None` if the chain does not exist.
 ///
 /// Asserts that the last rule is a drop, and omits that rule from the result.
-fn chain<'a>(ruleset: &'a str, name: &str) -> Option<Vec<&'a str>> {
+fn chain_rules<'a>(ruleset: &'a str, name: &str) -> Option<Vec<&'a str>> {
     let start = ruleset.find(&format!("chain {name} {{"))?;
     let body = ruleset[start..].lines().skip(1);
     let mut rules: Vec<_> = body.map(str::trim).take_while(|line| *line != "}").collect();
@@ -57,34 +57,34 @@ fn chain<'a>(ruleset: &'a str, name: &str) -> Option<Vec<&'a str>> {
 
 #[test]
 fn without_policies_nothing_is_dropped() {
-    assert!(!rules_of(&[]).contains("drop"));
+    assert!(!ruleset_for(&[]).contains("drop"));
 }
 
 #[test]
 fn an_empty_policy_denies_ingress_to_the_local_pods_it_selects_and_nothing_else() {
-    let rules = rules_of(&[policy(&json!({"podSelector": {"matchLabels": {"app": "chat"}}}))]);
-    assert_eq!(chain(&rules, "to-10-244-0-2"), Some(vec![]));
-    assert_eq!(chain(&rules, "to-10-244-0-3"), None, "the policy does not select it");
-    assert_eq!(chain(&rules, "to-10-244-1-2"), None, "it is on another node");
-    assert_eq!(chain(&rules, "from-10-244-0-2"), None, "the policy does not name egress");
+    let rules = ruleset_for(&[policy(&json!({"podSelector": {"matchLabels": {"app": "chat"}}}))]);
+    assert_eq!(chain_rules(&rules, "to-10-244-0-2"), Some(vec![]));
+    assert_eq!(chain_rules(&rules, "to-10-244-0-3"), None, "the policy does not select it");
+    assert_eq!(chain_rules(&rules, "to-10-244-1-2"), None, "it is on another node");
+    assert_eq!(chain_rules(&rules, "from-10-244-0-2"), None, "the policy does not name egress");
     assert!(rules.contains("ip daddr vmap { 10.244.0.2 : jump to-10-244-0-2 }"), "{rules}");
 }
 
 #[test]
 fn egress_is_isolated_when_it_is_named_or_has_rules() {
-    let named = rules_of(&[policy(&json!({"podSelector": {}, "policyTypes": ["Egress"]}))]);
-    assert_eq!(chain(&named, "from-10-244-0-2"), Some(vec![]));
-    assert_eq!(chain(&named, "to-10-244-0-2"), None);
-    let implied = rules_of(&[policy(&json!({"podSelector": {}, "egress": [{}]}))]);
-    assert_eq!(chain(&implied, "from-10-244-0-2"), Some(vec!["return"]));
-    assert_eq!(chain(&implied, "to-10-244-0-2"), Some(vec![]));
+    let named = ruleset_for(&[policy(&json!({"podSelector": {}, "policyTypes": ["Egress"]}))]);
+    assert_eq!(chain_rules(&named, "from-10-244-0-2"), Some(vec![]));
+    assert_eq!(chain_rules(&named, "to-10-244-0-2"), None);
+    let implied = ruleset_for(&[policy(&json!({"podSelector": {}, "egress": [{}]}))]);
+    assert_eq!(chain_rules(&implied, "from-10-244-0-2"), Some(vec!["return"]));
+    assert_eq!(chain_rules(&implied, "to-10-244-0-2"), Some(vec![]));
 }
 
 #[test]
 fn peers_are_pods_of_the_policys_namespace_unless_namespaces_are_selected() {
     let from = |peer: Value| {
-        let rules = rules_of(&[policy(&json!({"podSelector": {}, "ingress": [{"from": [peer]}]}))]);
-        chain(&rules, "to-10-244-0-2").unwrap().join("\n")
+        let rules = ruleset_for(&[policy(&json!({"podSelector": {}, "ingress": [{"from": [peer]}]}))]);
+        chain_rules(&rules, "to-10-244-0-2").unwrap().join("\n")
     };
     assert_eq!(
         from(json!({"podSelector": {"matchLabels": {"app": "chat"}}})),
@@ -102,8 +102,8 @@ fn peers_are_pods_of_the_policys_namespace_unless_namespaces_are_selected() {
 #[test]
 fn ports_are_numbers_ranges_names_or_whole_protocols() {
     let allowed = |port: Value| {
-        let rules = rules_of(&[policy(&json!({"podSelector": {}, "ingress": [{"ports": [port]}]}))]);
-        chain(&rules, "to-10-244-0-2").unwrap().join("\n")
+        let rules = ruleset_for(&[policy(&json!({"podSelector": {}, "ingress": [{"ports": [port]}]}))]);
+        chain_rules(&rules, "to-10-244-0-2").unwrap().join("\n")
     };
     assert_eq!(allowed(json!({"port": 80})), "tcp dport 80 return");
     assert_eq!(allowed(json!({"port": 53, "protocol": "UDP"})), "udp dport 53 return");
@@ -114,25 +114,28 @@ fn ports_are_numbers_ranges_names_or_whole_protocols() {
 }
 
 #[test]
-fn a_named_port_of_egress_is_the_peers_own() {
+fn a_named_egress_port_is_resolved_on_the_peer() {
     let egress =
         json!({"to": [{"podSelector": {"matchLabels": {"app": "store"}}}], "ports": [{"port": "irc"}]});
-    let rules = rules_of(&[policy(&json!({"podSelector": {}, "egress": [egress]}))]);
-    assert_eq!(chain(&rules, "from-10-244-0-2"), Some(vec!["ip daddr { 10.244.0.3 } tcp dport 6667 return"]));
+    let rules = ruleset_for(&[policy(&json!({"podSelector": {}, "egress": [egress]}))]);
+    assert_eq!(
+        chain_rules(&rules, "from-10-244-0-2"),
+        Some(vec!["ip daddr { 10.244.0.3 } tcp dport 6667 return"])
+    );
 }
 
 #[test]
 fn blocks_have_exceptions() {
     let block = json!({"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.244.0.0/16", "10.1.2.3/32"]}});
-    let rules = rules_of(&[policy(
+    let rules = ruleset_for(&[policy(
         &json!({"podSelector": {}, "egress": [{"to": [block], "ports": [{"port": 443}]}]}),
     )]);
     let expected =
         "ip daddr 10.0.0.0/8 ip daddr != 10.244.0.0/16 ip daddr != 10.1.2.3/32 tcp dport 443 return";
-    assert_eq!(chain(&rules, "from-10-244-0-2"), Some(vec![expected]));
+    assert_eq!(chain_rules(&rules, "from-10-244-0-2"), Some(vec![expected]));
     let everything = json!({"ipBlock": {"cidr": "0.0.0.0/0"}});
-    let rules = rules_of(&[policy(&json!({"podSelector": {}, "ingress": [{"from": [everything]}]}))]);
-    assert_eq!(chain(&rules, "to-10-244-0-2"), Some(vec!["meta nfproto ipv4 return"]));
+    let rules = ruleset_for(&[policy(&json!({"podSelector": {}, "ingress": [{"from": [everything]}]}))]);
+    assert_eq!(chain_rules(&rules, "to-10-244-0-2"), Some(vec!["meta nfproto ipv4 return"]));
 }
 
 #[test]
@@ -142,7 +145,7 @@ fn both_addresses_of_a_pod_are_protected() {
         {"ipBlock": {"cidr": "::/0", "except": ["fd00::/8"]}},
     ]);
     let dual = |ipv4: &str| json!([{"ip": ipv4}, {"ip": format!("fd89::{}", &ipv4[ipv4.len() - 1..])}]);
-    let rules = rules_with(
+    let rules = ruleset_with_addresses(
         &[policy(&json!({"podSelector": {"matchLabels": {"app": "chat"}}, "ingress": [{"from": from}]}))],
         dual,
     );
@@ -151,7 +154,7 @@ fn both_addresses_of_a_pod_are_protected() {
         "ip6 saddr { fd89::3 } return",
         "meta nfproto ipv6 ip6 saddr != fd00::/8 return",
     ];
-    assert_eq!(chain(&rules, "to-10-244-0-2"), Some(allowed.to_vec()));
+    assert_eq!(chain_rules(&rules, "to-10-244-0-2"), Some(allowed.to_vec()));
     for jump in ["ip daddr vmap { 10.244.0.2 : jump", "ip6 daddr vmap { fd89::2 : jump"] {
         assert!(rules.contains(&format!("{jump} to-10-244-0-2 }}")), "{rules}");
     }
@@ -159,25 +162,28 @@ fn both_addresses_of_a_pod_are_protected() {
 
 #[test]
 fn an_empty_list_of_peers_allows_all() {
-    let rules = rules_of(&[policy(&json!({"podSelector": {}, "ingress": [{"from": []}]}))]);
-    assert_eq!(chain(&rules, "to-10-244-0-2"), Some(vec!["return"]));
+    let rules = ruleset_for(&[policy(&json!({"podSelector": {}, "ingress": [{"from": []}]}))]);
+    assert_eq!(chain_rules(&rules, "to-10-244-0-2"), Some(vec!["return"]));
 }
 
 #[test]
 fn policies_of_other_namespaces_do_not_count() {
     let foreign = json!({"metadata": {"namespace": "people", "name": "p"}, "spec": {"podSelector": {}}});
-    assert!(!rules_of(&[foreign]).contains("drop"));
+    assert!(!ruleset_for(&[foreign]).contains("drop"));
 }
 
 #[test]
 fn policies_add_up() {
     let allow = |port: u16| policy(&json!({"podSelector": {}, "ingress": [{"ports": [{"port": port}]}]}));
-    let rules = rules_of(&[policy(&json!({"podSelector": {}})), allow(80), allow(81)]);
-    assert_eq!(chain(&rules, "to-10-244-0-2"), Some(vec!["tcp dport 80 return", "tcp dport 81 return"]));
+    let rules = ruleset_for(&[policy(&json!({"podSelector": {}})), allow(80), allow(81)]);
+    assert_eq!(
+        chain_rules(&rules, "to-10-244-0-2"),
+        Some(vec!["tcp dport 80 return", "tcp dport 81 return"])
+    );
 }
 
 #[test]
-fn ended_and_host_network_pods_have_no_address_of_their_own() {
+fn terminated_and_host_network_pods_have_no_addresses() {
     let pod = |extra: Value, phase: &str| -> Pod {
         let mut spec = json!({"nodeName": "node0", "containers": []});
         spec.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
@@ -185,14 +191,14 @@ fn ended_and_host_network_pods_have_no_address_of_their_own() {
             json!({"metadata": {"namespace": "chat"}, "spec": spec, "status": {"phase": phase, "podIPs": [{"ip": "10.244.0.9"}]}}),
         )
     };
-    assert_eq!(addresses(&pod(json!({}), "Running")).len(), 1);
-    assert!(addresses(&pod(json!({}), "Succeeded")).is_empty());
-    assert!(addresses(&pod(json!({"hostNetwork": true}), "Running")).is_empty());
+    assert_eq!(pod_addresses(&pod(json!({}), "Running")).len(), 1);
+    assert!(pod_addresses(&pod(json!({}), "Succeeded")).is_empty());
+    assert!(pod_addresses(&pod(json!({"hostNetwork": true}), "Running")).is_empty());
 }
 
 #[test]
 fn the_ruleset_replaces_the_one_before_it_in_one_transaction() {
-    let rules = rules_of(&[]);
+    let rules = ruleset_for(&[]);
     assert!(
         rules.starts_with("table inet devcluster-policies {}\ndelete table inet devcluster-policies\n"),
         "{rules}"

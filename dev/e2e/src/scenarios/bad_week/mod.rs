@@ -4,9 +4,9 @@
 //! - `condition_checks.rs` checks that the room's conditions are accurate.
 //! - `rollback.rs` rolls the charts back to the latest release.
 
+mod condition_checks;
+mod fixture;
 mod rollback;
-mod team;
-mod witness;
 
 use std::time::Duration;
 
@@ -14,114 +14,121 @@ use anyhow::{Context, Result, ensure};
 use clients::group::ClientGroup;
 use serde_json::{Value, json};
 
-use self::{team::Team, witness::throughout};
+use self::{condition_checks::assert_conditions_during, fixture::RoomFixture};
 use super::{
     World,
-    scheduled_backup::{Bucket, messages},
+    scheduled_backup::{Bucket, read_history},
 };
-use crate::service::pods_behind;
+use crate::service_endpoints::watch_ready_endpoints;
 
 pub(super) const NAMESPACE: &str = "week";
-const WITHIN: Duration = Duration::from_secs(240);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long a simulated mistake stays in effect before it is corrected.
-const UNNOTICED: Duration = Duration::from_secs(20);
-const S3_IS_AWAY: Duration = Duration::from_mins(2);
+const MISTAKE_DURATION: Duration = Duration::from_secs(20);
+const S3_OUTAGE_DURATION: Duration = Duration::from_mins(2);
 
 pub(super) async fn bad_week(world: &mut World) -> Result<String> {
     let released = rollback::Release::load(world).await?;
     let bucket = Bucket::start(world).await?;
-    let team = Team::found(world, &bucket).await?;
+    let team = RoomFixture::set_up(world, &bucket).await?;
     let days = async {
         let mut group =
-            ClientGroup::start(pods_behind(&world.cluster, NAMESPACE, team.room.name), 2, 1).await?;
+            ClientGroup::start(watch_ready_endpoints(&world.cluster, NAMESPACE, team.room.name), 2, 1)
+                .await?;
         let subjects = (&team, &group);
-        day("a bad merge", subjects, bad_merge(&team)).await?;
-        day("a blank Secret", subjects, blank_secret(&team)).await?;
-        day("a rollback, the operator first", subjects, released.operator_first(world, &team)).await?;
-        day("a rollback, the CRDs first", subjects, released.crds_first(world, &team)).await?;
-        day("an S3 outage", subjects, s3_is_away(&team)).await?;
-        day("a quota stops Jobs", subjects, quota_stops_jobs(&team)).await?;
-        let checked = group.check(WITHIN).await?;
-        group.quit(WITHIN).await?;
+        run_incident("a bad merge", subjects, deploy_bad_values(&team)).await?;
+        run_incident("a blank Secret", subjects, blank_secret(&team)).await?;
+        run_incident(
+            "a rollback, the operator first",
+            subjects,
+            released.roll_back_operator_first(world, &team),
+        )
+        .await?;
+        run_incident("a rollback, the CRDs first", subjects, released.roll_back_crds_first(world, &team))
+            .await?;
+        run_incident("an S3 outage", subjects, simulate_s3_outage(&team)).await?;
+        run_incident("a quota stops Jobs", subjects, quota_stops_jobs(&team)).await?;
+        let checked = group.check(WAIT_TIMEOUT).await?;
+        group.quit(WAIT_TIMEOUT).await?;
         eprintln!("    the store is lost");
-        store_is_lost(&team).await.context("the store is lost")?;
+        lose_store_and_restore(&team).await.context("the store is lost")?;
         anyhow::Ok(checked)
     };
     let checked = tokio::select! {
         checked = days => checked?,
-        error = witness::backups(team.room, &bucket) => return Err(error),
+        error = condition_checks::monitor_backed_up_condition(team.room, &bucket) => return Err(error),
     };
     world.cluster.delete_namespaces(&[NAMESPACE]).await?;
     Ok(checked)
 }
 
 /// Runs `incident` while clients send messages, then checks that the room is healthy and has lost no data.
-async fn day(
+async fn run_incident(
     name: &str,
-    (team, group): (&Team<'_>, &ClientGroup),
+    (team, group): (&RoomFixture<'_>, &ClientGroup),
     incident: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     eprintln!("    {name}");
-    let before = messages(team.room, &[]).await?;
+    let before = read_history(team.room, &[]).await?;
     incident.await.context(name.to_owned())?;
-    team.is_well(&before).await.with_context(|| format!("after {name}"))?;
-    group.wait_progress(WITHIN).await
+    team.check_healthy(&before).await.with_context(|| format!("after {name}"))?;
+    group.wait_progress(WAIT_TIMEOUT).await
 }
 
 /// Deploys and then reverts faulty Helm values. They drop a channel and all accounts, and lower the history
 /// and backup retention limits.
-async fn bad_merge(team: &Team<'_>) -> Result<()> {
+async fn deploy_bad_values(team: &RoomFixture<'_>) -> Result<()> {
     let mut values = team.values.clone();
     values["chat"] = json!({"channels": [{"name": "#lounge"}], "history": {"maxMessages": 10}});
     values["backup"]["keep"] = 1.into();
     team.room.deploy(&values).await?;
-    team.room.wait_condition("DeletionPending", "True", &["olga", "#ops", "history"], WITHIN).await?;
+    team.room.wait_condition("DeletionPending", "True", &["olga", "#ops", "history"], WAIT_TIMEOUT).await?;
     let warnings = [("DeletionPending", "True"), ("RetentionHeld", "True")];
-    throughout(team.room, &warnings, async {
-        team.back_up().await?;
-        tokio::time::sleep(UNNOTICED).await;
+    assert_conditions_during(team.room, &warnings, async {
+        team.take_backup().await?;
+        tokio::time::sleep(MISTAKE_DURATION).await;
         Ok(())
     })
     .await?;
-    let kept = team.bucket.backups(team.room);
+    let kept = team.bucket.list_backups(team.room);
     ensure!(kept.len() > 1, "the lower retention has left only {kept:?}");
     team.room.deploy(&team.values).await
 }
 
-async fn blank_secret(team: &Team<'_>) -> Result<()> {
+async fn blank_secret(team: &RoomFixture<'_>) -> Result<()> {
     team.set_password("").await?;
-    team.room.wait_condition("DeletionPending", "True", &["olga"], WITHIN).await?;
+    team.room.wait_condition("DeletionPending", "True", &["olga"], WAIT_TIMEOUT).await?;
     let warnings = [("DeletionPending", "True"), ("AccountsInvalid", "True")];
-    team.room.wait_condition("AccountsInvalid", "True", &["olga", "blank"], WITHIN).await?;
-    throughout(team.room, &warnings, async {
+    team.room.wait_condition("AccountsInvalid", "True", &["olga", "blank"], WAIT_TIMEOUT).await?;
+    assert_conditions_during(team.room, &warnings, async {
         ensure!(team.sign_in().await?.is_none(), "the old password works");
-        tokio::time::sleep(UNNOTICED).await;
+        tokio::time::sleep(MISTAKE_DURATION).await;
         Ok(())
     })
     .await?;
-    team.set_password(team::PASSWORD).await
+    team.set_password(fixture::PASSWORD).await
 }
 
-async fn s3_is_away(team: &Team<'_>) -> Result<()> {
+async fn simulate_s3_outage(team: &RoomFixture<'_>) -> Result<()> {
     team.bucket.0.pause();
     let away = async {
         let (reported, ()) = tokio::join!(
-            team.room.wait_condition("BackedUp", "False", &["last good backup"], WITHIN),
-            tokio::time::sleep(S3_IS_AWAY),
+            team.room.wait_condition("BackedUp", "False", &["last good backup"], WAIT_TIMEOUT),
+            tokio::time::sleep(S3_OUTAGE_DURATION),
         );
         reported
     };
-    let reported = throughout(team.room, &[("Ready", "True")], away).await;
+    let reported = assert_conditions_during(team.room, &[("Ready", "True")], away).await;
     team.bucket.0.resume();
     reported
 }
 
-async fn quota_stops_jobs(team: &Team<'_>) -> Result<()> {
+async fn quota_stops_jobs(team: &RoomFixture<'_>) -> Result<()> {
     let room = team.room;
     room.kubectl(&["create", "quota", "no-jobs", "--hard=count/jobs.batch=0"]).await?;
-    room.wait_condition("BackedUp", "False", &["no-jobs"], WITHIN).await?;
-    throughout(room, &[("BackedUp", "False"), ("Ready", "True")], async {
-        tokio::time::sleep(UNNOTICED).await;
+    room.wait_condition("BackedUp", "False", &["no-jobs"], WAIT_TIMEOUT).await?;
+    assert_conditions_during(room, &[("BackedUp", "False"), ("Ready", "True")], async {
+        tokio::time::sleep(MISTAKE_DURATION).await;
         Ok(())
     })
     .await?;
@@ -132,21 +139,25 @@ async fn quota_stops_jobs(team: &Team<'_>) -> Result<()> {
 ///
 /// Before restoring, it takes enough backups of the empty store to exceed the retention limit. The last good
 /// backup must survive this.
-async fn store_is_lost(team: &Team<'_>) -> Result<()> {
+async fn lose_store_and_restore(team: &RoomFixture<'_>) -> Result<()> {
     let room = team.room;
-    let before = messages(room, &[]).await?;
-    team.back_up().await?;
+    let before = read_history(room, &[]).await?;
+    team.take_backup().await?;
     let store = format!("{}-store-0", room.name);
     room.kubectl(&["delete", &format!("pvc/data-{store}"), "--wait=false"]).await?;
     room.kubectl(&["delete", &format!("pod/{store}")]).await?;
-    room.wait_condition("DataLost", "True", &[], WITHIN).await?;
-    throughout(room, &[("DataLost", "True"), ("Stalled", "True"), ("RolledOut", "False")], async {
-        room.wait_ready(WITHIN).await?;
-        for _ in 0..=team::KEEP {
-            team.back_up().await?;
-        }
-        Ok(())
-    })
+    room.wait_condition("DataLost", "True", &[], WAIT_TIMEOUT).await?;
+    assert_conditions_during(
+        room,
+        &[("DataLost", "True"), ("Stalled", "True"), ("RolledOut", "False")],
+        async {
+            room.wait_ready(WAIT_TIMEOUT).await?;
+            for _ in 0..=fixture::RETAINED_BACKUP_COUNT {
+                team.take_backup().await?;
+            }
+            Ok(())
+        },
+    )
     .await?;
 
     let good = room.get().await?["status"]["dataLoss"]["lastBackup"].take();
@@ -155,6 +166,6 @@ async fn store_is_lost(team: &Team<'_>) -> Result<()> {
     let mut values = team.values.clone();
     values["restore"]["backup"] = good;
     team.room.deploy(&values).await?;
-    room.wait_condition("Restored", "True", &[".tar.gz.age"], WITHIN).await?;
-    team.is_well(&before).await
+    room.wait_condition("Restored", "True", &[".tar.gz.age"], WAIT_TIMEOUT).await?;
+    team.check_healthy(&before).await
 }

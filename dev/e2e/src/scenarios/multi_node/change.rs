@@ -3,28 +3,28 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::{WITHIN, World, disruption::Disruption, multi_node_room, room_spec};
+use super::{WAIT_TIMEOUT, World, disruption::Disruption, multi_node_room, room_spec};
 use crate::{
-    room::{Log, OPERATOR_NAMESPACE, RoomSpec},
-    scenarios::{change::scale_operator, install::OPERATOR_PODS},
+    room::{LogBackend, OPERATOR_NAMESPACE, RoomSpec},
+    scenarios::{change::scale_operator, install::OPERATOR_SELECTOR},
 };
 
 pub(in crate::scenarios) async fn rollout_moves_each_client_once(world: &mut World) -> Result<String> {
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     world.cluster.apply(&RoomSpec { memory_limit: "192Mi", ..room_spec(world) }.manifest()).await?;
     wait_rolled_out(world, "192Mi").await?;
-    let (gone, nodes) = (disruption.gone(world).await?.len() as u64, world.multi_node_room.nodes);
+    let (gone, nodes) = (disruption.disrupted_pods(world).await?.len() as u64, world.multi_node_room.nodes);
     ensure!(gone == nodes, "{gone} of {nodes} pods were replaced");
-    disruption.end(world, "a rollout of all nodes").await
+    disruption.finish(world, "a rollout of all nodes").await
 }
 
 /// Waits until all pods are ready and have the memory limit `memory_limit`.
 async fn wait_rolled_out(world: &World, memory_limit: &str) -> Result<()> {
     // Pods start one after the other, and each may take half a minute while other tracks keep the host busy.
-    let time_limit = WITHIN * u32::try_from(world.multi_node_room.nodes)?;
+    let time_limit = WAIT_TIMEOUT * u32::try_from(world.multi_node_room.nodes)?;
     world
         .cluster
-        .until("all pods have the new spec", time_limit, || async {
+        .wait_until("all pods have the new spec", time_limit, || async {
             let pods = multi_node_room(world).pods().await?;
             let new = |pod: &&serde_json::Value| {
                 pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == memory_limit
@@ -37,18 +37,18 @@ async fn wait_rolled_out(world: &World, memory_limit: &str) -> Result<()> {
             })
         })
         .await?;
-    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await
+    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await
 }
 
 pub(in crate::scenarios) async fn bad_image_harms_nobody(world: &mut World) -> Result<String> {
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     let good = RoomSpec { memory_limit: "192Mi", ..room_spec(world) };
     let bad = RoomSpec { image: "localhost/chat/chat-node:no-such-tag".into(), ..good.clone() };
     world.cluster.apply(&bad.manifest()).await?;
     let mut report = String::new();
     world
         .cluster
-        .until("a condition of the room names the missing image", WITHIN, || async {
+        .wait_until("a condition of the room names the missing image", WAIT_TIMEOUT, || async {
             let conditions = multi_node_room(world).get().await?["status"]["conditions"].to_string();
             Ok(if conditions.contains("no-such-tag") { Ok(()) } else { Err(conditions) })
         })
@@ -60,25 +60,25 @@ pub(in crate::scenarios) async fn bad_image_harms_nobody(world: &mut World) -> R
         }
     }
     world.cluster.apply(&good.manifest()).await?;
-    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
-    let gone = disruption.gone(world).await?;
+    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await?;
+    let gone = disruption.disrupted_pods(world).await?;
     // A Deployment starts an additional pod for the new image; a StatefulSet replaces its first
     // pod.
-    let expected = usize::from(world.multi_node_room.log == Log::Replicated);
+    let expected = usize::from(world.multi_node_room.log == LogBackend::Replicated);
     ensure!(gone.len() <= expected, "the bad image replaced more than {expected} ready pods: {gone:?}");
-    let found = disruption.end(world, "a bad image is set and corrected").await?;
+    let found = disruption.finish(world, "a bad image is set and corrected").await?;
     Ok(format!("{report}; {found}"))
 }
 
 pub(in crate::scenarios) async fn operator_is_down_during_rollout(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     world.cluster.apply(&RoomSpec { memory_limit: "160Mi", ..room_spec(world) }.manifest()).await?;
     let cluster = world.cluster.clone();
     cluster
-        .until("the operator has updated the Deployment", WITHIN, || async {
+        .wait_until("the operator has updated the Deployment", WAIT_TIMEOUT, || async {
             let deployment = cluster
-                .json(&["get", "deployment", world.multi_node_room.name, "--namespace", namespace])
+                .kubectl_json(&["get", "deployment", world.multi_node_room.name, "--namespace", namespace])
                 .await?;
             let template = &deployment["spec"]["template"]["spec"]["containers"][0];
             let updated = template["resources"]["limits"]["memory"] == "160Mi";
@@ -87,9 +87,9 @@ pub(in crate::scenarios) async fn operator_is_down_during_rollout(world: &mut Wo
         .await?;
     scale_operator(world, "0").await?;
     let gone =
-        ["wait", "pod", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS, "--for=delete"];
+        ["wait", "pod", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_SELECTOR, "--for=delete"];
     cluster.kubectl(&[&gone[..], &["--timeout=60s"]].concat()).await?;
-    let old = disruption.gone(world).await?.len() as u64;
+    let old = disruption.disrupted_pods(world).await?.len() as u64;
     ensure!(old < world.multi_node_room.nodes, "the rollout finished before the operator had stopped");
     let rollout = [
         "rollout",
@@ -101,12 +101,20 @@ pub(in crate::scenarios) async fn operator_is_down_during_rollout(world: &mut Wo
         "--timeout=90s",
     ];
     cluster.kubectl(&rollout).await?;
-    let operators =
-        ["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--selector", OPERATOR_PODS, "--output", "name"];
+    let operators = [
+        "get",
+        "pods",
+        "--namespace",
+        OPERATOR_NAMESPACE,
+        "--selector",
+        OPERATOR_SELECTOR,
+        "--output",
+        "name",
+    ];
     let operators = cluster.kubectl(&operators).await?;
     ensure!(operators.is_empty(), "an operator was running during the rollout: {operators}");
     scale_operator(world, "1").await?;
     wait_rolled_out(world, "160Mi").await?;
-    let found = disruption.end(world, "a rollout without the operator").await?;
+    let found = disruption.finish(world, "a rollout without the operator").await?;
     Ok(format!("{old} pods had been replaced when the operator stopped; {found}"))
 }

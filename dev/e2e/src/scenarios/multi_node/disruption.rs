@@ -10,18 +10,18 @@ use anyhow::{Result, bail, ensure};
 use clients::group::{EndedConnection, Pause};
 use serde_json::Value;
 
-use super::{WITHIN, World, group, multi_node_room, scale::spread_clients, start_clients};
+use super::{WAIT_TIMEOUT, World, multi_node_room, running_clients, scale::spread_clients, start_clients};
 
 /// Timeout for all sending clients to receive acknowledgements again after a disruption (liveness invariant
 /// C7).
-const HEALED_WITHIN: Duration = Duration::from_secs(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for all clients to receive all messages after a disruption (liveness invariant C7).
-const EQUAL_WITHIN: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Tracks a disruptive operation on a room. Holds the state of the clients and pods from before the
 /// operation.
 pub(super) struct Disruption {
-    mark: Vec<usize>,
+    closed_connection_counts: Vec<usize>,
     pods: BTreeMap<String, PodIncarnation>,
 }
 
@@ -29,27 +29,27 @@ pub(super) struct Disruption {
 type PodIncarnation = (String, u64);
 
 /// The longest gap between acknowledgements that each client observed during one operation.
-pub struct Pauses {
-    pub what: &'static str,
+pub struct OperationPauses {
+    pub operation: &'static str,
     pub pauses: Vec<Pause>,
 }
 
 impl Disruption {
     /// Records the state before the operation. Starts the room's clients if none are running.
-    pub(super) async fn begin(world: &mut World) -> Result<Self> {
-        if world.group.is_none() {
-            world.group = Some(start_clients(world, multi_node_room(world)).await?);
+    pub(super) async fn start(world: &mut World) -> Result<Self> {
+        if world.clients.is_none() {
+            world.clients = Some(start_clients(world, multi_node_room(world)).await?);
             spread_clients(world).await?;
         }
         let pods = pod_incarnations(world).await?;
-        let group = group(world)?;
-        group.wait_progress(HEALED_WITHIN).await?;
+        let group = running_clients(world)?;
+        group.wait_progress(RECOVERY_TIMEOUT).await?;
         group.reset_longest_pauses();
-        Ok(Self { mark: group.mark(), pods })
+        Ok(Self { closed_connection_counts: group.closed_connection_counts(), pods })
     }
 
     /// Returns the names of the pods that were deleted, replaced or restarted since the operation started.
-    pub(super) async fn gone(&self, world: &World) -> Result<BTreeSet<String>> {
+    pub(super) async fn disrupted_pods(&self, world: &World) -> Result<BTreeSet<String>> {
         let now = pod_incarnations(world).await?;
         let gone = self.pods.iter().filter(|(name, pod_incarnation)| now.get(*name) != Some(pod_incarnation));
         Ok(gone.map(|(name, _)| name.clone()).collect())
@@ -59,25 +59,25 @@ impl Disruption {
     ///
     /// Fails if a message was lost, or if a connection to an undisrupted pod closed. The clients' delays are
     /// recorded under the label `operation`.
-    pub(super) async fn end(self, world: &mut World, operation: &'static str) -> Result<String> {
-        self.end_with(world, operation, BTreeSet::new()).await
+    pub(super) async fn finish(self, world: &mut World, operation: &'static str) -> Result<String> {
+        self.finish_with_unreachable(world, operation, BTreeSet::new()).await
     }
 
     /// Like [`Disruption::finish`], but also allows connections to the pods in `unreachable` to have closed.
-    pub(super) async fn end_with(
+    pub(super) async fn finish_with_unreachable(
         self,
         world: &mut World,
         operation: &'static str,
         unreachable: BTreeSet<String>,
     ) -> Result<String> {
-        multi_node_room(world).wait_ready(WITHIN).await?;
-        let mut gone = self.gone(world).await?;
+        multi_node_room(world).wait_ready(WAIT_TIMEOUT).await?;
+        let mut gone = self.disrupted_pods(world).await?;
         gone.extend(unreachable);
-        let group = group(world)?;
-        group.wait_progress(HEALED_WITHIN).await?;
-        let ended = group.ended_since(&self.mark);
-        let pauses = group.pauses(&ended);
-        let found = group.check(EQUAL_WITHIN).await?;
+        let group = running_clients(world)?;
+        group.wait_progress(RECOVERY_TIMEOUT).await?;
+        let ended = group.ended_since(&self.closed_connection_counts);
+        let pauses = group.longest_pauses(&ended);
+        let found = group.check(DELIVERY_TIMEOUT).await?;
         let unexpected: Vec<&EndedConnection> = ended
             .iter()
             .filter(|ended| match &ended.pod {
@@ -92,7 +92,7 @@ impl Disruption {
             );
         }
         let longest = |moved: bool| {
-            let matching = pauses.iter().filter(|pause| pause.resumes && pause.moved == moved);
+            let matching = pauses.iter().filter(|pause| pause.resumes && pause.was_disconnected == moved);
             matching.max_by_key(|pause| pause.longest).map_or("-".to_owned(), |pause| {
                 format!("{:.1} s {:?}", pause.longest.as_secs_f64(), pause.causes)
             })
@@ -104,7 +104,7 @@ impl Disruption {
             longest(false),
             longest(true)
         );
-        world.pauses.push(Pauses { what: operation, pauses });
+        world.pauses.push(OperationPauses { operation, pauses });
         Ok(summary)
     }
 }
@@ -118,5 +118,5 @@ async fn pod_incarnations(world: &World) -> Result<BTreeMap<String, PodIncarnati
 fn pod_incarnation(pod: &Value) -> Result<(String, PodIncarnation)> {
     let text = |key: &str| pod["metadata"][key].as_str().unwrap_or_default().to_owned();
     ensure!(!text("uid").is_empty(), "the pod has no uid: {pod}");
-    Ok((text("name"), (text("uid"), super::super::fault::restarts(pod))))
+    Ok((text("name"), (text("uid"), super::super::fault::restart_count(pod))))
 }

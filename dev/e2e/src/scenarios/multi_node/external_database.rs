@@ -7,33 +7,33 @@ use fixtures::StoreServer;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use super::{WITHIN, World, install, start_clients};
-use crate::room::{Log, RoomSpec};
+use super::{WAIT_TIMEOUT, World, install, start_clients};
+use crate::room::{LogBackend, RoomSpec};
 
 const ROOM: &str = "archive";
 const SECRET: &str = "archive-database";
 
 pub(in crate::scenarios) async fn room_uses_postgres(world: &mut World) -> Result<String> {
-    let address = world.cluster.outside_address()?;
+    let address = world.cluster.free_host_address()?;
     let mut server =
         spawn_blocking(move || chat_postgres::test_server::TestServer::start_at(address, &[])).await?;
     let url = server.url();
-    use_database(world, "postgres", &url, "LocalFsync", || {
+    test_external_database(world, "postgres", &url, "LocalFsync", || {
         server.kill();
-        server.run();
+        server.start_and_wait();
         server
     })
     .await
 }
 
 pub(in crate::scenarios) async fn room_uses_jetstream(world: &mut World) -> Result<String> {
-    let address = world.cluster.outside_address()?;
+    let address = world.cluster.free_host_address()?;
     let mut server =
         spawn_blocking(move || chat_jetstream::test_server::TestServer::start_at(address)).await?;
     let url = server.url();
-    use_database(world, "jetstream", &url, "BestEffort", || {
+    test_external_database(world, "jetstream", &url, "BestEffort", || {
         server.kill();
-        server.run();
+        server.start_and_wait();
         server
     })
     .await
@@ -42,7 +42,7 @@ pub(in crate::scenarios) async fn room_uses_jetstream(world: &mut World) -> Resu
 /// Tests a room with an external database: scales it, rolls it out and restarts the database, all under load.
 ///
 /// `restart` returns the server handle, so that the server keeps running until the test ends.
-async fn use_database<S: Send + 'static>(
+async fn test_external_database<S: Send + 'static>(
     world: &World,
     kind: &'static str,
     url: &str,
@@ -59,31 +59,31 @@ async fn use_database<S: Send + 'static>(
     let spec = RoomSpec {
         name: ROOM,
         replicas: Some(2),
-        log: Log::ExternalStore { kind, secret: SECRET },
-        ..install::room_spec(world)
+        log: LogBackend::ExternalStore { kind, secret: SECRET },
+        ..install::default_room_spec(world)
     };
     cluster.apply(&spec.manifest()).await?;
     let room = world.room(namespace, ROOM);
-    room.wait_nodes(2, WITHIN).await?;
+    room.wait_nodes(2, WAIT_TIMEOUT).await?;
     let reported = room.get().await?["status"]["guarantees"]["durability"].clone();
     ensure!(reported == durability, "the room reports the durability {reported}, not {durability}");
     let mut clients = start_clients(world, room).await?;
 
     cluster.apply(&RoomSpec { replicas: Some(4), ..spec.clone() }.manifest()).await?;
-    room.wait_nodes(4, WITHIN).await?;
-    clients.wait_progress(WITHIN).await.context("after scaling up")?;
+    room.wait_nodes(4, WAIT_TIMEOUT).await?;
+    clients.wait_progress(WAIT_TIMEOUT).await.context("after scaling up")?;
 
     let changed = RoomSpec { replicas: Some(2), memory_limit: "300Mi", ..spec };
     cluster.apply(&changed.manifest()).await?;
-    room.wait_nodes(2, WITHIN).await?;
-    room.wait_reconciled(WITHIN).await?;
-    clients.wait_progress(WITHIN).await.context("after a rollout to fewer nodes")?;
+    room.wait_nodes(2, WAIT_TIMEOUT).await?;
+    room.wait_reconciled(WAIT_TIMEOUT).await?;
+    clients.wait_progress(WAIT_TIMEOUT).await.context("after a rollout to fewer nodes")?;
 
     let _server = spawn_blocking(restart).await?;
-    room.wait_nodes(2, WITHIN).await?;
-    clients.wait_progress(WITHIN).await.context("after a restart of the database")?;
+    room.wait_nodes(2, WAIT_TIMEOUT).await?;
+    clients.wait_progress(WAIT_TIMEOUT).await.context("after a restart of the database")?;
     let found = clients.check(Duration::from_secs(30)).await?;
-    clients.quit(WITHIN).await?;
+    clients.quit(WAIT_TIMEOUT).await?;
     cluster.kubectl(&["delete", "chatroom", ROOM, "--namespace", namespace, "--timeout=60s"]).await?;
     cluster.kubectl(&["delete", "secret", SECRET, "--namespace", namespace]).await?;
     Ok(found)

@@ -5,20 +5,20 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clients::group::ClientGroup;
 
-use super::{READER, STOCK, WITHIN, WRITER, World, install};
+use super::{READER, STOCK_CLIENT, WAIT_TIMEOUT, WRITER, World, install};
 use crate::{
-    room::{Log, RoomSpec},
+    room::{LogBackend, RoomSpec},
     scenarios::{
         check_pod::{PodPhase, run_check_pod},
-        fault::{kill, restarts},
+        fault::{kill_pod_process, restart_count},
     },
-    service::pods_behind,
+    service_endpoints::watch_ready_endpoints,
 };
 
 const EXTERNAL_STORE_ROOM: &str = "agora";
 const SECRET: &str = "our-store";
 
-fn store(namespace: &str, image: &str) -> String {
+fn store_manifests(namespace: &str, image: &str) -> String {
     format!(
         "apiVersion: v1
 kind: Secret
@@ -60,51 +60,51 @@ spec:
 
 pub(in crate::scenarios) async fn room_uses_an_external_store(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let found = talk(world).await;
+    let found = test_external_store(world).await;
     // Clean up after a failure too, for the next run.
     let room = ["delete", "chatroom", EXTERNAL_STORE_ROOM, "--namespace", namespace, "--timeout=60s"];
     world.cluster.kubectl(&room).await?;
     let delete = ["delete", "--ignore-not-found", "--grace-period=1", "-f", "-"];
-    world.cluster.kubectl_with_input(&delete, &store(namespace, &world.store_image)).await?;
+    world.cluster.kubectl_with_input(&delete, &store_manifests(namespace, &world.store_image)).await?;
     found
 }
 
-async fn talk(world: &World) -> Result<String> {
+async fn test_external_store(world: &World) -> Result<String> {
     let namespace = world.namespace;
     let cluster = &world.cluster;
     let room_spec = RoomSpec {
         name: EXTERNAL_STORE_ROOM,
         replicas: Some(2),
-        log: Log::ExternalStore { kind: "valkey", secret: SECRET },
-        ..install::room_spec(world)
+        log: LogBackend::ExternalStore { kind: "valkey", secret: SECRET },
+        ..install::default_room_spec(world)
     };
     cluster.apply(&room_spec.manifest()).await?;
     let room = world.room(namespace, EXTERNAL_STORE_ROOM);
-    room.wait_condition("Ready", "False", &[SECRET], WITHIN)
+    room.wait_condition("Ready", "False", &[SECRET], WAIT_TIMEOUT)
         .await
         .context("the room must name its missing Secret")?;
-    cluster.apply(&store(namespace, &world.store_image)).await?;
-    room.wait_nodes(2, WITHIN).await?;
-    let endpoints = pods_behind(cluster, namespace, EXTERNAL_STORE_ROOM);
+    cluster.apply(&store_manifests(namespace, &world.store_image)).await?;
+    room.wait_nodes(2, WAIT_TIMEOUT).await?;
+    let endpoints = watch_ready_endpoints(cluster, namespace, EXTERNAL_STORE_ROOM);
     let mut clients = ClientGroup::empty(endpoints.clone());
-    clients.join("reader", 1, &endpoints, READER);
-    clients.join("writer", 3, &endpoints, WRITER);
-    clients.join("stock", 1, &endpoints, STOCK);
+    clients.add_clients("reader", 1, &endpoints, READER);
+    clients.add_clients("writer", 3, &endpoints, WRITER);
+    clients.add_clients("stock", 1, &endpoints, STOCK_CLIENT);
     clients.wait_progress(Duration::from_secs(30)).await?;
 
-    let mark = clients.mark();
+    let mark = clients.closed_connection_counts();
     let server = ["get", "pod", SECRET, "--namespace", namespace];
-    let before = cluster.json(&server).await?;
-    kill(before["metadata"]["uid"].as_str().unwrap_or_default(), "redis-server")?;
+    let before = cluster.kubectl_json(&server).await?;
+    kill_pod_process(before["metadata"]["uid"].as_str().unwrap_or_default(), "redis-server")?;
     cluster
-        .until("the store has restarted and is ready", WITHIN, || async {
-            let pod = cluster.json(&server).await?;
-            let has_restarted =
-                restarts(&pod) > restarts(&before) && pod["status"]["containerStatuses"][0]["ready"] == true;
+        .wait_until("the store has restarted and is ready", WAIT_TIMEOUT, || async {
+            let pod = cluster.kubectl_json(&server).await?;
+            let has_restarted = restart_count(&pod) > restart_count(&before)
+                && pod["status"]["containerStatuses"][0]["ready"] == true;
             Ok(if has_restarted { Ok(()) } else { Err("not yet".into()) })
         })
         .await?;
-    room.wait_nodes(2, WITHIN).await?;
+    room.wait_nodes(2, WAIT_TIMEOUT).await?;
     clients.wait_progress(Duration::from_secs(5)).await?;
     let found = clients.check(Duration::from_secs(30)).await?;
     let ended = clients.ended_since(&mark);

@@ -6,57 +6,59 @@ use anyhow::{Context, Result, ensure};
 use clients::random::Random;
 use tokio::time::{Duration, sleep};
 
-use super::{WITHIN, World, disruption::Disruption, group, multi_node_room, scale::spread_clients};
+use super::{
+    WAIT_TIMEOUT, World, disruption::Disruption, multi_node_room, running_clients, scale::spread_clients,
+};
 use crate::{
-    room::{Log, Room, node_of},
-    scenarios::fault::kill,
+    room::{LogBackend, Room, node_index_of},
+    scenarios::fault::kill_pod_process,
 };
 
-const KILLS: usize = 6;
+const STATELESS_KILL_COUNT: usize = 6;
 /// Number of pods to kill in the stateful room. The room tolerates only one failure, so it must recover
 /// between kills.
-const KILLS_ONE_BY_ONE: usize = 3;
-const BETWEEN_KILLS: Duration = Duration::from_millis(2_500);
+const STATEFUL_KILL_COUNT: usize = 3;
+const KILL_INTERVAL: Duration = Duration::from_millis(2_500);
 /// Duration of the simulated API server outage.
-const OUTAGE: Duration = Duration::from_secs(8);
+const API_SERVER_OUTAGE: Duration = Duration::from_secs(8);
 
 pub(in crate::scenarios) async fn pods_are_killed(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     let mut random = Random::from_clock();
     let seed = random.seed();
     let mut killed = BTreeSet::new();
-    let one_by_one = world.multi_node_room.log == Log::Replicated;
-    for number in 0..if one_by_one { KILLS_ONE_BY_ONE } else { KILLS } {
+    let one_by_one = world.multi_node_room.log == LogBackend::Replicated;
+    for number in 0..if one_by_one { STATEFUL_KILL_COUNT } else { STATELESS_KILL_COUNT } {
         // On a busy host, a pod may take longer to restart than the interval between kills.
         let room = multi_node_room(world);
         let two_are_ready = || async {
             let count = ready_pods(&room).await?.len();
             Ok(if count >= 2 { Ok(()) } else { Err(format!("{count} are ready")) })
         };
-        world.cluster.until("two pods are ready", WITHIN, two_are_ready).await?;
+        world.cluster.wait_until("two pods are ready", WAIT_TIMEOUT, two_are_ready).await?;
         let ready = ready_pods(&room).await?;
         ensure!(!ready.is_empty(), "no pod is ready");
         let pod = &ready[random.below(ready.len())];
         let text = |key: &str| pod["metadata"][key].as_str().unwrap_or_default().to_owned();
         if number % 2 == 0 {
-            kill(&text("uid"), "chat-node")?;
+            kill_pod_process(&text("uid"), "chat-node")?;
         } else {
             let delete =
                 ["delete", "pod", &text("name"), "--namespace", namespace, "--grace-period=0", "--force"];
             world.cluster.kubectl(&delete).await?;
         }
         killed.insert(text("name"));
-        sleep(BETWEEN_KILLS).await;
+        sleep(KILL_INTERVAL).await;
         if one_by_one {
-            multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
+            multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await?;
         }
     }
-    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
-    let gone = disruption.gone(world).await?;
+    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await?;
+    let gone = disruption.disrupted_pods(world).await?;
     ensure!(!gone.is_empty(), "no pod was replaced or restarted");
     // `killed` includes pods that started during the disruption.
-    let found = disruption.end_with(world, "random pods are killed", killed).await?;
+    let found = disruption.finish_with_unreachable(world, "random pods are killed", killed).await?;
     spread_clients(world).await?;
     Ok(format!("seed {seed}; {found}"))
 }
@@ -73,13 +75,13 @@ async fn ready_pods(room: &Room<'_>) -> Result<Vec<serde_json::Value>> {
 /// Finds a Kubernetes node that serves clients and does not run the room's store.
 ///
 /// Returns the node's index and the names of the room's pods on it.
-pub(super) async fn node_with_clients(world: &mut World) -> Result<(usize, BTreeSet<String>)> {
-    let store = multi_node_room(world).pods_of("chat-store").await?;
-    let with_store = store.first().map(node_of).transpose()?;
-    let occupied = group(world)?.pods();
+pub(super) async fn find_node_with_clients(world: &mut World) -> Result<(usize, BTreeSet<String>)> {
+    let store = multi_node_room(world).pods_of_app("chat-store").await?;
+    let with_store = store.first().map(node_index_of).transpose()?;
+    let occupied = running_clients(world)?.pods();
     let pods = multi_node_room(world).pods().await?;
     for node in (0..world.cluster.nodes).filter(|node| Some(*node) != with_store) {
-        let pods_on_node = pods.iter().filter(|pod| node_of(pod).is_ok_and(|at| at == node));
+        let pods_on_node = pods.iter().filter(|pod| node_index_of(pod).is_ok_and(|at| at == node));
         let pods_on_node: BTreeSet<String> =
             pods_on_node.filter_map(|pod| pod["metadata"]["name"].as_str().map(str::to_owned)).collect();
         if !pods_on_node.is_disjoint(&occupied) {
@@ -105,24 +107,24 @@ async fn fail_kubernetes_node(
     fail_command: &'static str,
     recover_command: &'static str,
 ) -> Result<String> {
-    let disruption = Disruption::begin(world).await?;
-    let (node, pods_on_node) = node_with_clients(world).await?;
+    let disruption = Disruption::start(world).await?;
+    let (node, pods_on_node) = find_node_with_clients(world).await?;
     world.cluster.devcluster(&[fail_command, &node.to_string()]).await?;
     let during_outage = async {
         wait_unreachable(world, node).await?;
         // Clients on other Kubernetes nodes, and those that reconnected there, get
         // acknowledgements.
-        let group = world.group.as_ref().context("no clients are running")?;
+        let group = world.clients.as_ref().context("no clients are running")?;
         group.wait_progress(Duration::from_secs(10)).await
     };
     let during_outage = during_outage.await;
     world.cluster.devcluster(&[recover_command, &node.to_string()]).await?;
     during_outage?;
-    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
-    let connected_pods = group(world)?.pods();
+    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await?;
+    let connected_pods = running_clients(world)?.pods();
     ensure!(!connected_pods.is_empty(), "no client is connected");
     let pods = pods_on_node.len();
-    let found = disruption.end_with(world, operation, pods_on_node).await?;
+    let found = disruption.finish_with_unreachable(world, operation, pods_on_node).await?;
     spread_clients(world).await?;
     Ok(format!("node{node} with {pods} pods; {found}"))
 }
@@ -136,12 +138,12 @@ pub(in crate::scenarios) async fn kubernetes_node_is_partitioned(world: &mut Wor
 }
 
 pub(in crate::scenarios) async fn api_server_is_down(world: &mut World) -> Result<String> {
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     world.cluster.devcluster(&["api-server", "stop"]).await?;
-    sleep(OUTAGE).await;
+    sleep(API_SERVER_OUTAGE).await;
     let is_responding =
         world.cluster.kubectl(&["get", "--raw", "/readyz", "--request-timeout=2s"]).await.is_ok();
-    let progress = match world.group.as_ref() {
+    let progress = match world.clients.as_ref() {
         Some(group) => group.wait_progress(Duration::from_secs(5)).await,
         None => Ok(()),
     };
@@ -150,11 +152,11 @@ pub(in crate::scenarios) async fn api_server_is_down(world: &mut World) -> Resul
     progress?;
     world
         .cluster
-        .until("the API server responds", WITHIN, || async {
+        .wait_until("the API server responds", WAIT_TIMEOUT, || async {
             let readiness = world.cluster.kubectl(&["get", "--raw", "/readyz"]).await?;
             Ok(if readiness == "ok" { Ok(()) } else { Err(readiness) })
         })
         .await?;
-    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WITHIN).await?;
-    disruption.end(world, "the API server is down for 8 s").await
+    multi_node_room(world).wait_nodes(world.multi_node_room.nodes, WAIT_TIMEOUT).await?;
+    disruption.finish(world, "the API server is down for 8 s").await
 }

@@ -27,18 +27,18 @@ use clients::{
 use super::{
     World,
     check_pod::{PodPhase, run_check_pod},
-    fault::group,
+    fault::running_clients,
     install,
 };
 use crate::{
-    room::{Log, Room, RoomSpec, condition},
-    service::pods_behind,
+    room::{LogBackend, Room, RoomSpec, find_condition},
+    service_endpoints::watch_ready_endpoints,
 };
 
 pub(super) use change::{
     bad_image_harms_nobody, operator_is_down_during_rollout, rollout_moves_each_client_once,
 };
-pub use disruption::Pauses;
+pub use disruption::OperationPauses;
 pub(super) use external_database::{room_uses_jetstream, room_uses_postgres};
 pub(super) use external_store::room_uses_an_external_store;
 pub(super) use fault::{
@@ -64,46 +64,46 @@ pub(super) use volumes::stateful_room_grows_its_volumes;
 #[derive(Clone, Copy, Debug)]
 pub struct MultiNodeRoom {
     pub name: &'static str,
-    pub log: Log,
+    pub log: LogBackend,
     /// Number of chat nodes that the room has between scenarios.
     pub nodes: u64,
     /// Smallest number of chat nodes that the scaling scenarios use.
-    pub least: u64,
+    pub min_nodes: u64,
     /// Largest number of chat nodes that the scaling scenarios use.
-    pub most: u64,
+    pub max_nodes: u64,
     /// Label of the scale-up operation in the benchmark report.
-    pub growth: &'static str,
+    pub scale_up_label: &'static str,
     /// Label of the scale-down operation in the benchmark report.
-    pub shrinking: &'static str,
+    pub scale_down_label: &'static str,
 }
 
 /// The stateless test room, which keeps its log in an operator-managed store.
 pub const STATELESS_ROOM: MultiNodeRoom = MultiNodeRoom {
     name: "plaza",
-    log: Log::ManagedStore,
+    log: LogBackend::ManagedStore,
     nodes: 4,
-    least: 2,
-    most: 8,
-    growth: "2 → 8 nodes",
-    shrinking: "8 → 2 nodes",
+    min_nodes: 2,
+    max_nodes: 8,
+    scale_up_label: "2 → 8 nodes",
+    scale_down_label: "8 → 2 nodes",
 };
 /// The stateful test room, whose chat nodes replicate the log with Raft.
 pub(super) const STATEFUL_ROOM: MultiNodeRoom = MultiNodeRoom {
     name: "forum",
-    log: Log::Replicated,
+    log: LogBackend::Replicated,
     nodes: 3,
-    least: 3,
-    most: 5,
-    growth: "3 → 5 nodes",
-    shrinking: "5 → 3 nodes",
+    min_nodes: 3,
+    max_nodes: 5,
+    scale_up_label: "3 → 5 nodes",
+    scale_down_label: "5 → 3 nodes",
 };
 
-const WITHIN: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 // Client behaviors. `STOCK_CLIENT` models an ordinary IRC client, which cannot resume its session.
 const WRITER: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: true };
 const READER: ClientBehavior = ClientBehavior { send_interval: None, resumes: true };
-const STOCK: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: false };
+const STOCK_CLIENT: ClientBehavior = ClientBehavior { send_interval: Some(SEND_INTERVAL), resumes: false };
 
 fn multi_node_room(world: &World) -> Room<'_> {
     let namespace = world.namespace;
@@ -112,10 +112,10 @@ fn multi_node_room(world: &World) -> Room<'_> {
 
 fn room_spec(world: &World) -> RoomSpec {
     let MultiNodeRoom { name, log, .. } = world.multi_node_room;
-    RoomSpec { name, replicas: None, log, ..install::room_spec(world) }
+    RoomSpec { name, replicas: None, log, ..install::default_room_spec(world) }
 }
 
-async fn scale(world: &World, nodes: u64) -> Result<()> {
+async fn scale_room(world: &World, nodes: u64) -> Result<()> {
     let namespace = world.namespace;
     let room = format!("chatroom/{}", world.multi_node_room.name);
     let replicas = format!("--replicas={nodes}");
@@ -125,13 +125,13 @@ async fn scale(world: &World, nodes: u64) -> Result<()> {
 /// Starts a mix of readers and writers, with and without session resumption. Most connect directly to pods,
 /// and two use the Service.
 async fn start_clients(world: &World, room: Room<'_>) -> Result<ClientGroup> {
-    let pods = pods_behind(&world.cluster, room.namespace, room.name);
+    let pods = watch_ready_endpoints(&world.cluster, room.namespace, room.name);
     let service = Endpoints::fixed(room.irc_addresses(&[]).await?);
     let mut group = ClientGroup::empty(pods.clone());
-    group.join("reader", 2, &pods, READER);
-    group.join("writer", 6, &pods, WRITER);
-    group.join("stock", 3, &pods, STOCK);
-    group.join("through", 2, &service, WRITER);
+    group.add_clients("reader", 2, &pods, READER);
+    group.add_clients("writer", 6, &pods, WRITER);
+    group.add_clients("stock", 3, &pods, STOCK_CLIENT);
+    group.add_clients("through", 2, &service, WRITER);
     group.wait_progress(Duration::from_secs(30)).await?;
     Ok(group)
 }
@@ -139,15 +139,15 @@ async fn start_clients(world: &World, room: Room<'_>) -> Result<ClientGroup> {
 pub(super) async fn stateless_room_becomes_ready(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     world.multi_node_room = STATELESS_ROOM;
-    world.group = None;
+    world.clients = None;
     let cluster = world.cluster.clone();
     cluster.apply(&room_spec(world).manifest()).await?;
-    scale(world, 2).await?;
-    multi_node_room(world).wait_nodes(2, WITHIN).await?;
+    scale_room(world, 2).await?;
+    multi_node_room(world).wait_nodes(2, WAIT_TIMEOUT).await?;
     let room = multi_node_room(world).get().await?;
     let durability = &room["status"]["guarantees"]["durability"];
     ensure!(durability == "LocalFsync", "a room with a managed store reports the durability {durability}");
-    let reached = condition(&room, "StoreReachable").map(|condition| condition.status);
+    let reached = find_condition(&room, "StoreReachable").map(|condition| condition.status);
     ensure!(reached.as_deref() == Some("True"), "the condition StoreReachable is {reached:?}");
     run_check_pod(
         world,
@@ -158,11 +158,11 @@ pub(super) async fn stateless_room_becomes_ready(world: &mut World) -> Result<St
     .await?;
     let mut clients = start_clients(world, multi_node_room(world)).await?;
     let found = clients.check(Duration::from_secs(30)).await?;
-    world.group = Some(clients);
+    world.clients = Some(clients);
     Ok(found)
 }
 
 pub(super) async fn stateless_room_is_deleted(world: &mut World) -> Result<String> {
-    world.group = None;
-    super::change::delete_leaves_nothing(world, STATELESS_ROOM.name).await
+    world.clients = None;
+    super::change::delete_room_and_verify_cleanup(world, STATELESS_ROOM.name).await
 }

@@ -5,31 +5,32 @@ use clients::group::ClientGroup;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::{
-    MultiNodeRoom, READER, WITHIN, WRITER, World, disruption::Disruption, group, multi_node_room, scale,
+    MultiNodeRoom, READER, WAIT_TIMEOUT, WRITER, World, disruption::Disruption, multi_node_room,
+    running_clients, scale,
 };
-use crate::service::pods_behind;
+use crate::service_endpoints::watch_ready_endpoints;
 
 /// Minimum value of Jain's fairness index at which clients count as evenly distributed across chat nodes.
-const EVEN: f64 = 0.95;
+const MIN_FAIRNESS_INDEX: f64 = 0.95;
 
 pub(in crate::scenarios) async fn scaled_up_and_down(world: &mut World) -> Result<String> {
-    let MultiNodeRoom { nodes, least, most, .. } = world.multi_node_room;
-    let disruption = Disruption::begin(world).await?;
-    scale(world, most).await?;
-    multi_node_room(world).wait_nodes(most, WITHIN).await?;
-    ensure!(disruption.gone(world).await?.is_empty(), "scaling up replaced or restarted pods");
-    let up = disruption.end(world, world.multi_node_room.growth).await?;
+    let MultiNodeRoom { nodes, min_nodes: least, max_nodes: most, .. } = world.multi_node_room;
+    let disruption = Disruption::start(world).await?;
+    scale_room(world, most).await?;
+    multi_node_room(world).wait_nodes(most, WAIT_TIMEOUT).await?;
+    ensure!(disruption.disrupted_pods(world).await?.is_empty(), "scaling up replaced or restarted pods");
+    let up = disruption.finish(world, world.multi_node_room.scale_up_label).await?;
 
     spread_clients(world).await?;
-    let disruption = Disruption::begin(world).await?;
-    scale(world, least).await?;
-    multi_node_room(world).wait_nodes(least, WITHIN).await?;
-    let gone = disruption.gone(world).await?.len() as u64;
+    let disruption = Disruption::start(world).await?;
+    scale_room(world, least).await?;
+    multi_node_room(world).wait_nodes(least, WAIT_TIMEOUT).await?;
+    let gone = disruption.disrupted_pods(world).await?.len() as u64;
     ensure!(gone == most - least, "{gone} of {most} pods were removed, not {}", most - least);
-    let down = disruption.end(world, world.multi_node_room.shrinking).await?;
+    let down = disruption.finish(world, world.multi_node_room.scale_down_label).await?;
 
-    scale(world, nodes).await?;
-    multi_node_room(world).wait_nodes(nodes, WITHIN).await?;
+    scale_room(world, nodes).await?;
+    multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     spread_clients(world).await?;
     Ok(format!("up: {up}; down: {down}"))
 }
@@ -37,72 +38,75 @@ pub(in crate::scenarios) async fn scaled_up_and_down(world: &mut World) -> Resul
 /// Reconnects the clients repeatedly until every pod has at least one client.
 pub(super) async fn spread_clients(world: &mut World) -> Result<()> {
     let nodes = multi_node_room(world).pods().await?.len();
-    let group = group(world)?;
-    let deadline = Instant::now() + WITHIN;
+    let group = running_clients(world)?;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while group.pods().len() < nodes {
-        ensure!(Instant::now() < deadline, "some of the {nodes} pods still have no client after {WITHIN:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "some of the {nodes} pods still have no client after {WAIT_TIMEOUT:?}"
+        );
         group.reconnect("");
         sleep(Duration::from_secs(2)).await;
     }
-    group.wait_progress(WITHIN).await
+    group.wait_progress(WAIT_TIMEOUT).await
 }
 
 pub(in crate::scenarios) async fn autoscaler_scales(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     let cluster = world.cluster.clone();
     cluster.add_metrics_server().await?;
     let before = multi_node_room(world).pods().await?.len() as u64;
     let most = before + 1;
-    let MultiNodeRoom { name, least, .. } = world.multi_node_room;
+    let MultiNodeRoom { name, min_nodes: least, .. } = world.multi_node_room;
     let room = format!("chatroom/{name}");
     // The clients use more than 1% of the CPU request, so the autoscaler goes to its maximum.
     let (min, max) = (format!("--min={least}"), format!("--max={most}"));
     let autoscale = ["autoscale", &room, "--namespace", namespace, "--cpu=1%", &min, &max];
     cluster.kubectl(&autoscale).await?;
     let start = Instant::now();
-    let scaled = multi_node_room(world).wait_nodes(most, WITHIN).await;
+    let scaled = multi_node_room(world).wait_nodes(most, WAIT_TIMEOUT).await;
     let duration = start.elapsed();
     let hpa = cluster.kubectl(&["get", "hpa", name, "--namespace", namespace, "--output", "yaml"]).await?;
     cluster.kubectl(&["delete", "hpa", name, "--namespace", namespace]).await?;
     scaled.map_err(|error| error.context(hpa))?;
-    let found = disruption.end(world, "an autoscaler adds a node").await?;
-    wrong_target_is_reported(world).await?;
-    scale(world, before).await?;
-    multi_node_room(world).wait_nodes(before, WITHIN).await?;
+    let found = disruption.finish(world, "an autoscaler adds a node").await?;
+    check_wrong_hpa_target_is_reported(world).await?;
+    scale_room(world, before).await?;
+    multi_node_room(world).wait_nodes(before, WAIT_TIMEOUT).await?;
     Ok(format!("one more node after {:.0} s; {found}", duration.as_secs_f64()))
 }
 
 /// Checks that the built-in autoscaler adds and removes chat nodes as the number of clients changes.
 pub(in crate::scenarios) async fn built_in_autoscaler_follows_the_load(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let MultiNodeRoom { name, nodes, least, .. } = world.multi_node_room;
-    scale(world, least).await?;
-    multi_node_room(world).wait_nodes(least, WITHIN).await?;
+    let MultiNodeRoom { name, nodes, min_nodes: least, .. } = world.multi_node_room;
+    scale_room(world, least).await?;
+    multi_node_room(world).wait_nodes(least, WAIT_TIMEOUT).await?;
     let autoscaling = format!(
         r#"{{"minReplicas": {least}, "maxReplicas": {nodes}, "connectionsPerNode": 25, "scaleDownAfter": "5s"}}"#
     );
     set_autoscaling(world, &autoscaling).await?;
-    let pods = pods_behind(&world.cluster, namespace, name);
+    let pods = watch_ready_endpoints(&world.cluster, namespace, name);
     let mut crowd = ClientGroup::in_channel("#crowd", pods.clone());
-    crowd.join("early", 10, &pods, WRITER);
-    crowd.wait_progress(WITHIN).await?;
+    crowd.add_clients("early", 10, &pods, WRITER);
+    crowd.wait_progress(WAIT_TIMEOUT).await?;
 
     let arrival = Instant::now();
-    crowd.join("late", 100, &pods, READER);
+    crowd.add_clients("late", 100, &pods, READER);
     wait_replicas(world, |replicas| replicas == nodes).await?;
     let decided = arrival.elapsed();
-    multi_node_room(world).wait_nodes(nodes, WITHIN).await?;
+    multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     let ready = arrival.elapsed();
-    let found = crowd.check(WITHIN).await?;
-    crowd.quit(WITHIN).await?;
+    let found = crowd.check(WAIT_TIMEOUT).await?;
+    crowd.quit(WAIT_TIMEOUT).await?;
     wait_replicas(world, |replicas| replicas < nodes).await?;
     let decision = multi_node_room(world).get().await?["status"]["autoscaling"]["reason"].to_string();
     ensure!(decision.contains("connections need"), "the status does not explain the decision: {decision}");
 
     set_autoscaling(world, "null").await?;
-    scale(world, nodes).await?;
-    multi_node_room(world).wait_nodes(nodes, WITHIN).await?;
+    scale_room(world, nodes).await?;
+    multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     Ok(format!(
         "{nodes} nodes decided {:.1} s after the clients began to arrive, and ready after {:.1} s; {found}",
         decided.as_secs_f64(),
@@ -122,7 +126,7 @@ async fn set_autoscaling(world: &World, autoscaling: &str) -> Result<()> {
 async fn wait_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Result<()> {
     world
         .cluster
-        .until("the autoscaler has set another number of nodes", WITHIN, || async {
+        .wait_until("the autoscaler has set another number of nodes", WAIT_TIMEOUT, || async {
             let replicas =
                 multi_node_room(world).get().await?["spec"]["replicas"].as_u64().unwrap_or_default();
             Ok(if is_desired(replicas) { Ok(()) } else { Err(format!("{replicas} nodes")) })
@@ -132,14 +136,14 @@ async fn wait_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Resul
 
 /// Checks that the room reports a conflict when a HorizontalPodAutoscaler targets its Deployment instead of
 /// the ChatRoom.
-async fn wrong_target_is_reported(world: &World) -> Result<()> {
+async fn check_wrong_hpa_target_is_reported(world: &World) -> Result<()> {
     let namespace = world.namespace;
     let deployment = format!("deployment/{}", world.multi_node_room.name);
     let (name, namespace) = ("--name=astray", ["--namespace", namespace]);
     let autoscale = ["autoscale", &deployment, name, "--max=9", "--cpu=80%", namespace[0], namespace[1]];
     world.cluster.kubectl(&autoscale).await?;
     let reported = multi_node_room(world)
-        .wait_condition("AutoscalerConflict", "True", &["astray", "kind: ChatRoom"], WITHIN)
+        .wait_condition("AutoscalerConflict", "True", &["astray", "kind: ChatRoom"], WAIT_TIMEOUT)
         .await;
     world.cluster.kubectl(&["delete", "hpa", "astray", namespace[0], namespace[1]]).await?;
     reported
@@ -149,38 +153,38 @@ async fn wrong_target_is_reported(world: &World) -> Result<()> {
 /// chat nodes.
 pub(in crate::scenarios) async fn new_nodes_take_over_clients(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let MultiNodeRoom { name, nodes, least, .. } = world.multi_node_room;
-    scale(world, least).await?;
-    multi_node_room(world).wait_nodes(least, WITHIN).await?;
-    let pods = pods_behind(&world.cluster, namespace, name);
+    let MultiNodeRoom { name, nodes, min_nodes: least, .. } = world.multi_node_room;
+    scale_room(world, least).await?;
+    multi_node_room(world).wait_nodes(least, WAIT_TIMEOUT).await?;
+    let pods = watch_ready_endpoints(&world.cluster, namespace, name);
     let mut crowd = ClientGroup::in_channel("#crowd", pods.clone());
-    crowd.join("idle", 70, &pods, READER);
-    crowd.join("busy", 10, &pods, WRITER);
-    crowd.wait_progress(WITHIN).await?;
-    scale(world, nodes).await?;
-    multi_node_room(world).wait_nodes(nodes, WITHIN).await?;
+    crowd.add_clients("idle", 70, &pods, READER);
+    crowd.add_clients("busy", 10, &pods, WRITER);
+    crowd.wait_progress(WAIT_TIMEOUT).await?;
+    scale_room(world, nodes).await?;
+    multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     let ready = Instant::now();
     loop {
-        let evenness = evenness(&crowd, nodes);
-        if evenness >= EVEN {
+        let evenness = fairness_index(&crowd, nodes);
+        if evenness >= MIN_FAIRNESS_INDEX {
             break;
         }
         ensure!(
-            ready.elapsed() < WITHIN,
+            ready.elapsed() < WAIT_TIMEOUT,
             "the clients are unevenly distributed: Jain's fairness index is only {evenness:.2}"
         );
         sleep(Duration::from_millis(100)).await;
     }
     let even = ready.elapsed();
-    let found = crowd.check(WITHIN).await?;
-    crowd.quit(WITHIN).await?;
+    let found = crowd.check(WAIT_TIMEOUT).await?;
+    crowd.quit(WAIT_TIMEOUT).await?;
     Ok(format!("evenly spread {:.1} s after the last node was ready; {found}", even.as_secs_f64()))
 }
 
 /// Returns Jain's fairness index of the number of clients per chat node.
 ///
 /// The index is 1 for an even distribution, and `1 / nodes` if one node has all clients.
-fn evenness(group: &ClientGroup, nodes: u64) -> f64 {
+fn fairness_index(group: &ClientGroup, nodes: u64) -> f64 {
     let mut clients = std::collections::BTreeMap::<String, f64>::new();
     for pod in group.pods_by_client().into_values() {
         *clients.entry(pod).or_default() += 1.0;

@@ -9,38 +9,39 @@ use contract::feature_level;
 use serde_json::json;
 
 use super::{
-    STATEFUL_ROOM, WITHIN, World, disruption::Disruption, kubernetes_nodes::KUBERNETES_NODES,
+    STATEFUL_ROOM, WAIT_TIMEOUT, World, disruption::Disruption, kubernetes_nodes::KUBERNETES_NODE_COUNT,
     multi_node_room, room_spec, scale::spread_clients, start_clients,
 };
 use crate::{
     membership_history::MembershipHistory,
-    room::{RoomSpec, condition},
-    scenarios::change::delete_leaves_nothing,
+    room::{RoomSpec, find_condition},
+    scenarios::change::delete_room_and_verify_cleanup,
 };
 
 /// Timeout for scaling down from seven chat nodes to three, one node at a time.
-const FAR_WITHIN: Duration = Duration::from_secs(240);
+const SCALE_DOWN_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Selects the stateful room for the following operations, and stops any clients of another room.
-pub(super) fn use_stateful_room(world: &mut World) {
+pub(super) fn select_stateful_room(world: &mut World) {
     if world.multi_node_room.name != STATEFUL_ROOM.name {
         world.multi_node_room = STATEFUL_ROOM;
-        world.group = None;
+        world.clients = None;
     }
 }
 
 pub(in crate::scenarios) async fn stateful_room_becomes_ready(world: &mut World) -> Result<String> {
     world.multi_node_room = STATEFUL_ROOM;
-    world.group = None;
+    world.clients = None;
     let cluster = world.cluster.clone();
     // The rollout scenario raises the feature level.
-    let room_spec = RoomSpec { replicas: Some(3), feature_level: Some(EARLY_LEVEL), ..room_spec(world) };
+    let room_spec =
+        RoomSpec { replicas: Some(3), feature_level: Some(INITIAL_FEATURE_LEVEL), ..room_spec(world) };
     cluster.apply(&room_spec.manifest()).await?;
-    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
+    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WAIT_TIMEOUT).await?;
     wait_for_guarantees(world, 1).await?;
     let mut clients = start_clients(world, multi_node_room(world)).await?;
     let found = clients.check(Duration::from_secs(30)).await?;
-    world.group = Some(clients);
+    world.clients = Some(clients);
     Ok(found)
 }
 
@@ -50,7 +51,7 @@ pub(super) async fn wait_for_guarantees(world: &World, tolerated_failures: u64) 
     let what = format!("the room reports that it tolerates {tolerated_failures} node failures");
     world
         .cluster
-        .until(&what, WITHIN, || async {
+        .wait_until(&what, WAIT_TIMEOUT, || async {
             let room = multi_node_room(world).get().await?;
             let guarantees = &room["status"]["guarantees"];
             let now = guarantees["tolerates"]["now"].as_u64();
@@ -63,7 +64,7 @@ pub(super) async fn wait_for_guarantees(world: &World, tolerated_failures: u64) 
 }
 
 pub(in crate::scenarios) async fn stateful_room_loses_pods(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
+    select_stateful_room(world);
     let found = super::fault::pods_are_killed(world).await?;
     wait_for_guarantees(world, 1).await?;
     Ok(found)
@@ -71,7 +72,7 @@ pub(in crate::scenarios) async fn stateful_room_loses_pods(world: &mut World) ->
 
 pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    use_stateful_room(world);
+    select_stateful_room(world);
     let found = super::scale::scaled_up_and_down(world).await?;
     wait_for_guarantees(world, 1).await?;
     let room = multi_node_room(world).get().await?;
@@ -81,75 +82,76 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     // Scaling below the minimum that `tolerate` requires is accepted, but `ScalingLimited` reports the actual
     // number of nodes.
     let few = STATEFUL_ROOM.nodes - 1;
-    super::scale(world, few).await?;
-    multi_node_room(world).wait_condition("ScalingLimited", "True", &["3"], WITHIN).await?;
+    super::scale_room(world, few).await?;
+    multi_node_room(world).wait_condition("ScalingLimited", "True", &["3"], WAIT_TIMEOUT).await?;
     let scale = ["get", "chatroom", STATEFUL_ROOM.name, "--namespace", namespace, "--subresource=scale"];
-    let scale = world.cluster.json(&scale).await?;
+    let scale = world.cluster.kubectl_json(&scale).await?;
     ensure!(scale["spec"]["replicas"] == few, "/scale does not return the requested {few} replicas: {scale}");
-    super::scale(world, STATEFUL_ROOM.nodes).await?;
-    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
+    super::scale_room(world, STATEFUL_ROOM.nodes).await?;
+    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WAIT_TIMEOUT).await?;
     Ok(found)
 }
 
 /// Feature level (log format version) with which the room is created. It matches an early release.
-const EARLY_LEVEL: u16 = 1;
+const INITIAL_FEATURE_LEVEL: u16 = 1;
 
 /// Membership states that a chat node must report, in this order, when it joins and then leaves.
 ///
 /// Short-lived states are omitted, because the status does not always show them.
-const MEMBERSHIP_STEPS: [&str; 2] = ["Member", "Leaving"];
+const EXPECTED_MEMBERSHIP_STATES: [&str; 2] = ["Member", "Leaving"];
 
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
-    world.cluster.grow(KUBERNETES_NODES).await?;
-    let membership_history = MembershipHistory::begin(&multi_node_room(world))?;
-    let disruption = Disruption::begin(world).await?;
+    select_stateful_room(world);
+    world.cluster.grow_to(KUBERNETES_NODE_COUNT).await?;
+    let membership_history = MembershipHistory::start(&multi_node_room(world))?;
+    let disruption = Disruption::start(world).await?;
     for nodes in [5, 7] {
-        super::scale(world, nodes).await?;
-        multi_node_room(world).wait_nodes(nodes, WITHIN).await?;
+        super::scale_room(world, nodes).await?;
+        multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     }
-    let up = disruption.end(world, "3 → 5 → 7 nodes").await?;
+    let up = disruption.finish(world, "3 → 5 → 7 nodes").await?;
 
     spread_clients(world).await?;
-    let disruption = Disruption::begin(world).await?;
-    super::scale(world, 3).await?;
+    let disruption = Disruption::start(world).await?;
+    super::scale_room(world, 3).await?;
     let last = format!("{}-6", STATEFUL_ROOM.name);
     world
         .cluster
-        .until("the last node is leaving", WITHIN, || async {
+        .wait_until("the last node is leaving", WAIT_TIMEOUT, || async {
             let memberships = membership_history.memberships(&last);
             let is_leaving = memberships.iter().any(|membership| membership == "Leaving");
             Ok(if is_leaving { Ok(()) } else { Err(format!("its memberships: {memberships:?}")) })
         })
         .await?;
     // Reverse the scaling twice while it is in progress.
-    super::scale(world, 7).await?;
-    multi_node_room(world).wait_nodes(7, WITHIN).await?;
-    super::scale(world, 3).await?;
-    multi_node_room(world).wait_nodes(3, FAR_WITHIN).await?;
-    let down = disruption.end(world, "7 → 3 nodes, reversed on the way").await?;
+    super::scale_room(world, 7).await?;
+    multi_node_room(world).wait_nodes(7, WAIT_TIMEOUT).await?;
+    super::scale_room(world, 3).await?;
+    multi_node_room(world).wait_nodes(3, SCALE_DOWN_TIMEOUT).await?;
+    let down = disruption.finish(world, "7 → 3 nodes, reversed on the way").await?;
     wait_for_guarantees(world, 1).await?;
     for pod in (3..7).map(|ordinal| format!("{}-{ordinal}", STATEFUL_ROOM.name)) {
         let memberships = membership_history.memberships(&pod);
         let mut steps = memberships.iter();
-        let followed = MEMBERSHIP_STEPS.iter().all(|step| steps.any(|membership| membership == step));
-        ensure!(followed, "{pod} did not go through {MEMBERSHIP_STEPS:?}, but {memberships:?}");
+        let followed =
+            EXPECTED_MEMBERSHIP_STATES.iter().all(|step| steps.any(|membership| membership == step));
+        ensure!(followed, "{pod} did not go through {EXPECTED_MEMBERSHIP_STATES:?}, but {memberships:?}");
     }
     Ok(format!("up: {up}; down: {down}"))
 }
 
 pub(in crate::scenarios) async fn stateful_room_is_rolled_out(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
-    wait_for_level(world, EARLY_LEVEL, false).await?;
+    select_stateful_room(world);
+    wait_for_feature_level(world, INITIAL_FEATURE_LEVEL, false).await?;
     let found = super::change::rollout_moves_each_client_once(world).await?;
-    wait_for_level(world, feature_level::SUPPORTED, true).await?;
+    wait_for_feature_level(world, feature_level::MAX_SUPPORTED, true).await?;
     Ok(format!("{found}; the feature level rose after it"))
 }
 
 pub(in crate::scenarios) async fn stateful_room_changes_its_tolerance(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    use_stateful_room(world);
-    let disruption = Disruption::begin(world).await?;
+    select_stateful_room(world);
+    let disruption = Disruption::start(world).await?;
     for failures in [0, 1] {
         let change = json!({"spec": {"mode": {"stateful": {"tolerate": {"nodeFailures": failures}}}}});
         let patch = ["patch", "chatroom", STATEFUL_ROOM.name, "--namespace", namespace, "--type=merge"];
@@ -158,20 +160,20 @@ pub(in crate::scenarios) async fn stateful_room_changes_its_tolerance(world: &mu
         wait_for_guarantees(world, failures).await?;
         // The new configuration replaces all pods. Wait for that rollout, so that the next scenario does not
         // take down a second pod.
-        multi_node_room(world).wait_reconciled(WITHIN).await?;
-        multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
+        multi_node_room(world).wait_reconciled(WAIT_TIMEOUT).await?;
+        multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WAIT_TIMEOUT).await?;
     }
-    disruption.end(world, "nodeFailures 1 → 0 → 1").await
+    disruption.finish(world, "nodeFailures 1 → 0 → 1").await
 }
 
 /// Waits until the room reports the feature level (log format version) `level`.
 ///
 /// The room must also accept the newer channel mode `+C` if and only if `accepts_new_mode` is true.
-async fn wait_for_level(world: &World, level: u16, accepts_new_mode: bool) -> Result<()> {
+async fn wait_for_feature_level(world: &World, level: u16, accepts_new_mode: bool) -> Result<()> {
     let node = multi_node_room(world).irc_addresses(&[]).await?[0];
     world
         .cluster
-        .until(&format!("the room is at feature level {level}"), WITHIN, || async {
+        .wait_until(&format!("the room is at feature level {level}"), WAIT_TIMEOUT, || async {
             let reported_level = multi_node_room(world).get().await?["status"]["featureLevel"].as_u64();
             let is_accepted = accepts_mode(node, &format!("modest{level}"), 'C').await?;
             let is_expected = reported_level == Some(level.into()) && is_accepted == accepts_new_mode;
@@ -185,16 +187,16 @@ async fn wait_for_level(world: &World, level: u16, accepts_new_mode: bool) -> Re
 }
 
 pub(in crate::scenarios) async fn stateful_room_survives_a_bad_image(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
+    select_stateful_room(world);
     let undone = super::change::bad_image_harms_nobody(world).await?;
-    let kept = bad_image_stays_at_one_pod(world).await?;
+    let kept = check_bad_image_stays_on_one_pod(world).await?;
     Ok(format!("{undone}; with another pod deleted during the rollout: {kept}"))
 }
 
 /// Checks that a pod deleted during the rollout of a bad image is recreated with the previous image.
-async fn bad_image_stays_at_one_pod(world: &mut World) -> Result<String> {
+async fn check_bad_image_stays_on_one_pod(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     let good = RoomSpec { memory_limit: "192Mi", ..room_spec(world) };
     let bad = RoomSpec { image: "localhost/chat/chat-node:none-such".into(), ..good.clone() };
     world.cluster.apply(&bad.manifest()).await?;
@@ -202,13 +204,14 @@ async fn bad_image_stays_at_one_pod(world: &mut World) -> Result<String> {
     let count_bad_and_ready = || async {
         let pods = multi_node_room(world).pods().await?;
         let is_bad = |pod: &&serde_json::Value| pod["spec"]["containers"][0]["image"] == *bad.image;
-        let ready =
-            pods.iter().filter(|pod| condition(pod, "Ready").is_some_and(|ready| ready.status == "True"));
+        let ready = pods
+            .iter()
+            .filter(|pod| find_condition(pod, "Ready").is_some_and(|ready| ready.status == "True"));
         anyhow::Ok((pods.iter().filter(is_bad).count(), ready.count() as u64))
     };
     let wait_for_one_bad_pod = async |what: &str| {
         cluster
-            .until(what, WITHIN, || async {
+            .wait_until(what, WAIT_TIMEOUT, || async {
                 let (bad, ready) = count_bad_and_ready().await?;
                 let is_expected = bad == 1 && ready == STATEFUL_ROOM.nodes - 1;
                 Ok(if is_expected { Ok(()) } else { Err(format!("{bad} pods have it, {ready} are ready")) })
@@ -220,27 +223,27 @@ async fn bad_image_stays_at_one_pod(world: &mut World) -> Result<String> {
     cluster.kubectl(&["delete", "pod", &first, "--namespace", namespace, "--timeout=60s"]).await?;
     wait_for_one_bad_pod("the deleted pod is back with the previous image").await?;
     cluster.apply(&good.manifest()).await?;
-    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WITHIN).await?;
+    multi_node_room(world).wait_nodes(STATEFUL_ROOM.nodes, WAIT_TIMEOUT).await?;
     wait_for_guarantees(world, 1).await?;
     // With two of three nodes down nothing is acknowledged for a moment, and any client may
     // reconnect.
     let all = (0..STATEFUL_ROOM.nodes).map(|ordinal| format!("{}-{ordinal}", STATEFUL_ROOM.name)).collect();
-    disruption.end_with(world, "a pod is lost while a bad image is rolled out", all).await
+    disruption.finish_with_unreachable(world, "a pod is lost while a bad image is rolled out", all).await
 }
 
 pub(in crate::scenarios) async fn stateful_room_loses_a_kubernetes_node(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
+    select_stateful_room(world);
     let found = super::fault::kubernetes_node_loses_power(world).await?;
     wait_for_guarantees(world, 1).await?;
     Ok(found)
 }
 
 pub(in crate::scenarios) async fn stateful_room_without_the_api_server(world: &mut World) -> Result<String> {
-    use_stateful_room(world);
+    select_stateful_room(world);
     super::fault::api_server_is_down(world).await
 }
 
 pub(in crate::scenarios) async fn stateful_room_is_deleted(world: &mut World) -> Result<String> {
-    world.group = None;
-    delete_leaves_nothing(world, STATEFUL_ROOM.name).await
+    world.clients = None;
+    delete_room_and_verify_cleanup(world, STATEFUL_ROOM.name).await
 }

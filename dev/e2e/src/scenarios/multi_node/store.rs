@@ -2,48 +2,48 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::{STATELESS_ROOM, WITHIN, World, disruption::Disruption, group, multi_node_room};
+use super::{STATELESS_ROOM, WAIT_TIMEOUT, World, disruption::Disruption, multi_node_room, running_clients};
 use crate::scenarios::{
     check_pod::{PodPhase, run_check_pod},
-    fault::{kill, restarts},
+    fault::{kill_pod_process, restart_count},
 };
 
 /// Process name of the store's server.
-const SERVER: &str = "redis-server";
+const STORE_PROCESS_NAME: &str = "redis-server";
 
 pub(in crate::scenarios) async fn store_is_killed(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let disruption = Disruption::begin(world).await?;
-    let refused = group(world)?.refused();
+    let disruption = Disruption::start(world).await?;
+    let refused = running_clients(world)?.rejected_count();
     let pod = store_pod(world).await?;
-    kill(pod["metadata"]["uid"].as_str().unwrap_or_default(), SERVER)?;
+    kill_pod_process(pod["metadata"]["uid"].as_str().unwrap_or_default(), STORE_PROCESS_NAME)?;
     wait_restarted(world, &pod).await?;
-    let process = disruption.end(world, "the store's process is killed").await?;
-    let of_process = group(world)?.refused() - refused;
+    let process = disruption.finish(world, "the store's process is killed").await?;
+    let of_process = running_clients(world)?.rejected_count() - refused;
 
-    let disruption = Disruption::begin(world).await?;
+    let disruption = Disruption::start(world).await?;
     let pod = store_pod(world).await?;
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     let delete = ["delete", "pod", name, "--namespace", namespace, "--grace-period=0", "--force"];
     world.cluster.kubectl(&delete).await?;
     wait_restarted(world, &pod).await?;
-    let whole = disruption.end(world, "the store's pod is killed").await?;
-    let of_pod = group(world)?.refused() - refused - of_process;
+    let whole = disruption.finish(world, "the store's pod is killed").await?;
+    let of_pod = running_clients(world)?.rejected_count() - refused - of_process;
     Ok(format!("process, {of_process} refusals: {process}; pod, {of_pod} refusals: {whole}"))
 }
 
 async fn store_pod(world: &World) -> Result<serde_json::Value> {
-    let pods = multi_node_room(world).pods_of("chat-store").await?;
+    let pods = multi_node_room(world).pods_of_app("chat-store").await?;
     pods.into_iter().next().context("the store has no pod")
 }
 
 /// Waits until the store's pod is ready again after being replaced or restarted. `old_pod` is the pod before
 /// the restart.
 async fn wait_restarted(world: &World, old_pod: &serde_json::Value) -> Result<()> {
-    let pod_incarnation = |pod: &serde_json::Value| (pod["metadata"]["uid"].to_string(), restarts(pod));
+    let pod_incarnation = |pod: &serde_json::Value| (pod["metadata"]["uid"].to_string(), restart_count(pod));
     world
         .cluster
-        .until("the store has restarted and is ready", WITHIN, || async {
+        .wait_until("the store has restarted and is ready", WAIT_TIMEOUT, || async {
             let pod = store_pod(world).await?;
             let ready = pod["status"]["containerStatuses"][0]["ready"] == true;
             Ok(if ready && pod_incarnation(&pod) != pod_incarnation(old_pod) {

@@ -8,91 +8,100 @@ use crate::rng::Rng;
 
 pub(super) struct Connection {
     pub(super) slot: usize,
-    pub(super) up: VecDeque<Request>,
-    pub(super) down: VecDeque<Reply>,
+    pub(super) requests: VecDeque<Request>,
+    pub(super) replies: VecDeque<Reply>,
     /// Whether the store process that accepted the connection is still running.
-    pub(super) open: bool,
+    pub(super) is_open: bool,
     /// Whether the chat node has closed its end of the connection. Requests that it already sent may still
     /// reach the store.
-    pub(super) orphaned: bool,
+    pub(super) is_orphaned: bool,
 }
 
 impl Store {
     /// Opens a connection from the node on host `slot`. Returns `None` if the store is down or unreachable.
     pub(in crate::shared) fn connect(&mut self, slot: usize, now_ms: u64) -> Option<ConnectionHandle> {
-        if !self.is_up() || self.is_cut(slot, now_ms) {
+        if !self.is_up() || self.is_partitioned(slot, now_ms) {
             return None;
         }
         let id = self.next_connection;
         self.next_connection += 1;
-        let connection =
-            Connection { slot, up: VecDeque::new(), down: VecDeque::new(), open: true, orphaned: false };
+        let connection = Connection {
+            slot,
+            requests: VecDeque::new(),
+            replies: VecDeque::new(),
+            is_open: true,
+            is_orphaned: false,
+        };
         self.connections.insert(id, connection);
         Some(ConnectionHandle { id, process_id: self.process_id })
     }
 
     pub(in crate::shared) fn send(&mut self, connection: u64, request: Request) {
         if let Some(connection) = self.connections.get_mut(&connection)
-            && connection.open
+            && connection.is_open
         {
-            connection.up.push_back(request);
+            connection.requests.push_back(request);
         }
     }
 
     /// Returns whether the connection has a reply ready or has been closed.
-    pub(in crate::shared) fn has_reply_or_end(&self, connection: u64) -> bool {
-        self.connections
-            .get(&connection)
-            .is_none_or(|connection| connection.orphaned || !connection.open || !connection.down.is_empty())
+    pub(in crate::shared) fn is_readable(&self, connection: u64) -> bool {
+        self.connections.get(&connection).is_none_or(|connection| {
+            connection.is_orphaned || !connection.is_open || !connection.replies.is_empty()
+        })
     }
 
     /// Removes and returns the next reply on a readable connection. `None` means that the connection is
     /// closed.
     pub(in crate::shared) fn receive(&mut self, connection: u64) -> Option<Reply> {
-        self.connections.get_mut(&connection).filter(|connection| !connection.orphaned)?.down.pop_front()
+        self.connections
+            .get_mut(&connection)
+            .filter(|connection| !connection.is_orphaned)?
+            .replies
+            .pop_front()
     }
 
     /// Closes the chat node's end of a connection. Requests that the store has not read yet may arrive later
     /// or be lost.
-    pub(in crate::shared) fn leave(&mut self, id: u64, rng: &mut Rng) {
+    pub(in crate::shared) fn close_connection(&mut self, id: u64, rng: &mut Rng) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.orphaned = true;
+        connection.is_orphaned = true;
         let surviving_requests = match rng.below(4) {
             0 => 0,
-            1 => rng.index(connection.up.len() + 1),
-            _ => connection.up.len(),
+            1 => rng.index(connection.requests.len() + 1),
+            _ => connection.requests.len(),
         };
-        connection.up.truncate(surviving_requests);
-        if connection.up.is_empty() {
+        connection.requests.truncate(surviving_requests);
+        if connection.requests.is_empty() {
             self.connections.remove(&id);
         }
     }
 
     /// Closes all connections of the node on host `slot`, after its process has exited.
-    pub(crate) fn abandon(&mut self, slot: usize, rng: &mut Rng) {
+    pub(crate) fn close_node_connections(&mut self, slot: usize, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections
             .iter()
-            .filter(|(_, connection)| connection.slot == slot && !connection.orphaned)
+            .filter(|(_, connection)| connection.slot == slot && !connection.is_orphaned)
             .map(|(id, _)| *id)
             .collect();
         for id in ids {
-            self.leave(id, rng);
+            self.close_connection(id, rng);
         }
     }
 
     /// Resets a random connection. The chat node notices immediately, and the requests that it already sent
     /// may arrive later or be lost.
-    pub(crate) fn reset_one(&mut self, rng: &mut Rng) {
+    pub(crate) fn reset_random_connection(&mut self, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections
             .iter()
-            .filter(|(_, connection)| !connection.orphaned)
+            .filter(|(_, connection)| !connection.is_orphaned)
             .map(|(id, _)| *id)
             .collect();
         if !ids.is_empty() {
             let id = *rng.pick(&ids);
-            self.leave(id, rng);
+            self.close_connection(id, rng);
         }
     }
 }

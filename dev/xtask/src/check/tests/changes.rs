@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use super::workspace;
 use crate::{
     check::{changes::Changes, tiers::Check::*},
-    step::Step,
+    cmd::Cmd,
 };
 
 #[test]
@@ -28,7 +28,7 @@ fn a_file_selects_its_package_and_its_checks() {
         ("LICENSE", &[], &[]),
     ];
     for (file, packages, checks) in table {
-        let changes = Changes::of([file], &workspace());
+        let changes = Changes::from_files([file], &workspace());
         assert_eq!(changes.packages.iter().collect::<Vec<_>>(), packages, "{file}");
         assert_eq!(changes.affected_checks(), checks, "{file}");
     }
@@ -37,13 +37,7 @@ fn a_file_selects_its_package_and_its_checks() {
 fn git(repository: &Path, command: &str) {
     let identity =
         ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"];
-    Step::new("git")
-        .args(["-C"])
-        .args([repository])
-        .args(identity)
-        .args(command.split(' '))
-        .output()
-        .unwrap();
+    Cmd::new("git").args(["-C"]).args([repository]).args(identity).args(command.split(' ')).output().unwrap();
 }
 
 #[test]

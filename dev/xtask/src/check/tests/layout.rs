@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use serde_json::Value;
 
-use super::{sources, workspace};
-use crate::{build::SHIPPED, step::Step};
+use super::{rust_files, workspace};
+use crate::{build::SHIPPED_PACKAGES, cmd::Cmd};
 
 /// Cargo features of the product's crates that only tests and development tools may enable.
 const TEST_FEATURES: [&str; 2] = ["test-server", "mutations"];
@@ -16,7 +16,7 @@ fn is_in_dev(path: &Value) -> bool {
 
 fn packages() -> Vec<Value> {
     let metadata =
-        Step::cargo().args(["metadata", "--no-deps", "--offline", "--format-version", "1"]).output();
+        Cmd::cargo().args(["metadata", "--no-deps", "--offline", "--format-version", "1"]).output();
     let metadata: Value = serde_json::from_str(&metadata.unwrap()).unwrap();
     metadata["packages"].as_array().unwrap().clone()
 }
@@ -59,7 +59,7 @@ fn outside_dev_a_crate_uses_dev_only_for_tests() {
 /// compiled into all of them.
 #[test]
 fn shipped_programs_contain_no_test_code() {
-    let tree = Step::cargo()
+    let tree = Cmd::cargo()
         .args([
             "tree",
             "--locked",
@@ -71,7 +71,7 @@ fn shipped_programs_contain_no_test_code() {
             "--format",
             "{p} {f}",
         ])
-        .args(SHIPPED.iter().flat_map(|package| ["--package", package]))
+        .args(SHIPPED_PACKAGES.iter().flat_map(|package| ["--package", package]))
         .output()
         .unwrap();
     assert!(tree.contains("chat-postgres v"), "{tree}");
@@ -93,7 +93,7 @@ fn shipped_programs_contain_no_test_code() {
 fn a_change_of_the_chat_rules_does_not_recompile_the_logs() {
     let dependents =
         ["tree", "--locked", "--offline", "--workspace", "--prefix", "none", "--invert", "chat-state"];
-    let dependents = Step::cargo().args(dependents).output().unwrap();
+    let dependents = Cmd::cargo().args(dependents).output().unwrap();
     let depends_on_rules = |package| dependents.lines().any(|line| line.starts_with(&format!("{package} v")));
     assert!(depends_on_rules("chat-session"), "{dependents}");
     for package in ["chat-log", "chat-raft", "chat-jetstream", "chat-postgres", "chat-valkey"] {
@@ -113,7 +113,7 @@ fn no_test_is_in_a_target_that_is_not_tested() {
     for target in targets.filter(|target| target["test"] == false) {
         let root = Path::new(target["src_path"].as_str().unwrap());
         let is_library = target["kind"][0] == "lib";
-        for file in sources(if is_library { root.parent().unwrap() } else { root }) {
+        for file in rust_files(if is_library { root.parent().unwrap() } else { root }) {
             let source = fs::read_to_string(&file).unwrap();
             let has_tests = source.contains("#[cfg(test)]") || source.contains("#[test]");
             assert!(
@@ -128,7 +128,7 @@ fn no_test_is_in_a_target_that_is_not_tested() {
 /// Returns the files that Git tracks, or `None` if the sources are not a Git checkout.
 fn tracked_files() -> Option<Vec<String>> {
     workspace().join(".git").exists().then(|| {
-        let git = Step::new("git").args(["-c", "safe.directory=*", "-C"]).args([workspace()]);
+        let git = Cmd::new("git").args(["-c", "safe.directory=*", "-C"]).args([workspace()]);
         git.args(["ls-files", "-z"]).output().unwrap().split_terminator('\0').map(str::to_owned).collect()
     })
 }

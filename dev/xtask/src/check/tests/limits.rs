@@ -4,11 +4,11 @@ use std::{fs, process::Command, time::Duration};
 
 use super::{TemporaryCrate, workspace};
 use crate::{
-    parts::{Parts, SHORT, side_by_side},
-    step::Step,
+    cmd::Cmd,
+    runner::{Runner, SHORT_TIMEOUT, run_concurrently},
 };
 
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks that the repository's cargo-nextest configuration kills a hanging test. Requires cargo-nextest,
 /// which `cargo xtask test` installs.
@@ -23,7 +23,7 @@ fn a_test_that_hangs_fails_with_its_name() {
     let run = Command::new(env!("CARGO"))
         .args(["nextest", "run", "--profile", "default", "--color", "never", "--config-file"])
         .arg(library.write_nextest_settings(&with_short_timeout))
-        .args(library.arguments())
+        .args(library.cargo_args())
         .output()
         .unwrap();
     let report = String::from_utf8_lossy(&run.stderr);
@@ -36,13 +36,13 @@ fn a_test_that_hangs_fails_with_its_name() {
 /// The shell's child keeps the output pipe open, so the cases that capture output return only if that child
 /// is killed.
 #[test]
-fn a_command_that_hangs_is_ended_with_its_children() {
-    let hangs = || Step::new("sh").args(["-c", "sleep 600; true"]);
+fn a_command_that_hangs_is_killed_with_its_children() {
+    let hangs = || Cmd::new("sh").args(["-c", "sleep 600; true"]);
     let error = |step: &dyn Fn() -> anyhow::Result<()>| {
-        Ok(format!("{:#}", Parts::default().run("a step", LIMIT, step).unwrap_err()))
+        Ok(format!("{:#}", Runner::default().run("a step", TIMEOUT, step).unwrap_err()))
     };
     let (foreground, background) =
-        side_by_side(|| error(&|| hangs().run()), || error(&|| hangs().run())).unwrap();
+        run_concurrently(|| error(&|| hangs().run()), || error(&|| hangs().run())).unwrap();
     let with_output = error(&|| hangs().output().map(drop)).unwrap();
     for error in [foreground, background, with_output] {
         assert!(error.ends_with("`sh -c sleep 600; true` timed out after 1 s"), "{error}");
@@ -50,9 +50,10 @@ fn a_command_that_hangs_is_ended_with_its_children() {
 }
 
 #[test]
-fn a_failure_in_one_row_stops_the_other_with_its_cause() {
-    let runner = Parts::default();
-    runner.run("lints", SHORT, || Step::new("false").run()).unwrap_err();
-    let error = runner.run::<()>("the cluster", SHORT, || panic!("the step has started")).unwrap_err();
+fn a_failed_step_stops_later_steps_and_is_reported_as_the_cause() {
+    let runner = Runner::default();
+    runner.run("lints", SHORT_TIMEOUT, || Cmd::new("false").run()).unwrap_err();
+    let error =
+        runner.run::<()>("the cluster", SHORT_TIMEOUT, || panic!("the step has started")).unwrap_err();
     assert!(error.to_string().starts_with("lints, after "), "{error}");
 }

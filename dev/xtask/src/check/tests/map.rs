@@ -2,10 +2,10 @@
 
 use std::{fs, path::Path};
 
-use super::{sources, workspace};
+use super::{rust_files, workspace};
 
 #[test]
-fn the_paths_in_the_map_exist() {
+fn paths_in_architecture_md_exist() {
     let map = read(&workspace().join("ARCHITECTURE.md"));
     let mut directory = workspace();
     let mut missing = Vec::new();
@@ -22,12 +22,12 @@ fn the_paths_in_the_map_exist() {
 }
 
 #[test]
-fn the_files_in_the_heads_of_modules_exist() {
+fn files_in_module_comments_exist() {
     let mut missing = Vec::new();
     let mut named = 0;
     for file in ["operator", "chat-node", "dev/bench", "dev/devcluster", "dev/xtask"]
         .iter()
-        .flat_map(|part| sources(&workspace().join(part)))
+        .flat_map(|part| rust_files(&workspace().join(part)))
     {
         let text = read(&file);
         let head: String = text.lines().take_while(|line| line.starts_with("//!")).collect();

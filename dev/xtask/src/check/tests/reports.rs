@@ -6,8 +6,8 @@ use anyhow::anyhow;
 
 use super::{TemporaryCrate, workspace};
 use crate::{
-    check::rust_tests::failed_tests,
-    parts::{FailedTests, Parts, SHORT},
+    check::rust_tests::parse_failed_tests,
+    runner::{FailedTests, Runner, SHORT_TIMEOUT},
 };
 
 #[test]
@@ -24,23 +24,23 @@ fn the_failed_rust_tests_are_found_in_the_report_of_nextest() {
                 &fs::read_to_string(workspace().join(".config/nextest.toml")).unwrap(),
             ),
         )
-        .args(library.arguments())
+        .args(library.cargo_args())
         .output()
         .unwrap();
     let mut failed =
-        failed_tests(&fs::read_to_string(library.path("target/nextest/default/junit.xml")).unwrap());
+        parse_failed_tests(&fs::read_to_string(library.path("target/nextest/default/junit.xml")).unwrap());
     failed.sort();
     assert_eq!(failed, ["aborts", "inner::panics"]);
 }
 
 #[test]
 fn the_error_ends_with_the_command_for_the_check_that_failed_first() {
-    let runner = Parts::default();
-    let fail = || Err(FailedTests::add_to(anyhow!("exit status 1"), vec!["talk".into(), "search".into()]));
-    let first = runner.run_check("test --only browser", || runner.run("browser", SHORT, fail));
-    let second = runner.run_check("test --only cluster", || runner.run("cluster", SHORT, || Ok(())));
+    let runner = Runner::default();
+    let fail = || Err(FailedTests::attach_to(anyhow!("exit status 1"), vec!["talk".into(), "search".into()]));
+    let first = runner.run_check("test --only browser", || runner.run("browser", SHORT_TIMEOUT, fail));
+    let second = runner.run_check("test --only cluster", || runner.run("cluster", SHORT_TIMEOUT, || Ok(())));
     for outcome in [first, second] {
-        let error = runner.conclude(outcome).unwrap_err().to_string();
+        let error = runner.finish(outcome).unwrap_err().to_string();
         assert!(error.ends_with("To repeat what failed:\n  test --only browser talk search"), "{error}");
     }
 }

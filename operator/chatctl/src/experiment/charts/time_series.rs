@@ -22,10 +22,10 @@ const TICK_INTERVALS_SECONDS: [u32; 15] =
 /// Axis ranges of the time-series charts. All charts of an experiment share them, so that the charts can be
 /// compared.
 pub(super) struct Scale {
-    seconds: f64,
-    nodes: f64,
-    clients: f64,
-    delay_ms: f64,
+    duration_seconds: f64,
+    max_nodes: f64,
+    max_clients: f64,
+    max_latency_ms: f64,
     /// Latency limit of the SLO in milliseconds, if the experiment sets one.
     slo_ms: Option<f64>,
     /// SVG markup that draws a vertical line at the time of each injected fault.
@@ -49,10 +49,10 @@ impl Scale {
             .and_then(|slo| slo.acknowledged_within_milliseconds)
             .map(f64::from);
         let mut scale = Self {
-            seconds: max_of(&|totals| totals.seconds),
-            nodes: nodes.fold(1, u32::max).into(),
-            clients: clients.fold(1, u32::max).into(),
-            delay_ms: max_of(&|totals| totals.p99_ms).max(slo_ms.unwrap_or_default()),
+            duration_seconds: max_of(&|totals| totals.seconds),
+            max_nodes: nodes.fold(1, u32::max).into(),
+            max_clients: clients.fold(1, u32::max).into(),
+            max_latency_ms: max_of(&|totals| totals.p99_ms).max(slo_ms.unwrap_or_default()),
             slo_ms,
             fault_markers: String::new(),
         };
@@ -69,7 +69,7 @@ impl Scale {
     }
 
     fn x(&self, seconds: f64) -> f64 {
-        MARGIN_LEFT + (WIDTH - MARGIN_LEFT) * seconds / self.seconds
+        MARGIN_LEFT + (WIDTH - MARGIN_LEFT) * seconds / self.duration_seconds
     }
 }
 
@@ -93,10 +93,11 @@ fn chart(title: &str, y_max: f64, scale: &Scale, content: &str) -> String {
     let step = TICK_INTERVALS_SECONDS
         .iter()
         .copied()
-        .find(|step| scale.seconds / f64::from(*step) <= 6.0)
+        .find(|step| scale.duration_seconds / f64::from(*step) <= 6.0)
         .unwrap_or(u32::MAX);
-    for seconds in
-        (step..=u32::MAX).step_by(step as usize).take_while(|seconds| f64::from(*seconds) <= scale.seconds)
+    for seconds in (step..=u32::MAX)
+        .step_by(step as usize)
+        .take_while(|seconds| f64::from(*seconds) <= scale.duration_seconds)
     {
         let x = scale.x(f64::from(seconds));
         let label = Span::from_secs(seconds.into());
@@ -163,7 +164,7 @@ const DASHED: &str = "stroke=\"#222\" stroke-dasharray=\"4 3\"";
 /// Renders the chart of required and serving nodes, with under- and over-provisioning shaded.
 pub(super) fn nodes_chart(run: &Run, scale: &Scale) -> String {
     let series = |value: fn(u32, u32) -> u32| {
-        steps(run, scale, scale.nodes, |totals| {
+        steps(run, scale, scale.max_nodes, |totals| {
             value(totals.needed_nodes(run.capacity), totals.serving).into()
         })
     };
@@ -177,7 +178,7 @@ pub(super) fn nodes_chart(run: &Run, scale: &Scale) -> String {
     ];
     chart(
         "Nodes: demand (dashed) and serving (solid). Red: under-provisioned. Blue: over-provisioned.",
-        scale.nodes,
+        scale.max_nodes,
         scale,
         &content.concat(),
     )
@@ -187,7 +188,7 @@ pub(super) fn nodes_chart(run: &Run, scale: &Scale) -> String {
 pub(super) fn clients_chart(run: &Run, scale: &Scale) -> String {
     /// Maximum number of data points in a stacked chart. Any more would be too dense to read.
     const MAX_STACKED_POINTS: usize = 5_000;
-    let y_max = scale.clients;
+    let y_max = scale.max_clients;
     let all = steps(run, scale, y_max, |totals| totals.clients.into());
     let stacked: usize = run.samples.iter().map(|sample| sample.nodes.len()).sum();
     if stacked > MAX_STACKED_POINTS
@@ -236,7 +237,7 @@ pub(super) fn clients_chart(run: &Run, scale: &Scale) -> String {
 
 /// Renders the chart of the p99 latency from sending a message to its acknowledgement.
 pub(super) fn latency_chart(run: &Run, scale: &Scale) -> String {
-    let y_max = scale.delay_ms;
+    let y_max = scale.max_latency_ms;
     let mut content = line(steps(run, scale, y_max, |totals| totals.p99_ms), "stroke=\"#4477aa\"");
     if let Some(slo) = scale.slo_ms {
         content +=

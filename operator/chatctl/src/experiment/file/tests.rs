@@ -29,7 +29,7 @@ fn arms_add_to_the_common_room_and_may_replace_its_mode() {
     let arms = "[{name: x, room: {replicas: 3, mode: {stateful: {}}, node: {workers: 2}}}]";
     let arm = &experiment(10, "{stages: [{duration: 1s, target: 1}]}", arms).arms[0];
     assert!(matches!(arm.room.mode, operator::api::Mode::Stateful(_)));
-    assert_eq!((arm.capacity, arm.room.node.workers, arm.min), (10, 2, 3));
+    assert_eq!((arm.capacity, arm.room.node.workers, arm.min_nodes), (10, 2, 3));
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn all_arms_of_a_repeat_get_the_same_load() {
     };
     let results = run();
     let clients: Vec<Vec<u32>> =
-        results.runs.iter().map(|run| run.rows.iter().map(|row| row.clients).collect()).collect();
+        results.runs.iter().map(|run| run.csv_rows.iter().map(|row| row.clients).collect()).collect();
     assert!(clients[0] == clients[1] && clients[1] != clients[2] && clients[2] == clients[3]);
     assert_eq!(summaries(&results), summaries(&run()));
     assert!(table::summary(&results).contains("Differences from built-in"));
@@ -189,7 +189,7 @@ fn a_policy_receives_observations_and_sets_the_replica_count() {
 
 #[test]
 fn a_policy_sets_the_initial_size_of_a_warm_room() {
-    assert_eq!(with_policy("while read line; do echo 6; done").runs[0].rows[0].serving, 6);
+    assert_eq!(with_policy("while read line; do echo 6; done").runs[0].csv_rows[0].serving, 6);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn an_arm_that_failed_is_not_recommended() {
 #[test]
 fn a_fixed_stateful_room_has_enough_nodes_for_its_fault_tolerance() {
     let arms = "[{name: a, room: {replicas: 1, mode: {stateful: {tolerate: {nodeFailures: 1}}}}}]";
-    assert_eq!(results(STEP, arms, &[]).runs[0].rows[0].running, 3);
+    assert_eq!(results(STEP, arms, &[]).runs[0].csv_rows[0].running, 3);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_failing_policy_fails_only_its_arm_and_reports_the_cause() {
         let results = with_policy(script);
         assert!(results.failed[0].cause.contains(cause), "{script}: {:?}", results.failed);
         assert_eq!((&*results.runs[0].arm, results.runs.len()), ("fixed", 1));
-        assert!(results.failure().is_some());
+        assert!(results.failure_message().is_some());
     }
 }
 
@@ -238,11 +238,13 @@ fn measured(arms: &str) -> Results {
 fn validation_predicts_each_run_from_the_other_runs() {
     let mut measured = measured(&format!("[{BUILT_IN}, {HPA}]"));
     let check = SimulationCheck::from_results(&measured).unwrap();
-    assert_eq!((check.start_seconds, check.arms.len(), check.failure()), (5.0, 2, None));
+    assert_eq!((check.start_seconds, check.arms.len(), check.failure_message()), (5.0, 2, None));
     assert!(check.arms.iter().flat_map(|arm| &arm.figures).all(|figure| figure.real == figure.simulated));
-    assert!(table::format_table(&check.rows()).contains("reconnects"));
+    assert!(table::format_table(&check.table_rows()).contains("reconnects"));
     measured.runs[0].samples.iter_mut().skip(40).for_each(|sample| sample.totals.serving = 2);
-    assert!(SimulationCheck::from_results(&measured).unwrap().failure().unwrap().contains("built-in"));
+    assert!(
+        SimulationCheck::from_results(&measured).unwrap().failure_message().unwrap().contains("built-in")
+    );
 }
 
 #[test]

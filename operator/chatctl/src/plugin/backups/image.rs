@@ -60,12 +60,16 @@ impl ImageFlags {
 
 async fn discover_settings(cluster: &Cluster, room: &str) -> Option<DiscoveredSettings> {
     let of_rooms = async |selector: String| {
-        room::templates(cluster, &selector).await.ok()?.into_iter().find_map(settings_from_pod_template)
+        room::list_pod_templates(cluster, &selector)
+            .await
+            .ok()?
+            .into_iter()
+            .find_map(settings_from_pod_template)
     };
     if let Some(own) = of_rooms(names::selector_text(room)).await {
         return Some(own);
     }
-    match installation::find(cluster).await.ok().flatten().as_ref().map(settings_from_operator) {
+    match installation::find_operator(cluster).await.ok().flatten().as_ref().map(settings_from_operator) {
         Some(found) if found.image.is_some() => Some(found),
         _ => of_rooms(format!("{}={}", names::APP_LABEL, names::NODE_APP)).await,
     }

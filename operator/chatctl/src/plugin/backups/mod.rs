@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use contract::backup::{BackupList, size_text};
+use contract::backup::{BackupList, format_size};
 use jiff::Timestamp;
 use k8s_openapi::api::{batch::v1::Job, core::v1::ServiceAccount, networking::v1::NetworkPolicy};
 use kube::{
@@ -34,7 +34,7 @@ use objects::Objects;
 #[derive(Args)]
 pub struct Options {
     /// How long to wait, such as 10m; 0 for no limit.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = wait::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = wait::parse_duration)]
     timeout: Duration,
     #[command(flatten)]
     image: image::ImageFlags,
@@ -62,12 +62,12 @@ impl CommandOutput for Listing {
             [
                 backup.name.clone(),
                 backup.taken_at.clone(),
-                backup.taken_at.parse().map(|at| output::age(at, now)).unwrap_or_default(),
-                size_text(backup.bytes),
+                backup.taken_at.parse().map(|at| output::format_age(at, now)).unwrap_or_default(),
+                format_size(backup.bytes),
                 if backup.is_encrypted { "yes" } else { "no" }.to_owned(),
             ]
         });
-        output::table(["NAME", "TAKEN", "AGE", "SIZE", "ENCRYPTED"], &rows.collect::<Vec<_>>())
+        output::format_table(["NAME", "TAKEN", "AGE", "SIZE", "ENCRYPTED"], &rows.collect::<Vec<_>>())
     }
 }
 
@@ -81,8 +81,13 @@ pub(super) async fn run(mut connection: Connection, options: &Options) -> Result
     let defaults = options.image.defaults(cluster, &source).await?;
     let account = cluster.get::<ServiceAccount>(&names::service_account(&source.room)).await;
     let has_service_account = account.is_ok_and(|account| account.is_some());
-    let Objects { job, policy, location } =
-        objects::build(&source, &cluster.namespace, &defaults, has_service_account, options.timeout)?;
+    let Objects { job, policy, location } = objects::build_list_job(
+        &source,
+        &cluster.namespace,
+        &defaults,
+        has_service_account,
+        options.timeout,
+    )?;
 
     // From here on, a signal must not end the process before the Job is deleted.
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -97,7 +102,7 @@ pub(super) async fn run(mut connection: Connection, options: &Options) -> Result
         _ = terminate.recv() => Err(anyhow!("terminated")),
         _ = hangup.recv() => Err(anyhow!("the terminal was closed")),
     };
-    delete(cluster, &job).await;
+    delete_job(cluster, &job).await;
     let list = list.with_context(|| format!("cannot list the backups in {location}"))?;
     Ok(Listing { room: source.backed_up_room, namespace: source.backed_up_namespace, location, list })
 }
@@ -114,7 +119,7 @@ async fn list(
         if let Err(error) =
             cluster.request("create a NetworkPolicy", cluster.api().create(&post_params(), &policy)).await
         {
-            output::note(&format!("warning: {error}"));
+            output::print_to_stderr(&format!("warning: {error}"));
         }
     }
     let run =
@@ -141,11 +146,11 @@ async fn list(
 }
 
 /// Deletes the Job, and with it its pod and its NetworkPolicy.
-async fn delete(cluster: &Cluster, job: &Job) {
+async fn delete_job(cluster: &Cluster, job: &Job) {
     let (api, name, params) = (cluster.api::<Job>(), job.name_any(), DeleteParams::background());
     match cluster.request(&format!("delete Job {name}"), api.delete(&name, &params)).await {
         Err(error) if error.code != Some(404) => {
-            output::note(&format!("warning: {error}. Kubernetes will delete the Job later"));
+            output::print_to_stderr(&format!("warning: {error}. Kubernetes will delete the Job later"));
         }
         _ => {}
     }

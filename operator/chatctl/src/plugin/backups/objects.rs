@@ -41,7 +41,7 @@ pub(super) struct Objects {
 ///
 /// `has_service_account` is whether the room's ServiceAccount exists. It does not exist once the room has
 /// been deleted.
-pub(super) fn build(
+pub(super) fn build_list_job(
     source: &Source,
     namespace: &str,
     defaults: &Defaults,

@@ -34,7 +34,7 @@ pub(super) struct SourceFlags {
     #[arg(long, value_name = "NAME", conflicts_with = "BucketFlags")]
     claim: Option<String>,
     /// S3 bucket that contains the backups.
-    #[arg(long, value_name = "NAME", value_parser = bucket)]
+    #[arg(long, value_name = "NAME", value_parser = parse_bucket_name)]
     bucket: Option<String>,
     #[command(flatten)]
     in_bucket: BucketFlags,
@@ -62,7 +62,7 @@ struct BucketFlags {
     #[arg(long, value_name = "URL")]
     sts_endpoint: Option<String>,
     /// CA certificates for the endpoint: configmap/NAME or secret/NAME. Append :KEY if the key is not ca.crt.
-    #[arg(long, value_name = "KIND/NAME[:KEY]", value_parser = ca_source)]
+    #[arg(long, value_name = "KIND/NAME[:KEY]", value_parser = parse_ca_source)]
     ca_from: Option<Value>,
 }
 
@@ -181,7 +181,7 @@ fn find_room_in_manifest(text: &str, name: Option<&str>) -> Result<DynamicObject
     }
 }
 
-fn bucket(text: &str) -> Result<String, String> {
+fn parse_bucket_name(text: &str) -> Result<String, String> {
     let name = text.trim().trim_start_matches(contract::backup::S3_SCHEME).trim_end_matches('/');
     if name.is_empty() || name.contains(['/', ':']) {
         return Err(
@@ -192,7 +192,7 @@ fn bucket(text: &str) -> Result<String, String> {
     Ok(name.into())
 }
 
-fn ca_source(text: &str) -> Result<Value, String> {
+fn parse_ca_source(text: &str) -> Result<Value, String> {
     let (kind, rest) = text.trim().split_once('/').unwrap_or_default();
     let (name, key) = rest.split_once(':').unwrap_or((rest, operator::names::CA_CERTIFICATES_KEY));
     let field = match kind.to_ascii_lowercase().as_str() {

@@ -30,7 +30,7 @@ const MAX_LOG_BYTES: i64 = 16 << 20;
 
 /// The data collected from the cluster, before redaction.
 #[derive(Default)]
-pub(super) struct Collected {
+pub(super) struct CollectedData {
     /// The Kubernetes version, or `None` if it could not be read.
     pub(super) kubernetes_version: Option<String>,
     pub(super) lists: BTreeMap<String, Vec<Value>>,
@@ -42,23 +42,23 @@ struct Collector<'a> {
     cluster: &'a Cluster,
     /// Number of lines to read from the end of each log.
     tail: u32,
-    found: Collected,
+    found: CollectedData,
 }
 
-pub(super) async fn all(cluster: &Cluster, room: &Room, tail: u32) -> Collected {
-    let mut collector = Collector { cluster, tail, found: Collected::default() };
+pub(super) async fn all(cluster: &Cluster, room: &Room, tail: u32) -> CollectedData {
+    let mut collector = Collector { cluster, tail, found: CollectedData::default() };
     let version = cluster.request("read the version of Kubernetes", cluster.client.apiserver_version()).await;
     collector.found.kubernetes_version = collector.ok_or_record(version).map(|version| version.git_version);
-    collector.objects(&room.name()).await;
-    collector.events(&room.name()).await;
+    collector.collect_objects(&room.name()).await;
+    collector.collect_events(&room.name()).await;
     let pods = collector.found.lists.get("pods").into_iter().flatten();
     let pods: Vec<Pod> = pods.filter_map(|pod| serde_json::from_value(pod.clone()).ok()).collect();
     for pod in &pods {
-        let logs = collector.logs(pod).await;
+        let logs = collector.read_logs(pod).await;
         collector.found.logs.extend(logs);
     }
-    collector.kubernetes_nodes(&pods).await;
-    collector.operator(&room.name()).await;
+    collector.collect_kubernetes_nodes(&pods).await;
+    collector.collect_operator(&room.name()).await;
     collector.found
 }
 
@@ -70,7 +70,12 @@ impl Collector<'_> {
     /// Collects the objects of `kind` that match both `params` and `filter`.
     ///
     /// Objects are read untyped, which preserves fields from later Kubernetes versions.
-    async fn add(&mut self, kind: ApiResource, params: &ListParams, filter: impl Fn(&Value) -> bool) {
+    async fn collect_kind(
+        &mut self,
+        kind: ApiResource,
+        params: &ListParams,
+        filter: impl Fn(&Value) -> bool,
+    ) {
         let api = Api::<DynamicObject>::namespaced_with(
             self.cluster.client.clone(),
             &self.cluster.namespace,
@@ -83,7 +88,7 @@ impl Collector<'_> {
         }
     }
 
-    async fn objects(&mut self, room: &str) {
+    async fn collect_objects(&mut self, room: &str) {
         let (of_room, all) = (labelled(&format!("{}={room}", names::ROOM_LABEL)), ListParams::default());
         for kind in [
             ApiResource::erase::<Pod>(&()),
@@ -97,29 +102,29 @@ impl Collector<'_> {
             ApiResource::erase::<CronJob>(&()),
             ApiResource::erase::<Job>(&()),
         ] {
-            self.add(kind, &of_room, |_| true).await;
+            self.collect_kind(kind, &of_room, |_| true).await;
         }
         // Users may put the room's label on their own ConfigMaps, so also match the name.
         let is_config = |map: &Value| map["metadata"]["name"] == names::config_map(room);
-        self.add(ApiResource::erase::<ConfigMap>(&()), &of_room, is_config).await;
+        self.collect_kind(ApiResource::erase::<ConfigMap>(&()), &of_room, is_config).await;
         let of_backups = labelled(&format!("{}={room}", names::BACKUP_OF_LABEL));
         if self.found.lists.contains_key("pods") {
-            self.add(ApiResource::erase::<Pod>(&()), &of_backups, |_| true).await;
+            self.collect_kind(ApiResource::erase::<Pod>(&()), &of_backups, |_| true).await;
         }
         let scales_room = |autoscaler: &Value| autoscaler["spec"]["scaleTargetRef"]["name"] == room;
-        self.add(ApiResource::erase::<HorizontalPodAutoscaler>(&()), &all, scales_room).await;
+        self.collect_kind(ApiResource::erase::<HorizontalPodAutoscaler>(&()), &all, scales_room).await;
         // These affect the room, whoever owns them.
         for kind in [
             ApiResource::erase::<NetworkPolicy>(&()),
             ApiResource::erase::<ResourceQuota>(&()),
             ApiResource::erase::<LimitRange>(&()),
         ] {
-            self.add(kind, &all, |_| true).await;
+            self.collect_kind(kind, &all, |_| true).await;
         }
     }
 
     /// Collects the Events of the room and of the objects collected so far.
-    async fn events(&mut self, room: &str) {
+    async fn collect_events(&mut self, room: &str) {
         let objects = self.found.lists.values().flatten();
         let uids: BTreeSet<_> =
             objects.filter_map(|object| object["metadata"]["uid"].as_str().map(str::to_owned)).collect();
@@ -131,7 +136,7 @@ impl Collector<'_> {
                 || is_earlier_pod
                 || about["uid"].as_str().is_some_and(|uid| uids.contains(uid))
         };
-        self.add(ApiResource::erase::<Event>(&()), &ListParams::default(), belongs).await;
+        self.collect_kind(ApiResource::erase::<Event>(&()), &ListParams::default(), belongs).await;
         if let Some(events) = self.found.lists.get_mut("events") {
             events.sort_by_cached_key(|event| event["metadata"]["creationTimestamp"].to_string());
         }
@@ -140,7 +145,7 @@ impl Collector<'_> {
     /// Reads a pod's current log and its log from before the last restart, as `(name, content)` pairs.
     ///
     /// Sidecar logs are skipped, because they may contain private data.
-    async fn logs(&mut self, pod: &Pod) -> Vec<(String, String)> {
+    async fn read_logs(&mut self, pod: &Pod) -> Vec<(String, String)> {
         let mut logs = Vec::new();
         let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         let own = containers.find(|container| OWN_CONTAINERS.contains(&container.name.as_str()));
@@ -165,7 +170,7 @@ impl Collector<'_> {
     }
 
     /// Collects the health of the Kubernetes nodes that `pods` run on.
-    async fn kubernetes_nodes(&mut self, pods: &[Pod]) {
+    async fn collect_kubernetes_nodes(&mut self, pods: &[Pod]) {
         let hosts: BTreeSet<_> =
             pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_ref()).collect();
         let api = Api::<Node>::all(self.cluster.client.clone());
@@ -188,9 +193,9 @@ impl Collector<'_> {
     }
 
     /// Collects the operator's Deployment, pods and logs. Log lines about other rooms are omitted.
-    async fn operator(&mut self, room: &str) {
+    async fn collect_operator(&mut self, room: &str) {
         let cluster = self.cluster;
-        let Some(found) = self.ok_or_record(installation::find(cluster).await) else { return };
+        let Some(found) = self.ok_or_record(installation::find_operator(cluster).await) else { return };
         let Some(deployment) = found else {
             return self
                 .found
@@ -205,7 +210,7 @@ impl Collector<'_> {
         self.found.lists.insert("operator".into(), objects.collect());
         let own = [format!("{}/{room}", cluster.namespace), format!("{room}.{}", cluster.namespace)];
         for pod in &pods {
-            for (name, log) in self.logs(pod).await {
+            for (name, log) in self.read_logs(pod).await {
                 let lines = log.split_inclusive('\n').filter(|line| !is_about_another_room(line, &own));
                 self.found.logs.insert(format!("operator/{name}"), lines.collect());
             }

@@ -25,11 +25,11 @@ use serde_json::Value;
 
 use super::{
     cluster::Cluster,
-    output::{CommandOutput, count},
+    output::{CommandOutput, format_count},
     room::{self, Room},
     status::Overview,
 };
-use collect::Collected;
+use collect::CollectedData;
 use text::Redactor;
 
 /// Placeholder that replaces redacted values.
@@ -59,7 +59,7 @@ pub(super) struct ReportSummary {
 impl CommandOutput for ReportSummary {
     fn lines(&self) -> Vec<String> {
         let missing = self.missing.iter().map(|why| format!("Not collected: {why}"));
-        let (file, parts) = (&self.file, count(self.parts.len(), "file"));
+        let (file, parts) = (&self.file, format_count(self.parts.len(), "file"));
         missing
             .chain([format!("Wrote {file} with {parts}. Review its contents before you share it")])
             .collect()
@@ -73,7 +73,7 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<ReportSu
         format!("report-{}-{}-{}", cluster.namespace, options.room, now.strftime("%Y%m%dT%H%M%SZ"));
     let path = options.file.clone().unwrap_or_else(|| format!("{directory}.tar.gz").into());
     let collected = collect::all(cluster, &room, options.tail).await;
-    let (parts, missing) = build_parts(&room, collected, now)?;
+    let (parts, missing) = build_archive_files(&room, collected, now)?;
     write_archive(&path, &directory, &parts, now)
         .with_context(|| format!("cannot create {}; choose another path with --file", path.display()))?;
     Ok(ReportSummary {
@@ -84,12 +84,16 @@ pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<ReportSu
 }
 
 /// Name and content of each file of the archive.
-type Parts = Vec<(String, String)>;
+type ArchiveFiles = Vec<(String, String)>;
 
 /// Redacts the collected data. Returns the files of the archive, and an error message for each part that
 /// could not be collected.
-fn build_parts(room: &Room, collected: Collected, now: Timestamp) -> Result<(Parts, Vec<String>)> {
-    let Collected { kubernetes_version, mut lists, logs, missing } = collected;
+fn build_archive_files(
+    room: &Room,
+    collected: CollectedData,
+    now: Timestamp,
+) -> Result<(ArchiveFiles, Vec<String>)> {
+    let CollectedData { kubernetes_version, mut lists, logs, missing } = collected;
     let mut chat_room = serde_json::to_value(&room.object)?;
     let mut redactor = Redactor::with_public_values([room.name(), room.namespace()]);
     // A message may quote a value from any object, so collect all private values before cleaning messages.
@@ -135,7 +139,7 @@ fn node_pods(all: &[Value]) -> Vec<Pod> {
 }
 
 /// Writes the archive with mode 0600. Fails if the file already exists.
-fn write_archive(path: &Path, directory: &str, parts: &Parts, now: Timestamp) -> io::Result<()> {
+fn write_archive(path: &Path, directory: &str, parts: &ArchiveFiles, now: Timestamp) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in parts {
         let mut header = tar::Header::new_gnu();

@@ -66,7 +66,7 @@ const SAFE_FIELDS: [&str; 27] = [
 ];
 
 /// Names of the environment variables that the operator and the charts set. Their values are not redacted.
-static OWN_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
+static SAFE_ENV_VARS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let of_nodes = [
         process::ADVERTISE_VARIABLE,
         process::ANY_ADDRESS_VARIABLE,
@@ -104,14 +104,14 @@ pub(super) fn redact(value: &mut Value, redactor: &mut Redactor) {
             "channels" => {
                 for (field, value) in elements(value).flat_map(entries) {
                     if field == "key" || field == "topic" {
-                        hide(value, redactor);
+                        redact_entirely(value, redactor);
                     }
                 }
             }
-            "motd" | "contact" | "binaryData" | "emails" => hide(value, redactor),
+            "motd" | "contact" | "binaryData" | "emails" => redact_entirely(value, redactor),
             // The keys of `links` are private too, so replace the whole map.
             "links" => {
-                hide(value, redactor);
+                redact_entirely(value, redactor);
                 *value = REDACTED.into();
             }
             "data" => entries(value).for_each(|(name, file)| redact_config_file(name, file, redactor)),
@@ -126,7 +126,7 @@ pub(super) fn redact(value: &mut Value, redactor: &mut Redactor) {
 pub(super) fn redact_strings(value: &mut Value, redactor: &Redactor) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, redactor)),
-        Value::String(text) => *text = text::without_credentials(text),
+        Value::String(text) => *text = text::redact_url_credentials(text),
         Value::Object(fields) => {
             for (field, value) in fields {
                 match value {
@@ -144,7 +144,7 @@ pub(super) fn redact_strings(value: &mut Value, redactor: &Redactor) {
 fn redact_annotations(annotations: &mut Value, redactor: &mut Redactor) {
     for (key, value) in entries(annotations) {
         if !SAFE_ANNOTATION_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-            hide(value, redactor);
+            redact_entirely(value, redactor);
         }
     }
 }
@@ -159,7 +159,7 @@ fn redact_container(container: &mut Value, redactor: &mut Redactor) {
         match field.as_str() {
             "env" => {
                 let is_foreign =
-                    |variable: &&mut Value| OWN_VARIABLES.iter().all(|own| variable["name"] != *own);
+                    |variable: &&mut Value| SAFE_ENV_VARS.iter().all(|own| variable["name"] != *own);
                 for variable in elements(value).filter(is_foreign) {
                     redact_all_but_safe_fields(variable, redactor);
                 }
@@ -177,7 +177,7 @@ fn redact_container_status(status: &mut Value, redactor: &mut Redactor) {
     }
     for pointer in ["/state/terminated/message", "/lastState/terminated/message"] {
         if let Some(message) = status.pointer_mut(pointer) {
-            hide(message, redactor);
+            redact_entirely(message, redactor);
         }
     }
 }
@@ -197,13 +197,13 @@ fn redact_config_file(name: &str, file: &mut Value, redactor: &mut Redactor) {
             *file = parsed;
             redact(file, redactor);
         }
-        None => hide(file, redactor),
+        None => redact_entirely(file, redactor),
     }
 }
 
 fn redact_all_but_safe_fields(value: &mut Value, redactor: &mut Redactor) {
     match value {
-        Value::String(_) => hide(value, redactor),
+        Value::String(_) => redact_entirely(value, redactor),
         Value::Array(values) => {
             values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, redactor))
         }
@@ -211,7 +211,9 @@ fn redact_all_but_safe_fields(value: &mut Value, redactor: &mut Redactor) {
             for (field, value) in fields {
                 match field.as_str() {
                     // Redact numbers here too, since a PIN may be written as a number.
-                    "value" | "args" | "command" | "volumeAttributes" | "options" => hide(value, redactor),
+                    "value" | "args" | "command" | "volumeAttributes" | "options" => {
+                        redact_entirely(value, redactor)
+                    }
                     "annotations" => redact_annotations(value, redactor),
                     // As an object, this is a volume source that only selects keys. A user-defined
                     // `secret: text` is still redacted.
@@ -225,10 +227,12 @@ fn redact_all_but_safe_fields(value: &mut Value, redactor: &mut Redactor) {
     }
 }
 
-fn hide(value: &mut Value, redactor: &mut Redactor) {
+fn redact_entirely(value: &mut Value, redactor: &mut Redactor) {
     match value {
-        Value::Array(values) => return values.iter_mut().for_each(|value| hide(value, redactor)),
-        Value::Object(fields) => return fields.values_mut().for_each(|value| hide(value, redactor)),
+        Value::Array(values) => return values.iter_mut().for_each(|value| redact_entirely(value, redactor)),
+        Value::Object(fields) => {
+            return fields.values_mut().for_each(|value| redact_entirely(value, redactor));
+        }
         Value::String(text) if !text.is_empty() => redactor.add(text),
         Value::Number(number) => redactor.add(&number.to_string()),
         _ => return,

@@ -75,13 +75,13 @@ impl Finding {
 
 /// Checks whether the room's status is out of date compared with its spec or its pods. Returns a problem to
 /// report if it is.
-pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
+pub(super) fn detect_stale_status(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
     let status = &room.status;
     let is_ready =
         |pods: &[Pod], name: &str| pods.iter().any(|pod| pod.name_any() == name && pods::is_ready(pod));
     let why = if status.conditions.is_empty() {
         "no operator has reported on this room yet".to_owned()
-    } else if !room.is_observed() {
+    } else if !room.is_generation_observed() {
         format!(
             "no operator has observed the current spec: the status is for generation {}, but the spec is at generation {}",
             status.observed_generation,
@@ -106,7 +106,7 @@ pub(super) fn staleness(room: &Room, pods: Option<&[Pod]>) -> Option<Finding> {
 }
 
 /// Returns the problems and notes derived from a room's status, with problems first.
-pub(super) fn for_room(room: &Room) -> Vec<Finding> {
+pub(super) fn collect_findings(room: &Room) -> Vec<Finding> {
     let mut conditions: Vec<_> =
         room.status.conditions.iter().filter(|condition| !is_good(condition)).collect();
     // A finding gets the reason of its first condition.
@@ -124,7 +124,7 @@ pub(super) fn for_room(room: &Room) -> Vec<Finding> {
     for condition in conditions {
         add_condition(&mut findings, condition, severity(condition, room));
     }
-    findings.extend(lost_redundancy(room));
+    findings.extend(detect_lost_redundancy(room));
     findings.sort_by_key(|finding| finding.severity);
     shorten_repetitions(&mut findings);
     findings
@@ -204,7 +204,7 @@ fn shorten_repetitions(findings: &mut [Finding]) {
 /// Returns a problem to report if the room is ready but tolerates fewer failures than its spec declares.
 ///
 /// No status condition covers this state.
-fn lost_redundancy(room: &Room) -> Option<Finding> {
+fn detect_lost_redundancy(room: &Room) -> Option<Finding> {
     room.true_condition(READY).filter(|_| room.true_condition(RECONCILING).is_none())?;
     let guarantees = room.status.guarantees.as_ref()?;
     let since = guarantees.redundancy_lost_since.as_ref()?.0;

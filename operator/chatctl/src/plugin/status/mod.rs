@@ -59,7 +59,7 @@ struct Node {
 pub(super) async fn run(cluster: &Cluster, options: &Options) -> Result<Overview> {
     let room = Room::get(cluster, &options.room).await?;
     let pods = room::node_pods(cluster, &options.room).await;
-    let pods = pods.inspect_err(|error| output::note(&format!("warning: {error}"))).ok();
+    let pods = pods.inspect_err(|error| output::print_to_stderr(&format!("warning: {error}"))).ok();
     Ok(Overview::new(&room, pods.as_deref(), Timestamp::now()))
 }
 
@@ -67,9 +67,9 @@ impl Overview {
     /// Builds the overview of a room. `pods` contains the pods of its chat nodes, or is `None` if they could
     /// not be listed.
     pub(super) fn new(room: &Room, pods: Option<&[Pod]>, now: Timestamp) -> Self {
-        let stale_finding = findings::staleness(room, pods);
+        let stale_finding = findings::detect_stale_status(room, pods);
         let stale = stale_finding.is_some();
-        let findings: Vec<_> = stale_finding.into_iter().chain(findings::for_room(room)).collect();
+        let findings: Vec<_> = stale_finding.into_iter().chain(findings::collect_findings(room)).collect();
         let node = |row: &NodeSummary| {
             let pod = pods.unwrap_or_default().iter().find(|pod| pod.name_any() == row.pod);
             let containers = pod.and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref());

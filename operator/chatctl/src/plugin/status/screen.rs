@@ -1,6 +1,6 @@
 //! Formats the text output of `status`. Performs no I/O.
 
-use contract::backup::size_text;
+use contract::backup::format_size;
 use operator::{
     api::{Durability, Guarantees, PendingDeletion},
     report::condition_types::{self, READY},
@@ -8,7 +8,7 @@ use operator::{
 use serde_json::Value;
 
 use super::{Node, Overview, findings::Severity};
-use crate::plugin::output::{self, CommandOutput, count};
+use crate::plugin::output::{self, CommandOutput, format_count};
 
 impl CommandOutput for Overview {
     fn lines(&self) -> Vec<String> {
@@ -35,13 +35,13 @@ impl Overview {
         let state = match problems {
             _ if self.stale => "Unknown (the status below is out of date)".to_owned(),
             0 => format!("{}, no problems", self.status.summary),
-            _ => format!("{}, {}", self.status.summary, count(problems, "problem")),
+            _ => format!("{}, {}", self.status.summary, format_count(problems, "problem")),
         };
         format!("ChatRoom {} in namespace {}: {state}", self.room, self.namespace)
     }
 
     fn facts(&self) -> Vec<(&'static str, Option<String>)> {
-        let (status, time) = (&self.status, |at| output::time(at, self.now));
+        let (status, time) = (&self.status, |at| output::format_time(at, self.now));
         let ready = condition_types::find(&status.conditions, READY).filter(|ready| ready.status == "True");
         let desired = self.spec["replicas"].as_u64().map(|desired| format!(", {desired} desired"));
         let nodes = format!(
@@ -52,7 +52,8 @@ impl Overview {
         );
         let level = status.feature_level.map(|level| format!(", feature level {level}")).unwrap_or_default();
         let failover = status.last_failover.as_ref().map(|failover| {
-            let (shards, pause) = (count(failover.shards.len(), "shard"), failover.leaderless_milliseconds);
+            let (shards, pause) =
+                (format_count(failover.shards.len(), "shard"), failover.leaderless_milliseconds);
             format!("{}: {shards} led by {} had no leader for {pause} ms", time(failover.at.0), failover.from)
         });
         let last_backup = status.last_backup.as_ref();
@@ -61,7 +62,7 @@ impl Overview {
         vec![
             ("Mode", self.mode()),
             ("Version", status.version.as_ref().map(|version| format!("{version}{level}"))),
-            ("Nodes", Some(format!("{nodes}; {}", count(status.connections, "connection")))),
+            ("Nodes", Some(format!("{nodes}; {}", format_count(status.connections, "connection")))),
             (
                 "Autoscaler",
                 status.autoscaling.as_ref().map(|last| {
@@ -83,8 +84,8 @@ impl Overview {
                     format!(
                         "{}, {}, {} ago",
                         last.name,
-                        size_text(last.bytes),
-                        output::age(last.taken_at.0, self.now)
+                        format_size(last.bytes),
+                        output::format_age(last.taken_at.0, self.now)
                     )
                 }),
             ),
@@ -99,18 +100,18 @@ impl Overview {
     }
 
     fn mode(&self) -> Option<String> {
-        let (mode, settings) = only_field(&self.spec["mode"])?;
-        let store = only_field(&settings["store"]).map(|(kind, _)| format!(", {kind} store"));
+        let (mode, settings) = single_entry(&self.spec["mode"])?;
+        let store = single_entry(&settings["store"]).map(|(kind, _)| format!(", {kind} store"));
         let shards = settings["shards"]
             .as_u64()
-            .map(|shards| format!(", {} plus the directory shard", count(shards, "shard")));
+            .map(|shards| format!(", {} plus the directory shard", format_count(shards, "shard")));
         Some(format!("{mode}{}{}", store.unwrap_or_default(), shards.unwrap_or_default()))
     }
 
     fn schedule(&self) -> Option<String> {
         let backup = &self.spec["backup"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let location = match only_field(&backup["to"])? {
+        let location = match single_entry(&backup["to"])? {
             ("s3", s3) => format!("s3://{}/{}", text(&s3["bucket"]), text(&s3["prefix"]).trim_matches('/')),
             (kind, volume) => format!("{kind} {}", text(&volume["claimName"])),
         };
@@ -132,12 +133,12 @@ impl Overview {
                     row.pod.clone(),
                     format!("{:?}", row.state),
                     cell(row.membership.map(|membership| format!("{membership:?}"))),
-                    cell(row.leads.map(|leads| count(leads, "shard"))),
+                    cell(row.leads.map(|leads| format_count(leads, "shard"))),
                     row.connections.to_string(),
                     cell(row.version.as_ref()),
                     cell(kubernetes_node.as_ref()),
                     cell(*restarts),
-                    cell(created_at.map(|at| output::age(at, self.now))),
+                    cell(created_at.map(|at| output::format_age(at, self.now))),
                     // Omit the reason if a finding already contains it.
                     cell(Some(&row.reason).filter(|reason| {
                         !self.findings.iter().any(|finding| finding.message.contains(*reason))
@@ -156,7 +157,7 @@ impl Overview {
             "AGE",
             "REASON",
         ];
-        output::table(headings, &self.nodes.iter().map(row).collect::<Vec<_>>())
+        output::format_table(headings, &self.nodes.iter().map(row).collect::<Vec<_>>())
     }
 
     fn deletion_table(&self) -> Vec<String> {
@@ -164,7 +165,7 @@ impl Overview {
             [kind.clone(), name.clone(), format!("{:.0}", delete_at.0), id.clone()]
         };
         let rows: Vec<_> = self.status.pending_deletions.iter().map(row).collect();
-        output::table(["TO BE DELETED", "NAME", "AT", "ID"], &rows)
+        output::format_table(["TO BE DELETED", "NAME", "AT", "ID"], &rows)
     }
 
     fn findings_of(&self, severity: Severity, heading: &str) -> Vec<String> {
@@ -173,7 +174,7 @@ impl Overview {
             if lines.is_empty() {
                 lines = vec![String::new(), heading.to_owned()];
             }
-            let since = finding.since.map(|since| format!(" for {}", output::age(since, self.now)));
+            let since = finding.since.map(|since| format!(" for {}", output::format_age(since, self.now)));
             let conditions =
                 (!finding.conditions.is_empty()).then(|| format!(" ({})", finding.conditions.join(", ")));
             lines.push(format!(
@@ -189,7 +190,7 @@ impl Overview {
 }
 
 /// Returns the key and value of an object that has a single field, such as a serialized enum variant.
-fn only_field(choice: &Value) -> Option<(&str, &Value)> {
+fn single_entry(choice: &Value) -> Option<(&str, &Value)> {
     choice.as_object()?.iter().next().map(|(key, value)| (key.as_str(), value))
 }
 
@@ -205,6 +206,7 @@ fn durability(guarantees: &Guarantees) -> String {
 }
 
 fn tolerance(guarantees: &Guarantees) -> String {
-    let now = guarantees.tolerates.now.map_or_else(|| "unknown".to_owned(), |now| count(now, "failure"));
+    let now =
+        guarantees.tolerates.now.map_or_else(|| "unknown".to_owned(), |now| format_count(now, "failure"));
     format!("{now} now, {} declared", guarantees.tolerates.declared)
 }

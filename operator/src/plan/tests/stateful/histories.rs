@@ -101,7 +101,7 @@ fn apply_event(model: &mut Model, event: &Event, gibibytes: &mut u8) {
         Event::LosePod(number) => model.lose_pod(number),
         // The operator cannot repair more losses than the room tolerates.
         Event::LoseDisk(ordinal) => {
-            if model.can_lose(ordinal) && !model.cluster.groups.is_empty() {
+            if model.can_lose_volume(ordinal) && !model.cluster.groups.is_empty() {
                 model.lose_disk(ordinal);
             }
         }
@@ -267,7 +267,7 @@ proptest! {
         prop_assert!(model.reconcile().is_empty());
         prop_assert_eq!((model.observed.pods.len(), claims(&model), members(&model)), (0, kept, sleepers));
 
-        if let Some(ordinal) = lost.filter(|ordinal| model.can_lose_while_hibernating(*ordinal)) {
+        if let Some(ordinal) = lost.filter(|ordinal| model.can_lose_volume_while_hibernating(*ordinal)) {
             model.lose_disk(ordinal);
         }
         run_and_settle(&mut model, &[], spec_replicas, later_failures);
@@ -293,7 +293,7 @@ proptest! {
         run_and_settle(&mut model, &events, spec_replicas, failures);
         stateful(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
         let host = format!("host-{host}");
-        prop_assume!(model.can_spare_host(&host));
+        prop_assume!(model.keeps_quorum_without_host(&host));
         model.hosts_down.insert(host.clone());
         if noticed {
             model.settle();

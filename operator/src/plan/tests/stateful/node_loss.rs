@@ -190,8 +190,10 @@ fn replaced_node_on_a_dead_kubernetes_node_blocks_no_rollout() {
                 !crate::plan::upgrade::is_pending(&room, &model.observed, model.now),
                 "other rooms wait for it"
             );
-            let images: Vec<_> =
-                model.live().map(|pod| pod.spec.as_ref().unwrap().containers[0].image.as_deref()).collect();
+            let images: Vec<_> = model
+                .live_pods()
+                .map(|pod| pod.spec.as_ref().unwrap().containers[0].image.as_deref())
+                .collect();
             assert_eq!(images, [Some(image); 3], "{host}: {}", model.status().message);
         }
         let message = &model.status().message;

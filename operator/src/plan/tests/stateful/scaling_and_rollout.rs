@@ -148,7 +148,7 @@ fn bad_template_stops_the_rollout_at_one_node() {
         // A pod that is lost meanwhile comes back with the previous template.
         model.lose_pod(1);
         model.settle();
-        let bad = model.live().filter(|pod| {
+        let bad = model.live_pods().filter(|pod| {
             pod.spec.as_ref().unwrap().containers[0].image.as_deref() == Some("registry/bad:2")
         });
         assert_eq!((bad.count(), members(&model).len()), (1, 3));

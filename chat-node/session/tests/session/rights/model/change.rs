@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Conversation, Expected, Model, User, people::Ending, read::Message};
+use super::{Conversation, Expected, Model, User, read::Message, users::Ending};
 use crate::rights::steps::{Device, Rank};
 
 impl Model {

@@ -10,18 +10,18 @@
 //! its effect. Comments mark the latter cases as "Unspecified".
 
 mod change;
-mod enter;
+mod join;
 mod moderate;
-mod peace;
-mod people;
+mod preferences;
 mod read;
 mod redact;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{enter::Channel, peace::Preferences, read::Message};
+use self::{join::Channel, preferences::Preferences, read::Message};
 pub(crate) use self::{
-    enter::{Obstacle, Right},
+    join::{JoinRestriction, Right},
     read::{Conversation, MessageNumber},
 };
 use crate::rights::steps::{Action, DECLARED, Device, Form, MANAGED, Name, Rank, Step};
@@ -90,7 +90,7 @@ pub(crate) enum Expected {
     /// The JOIN succeeds. Lists the permissions without which it would have been rejected.
     Joined(Vec<Right>),
     /// The JOIN is rejected because of any one of the listed restrictions.
-    NotJoined(Vec<Obstacle>),
+    NotJoined(Vec<JoinRestriction>),
     /// A message is sent to the conversation, or rejected if the conversation is `None`.
     Said(MessageNumber, Form, Option<Conversation>),
     /// A message is redacted, and the listed clients must be notified. An empty list means that the redaction

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{
     Model, PresenceId, User,
-    enter::{Channel, Invitation},
-    peace::list,
+    join::{Channel, Invitation},
+    preferences::insert_or_remove,
     read::{Message, Side},
 };
 use crate::rights::steps::{Mask, Moderation, Name, Rank};
@@ -66,11 +66,11 @@ impl Model {
             // Unspecified: an exception for a name that no account has yet.
             Moderation::BanException(account, is_set) => {
                 let account = self.account_named(account)?;
-                list(&mut self.channel(name).ban_exceptions, account, is_set);
+                insert_or_remove(&mut self.channel(name).ban_exceptions, account, is_set);
             }
             Moderation::InviteException(account, is_set) => {
                 let account = self.account_named(account)?;
-                list(&mut self.channel(name).invite_exceptions, account, is_set);
+                insert_or_remove(&mut self.channel(name).invite_exceptions, account, is_set);
             }
         }
         self.end_empty_channels();

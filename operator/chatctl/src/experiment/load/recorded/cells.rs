@@ -3,10 +3,10 @@
 use super::{dates, numbers, sample, times};
 
 /// Separator value that indicates a table whose columns are separated by any amount of whitespace.
-pub(super) const WHITESPACE: char = ' ';
+pub(super) const WHITESPACE_SEPARATOR: char = ' ';
 /// Candidate cell separators, in order of preference. The comma ranks below tab and semicolon because it also
 /// occurs inside numbers.
-const SEPARATORS: [char; 5] = ['\t', ';', ',', '|', WHITESPACE];
+const SEPARATORS: [char; 5] = ['\t', ';', ',', '|', WHITESPACE_SEPARATOR];
 /// Maximum number of lines that a quoted cell may span. A quote that is not closed within this limit is
 /// treated as literal text.
 const MAX_CELL_LINES: usize = 10;
@@ -17,7 +17,7 @@ const MAX_DATE_WORDS: usize = 7;
 /// lines.
 ///
 /// A row spans several lines if a quoted cell contains line breaks.
-pub(super) fn lines(csv: &str) -> Vec<(usize, &str)> {
+pub(super) fn split_rows(csv: &str) -> Vec<(usize, &str)> {
     let mut lines = Vec::new();
     let mut rest = csv;
     let mut number = 1;
@@ -25,7 +25,7 @@ pub(super) fn lines(csv: &str) -> Vec<(usize, &str)> {
         let RowExtent { end, line_count } = measure_first_row(rest);
         // Concatenated files contain one byte-order mark each, and legacy tools end a file with Ctrl-Z.
         let text = rest[..end].trim_matches(['\u{feff}', '\u{1a}']);
-        if !is_decoration(text) {
+        if !is_blank_or_boilerplate(text) {
             lines.push((number, text));
         }
         rest = skip_line_break(&rest[end..]);
@@ -74,7 +74,7 @@ fn measure_first_row(text: &str) -> RowExtent {
 /// Returns whether `line` is blank, a horizontal rule, or boilerplate around a table.
 ///
 /// Excel, database clients and Windows `typeperf` write such boilerplate.
-fn is_decoration(line: &str) -> bool {
+fn is_blank_or_boilerplate(line: &str) -> bool {
     let line = line.trim().trim_start_matches("```csv");
     let is_count =
         |text: &str| text.split_once(" row").is_some_and(|(count, _)| count.parse::<u64>().is_ok());
@@ -91,8 +91,9 @@ pub(super) fn detect_separator(lines: &[(usize, &str)]) -> char {
     let score = |separator: &char| -> usize {
         let score_line = |(_, text): &(usize, &str)| {
             let cells = split(text, *separator);
-            let is_recognized =
-                |cell: &&str| numbers::is_number(cell) || numbers::is_gap(cell) || times::is_time(cell);
+            let is_recognized = |cell: &&str| {
+                numbers::is_number(cell) || numbers::is_missing_value(cell) || times::is_time(cell)
+            };
             if has_time_and_number(&cells) { 2 + usize::from(cells.iter().all(is_recognized)) } else { 0 }
         };
         sample(lines).map(score_line).sum()
@@ -113,7 +114,7 @@ pub(super) fn has_time_and_number(cells: &[&str]) -> bool {
 
 /// Splits a line into cells and removes their quotes.
 pub(super) fn split(line: &str, separator: char) -> Vec<&str> {
-    if separator == WHITESPACE {
+    if separator == WHITESPACE_SEPARATOR {
         return split_at_whitespace(line);
     }
     let without_outer_pipes = || line.trim().strip_prefix('|')?.strip_suffix('|');

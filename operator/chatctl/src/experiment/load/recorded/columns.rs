@@ -24,7 +24,7 @@ pub(super) struct Columns {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum ValueKind {
     /// A date without a time of day, or at midnight.
     Day,
     DateTime,
@@ -34,11 +34,11 @@ enum Kind {
     Text,
 }
 
-impl Kind {
+impl ValueKind {
     fn classify(cell: &str) -> Self {
         match dates::parse(cell) {
             Some(parsed) if parsed.date.is_none() => Self::TimeOfDay,
-            Some(parsed) if parsed.clock == 0.0 => Self::Day,
+            Some(parsed) if parsed.seconds_of_day == 0.0 => Self::Day,
             Some(_) => Self::DateTime,
             None if numbers::is_number(cell) => Self::Number,
             None if times::is_time(cell) => Self::Duration,
@@ -51,7 +51,7 @@ impl Kind {
 struct Column<'a> {
     index: usize,
     heading: &'a str,
-    kind: Kind,
+    kind: ValueKind,
     has_distinct_values: bool,
     /// Whether two consecutive cells in the first 16 rows are equal.
     has_repeats: bool,
@@ -62,14 +62,14 @@ struct Column<'a> {
 impl<'a> Column<'a> {
     fn from_sample(table: &Table<'a>, at: usize) -> Self {
         let cells: Vec<_> = sample(&table.rows).map(|row| row.cell(at)).collect();
-        let kinds: Vec<_> = cells.iter().map(|cell| Kind::classify(cell)).collect();
-        let count = |wanted: &[Kind]| kinds.iter().filter(|kind| wanted.contains(kind)).count();
-        let is_at_least_half = |wanted: &[Kind]| count(wanted) * 2 >= kinds.len();
-        let kind = if is_at_least_half(&[Kind::Day, Kind::DateTime]) {
-            if kinds.contains(&Kind::DateTime) { Kind::DateTime } else { Kind::Day }
+        let kinds: Vec<_> = cells.iter().map(|cell| ValueKind::classify(cell)).collect();
+        let count = |wanted: &[ValueKind]| kinds.iter().filter(|kind| wanted.contains(kind)).count();
+        let is_at_least_half = |wanted: &[ValueKind]| count(wanted) * 2 >= kinds.len();
+        let kind = if is_at_least_half(&[ValueKind::Day, ValueKind::DateTime]) {
+            if kinds.contains(&ValueKind::DateTime) { ValueKind::DateTime } else { ValueKind::Day }
         } else {
-            let others = [Kind::TimeOfDay, Kind::Duration, Kind::Number];
-            others.into_iter().find(|kind| is_at_least_half(&[*kind])).unwrap_or(Kind::Text)
+            let others = [ValueKind::TimeOfDay, ValueKind::Duration, ValueKind::Number];
+            others.into_iter().find(|kind| is_at_least_half(&[*kind])).unwrap_or(ValueKind::Text)
         };
         let first = &cells[..cells.len().min(16)];
         Self {
@@ -78,7 +78,7 @@ impl<'a> Column<'a> {
             kind,
             has_distinct_values: cells.windows(2).any(|pair| pair[0] != pair[1]),
             has_repeats: first.windows(2).any(|pair| pair[0] == pair[1]),
-            numbers: first.iter().filter_map(|cell| numbers::parse_with_any_mark(cell)).collect(),
+            numbers: first.iter().filter_map(|cell| numbers::parse_with_any_decimal_mark(cell)).collect(),
         }
     }
 
@@ -87,21 +87,21 @@ impl<'a> Column<'a> {
     }
 
     fn is_sorted(&self) -> bool {
-        self.kind == Kind::Number && self.has_distinct_values && self.numbers.is_sorted()
+        self.kind == ValueKind::Number && self.has_distinct_values && self.numbers.is_sorted()
     }
 
-    fn is_epoch(&self) -> bool {
-        self.kind == Kind::Number && self.numbers.iter().all(|number| *number >= MIN_UNIX_SECONDS)
+    fn has_unix_timestamps(&self) -> bool {
+        self.kind == ValueKind::Number && self.numbers.iter().all(|number| *number >= MIN_UNIX_SECONDS)
     }
 
     /// Returns whether the values increase by one in each row and start at 1 or below, like row numbers.
-    fn counts_rows(&self) -> bool {
+    fn has_row_numbers(&self) -> bool {
         self.numbers.first().is_some_and(|first| *first <= 1.0)
             && self.numbers.windows(2).all(|pair| pair[1] - pair[0] == 1.0)
     }
 
     fn is_index(&self) -> bool {
-        self.kind == Kind::Number && self.counts_rows() && headings::is_index(self.heading)
+        self.kind == ValueKind::Number && self.has_row_numbers() && headings::is_index(self.heading)
     }
 }
 
@@ -155,7 +155,7 @@ fn ensure_numbers_not_split(table: &Table<'_>, column: usize) -> Result<()> {
     if let Some(row) = table.rows.iter().find(is_split) {
         bail!(
             "line {}: the line has more cells than expected. A number with a comma needs quotes",
-            row.number
+            row.line_number
         );
     }
     Ok(())
@@ -209,19 +209,20 @@ struct DateAndTimeColumns {
 
 /// Finds separate columns for the date and the time of day. Returns `None` if the table has no such pair.
 fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
-    let date_columns = columns.iter().filter(|column| column.kind == Kind::Day);
+    let date_columns = columns.iter().filter(|column| column.kind == ValueKind::Day);
     let date = date_columns.min_by_key(|column| !column.has_distinct_values)?;
     let is_time_of_day = |column: &&Column<'_>| match column.kind {
-        Kind::TimeOfDay => date.has_repeats || column.index.abs_diff(date.index) == 1,
-        Kind::Number => {
-            let is_hour_column = column.has_time_heading() && headings::unit(column.heading) == Some(HOUR);
+        ValueKind::TimeOfDay => date.has_repeats || column.index.abs_diff(date.index) == 1,
+        ValueKind::Number => {
+            let is_hour_column =
+                column.has_time_heading() && headings::time_unit_seconds(column.heading) == Some(HOUR);
             date.has_repeats && is_hour_column
         }
         _ => false,
     };
     let time_of_day =
         columns.iter().filter(is_time_of_day).min_by_key(|column| !column.has_distinct_values)?;
-    let starts_with_full_time = columns.first()?.kind == Kind::DateTime;
+    let starts_with_full_time = columns.first()?.kind == ValueKind::DateTime;
     (!starts_with_full_time)
         .then_some(DateAndTimeColumns { date: date.index, time_of_day: time_of_day.index })
 }
@@ -233,10 +234,10 @@ fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
 fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
     let first_is_clearly_time = match first.kind {
-        Kind::Day => !first.has_repeats,
-        Kind::Number => first.has_time_heading() && !first.has_repeats,
-        Kind::Text => false,
-        Kind::DateTime | Kind::TimeOfDay | Kind::Duration => first.has_distinct_values,
+        ValueKind::Day => !first.has_repeats,
+        ValueKind::Number => first.has_time_heading() && !first.has_repeats,
+        ValueKind::Text => false,
+        ValueKind::DateTime | ValueKind::TimeOfDay | ValueKind::Duration => first.has_distinct_values,
     };
     if first_is_clearly_time {
         return None;
@@ -244,7 +245,7 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
     // Returns the first candidate that matches, preferring one with a heading such as `time`.
     let find_best = |matches: &dyn Fn(&Column<'_>) -> bool| {
         let candidates = columns[1..].iter().filter(|column| {
-            let has_client_counts = Some(column.index) == clients_column && column.kind == Kind::Number;
+            let has_client_counts = Some(column.index) == clients_column && column.kind == ValueKind::Number;
             column.has_distinct_values && !has_client_counts && matches(column)
         });
         candidates.min_by_key(|column| !column.has_time_heading()).map(|column| column.index)
@@ -252,9 +253,9 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
 
     // First choice: a column with absolute times.
     let has_timestamps = |column: &Column<'_>| {
-        column.kind == Kind::DateTime || (column.has_time_heading() && column.is_epoch())
+        column.kind == ValueKind::DateTime || (column.has_time_heading() && column.has_unix_timestamps())
     };
-    let has_unique_dates = |column: &Column<'_>| column.kind == Kind::Day && !column.has_repeats;
+    let has_unique_dates = |column: &Column<'_>| column.kind == ValueKind::Day && !column.has_repeats;
     let absolute_time = find_best(&has_timestamps).or_else(|| find_best(&has_unique_dates));
     // An hour column next to a day column, or a day next to a month, holds only part of the time.
     if absolute_time.is_some() || first.has_time_heading() {
@@ -263,15 +264,15 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
 
     // Second choice: a column with a heading such as `time`. If the first column is plausible too, a numeric
     // column needs more evidence than its heading.
-    let numeric_columns = columns.iter().filter(|column| column.kind == Kind::Number).count();
+    let numeric_columns = columns.iter().filter(|column| column.kind == ValueKind::Number).count();
     let first_is_clients = headings::is_clients(first.heading) || clients_column == Some(0);
     let first_is_implausible =
         first_is_clients || !first.is_sorted() || first.is_index() || numeric_columns == 1;
     let has_plausible_values = |column: &Column<'_>| match column.kind {
-        Kind::Text => false,
-        Kind::Number if !first_is_implausible => {
+        ValueKind::Text => false,
+        ValueKind::Number if !first_is_implausible => {
             let may_be_measurement = headings::is_only_unit(column.heading);
-            column.is_sorted() && (first.counts_rows() || !may_be_measurement)
+            column.is_sorted() && (first.has_row_numbers() || !may_be_measurement)
         }
         _ => true,
     };
@@ -281,15 +282,15 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
 
     // Third choice: a column whose values can only be times.
     let has_time_values = |column: &Column<'_>| {
-        let has_unlabeled_timestamps = column.is_epoch() && column.heading.is_empty();
-        matches!(column.kind, Kind::TimeOfDay | Kind::Duration) || has_unlabeled_timestamps
+        let has_unlabeled_timestamps = column.has_unix_timestamps() && column.heading.is_empty();
+        matches!(column.kind, ValueKind::TimeOfDay | ValueKind::Duration) || has_unlabeled_timestamps
     };
     if first_is_implausible && let Some(index) = find_best(&has_time_values) {
         return Some(index);
     }
 
     // Last choice: the next column that is not text, if the first column has another purpose.
-    let first_is_constant_label = first.kind == Kind::Text && !first.has_distinct_values;
+    let first_is_constant_label = first.kind == ValueKind::Text && !first.has_distinct_values;
     let first_is_row_index = first.is_index() && numeric_columns > 2;
     let first_has_other_purpose = first_is_clients || first_is_constant_label || first_is_row_index;
     let could_be_time = |column: &Column<'_>| {
@@ -298,9 +299,9 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
         let has_other_heading = !column.heading.is_empty() && !headings::is_clients(column.heading);
         // In `0,100,5` and `1,200,7` without headings, it is ambiguous whether column 1 is a row index.
         let is_unambiguous = !first.is_index() || (is_evenly_spaced && has_other_heading);
-        column.is_epoch() || (column.is_sorted() && is_unambiguous)
+        column.has_unix_timestamps() || (column.is_sorted() && is_unambiguous)
     };
-    let next = columns[1..].iter().find(|column| column.kind != Kind::Text)?;
+    let next = columns[1..].iter().find(|column| column.kind != ValueKind::Text)?;
     find_best(&|column| first_has_other_purpose && column.index == next.index && could_be_time(column))
 }
 
@@ -323,13 +324,14 @@ fn find_clients_column(
     let is_excluded = |column: &mut &Column<'_>| {
         let is_first = column.index == 0;
         let is_row_index = match column.heading {
-            "" => is_first && (column.counts_rows() || !table.headings.is_empty()),
+            "" => is_first && (column.has_row_numbers() || !table.headings.is_empty()),
             heading => {
                 headings::is_index(heading)
-                    && (column.counts_rows() || !column.has_distinct_values || is_first)
+                    && (column.has_row_numbers() || !column.has_distinct_values || is_first)
             }
         };
-        let is_other_time_column = column.has_time_heading() && headings::unit(column.heading).is_none();
+        let is_other_time_column =
+            column.has_time_heading() && headings::time_unit_seconds(column.heading).is_none();
         has_several_candidates && (is_row_index || is_other_time_column)
     };
     let excluded: BTreeSet<_> = others.extract_if(.., is_excluded).map(|column| column.index).collect();

@@ -51,14 +51,14 @@ impl<'a> Curve<'a> {
                 "line {}: the time is {relation} the time in the previous line. Sort the lines by time. If the table \
                  consists of several series, export their sum. If summer time (DST) ends here, export the times in UTC \
                  or with their UTC offset",
-                table.rows[at + 1].number
+                table.rows[at + 1].line_number
             );
             rows.reverse();
         }
         let mut points = Vec::new();
         let mut follows_missing_value = false;
         for at in rows.iter().copied() {
-            let line = table.rows[at].number;
+            let line = table.rows[at].line_number;
             points.extend(clients[at].map(|clients| Point {
                 line,
                 time: seconds[at],
@@ -97,7 +97,7 @@ impl<'a> Curve<'a> {
         let high =
             to.map_or(self.points.len() - 1, |to| self.points.partition_point(|point| point.time < to));
         let part = &self.points[low..=high];
-        notes.extend(self.gap_note(part));
+        notes.extend(self.describe_gaps(part));
         let mut points = part.to_vec();
         if let Some(from) = from {
             points[0] = interpolate(part[0], part[1], from);
@@ -122,8 +122,8 @@ impl<'a> Curve<'a> {
             ))
         };
         Ok(Recording {
-            first: self.times.to_timestamp(points[0].time, self.start_time),
-            start: scaled(&points[0])?,
+            start_time: self.times.to_timestamp(points[0].time, self.start_time),
+            initial_clients: scaled(&points[0])?,
             stages: points.windows(2).map(stage).collect::<Result<_>>()?,
             notes,
         })
@@ -148,7 +148,7 @@ impl<'a> Curve<'a> {
 
     /// Returns a message that tells the user about interpolated gaps in the data, or `None` if there are no
     /// gaps.
-    fn gap_note(&self, points: &[Point]) -> Option<String> {
+    fn describe_gaps(&self, points: &[Point]) -> Option<String> {
         let step = |pair: &[Point]| pair[1].time - pair[0].time;
         let mut steps: Vec<_> = points.windows(2).map(step).filter(|step| *step > 0.0).collect();
         let middle = steps.len() / 2;

@@ -2,7 +2,7 @@
 
 use jiff::{Timestamp, civil, tz::TimeZone};
 
-use super::headings::{DAY, HOUR, is_among};
+use super::headings::{DAY, HOUR, is_in_word_list};
 
 const MONTHS: [&str; 12] = [
     "jan january januar",
@@ -19,11 +19,11 @@ const MONTHS: [&str; 12] = [
     "dec december dez dezember",
 ];
 /// Words in a date that the parser ignores, separated by spaces.
-const FILLERS: &str =
+const IGNORED_WORDS: &str =
     "mon tue wed thu fri sat sun monday tuesday wednesday thursday friday saturday sunday at t st nd rd th";
 /// Time zone abbreviations and their UTC offsets in hours. Ambiguous abbreviations, such as CST and IST, are
 /// omitted.
-const ZONES: [(&str, f64); 9] = [
+const TIME_ZONE_OFFSETS: [(&str, f64); 9] = [
     ("z utc gmt", 0.0),
     ("cet mez", 1.0),
     ("cest mesz eet", 2.0),
@@ -37,7 +37,7 @@ const ZONES: [(&str, f64); 9] = [
 
 /// The order of day, month and year, used to interpret ambiguous dates such as `01/02/03`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Order {
+pub(super) enum DateOrder {
     DayMonthYear,
     MonthDayYear,
     YearMonthDay,
@@ -57,27 +57,27 @@ pub(super) enum Date {
 pub(super) struct ParsedTime {
     pub(super) date: Option<Date>,
     /// Seconds since midnight. May exceed 24 hours if there is no date.
-    pub(super) clock: f64,
+    pub(super) seconds_of_day: f64,
     /// UTC offset in seconds, if the text specifies one.
-    pub(super) offset: Option<f64>,
+    pub(super) utc_offset: Option<f64>,
 }
 
 impl ParsedTime {
     /// Converts this time to seconds since the Unix epoch, or since midnight if it has no date.
     ///
     /// Returns `None` if the date is invalid when its fields are read in the given order.
-    pub(super) fn seconds(&self, order: Order) -> Option<f64> {
+    pub(super) fn to_seconds(&self, order: DateOrder) -> Option<f64> {
         let date = match self.date {
-            None => return Some(self.clock - self.offset.unwrap_or(0.0)),
+            None => return Some(self.seconds_of_day - self.utc_offset.unwrap_or(0.0)),
             Some(Date::Known(date)) => date,
             Some(Date::Ambiguous { fields: [first, second, third], .. }) => match order {
-                Order::DayMonthYear => date(third, second, first)?,
-                Order::MonthDayYear => date(third, first, second)?,
-                Order::YearMonthDay => date(first, second, third)?,
+                DateOrder::DayMonthYear => date(third, second, first)?,
+                DateOrder::MonthDayYear => date(third, first, second)?,
+                DateOrder::YearMonthDay => date(first, second, third)?,
             },
         };
         let midnight = date.duration_since(civil::date(1970, 1, 1)).as_secs_f64();
-        Some(midnight - self.offset.unwrap_or(0.0) + self.clock)
+        Some(midnight - self.utc_offset.unwrap_or(0.0) + self.seconds_of_day)
     }
 }
 
@@ -107,8 +107,8 @@ fn parse_iso8601(text: &str) -> Option<ParsedTime> {
     let seconds_of_day = moment.time().duration_since(civil::Time::midnight()).as_secs_f64();
     Some(ParsedTime {
         date: Some(Date::Known(moment.date())),
-        clock: seconds_of_day,
-        offset: exact.map(|_| 0.0),
+        seconds_of_day,
+        utc_offset: exact.map(|_| 0.0),
     })
 }
 
@@ -121,12 +121,12 @@ pub(super) fn parse_compact(text: &str) -> Option<ParsedTime> {
     let date = civil::Date::new(text.get(..4)?.parse().ok()?, field(4)?, field(6)?).ok()?;
     let time = civil::Time::new(field(8)?, field(10)?, field(12)?, 0).ok()?;
     let seconds_of_day = time.duration_since(civil::Time::midnight()).as_secs_f64();
-    Some(ParsedTime { date: Some(Date::Known(date)), clock: seconds_of_day, offset: None })
+    Some(ParsedTime { date: Some(Date::Known(date)), seconds_of_day, utc_offset: None })
 }
 
 fn parse_regional(text: &str) -> Option<ParsedTime> {
     let Some(colon) = text.find(':') else {
-        return Some(ParsedTime { date: Some(parse_date(text, "")?), clock: 0.0, offset: None });
+        return Some(ParsedTime { date: Some(parse_date(text, "")?), seconds_of_day: 0.0, utc_offset: None });
     };
     let hour = text[..colon].trim_end_matches(|char: char| char.is_ascii_digit()).len();
     // Web servers write `31/Jan/2026:18:00:00`.
@@ -146,12 +146,14 @@ fn parse_regional(text: &str) -> Option<ParsedTime> {
     let mut utc_offset = None;
     let mut year = "";
     for word in rest.split_whitespace() {
-        let is_pm = is_among(word, "pm p.m.");
-        if is_pm || is_among(word, "am a.m.") {
+        let is_pm = is_in_word_list(word, "pm p.m.");
+        if is_pm || is_in_word_list(word, "am a.m.") {
             hours = (hours <= 12.0).then_some(hours % 12.0 + if is_pm { 12.0 } else { 0.0 })?;
         } else if let Some(zone_offset) = parse_utc_offset(word) {
             utc_offset = Some(zone_offset);
-        } else if let Some((_, zone_offset)) = ZONES.iter().find(|(names, _)| is_among(word, names)) {
+        } else if let Some((_, zone_offset)) =
+            TIME_ZONE_OFFSETS.iter().find(|(names, _)| is_in_word_list(word, names))
+        {
             utc_offset = utc_offset.or(Some(zone_offset * HOUR));
         } else if word.len() == 4 && split_digits(word).1.is_empty() && year.is_empty() {
             year = word;
@@ -168,11 +170,7 @@ fn parse_regional(text: &str) -> Option<ParsedTime> {
         return None;
     }
     let date = if before.is_empty() && year.is_empty() { None } else { Some(parse_date(before, year)?) };
-    (date.is_none() || seconds_of_day <= DAY).then_some(ParsedTime {
-        date,
-        clock: seconds_of_day,
-        offset: utc_offset,
-    })
+    (date.is_none() || seconds_of_day <= DAY).then_some(ParsedTime { date, seconds_of_day, utc_offset })
 }
 
 fn split_digits(text: &str) -> (&str, &str) {
@@ -213,8 +211,8 @@ fn parse_date(text: &str, trailing_year: &str) -> Option<Date> {
         if !number.is_empty() {
             numbers.push((number.parse::<i16>().ok()?, number.len()));
         }
-        if !word.is_empty() && !is_among(word, FILLERS) {
-            let (named, _) = (1..).zip(MONTHS).find(|(_, names)| is_among(word, names))?;
+        if !word.is_empty() && !is_in_word_list(word, IGNORED_WORDS) {
+            let (named, _) = (1..).zip(MONTHS).find(|(_, names)| is_in_word_list(word, names))?;
             if month.replace(named).is_some() {
                 return None;
             }

@@ -22,7 +22,7 @@ mod tests;
 mod times;
 
 /// Start time assumed for a recording that has no dates: Monday, 2024-01-01, at midnight UTC.
-pub(super) const MONDAY: Timestamp = Timestamp::constant(1_704_067_200, 0);
+pub(super) const DEFAULT_START_TIMESTAMP: Timestamp = Timestamp::constant(1_704_067_200, 0);
 
 /// The stages of a load. Each stage has a duration and the number of clients at the end of the stage.
 pub(super) type Stages = Vec<(Duration, u32)>;
@@ -50,9 +50,9 @@ impl Default for Selection<'_> {
 #[derive(Clone, Debug)]
 pub(super) struct Recording {
     /// Time at which the load starts.
-    pub(super) first: Timestamp,
+    pub(super) start_time: Timestamp,
     /// Number of clients when the load starts.
-    pub(super) start: u32,
+    pub(super) initial_clients: u32,
     pub(super) stages: Stages,
     /// Messages that tell the user which assumptions were made while parsing the CSV data.
     pub(super) notes: Vec<String>,
@@ -60,11 +60,11 @@ pub(super) struct Recording {
 
 /// Decodes the bytes of a file as text, detecting UTF-8, UTF-16 or Windows-1252.
 pub(super) fn decode(bytes: &[u8]) -> Result<String> {
-    encoding::text(bytes)
+    encoding::decode_text(bytes)
 }
 
 /// Parses CSV with a time and a client count in each row, as exported by monitoring systems and spreadsheets.
-pub(super) fn recorded(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
+pub(super) fn parse_csv(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
     ensure!(selection.scale.is_finite() && selection.scale > 0.0, "`load.scale` must be a number above 0");
     let mut notes = Vec::new();
     let table = Table::parse(csv, &mut notes)?;

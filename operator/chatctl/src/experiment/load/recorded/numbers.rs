@@ -4,7 +4,7 @@ use anyhow::{Error, Result, anyhow, ensure};
 
 use super::{
     excerpt,
-    headings::is_among,
+    headings::is_in_word_list,
     table::{Row, Table},
 };
 
@@ -12,21 +12,21 @@ use super::{
 const MISSING_VALUE_MARKERS: &str =
     r"nan -nan na n/a n.a. <na> #n/a #nv null (null) <null> nil <nil> none undefined \n - -- – —";
 
-pub(super) fn is_gap(cell: &str) -> bool {
-    cell.is_empty() || is_among(cell, MISSING_VALUE_MARKERS) || cell.eq_ignore_ascii_case("no data")
+pub(super) fn is_missing_value(cell: &str) -> bool {
+    cell.is_empty() || is_in_word_list(cell, MISSING_VALUE_MARKERS) || cell.eq_ignore_ascii_case("no data")
 }
 
 /// Parses a number with a decimal point or, failing that, with a decimal comma.
-pub(super) fn parse_with_any_mark(cell: &str) -> Option<f64> {
+pub(super) fn parse_with_any_decimal_mark(cell: &str) -> Option<f64> {
     parse_number(cell, '.').or_else(|| parse_number(cell, ','))
 }
 
 pub(super) fn is_number(cell: &str) -> bool {
-    parse_with_any_mark(cell).is_some()
+    parse_with_any_decimal_mark(cell).is_some()
 }
 
 pub(super) fn could_be_clients(cell: &str) -> bool {
-    parse_with_any_mark(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
+    parse_with_any_decimal_mark(cell).is_some_and(|number| number.round() <= f64::from(u32::MAX))
 }
 
 /// Parses the client count of each row, with `None` for a missing value. Counts may be fractional, because
@@ -41,7 +41,7 @@ pub(super) fn parse_client_counts(table: &Table<'_>, column: usize) -> Result<Ve
             row.cells.len() > 1 || table.separator.is_whitespace(),
             row.error("use the same cell separator as in the other lines")
         );
-        if is_gap(cell) {
+        if is_missing_value(cell) {
             return Ok(None);
         }
         let remedy = if is_number(cell) {
@@ -58,7 +58,7 @@ pub(super) fn parse_client_counts(table: &Table<'_>, column: usize) -> Result<Ve
 /// them.
 ///
 /// Returns `None` if the column has no such number.
-pub(super) fn unambiguous_decimal_mark(table: &Table<'_>, column: usize) -> Option<char> {
+pub(super) fn find_unambiguous_decimal_mark(table: &Table<'_>, column: usize) -> Option<char> {
     let cells = table.rows.iter().map(|row| row.cell(column));
     cells.filter(|cell| cell.contains(['.', ','])).find_map(|cell| {
         match (parse_number(cell, '.'), parse_number(cell, ',')) {
@@ -70,7 +70,7 @@ pub(super) fn unambiguous_decimal_mark(table: &Table<'_>, column: usize) -> Opti
 }
 
 fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
-    if let Some(mark) = unambiguous_decimal_mark(table, column) {
+    if let Some(mark) = find_unambiguous_decimal_mark(table, column) {
         return Ok(mark);
     }
     // In a column that also contains `120`, `1.250` is unlikely to mean 1.25.
@@ -86,7 +86,7 @@ fn decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
 }
 
 pub(super) fn has_integers(table: &Table<'_>, column: usize) -> bool {
-    table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_gap(cell))
+    table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_missing_value(cell))
 }
 
 /// Returns `.` as the column's decimal mark, after checking that this assumption is safe.
@@ -109,7 +109,7 @@ pub(super) fn assume_decimal_point(
 fn ambiguous_mark_error(row: &Row<'_>, column: usize) -> Error {
     anyhow!(
         "line {}: the separator in `{}` could be a thousands separator or a decimal mark: export whole numbers without separators",
-        row.number,
+        row.line_number,
         excerpt(row.cell(column))
     )
 }

@@ -23,7 +23,7 @@ pub(super) fn ensure_single_series(
         |rows: &[usize]| rows.windows(2).any(|pair| clients[pair[0]] != clients[pair[1]]);
     let Some(repeated) = times.iter().find(|rows| rows.len() > 1) else { return Ok(()) };
     let Some(jump) = times.iter().find(|rows| has_different_counts(rows)) else {
-        let line = table.rows[repeated[1]].number;
+        let line = table.rows[repeated[1]].line_number;
         notes.push(format!(
             "Lines that repeat a time and its client count were not added up. The first is line {line}."
         ));
@@ -39,7 +39,7 @@ pub(super) fn ensure_single_series(
                 bail!(
                     "line {}: the table has several series with the same times, such as `{}` and `{}`: export their \
                      sum or a single series",
-                    other.number,
+                    other.line_number,
                     excerpt(first),
                     excerpt(second)
                 );
@@ -47,7 +47,7 @@ pub(super) fn ensure_single_series(
         }
     }
 
-    let line = table.rows[jump[1]].number;
+    let line = table.rows[jump[1]].line_number;
     let jumps = times.iter().filter(|rows| has_different_counts(rows)).count();
     let is_constant_between = |pair: &[&[usize]]| {
         pair[0].last().map(|row| clients[*row]) == pair[1].first().map(|row| clients[*row])

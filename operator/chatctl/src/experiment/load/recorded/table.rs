@@ -3,7 +3,7 @@
 use anyhow::{Error, Result, anyhow, bail, ensure};
 
 use super::{
-    cells::{self, WHITESPACE},
+    cells::{self, WHITESPACE_SEPARATOR},
     dates, excerpt, headings, numbers, times,
 };
 
@@ -16,7 +16,7 @@ pub(super) struct Table<'a> {
 }
 
 pub(super) struct Row<'a> {
-    pub(super) number: usize,
+    pub(super) line_number: usize,
     text: &'a str,
     pub(super) cells: Vec<&'a str>,
 }
@@ -30,7 +30,7 @@ impl<'a> Row<'a> {
         anyhow!(
             "line {}: `{}` is not a time and a number of clients, such as `10,250` or \
              `2026-01-31T18:00:00Z,250`: {remedy}",
-            self.number,
+            self.line_number,
             excerpt(self.text)
         )
     }
@@ -64,14 +64,13 @@ impl<'a> Row<'a> {
 impl<'a> Table<'a> {
     pub(super) fn parse(csv: &'a str, notes: &mut Vec<String>) -> Result<Self> {
         let (comments, lines): (Vec<_>, Vec<_>) =
-            cells::lines(csv).into_iter().partition(|(_, text)| is_comment(text));
+            cells::split_rows(csv).into_iter().partition(|(_, text)| is_comment(text));
         ensure!(
             !lines.first().is_some_and(|(_, text)| is_json_or_markup(text)),
             "the data is JSON or markup, but must be lines with a time and a number of clients: export the data as CSV"
         );
         let separator = cells::detect_separator(&lines);
-        let row =
-            |(line_number, text)| Row { number: line_number, text, cells: cells::split(text, separator) };
+        let row = |(line_number, text)| Row { line_number, text, cells: cells::split(text, separator) };
         let mut rows: Vec<_> = lines.into_iter().map(row).collect();
 
         // A date alone above the headings is a title.
@@ -90,17 +89,18 @@ impl<'a> Table<'a> {
         let [first, _, ..] = &rows[..] else { return Err(too_few_rows_error()) };
         let width = first.cells.len();
         // A whitespace-separated table with two columns may have a single heading.
-        let allows_single_heading = separator == WHITESPACE && width == 2;
+        let allows_single_heading = separator == WHITESPACE_SEPARATOR && width == 2;
         let heading = titles.pop_if(|row| row.cells.len() > 1 || allows_single_heading).or_else(|| {
             // NumPy and gnuplot write the headings in a comment.
-            let (number, text) = comments.iter().rfind(|(number, _)| *number < first.number)?;
+            let (number, text) = comments.iter().rfind(|(number, _)| *number < first.line_number)?;
             let row = row((*number, text.trim_start().trim_start_matches('#')));
             let has_known_heading =
                 row.cells.iter().any(|cell| headings::is_time(cell) || headings::is_clients(cell));
-            (row.cells.len() == width && (has_known_heading || separator != WHITESPACE)).then_some(row)
+            (row.cells.len() == width && (has_known_heading || separator != WHITESPACE_SEPARATOR))
+                .then_some(row)
         });
         if let Some(last) = titles.last() {
-            notes.push(format!("The text above the table, up to line {}, was skipped.", last.number));
+            notes.push(format!("The text above the table, up to line {}, was skipped.", last.line_number));
         }
         let headings = heading.map(|row| row.cells).unwrap_or_default();
         // Concatenated exports repeat their header row.
@@ -109,10 +109,10 @@ impl<'a> Table<'a> {
             return Err(too_few_rows_error());
         }
         let mut table = Self { separator, headings, rows };
-        if table.has_row_names() {
+        if table.has_unlabeled_row_numbers() {
             table.headings.insert(0, "");
         }
-        if separator == WHITESPACE {
+        if separator == WHITESPACE_SEPARATOR {
             table.align_columns()?;
         }
         Ok(table)
@@ -124,7 +124,7 @@ impl<'a> Table<'a> {
 
     /// Returns whether each row starts with a row number that has no column heading. R and pandas can export
     /// tables in this form.
-    fn has_row_names(&self) -> bool {
+    fn has_unlabeled_row_numbers(&self) -> bool {
         let starts_with_row_number = |row: &Row<'_>| {
             let has_extra_cell = row.cells.len() == self.headings.len() + 1;
             // Without one of these two indications, the extra cell may be the rest of a number with a comma.
@@ -159,10 +159,12 @@ impl<'a> Table<'a> {
             self.headings.remove(at);
         }
         if self.headings.len() != width && !self.headings.is_empty() {
-            if width > 2 || self.headings.iter().skip(1).any(|word| headings::unit(word).is_some()) {
+            if width > 2
+                || self.headings.iter().skip(1).any(|word| headings::time_unit_seconds(word).is_some())
+            {
                 bail!(
                     "line {}: the number of cells does not match the number of headings: separate cells and headings with commas",
-                    self.rows[0].number
+                    self.rows[0].line_number
                 );
             }
             self.headings.truncate(1);

@@ -3,7 +3,7 @@ use super::*;
 const ALL: Selection<'static> = Selection { column: None, scale: 1.0, from: None, to: None };
 
 fn read(csv: &str, selection: &Selection<'_>) -> Recording {
-    recorded(csv, selection).unwrap_or_else(|error| panic!("{csv}: {error:#}"))
+    parse_csv(csv, selection).unwrap_or_else(|error| panic!("{csv}: {error:#}"))
 }
 
 /// Returns the recording as `(seconds since the start, clients)` pairs.
@@ -12,11 +12,11 @@ fn points(recording: &Recording) -> Vec<(u64, u32)> {
         *time += *duration;
         Some((time.as_secs_f64().round() as u64, *clients))
     });
-    [(0, recording.start)].into_iter().chain(stages).collect()
+    [(0, recording.initial_clients)].into_iter().chain(stages).collect()
 }
 
 fn assert_rejected(csv: &str, selection: &Selection<'_>, cause: &str) {
-    let result = recorded(csv, selection).map_err(|error| format!("{error:#}"));
+    let result = parse_csv(csv, selection).map_err(|error| format!("{error:#}"));
     assert!(result.as_ref().is_err_and(|error| error.contains(cause)), "{csv}: {result:?}");
 }
 
@@ -133,7 +133,7 @@ fn times_six_hours_apart_are_read_in_every_form() {
         for csv in [rows, newest_first].map(|rows| format!("{heading};n\n{}", rows.concat())) {
             let recording = read(&csv, &ALL);
             assert_eq!(points(&recording), [(0, 1), (21_600, 2), (43_200, 3)], "{csv}");
-            assert_eq!(recording.first.to_string(), first, "{csv}");
+            assert_eq!(recording.start_time.to_string(), first, "{csv}");
         }
     }
 }
@@ -228,7 +228,7 @@ fn ambiguous_input_is_rejected_with_line_and_cause() {
     ] {
         assert_rejected(csv, &ALL, cause);
     }
-    let long = recorded(&format!("0,1\n10,{}", "x".repeat(10_000)), &ALL).unwrap_err();
+    let long = parse_csv(&format!("0,1\n10,{}", "x".repeat(10_000)), &ALL).unwrap_err();
     assert!(long.to_string().len() < 300);
 }
 
@@ -238,7 +238,11 @@ fn a_column_is_selected_and_scaled() {
     for (column, scale, expected) in
         [("a", 1.0, 1), ("A", 1.0, 2), ("3", 1.0, 2), ("2", 0.5, 2), (" UP{pod=\"b\"} ", 100.0, 26)]
     {
-        assert_eq!(read(csv, &Selection { column: Some(column), scale, ..ALL }).start, expected, "{column}");
+        assert_eq!(
+            read(csv, &Selection { column: Some(column), scale, ..ALL }).initial_clients,
+            expected,
+            "{column}"
+        );
     }
     for (column, scale, cause) in [
         ("b", 1.0, "The columns are 1 `time`, 2 `a`, 3 `A`"),
@@ -277,7 +281,7 @@ fn from_and_to_select_an_exact_time_range() {
     ] {
         let recording = read(csv, &Selection { from: Some(from), to: Some(to), ..ALL });
         assert_eq!(points(&recording), [(0, 300), (10_800, 600), (14_400, 500)], "{csv}: {from}");
-        assert_eq!(recording.first.to_string(), first, "{csv}: {from}");
+        assert_eq!(recording.start_time.to_string(), first, "{csv}: {from}");
     }
     for (from, to, expected) in [
         (Some("2026-02-01"), None, [(0, 600), (21_600, 0)]),

@@ -4,20 +4,20 @@ use anyhow::{Context, Error, Result, bail};
 use contract::duration::Span;
 use jiff::{SignedDuration, Timestamp};
 
-use self::counted::NumericFormat;
+use self::numeric::NumericFormat;
 use super::{
-    MONDAY,
+    DEFAULT_START_TIMESTAMP,
     columns::Columns,
-    dates::{self, Order, ParsedTime},
+    dates::{self, DateOrder, ParsedTime},
     excerpt,
     headings::{DAY, HOUR},
     numbers,
     table::{Row, Table},
 };
 
-mod clocks;
-mod counted;
+mod numeric;
 mod order;
+mod time_of_day;
 
 /// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are interpreted as
 /// elapsed time.
@@ -29,7 +29,7 @@ const YEAR: f64 = 365.0 * DAY;
 
 /// The reference point from which the times in a column are measured.
 #[derive(Clone, Copy, PartialEq)]
-enum Origin {
+enum TimeOrigin {
     Epoch,
     Midnight,
     Relative,
@@ -38,9 +38,9 @@ enum Origin {
 pub(super) struct Times {
     /// The time of each row, in seconds since `origin`.
     pub(super) seconds: Vec<f64>,
-    origin: Origin,
+    origin: TimeOrigin,
     numeric_format: NumericFormat,
-    order: Option<Order>,
+    order: Option<DateOrder>,
     /// The UTC offsets that the rows specify, with one entry for each change of the offset.
     offset_changes: Vec<OffsetChange>,
 }
@@ -62,7 +62,7 @@ pub(super) fn is_time(cell: &str) -> bool {
 /// seconds.
 fn parse_duration(text: &str) -> Option<f64> {
     if let Some((days, clock)) = text.split_once(" days ").or_else(|| text.split_once(" day ")) {
-        let clock = dates::parse(clock).filter(|clock| clock.date.is_none())?.clock;
+        let clock = dates::parse(clock).filter(|clock| clock.date.is_none())?.seconds_of_day;
         return Some(f64::from(days.parse::<u16>().ok()?) * DAY + clock);
     }
     if !text.ends_with(char::is_alphabetic) || text.contains(':') {
@@ -89,8 +89,8 @@ impl Times {
         let parse_row = |row: &Row<'_>| {
             let date = numeric_format.parse_date(row.cell(columns.time));
             let Some(cell) = columns.time_of_day.map(|column| row.cell(column)) else { return Ok(date) };
-            let date_only = date.filter(|date| date.date.is_some() && date.clock == 0.0);
-            let both = date_only.zip(clocks::parse_time_of_day(cell));
+            let date_only = date.filter(|date| date.date.is_some() && date.seconds_of_day == 0.0);
+            let both = date_only.zip(time_of_day::parse_time_of_day(cell));
             let (date, time_of_day) = both.ok_or_else(|| invalid_time_error(row, row.cell(columns.time)))?;
             Ok(Some(ParsedTime { date: date.date, ..time_of_day }))
         };
@@ -99,42 +99,46 @@ impl Times {
 
         let mut times = Self {
             seconds: Vec::new(),
-            origin: Origin::Relative,
+            origin: TimeOrigin::Relative,
             numeric_format,
             order,
             offset_changes: Vec::new(),
         };
         for (row, parsed) in table.rows.iter().zip(&parsed) {
             let cell = row.cell(columns.time);
-            let (seconds, origin) = times.read(cell, *parsed).ok_or_else(|| invalid_time_error(row, cell))?;
+            let (seconds, origin) =
+                times.cell_to_seconds(cell, *parsed).ok_or_else(|| invalid_time_error(row, cell))?;
             match times.seconds.last() {
                 None => times.origin = origin,
                 // A recording with Unix timestamps may cross `MIN_UNIX_SECONDS`.
                 Some(last) if origin == times.origin || seconds.min(*last) > MIN_UNIX_SECONDS - YEAR => {}
                 Some(_) => return Err(row.error("use the same time format as in the lines above")),
             }
-            if let Some(offset) = parsed.and_then(|parsed| parsed.offset)
+            if let Some(offset) = parsed.and_then(|parsed| parsed.utc_offset)
                 && times.offset_changes.last().is_none_or(|last| last.utc_offset != offset)
             {
                 times.offset_changes.push(OffsetChange { time: seconds, utc_offset: offset });
             }
             times.seconds.push(seconds);
         }
-        if times.origin == Origin::Midnight
-            && clocks::normalize_times(table, columns.time, &mut times.seconds, notes)?
+        if times.origin == TimeOrigin::Midnight
+            && time_of_day::normalize_times(table, columns.time, &mut times.seconds, notes)?
         {
-            times.origin = Origin::Relative;
+            times.origin = TimeOrigin::Relative;
         }
         Ok(times)
     }
 
-    fn read(&self, cell: &str, parsed: Option<ParsedTime>) -> Option<(f64, Origin)> {
+    fn cell_to_seconds(&self, cell: &str, parsed: Option<ParsedTime>) -> Option<(f64, TimeOrigin)> {
         if let Some(parsed) = parsed {
-            let origin = if parsed.date.is_some() { Origin::Epoch } else { Origin::Midnight };
-            return Some((parsed.seconds(self.order.unwrap_or(Order::DayMonthYear))?, origin));
+            let origin = if parsed.date.is_some() { TimeOrigin::Epoch } else { TimeOrigin::Midnight };
+            return Some((parsed.to_seconds(self.order.unwrap_or(DateOrder::DayMonthYear))?, origin));
         }
         let seconds = self.numeric_format.seconds(cell).or_else(|| parse_duration(cell))?;
-        Some((seconds, if self.numeric_format.is_date(seconds) { Origin::Epoch } else { Origin::Relative }))
+        Some((
+            seconds,
+            if self.numeric_format.is_date(seconds) { TimeOrigin::Epoch } else { TimeOrigin::Relative },
+        ))
     }
 
     /// Parses the start or end of a time range (`load.from` or `load.to`) into seconds, comparable to the
@@ -148,7 +152,7 @@ impl Times {
             return Ok(first_row_time + duration);
         }
         let error_message = || {
-            let expected = if self.origin == Origin::Epoch {
+            let expected = if self.origin == TimeOrigin::Epoch {
                 "a date such as 2026-01-31T18:00:00Z"
             } else {
                 "a time in the table's format"
@@ -160,11 +164,13 @@ impl Times {
             )
         };
         let Some(parsed) = self.numeric_format.parse_date(text) else {
-            let read = self.read(text, None).filter(|(_, origin)| *origin == self.origin);
+            let read = self.cell_to_seconds(text, None).filter(|(_, origin)| *origin == self.origin);
             return read.map(|(seconds, _)| seconds).with_context(error_message);
         };
-        let readings = self.order.map_or(vec![Order::DayMonthYear, Order::MonthDayYear], |order| vec![order]);
-        let mut readings: Vec<_> = readings.into_iter().filter_map(|order| parsed.seconds(order)).collect();
+        let readings =
+            self.order.map_or(vec![DateOrder::DayMonthYear, DateOrder::MonthDayYear], |order| vec![order]);
+        let mut readings: Vec<_> =
+            readings.into_iter().filter_map(|order| parsed.to_seconds(order)).collect();
         readings.dedup();
         let [seconds] = readings[..] else { bail!(error_message()) };
         // A time without a UTC offset uses the offset of the table's rows at that time.
@@ -172,12 +178,12 @@ impl Times {
             let earlier = self.offset_changes.iter().filter(|change| change.time + change.utc_offset <= near);
             let latest = earlier.max_by(|one, other| one.time.total_cmp(&other.time));
             let in_effect = latest.or(self.offset_changes.first());
-            in_effect.filter(|_| parsed.offset.is_none()).map_or(0.0, |change| change.utc_offset)
+            in_effect.filter(|_| parsed.utc_offset.is_none()).map_or(0.0, |change| change.utc_offset)
         };
         match (parsed.date, self.origin) {
-            (Some(_), Origin::Epoch) => Ok(seconds - offset(seconds)),
-            (None, Origin::Midnight) if parsed.clock >= DAY => Ok(seconds - offset(seconds)),
-            (None, Origin::Epoch | Origin::Midnight) => {
+            (Some(_), TimeOrigin::Epoch) => Ok(seconds - offset(seconds)),
+            (None, TimeOrigin::Midnight) if parsed.seconds_of_day >= DAY => Ok(seconds - offset(seconds)),
+            (None, TimeOrigin::Epoch | TimeOrigin::Midnight) => {
                 Ok(earliest + (seconds - offset(earliest) - earliest).rem_euclid(DAY))
             }
             _ => bail!(error_message()),
@@ -187,12 +193,12 @@ impl Times {
     /// Converts a row's time in seconds to a timestamp. A recording without dates is assumed to start on a
     /// Monday.
     pub(super) fn to_timestamp(&self, seconds: f64, first_row_time: f64) -> Timestamp {
-        let monday = MONDAY.as_duration().as_secs_f64();
+        let monday = DEFAULT_START_TIMESTAMP.as_duration().as_secs_f64();
         let seconds = match self.origin {
             // Some tools format durations as dates in 1970 or 1900.
-            Origin::Epoch if first_row_time >= YEAR => seconds,
-            Origin::Midnight => monday + seconds,
-            Origin::Epoch | Origin::Relative => monday + seconds - first_row_time,
+            TimeOrigin::Epoch if first_row_time >= YEAR => seconds,
+            TimeOrigin::Midnight => monday + seconds,
+            TimeOrigin::Epoch | TimeOrigin::Relative => monday + seconds - first_row_time,
         };
         Timestamp::from_second(seconds as i64).unwrap_or(Timestamp::MAX)
     }
@@ -200,14 +206,16 @@ impl Times {
     /// Formats a row's time for display: as a timestamp, a time of day, or a duration since the first row.
     pub(super) fn format_time(&self, seconds: f64, first_row_time: f64) -> String {
         match self.origin {
-            Origin::Epoch => self.to_timestamp(seconds, first_row_time).to_string(),
-            Origin::Midnight => self.to_timestamp(seconds, first_row_time).strftime("%H:%M:%S").to_string(),
-            Origin::Relative => format_duration(seconds - first_row_time),
+            TimeOrigin::Epoch => self.to_timestamp(seconds, first_row_time).to_string(),
+            TimeOrigin::Midnight => {
+                self.to_timestamp(seconds, first_row_time).strftime("%H:%M:%S").to_string()
+            }
+            TimeOrigin::Relative => format_duration(seconds - first_row_time),
         }
     }
 
     pub(super) fn has_dates(&self) -> bool {
-        self.origin == Origin::Epoch
+        self.origin == TimeOrigin::Epoch
     }
 }
 

@@ -3,15 +3,15 @@
 use anyhow::{Result, bail};
 
 use super::super::{
-    dates::{Date, Order, ParsedTime},
+    dates::{Date, DateOrder, ParsedTime},
     excerpt,
     headings::DAY,
     table::Table,
 };
 
 /// The times that result from reading a column's dates in one particular order of day, month and year.
-struct Reading {
-    order: Order,
+struct OrderCandidate {
+    order: DateOrder,
     seconds: Vec<f64>,
     /// Sum of the absolute differences between consecutive times, in seconds.
     total_distance: f64,
@@ -23,7 +23,7 @@ pub(super) fn infer_order(
     column: usize,
     parsed: &[Option<ParsedTime>],
     notes: &mut Vec<String>,
-) -> Result<Option<Order>> {
+) -> Result<Option<DateOrder>> {
     let first_ambiguous = table.rows.iter().zip(parsed).find_map(|(row, parsed)| match (*parsed)?.date? {
         Date::Ambiguous { separator, .. } => Some((row, separator)),
         Date::Known(_) => None,
@@ -32,26 +32,26 @@ pub(super) fn infer_order(
     if let Some(order) = order_from_heading(table.heading(column)) {
         return Ok(Some(order));
     }
-    let orders = [Order::YearMonthDay, Order::MonthDayYear, Order::DayMonthYear];
-    let seconds = |order| parsed.iter().flatten().map_while(move |parsed| parsed.seconds(order));
+    let orders = [DateOrder::YearMonthDay, DateOrder::MonthDayYear, DateOrder::DayMonthYear];
+    let seconds = |order| parsed.iter().flatten().map_while(move |parsed| parsed.to_seconds(order));
     let count = parsed.iter().flatten().count();
     let reading = |order| {
         let seconds: Vec<_> = seconds(order).collect();
         let total_distance = seconds.windows(2).map(|pair| (pair[1] - pair[0]).abs()).sum();
-        (seconds.len() == count).then_some(Reading { order, seconds, total_distance })
+        (seconds.len() == count).then_some(OrderCandidate { order, seconds, total_distance })
     };
     let mut readings: Vec<_> = orders.into_iter().filter_map(reading).collect();
     readings.sort_by(|one, other| one.total_distance.total_cmp(&other.total_distance));
     // By convention, dotted dates start with the day and a two-digit year comes last. Other orders are
     // considered only if the conventional one spreads the dates further apart, or, with dashes, about as far.
-    let is_conventional = |reading: &Reading| match reading.order {
-        Order::DayMonthYear => true,
-        Order::MonthDayYear => separator != '.',
-        Order::YearMonthDay => false,
+    let is_conventional = |reading: &OrderCandidate| match reading.order {
+        DateOrder::DayMonthYear => true,
+        DateOrder::MonthDayYear => separator != '.',
+        DateOrder::YearMonthDay => false,
     };
     let best_conventional = readings.iter().find(|reading| is_conventional(reading));
     if let Some(conventional_distance) = best_conventional.map(|reading| reading.total_distance) {
-        let is_competitive = |reading: &Reading| {
+        let is_competitive = |reading: &OrderCandidate| {
             let is_about_as_close = reading.total_distance <= conventional_distance + DAY;
             let is_clearly_closer = reading.total_distance + DAY < conventional_distance;
             (separator == '-' && is_about_as_close) || is_clearly_closer
@@ -61,7 +61,7 @@ pub(super) fn infer_order(
     readings.dedup_by(|one, other| one.seconds == other.seconds);
 
     // A recording with several lines a day does not skip a month at midnight.
-    let is_clear_winner = |best: &Reading, next: &Reading| {
+    let is_clear_winner = |best: &OrderCandidate, next: &OrderCandidate| {
         let is_clearly_closer = best.total_distance + DAY < next.total_distance;
         let has_several_rows_per_day = best.total_distance < DAY * (count - 1) as f64;
         is_clearly_closer && has_several_rows_per_day
@@ -74,9 +74,9 @@ pub(super) fn infer_order(
         [only] => Ok(Some(only.order)),
         [best, next, ..] if is_clear_winner(best, next) => {
             let first = match best.order {
-                Order::DayMonthYear => "day",
-                Order::MonthDayYear => "month",
-                Order::YearMonthDay => "year",
+                DateOrder::DayMonthYear => "day",
+                DateOrder::MonthDayYear => "month",
+                DateOrder::YearMonthDay => "year",
             };
             notes.push(format!("Dates such as {example} were read with the {first} first."));
             Ok(Some(best.order))
@@ -84,7 +84,7 @@ pub(super) fn infer_order(
         _ => bail!(
             "line {}: the order of day and month in `{example}` is ambiguous: write dates as 2026-01-31, or change \
              the column heading to `date (dd/mm/yyyy)` or `date (mm/dd/yyyy)`",
-            row.number
+            row.line_number
         ),
     }
 }
@@ -93,14 +93,14 @@ pub(super) fn infer_order(
 ///
 /// The heading `PDH-CSV` implies month first, because Windows Performance Monitor uses that order in every
 /// locale.
-fn order_from_heading(heading: &str) -> Option<Order> {
+fn order_from_heading(heading: &str) -> Option<DateOrder> {
     let letters: String = heading.to_lowercase().chars().filter(|char| char.is_alphabetic()).collect();
     let patterns = [
-        ("yymmdd", Order::YearMonthDay),
-        ("ddmm", Order::DayMonthYear),
-        ("mmdd", Order::MonthDayYear),
-        ("pdhcsv", Order::MonthDayYear),
-        ("pdhtsv", Order::MonthDayYear),
+        ("yymmdd", DateOrder::YearMonthDay),
+        ("ddmm", DateOrder::DayMonthYear),
+        ("mmdd", DateOrder::MonthDayYear),
+        ("pdhcsv", DateOrder::MonthDayYear),
+        ("pdhtsv", DateOrder::MonthDayYear),
     ];
     patterns.into_iter().find(|(pattern, _)| letters.contains(pattern)).map(|(_, order)| order)
 }

@@ -1,0 +1,199 @@
+//! The compaction policy: decides which segments are compacted next.
+//!
+//! Adjacent segments are merged by size-tiered compaction. A single segment is rewritten to purge deleted or
+//! expired messages.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use chat_catalog::segment::Segment;
+use chat_state::channels::history::Retention;
+
+use crate::segment::has_removed_one_in;
+
+/// Maximum number of segments that one compaction merges.
+const MAX_FAN_IN: usize = 8;
+/// Divides a shard's history size limit to give the maximum segment size. Compaction needs enough free space
+/// for one such segment.
+const SEGMENT_SIZE_DIVISOR: u64 = 32;
+const MAX_SEGMENT_BYTES: u64 = 256 << 20;
+
+/// Minimum output size of a merge of `MAX_FAN_IN` segments, as a percentage of the largest input.
+/// Limits write amplification, because each rewrite moves a message into a much larger segment.
+const MIN_TIER_GROWTH_PERCENT: u64 = 300;
+/// The size from which a segment is in the top size tier, as a percentage of the maximum segment size.
+const TOP_TIER_PERCENT: u64 = 50;
+/// Minimum output size of a merge into the top size tier, as a percentage of the largest input.
+const MIN_TOP_TIER_GROWTH_PERCENT: u64 = 150;
+
+/// A segment is rewritten once one in this many of its messages has been removed.
+const REWRITE_AT_ONE_IN: usize = 2;
+/// After messages were deleted to free space, a segment is rewritten urgently once one in this many of its
+/// messages has been removed.
+const URGENT_REWRITE_AT_ONE_IN: usize = 8;
+
+/// Tuning options for writing and compacting segments.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentOptions {
+    /// Target size of a block, before compression.
+    pub block_bytes: usize,
+    /// Target size of a chunk, after compression.
+    pub chunk_bytes: usize,
+    /// Maximum compressed size of a small segment. Small segments are cheap to rewrite, so they are merged
+    /// and purged without delay.
+    pub small_segment_bytes: u64,
+    /// Maximum compressed input size of a compaction that runs inline with a snapshot. Larger compactions run
+    /// in the background.
+    pub inline_compaction_bytes: u64,
+    /// Maximum time until the text of a deleted or expired message is physically removed from storage.
+    pub purge_within: Duration,
+}
+
+impl Default for SegmentOptions {
+    fn default() -> Self {
+        Self {
+            block_bytes: 32 << 10,
+            // Leaves room for the last block and the index. A chunk must stay below 4 MiB, or Valkey's
+            // allocator rounds it up to 5 MiB.
+            chunk_bytes: (4 << 20) - (256 << 10),
+            small_segment_bytes: 128 << 10,
+            inline_compaction_bytes: 1 << 20,
+            purge_within: Duration::from_hours(24),
+        }
+    }
+}
+
+/// A compaction that the policy has selected to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DueCompaction {
+    /// The indexes of the input segments in the catalog.
+    pub(crate) segments: Range<usize>,
+    /// Whether the compaction frees space that a full disk or store may be waiting for.
+    pub(crate) is_urgent: bool,
+}
+
+/// Returns all compactions that are due, highest priority first. Their inputs may overlap.
+///
+/// `recent_bytes` is the memory budget for caching the shard's latest segments.
+pub(crate) fn due_compactions(
+    segments: &[Arc<Segment>],
+    retention: &Retention,
+    options: SegmentOptions,
+    recent_bytes: u64,
+) -> Vec<DueCompaction> {
+    let rewrites = |is_urgent, is_due: &dyn Fn(&Segment) -> bool| {
+        let found = (0..segments.len()).filter(|at| is_due(&segments[*at]));
+        found.map(|at| DueCompaction { segments: at..at + 1, is_urgent }).collect::<Vec<_>>()
+    };
+
+    // First, reclaim the space of messages that were deleted to free it.
+    let mut compactions = rewrites(true, &|segment| {
+        let predates_deletion = segment.filtered_at < retention.freed_at;
+        predates_deletion && has_removed_one_in(segment, URGENT_REWRITE_AT_ONE_IN, retention)
+    });
+
+    // Second, purge deleted and expired text.
+    compactions.extend(rewrites(false, &|segment| needs_purge(segment, retention, options)));
+
+    // Third, merge adjacent segments.
+    let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
+    let max_bytes = max_segment_bytes(retention, options);
+    compactions.extend(
+        size_tiered_merges(&sizes, max_bytes, options.small_segment_bytes, recent_bytes / 2)
+            .map(|segments| DueCompaction { segments, is_urgent: false }),
+    );
+
+    // Last, shrink segments that consist largely of removed messages.
+    compactions.extend(rewrites(false, &|segment| has_removed_one_in(segment, REWRITE_AT_ONE_IN, retention)));
+    compactions
+}
+
+/// Returns the maximum size of a segment that a merge may produce.
+pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) -> u64 {
+    (retention.max_bytes / SEGMENT_SIZE_DIVISOR).clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
+}
+
+/// Returns whether a segment should be rewritten to purge deleted or expired text.
+///
+/// A large segment waits for half of `purge_within`, so that one rewrite covers many deletions.
+fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions) -> bool {
+    #[cfg(feature = "mutations")]
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ErasedTextStays) {
+        return false;
+    }
+    let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
+    let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
+    let may_have_removed_text =
+        has_expired || segment.filtered_at < retention.latest_deletion_in(segment.after, segment.through);
+    let is_retention_current = segment.filtered_at <= retention.position;
+    let is_small = segment.bytes() <= options.small_segment_bytes;
+    let has_waited = age >= options.purge_within / 2;
+    may_have_removed_text && is_retention_current && (is_small || has_waited)
+}
+
+/// Returns the ranges of adjacent segments that size-tiered compaction should merge.
+///
+/// `sizes` lists the segment sizes in bytes, oldest first. The output of a merge must not exceed `max_bytes`.
+/// A merge is worth its cost in three cases:
+///
+/// - The output is no larger than `small_bytes`.
+/// - The merge has `MAX_FAN_IN` inputs, and the output is much larger than each input.
+/// - The output reaches the top size tier, and is considerably larger than each input.
+///
+/// The latest `recent_bytes` of history are not merged into a segment larger than that, unless the segment is
+/// small. A segment is sorted by conversation, so caching its latest messages requires caching all of it.
+fn size_tiered_merges(
+    sizes: &[u64],
+    max_bytes: u64,
+    small_bytes: u64,
+    recent_bytes: u64,
+) -> impl Iterator<Item = Range<usize>> {
+    (0..sizes.len()).filter_map(move |start| {
+        let should_merge = |end: &usize| {
+            let (inputs, newer) = sizes[start..].split_at(*end - start);
+            let output_bytes: u64 = inputs.iter().sum();
+            if output_bytes > max_bytes {
+                return false;
+            }
+            let largest_input = inputs.iter().copied().max().unwrap_or(0);
+            let is_at_least = |percent: u64, bytes: u64| 100 * output_bytes >= percent * bytes;
+
+            let is_small = output_bytes <= small_bytes;
+            let reaches_next_tier =
+                inputs.len() == MAX_FAN_IN && is_at_least(MIN_TIER_GROWTH_PERCENT, largest_input);
+            let reaches_top_tier = is_at_least(TOP_TIER_PERCENT, max_bytes)
+                && is_at_least(MIN_TOP_TIER_GROWTH_PERCENT, largest_input);
+            let is_worth_cost = is_small || reaches_next_tier || reaches_top_tier;
+
+            let fits_in_cache = output_bytes <= recent_bytes.max(small_bytes);
+            let excludes_recent_history = || newer.iter().sum::<u64>() >= recent_bytes;
+            is_worth_cost && (fits_in_cache || excludes_recent_history())
+        };
+        // Prefer the merge with the most inputs.
+        let max_end = sizes.len().min(start + MAX_FAN_IN);
+        (start + 2..=max_end).rev().find(should_merge).map(|end| start..end)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn years_of_snapshots_make_few_segments_and_few_rewrites() {
+        for (new, newest) in [300, 20_000, 1 << 20].into_iter().flat_map(|new| [(new, 0), (new, 4 << 20)]) {
+            let (mut sizes, mut written) = (Vec::new(), 0);
+            for _ in 0..2_000 {
+                sizes.push(new);
+                while let Some(range) =
+                    { size_tiered_merges(&sizes, MAX_SEGMENT_BYTES, 128 << 10, newest).next() }
+                {
+                    let merged: u64 = sizes[range.clone()].iter().sum();
+                    written += if merged > 128 << 10 { merged } else { 0 };
+                    sizes.splice(range, [merged]);
+                }
+                assert!(sizes.len() <= 40, "{sizes:?}");
+            }
+            assert!(written <= 5 * 2_000 * new, "{written} bytes for snapshots of {new}");
+        }
+    }
+}

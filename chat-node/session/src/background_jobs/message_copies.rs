@@ -1,0 +1,70 @@
+//! Copies direct messages to their senders' shards. Only needed at older feature levels.
+
+use chat_state::{
+    channels::{ChannelShard, CopyCursor},
+    command::{ChannelCommand, Command},
+    entry::Request,
+    ids::{Position, ShardId},
+};
+
+use crate::{background_jobs::BackgroundJobs, worker::Worker};
+
+impl BackgroundJobs {
+    pub(crate) fn copy_direct_messages(
+        &mut self,
+        worker: &Worker,
+        mut requests: Vec<(ShardId, Request)>,
+    ) -> Vec<(ShardId, Request)> {
+        for source in worker.replicas.channels() {
+            if self.scanned_to.get(&source.shard()) == Some(&source.position()) {
+                continue;
+            }
+            let mut is_complete = true;
+            for dest in source.copy_targets() {
+                is_complete &= self.request_copies(worker, source, dest, &mut requests);
+            }
+            if is_complete {
+                self.scanned_to.insert(source.shard(), source.position());
+            }
+        }
+        requests
+    }
+
+    /// Requests copies of the new direct messages from `source` to `dest`.
+    ///
+    /// Returns `false` if messages remain because [`MAX_COPIES_PER_RUN`] was reached.
+    fn request_copies(
+        &mut self,
+        worker: &Worker,
+        source: &ChannelShard,
+        dest: ShardId,
+        requests: &mut Vec<(ShardId, Request)>,
+    ) -> bool {
+        let pair = (source.shard(), dest);
+        let done = worker.replicas.shard(dest).copy_cursor(source.shard());
+        let from = self.copy_cursors.get(&pair).copied().unwrap_or(done).max(done);
+        if from.position >= source.position() {
+            return true;
+        }
+        let mut upto = CopyCursor { lineage: source.lineage(), position: source.position() };
+        let mut is_complete = true;
+        for (count, command) in source.pending_copies(dest, from).enumerate() {
+            let ChannelCommand::CopyDirectMessage { position, .. } = &command else { continue };
+            if count == MAX_COPIES_PER_RUN {
+                upto.position = Position(position.0 - 1);
+                is_complete = false;
+                break;
+            }
+            let command = Command::Channel(command);
+            requests.push((
+                dest,
+                Request { origin: None, directory_position: worker.replicas.directory().position(), command },
+            ));
+        }
+        self.copy_cursors.insert(pair, upto);
+        is_complete
+    }
+}
+
+/// Maximum number of direct messages to copy in one run for each pair of shards.
+const MAX_COPIES_PER_RUN: usize = 256;

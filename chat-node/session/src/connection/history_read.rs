@@ -1,0 +1,38 @@
+//! Replies that are waiting for history to be read from a disk or store.
+
+use chat_state::ids::UserId;
+
+/// A history read in progress. Until it finishes, the connection runs no further commands and later output is
+/// held back.
+#[derive(Debug)]
+pub(crate) struct PendingHistoryRead {
+    pub(crate) number: u64,
+    /// The offset in the connection's unsent output at which the reply will be inserted.
+    pub(crate) output_offset: usize,
+    pub(crate) label: Option<String>,
+    pub(crate) reply: HistoryReply,
+}
+
+/// The reply to build from the results of a history read.
+#[derive(Debug)]
+pub(crate) enum HistoryReply {
+    /// One page of a conversation's history. `context` holds the parameters that identify the request in a
+    /// FAIL reply.
+    Page { name: String, keep: Keep, context: [String; 2] },
+    /// A CHATHISTORY TARGETS reply. The last message of each channel in `asked` is read, and merged with the
+    /// `known` times.
+    Targets { known: Vec<(u64, String)>, asked: Vec<String>, from_ms: u64, to_ms: u64, limit: usize },
+    /// A playback of the messages that `recipient` missed, with one query per conversation in `names`.
+    Playback { names: Vec<String>, recipient: UserId },
+    /// A lookup of the message that a REDACT command refers to. No reply is sent, and the command is retried
+    /// with the result.
+    RedactLookup,
+}
+
+/// Which messages of a history page to keep if the whole page is too large to send.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Keep {
+    Oldest,
+    Newest,
+    Middle,
+}

@@ -1,0 +1,242 @@
+//! Rules for joining a channel: "Join a channel" in `docs/rights.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Expected, MessageNumber, Model, Presence, PresenceId, User};
+use crate::rights::steps::{Key, Mask, Name, Rank};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinRestriction {
+    /// A ban that is older than the user's invitation.
+    OlderBan,
+    Ban,
+    InviteOnly,
+    AccountsOnly,
+    Key,
+    Limit,
+}
+
+/// A permission that lets a user bypass some join restrictions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Right {
+    Operator,
+    Voice,
+    Invitation,
+    InvitePass,
+    KeyPass,
+    InviteException,
+    BanException,
+}
+
+impl Right {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Operator,
+        Self::Voice,
+        Self::Invitation,
+        Self::InvitePass,
+        Self::KeyPass,
+        Self::InviteException,
+        Self::BanException,
+    ];
+
+    /// Returns whether this permission bypasses the given restriction.
+    fn bypasses(self, obstacle: JoinRestriction) -> bool {
+        use JoinRestriction::{AccountsOnly, Ban, InviteOnly, Key, Limit, OlderBan};
+        match self {
+            Self::Operator => true,
+            Self::Voice => matches!(obstacle, InviteOnly | Key | Limit),
+            Self::Invitation => matches!(obstacle, InviteOnly | AccountsOnly | OlderBan),
+            Self::InvitePass | Self::InviteException => obstacle == InviteOnly,
+            Self::KeyPass => obstacle == Key,
+            Self::BanException => matches!(obstacle, Ban | OlderBan),
+        }
+    }
+}
+
+/// A channel in the model. It stores permissions by [`User`], so they end when the account or the channel is
+/// deleted.
+#[derive(Default)]
+pub(crate) struct Channel {
+    pub(crate) members: BTreeMap<PresenceId, Option<Rank>>,
+    /// Whether the last member was disconnected less than a resume window ago, which keeps the empty channel
+    /// alive.
+    pub(super) awaits_return: bool,
+    /// The access list, including the founder. Empty unless the channel is registered or declared.
+    pub(crate) access: BTreeMap<User, Rank>,
+    /// The accounts that bypass `+i`, or `None` if `+i` is not set.
+    pub(super) invite_passes: Option<BTreeSet<User>>,
+    /// The channel key and the accounts that may join without it, or `None` if `+k` is not set.
+    pub(crate) key: Option<(Key, BTreeSet<User>)>,
+    pub(super) is_accounts_only: bool,
+    pub(super) only_accounts_speak: bool,
+    pub(super) limit: Option<usize>,
+    /// The bans, each with the logical time at which it was set.
+    pub(crate) bans: BTreeMap<Mask, usize>,
+    pub(super) ban_exceptions: BTreeSet<User>,
+    pub(super) invite_exceptions: BTreeSet<User>,
+    pub(super) invitations: BTreeMap<User, Invitation>,
+    /// Presences that were signed in and subject to `+i` or `+k` at their last join attempt.
+    pub(super) let_in: BTreeSet<PresenceId>,
+    pub(super) history: Vec<MessageNumber>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Invitation {
+    pub(super) at: usize,
+    pub(super) nick: Name,
+}
+
+impl Channel {
+    fn has(&self, Presence { user, guest, .. }: Presence, right: Right) -> bool {
+        let rank = self.access.get(&user).copied();
+        match right {
+            Right::Operator => rank >= Some(Rank::Op),
+            Right::Voice => matches!(rank, Some(Rank::HalfOp | Rank::Voice)),
+            Right::Invitation => self.is_invited(user) || self.is_invited(guest),
+            Right::InvitePass => self.invite_passes.as_ref().is_some_and(|passes| passes.contains(&user)),
+            Right::KeyPass => self.key.as_ref().is_some_and(|(_, passes)| passes.contains(&user)),
+            Right::InviteException => self.invite_exceptions.contains(&user),
+            Right::BanException => self.ban_exceptions.contains(&user),
+        }
+    }
+
+    pub(crate) fn is_invited(&self, user: User) -> bool {
+        self.invitations.contains_key(&user)
+    }
+
+    fn obstacles(
+        &self,
+        presence: Presence,
+        account: Option<Name>,
+        given: Option<Key>,
+    ) -> Vec<JoinRestriction> {
+        let invitations =
+            [presence.user, presence.guest].into_iter().filter_map(|user| self.invitations.get(&user));
+        let invited_at = invitations.map(|invitation| invitation.at).max().unwrap_or(0);
+        let masks = [Some(Mask::Nick(presence.nick)), account.map(Mask::Account)];
+        let bans = masks.into_iter().filter_map(|mask| self.bans.get(&mask?));
+        let bans =
+            bans.map(|at| if *at < invited_at { JoinRestriction::OlderBan } else { JoinRestriction::Ban });
+        let modes = [
+            self.invite_passes.is_some().then_some(JoinRestriction::InviteOnly),
+            (self.is_accounts_only && account.is_none()).then_some(JoinRestriction::AccountsOnly),
+            self.key.as_ref().is_some_and(|(key, _)| Some(*key) != given).then_some(JoinRestriction::Key),
+            self.limit.is_some_and(|limit| self.members.len() >= limit).then_some(JoinRestriction::Limit),
+        ];
+        bans.chain(modes.into_iter().flatten()).collect()
+    }
+
+    pub(super) fn claim_rank(&mut self, presence: PresenceId, user: User) {
+        let due = self.access.get(&user).copied();
+        self.members.entry(presence).and_modify(|rank| *rank = due.max(*rank));
+    }
+
+    pub(super) fn passes(&mut self) -> impl Iterator<Item = &mut BTreeSet<User>> {
+        self.invite_passes.iter_mut().chain(self.key.iter_mut().map(|(_, passes)| passes))
+    }
+}
+
+impl Model {
+    pub(super) fn join(&mut self, number: PresenceId, name: Name, given: Option<Key>) -> Option<Expected> {
+        let presence = self.presences[&number];
+        let (user, account) = (presence.user, self.account_name(presence.user));
+        let first_rank = (!self.channels.contains_key(name)).then_some(Rank::Op);
+        let channel = self.channels.entry(name).or_default();
+        if channel.members.contains_key(&number) {
+            return None;
+        }
+        let (mut remaining, mut needed) = (Vec::new(), Vec::new());
+        channel.let_in.remove(&number);
+        for obstacle in channel.obstacles(presence, account, given) {
+            channel.let_in.extend(
+                (account.is_some() && matches!(obstacle, JoinRestriction::InviteOnly | JoinRestriction::Key))
+                    .then_some(number),
+            );
+            let helps = |right: &Right| channel.has(presence, *right) && right.bypasses(obstacle);
+            match Right::ALL.into_iter().filter(helps).collect::<Vec<_>>()[..] {
+                [] => remaining.push(obstacle),
+                [only] => needed.push(only),
+                _ => {}
+            }
+        }
+        if !remaining.is_empty() {
+            return Some(Expected::NotJoined(remaining));
+        }
+        channel.members.insert(number, first_rank);
+        channel.claim_rank(number, user);
+        channel.awaits_return = false;
+        // A guest's invitation ends with the first join. A guest who has signed in since the invitation is
+        // treated like one who signs in after joining.
+        let was_invited_guest = channel.invitations.remove(&presence.guest).is_some();
+        if let Some(account) = self.accounts.get_mut(&user) {
+            account.channels.insert(name);
+            if let Some((_, passes)) = channel.key.as_mut().filter(|(key, _)| Some(*key) == given) {
+                passes.insert(user);
+            }
+            if let Some(passes) = channel.invite_passes.as_mut().filter(|_| was_invited_guest) {
+                passes.insert(user);
+            }
+        }
+        Some(Expected::Joined(needed))
+    }
+
+    pub(super) fn part(&mut self, presence: PresenceId, name: Name) -> Option<()> {
+        let user = self.presences[&presence].user;
+        let mut members = self.channels.get(name).into_iter().flat_map(|channel| channel.members.keys());
+        // `PART` removes a channel from the account's list even if the account can no longer join it.
+        if members.any(|member| self.presences[member].user == user) || self.awaits_upgrade {
+            self.only_member_of_its_user(presence, name)?;
+            self.channels.get_mut(name)?.members.remove(&presence);
+        }
+        self.end_passes(user, name);
+        Some(())
+    }
+
+    /// Returns `Some` if `presence` is its user's only presence in the channel.
+    ///
+    /// It is unspecified whether an account has left a channel while it is still a member under another nick.
+    pub(super) fn only_member_of_its_user(&self, presence: PresenceId, name: Name) -> Option<()> {
+        let members = self.channels.get(name)?.members.keys();
+        let own = members.filter(|member| self.presences[*member].user == self.presences[&presence].user);
+        own.eq([&presence]).then_some(())
+    }
+
+    /// Revokes the user's `+i` and `+k` bypasses after a part or kick, and removes the channel from the
+    /// account's list.
+    pub(super) fn end_passes(&mut self, user: User, name: Name) {
+        for passes in self.channels.get_mut(name).into_iter().flat_map(Channel::passes) {
+            passes.remove(&user);
+        }
+        if let Some(account) = self.accounts.get_mut(&user) {
+            account.channels.remove(name);
+        }
+        self.end_empty_channels();
+    }
+
+    /// Returns `Some` if the effect of signing in is specified for `presence`.
+    ///
+    /// It is unspecified what the new account may bypass if the guest got past `+i` or `+k` through an
+    /// account that was since deleted.
+    pub(super) fn may_sign_in(&self, presence: PresenceId) -> Option<()> {
+        let was_let_in =
+            |channel: &Channel| channel.members.contains_key(&presence) && channel.let_in.contains(&presence);
+        (!self.channels.values().any(was_let_in)).then_some(())
+    }
+
+    /// Transfers the channels of a guest who signs in to `account`, which then bypasses `+i` and `+k` there.
+    /// Unused invitations stay with the guest.
+    pub(super) fn hand_over_channels(&mut self, presence: PresenceId, account: User) {
+        for (name, channel) in &mut self.channels {
+            if channel.members.contains_key(&presence) {
+                channel.passes().for_each(|passes| passes.extend([account]));
+                self.accounts.entry(account).and_modify(|account| account.channels.extend([*name]));
+            }
+        }
+    }
+
+    pub(super) fn end_empty_channels(&mut self) {
+        self.channels.retain(|_, channel| {
+            !channel.members.is_empty() || !channel.access.is_empty() || channel.awaits_return
+        });
+    }
+}

@@ -1,0 +1,96 @@
+//! Rules for who may send direct messages and invitations to a user: "Send messages" in `docs/rights.md`.
+
+use std::collections::BTreeSet;
+
+use super::{Model, Presence, PresenceId, User};
+use crate::rights::steps::{Mask, Preference};
+
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Preferences {
+    is_accounts_only: bool,
+    accepted: BTreeSet<PresenceId>,
+    silenced: BTreeSet<Mask>,
+}
+
+impl Model {
+    /// Returns the preferences of `user`. A guest who signs in keeps its own preferences, unless the account
+    /// has some.
+    fn preferences_of(&self, user: User, guest: Option<User>) -> Preferences {
+        self.preferences.get(&user).or_else(|| self.preferences.get(&guest?)).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn prefer(
+        &mut self,
+        presence: PresenceId,
+        preference: Preference,
+        is_set: bool,
+    ) -> Option<()> {
+        let Presence { user, guest, .. } = self.presences[&presence];
+        let before = self.preferences_of(user, Some(guest));
+        let mut after = before.clone();
+        match preference {
+            Preference::AccountsOnly => after.is_accounts_only = is_set,
+            Preference::Accept(nick) => insert_or_remove(&mut after.accepted, self.holder_of(nick)?, is_set),
+            Preference::Silence(mask) => insert_or_remove(&mut after.silenced, mask, is_set),
+        }
+        if after != before {
+            self.preferences.remove(&guest);
+            self.preferences.insert(user, after);
+            self.preferences.retain(|kept_for, kept| {
+                kept.accepted.retain(|accepted| self.presences.contains_key(accepted) || *kept_for != user);
+                *kept != Preferences::default()
+            });
+        }
+        Some(())
+    }
+
+    pub(super) fn hand_over_preferences(&mut self, guest: User, user: User) {
+        if let Some(own) = self.preferences.remove(&guest) {
+            self.preferences.entry(user).or_insert(own);
+        }
+    }
+
+    /// Returns whether `sender` may message `recipient`, or `None` if that is unspecified.
+    ///
+    /// `present` is the recipient's presence that holds the addressed nick, if any.
+    pub(super) fn may_write_to(
+        &self,
+        sender: PresenceId,
+        recipient: User,
+        present: Option<PresenceId>,
+    ) -> Option<bool> {
+        let (from, guest) =
+            (self.presences[&sender], present.map(|presence| self.presences[&presence].guest));
+        let (preferences, account) = (self.preferences_of(recipient, guest), self.account_name(from.user));
+        if present == Some(sender) {
+            return Some(true);
+        }
+        let mut masks = [Mask::Nick(from.nick)].into_iter().chain(account.map(Mask::Account));
+        if masks.any(|mask| preferences.silenced.contains(&mask)) {
+            return Some(false);
+        }
+        if !preferences.is_accounts_only || account.is_some() || preferences.accepted.contains(&sender) {
+            return Some(true);
+        }
+        let written = self.messages.iter().filter(|message| {
+            message.from.user == recipient
+                && message.to.is_some_and(|to| to.original == from.guest)
+                && !message.is_erased
+        });
+        let written: Vec<_> = written.collect();
+        let is_certain = written.iter().any(|message| {
+            !message.predates_upgrade && [Some(recipient), guest].contains(&Some(message.from.original))
+        });
+        // Unspecified: the recipient has written to the sender only before the upgrade, or as the guest of
+        // another presence.
+        (is_certain || written.is_empty()).then_some(is_certain)
+    }
+}
+
+pub(super) fn insert_or_remove<T: Ord>(entries: &mut BTreeSet<T>, entry: T, is_set: bool) {
+    if is_set {
+        entries.insert(entry);
+    } else {
+        entries.remove(&entry);
+    }
+}

@@ -1,0 +1,208 @@
+//! The `chat-node backup` command, which downloads, verifies and stores the state of a running room, and
+//! deletes expired backups.
+
+use std::{
+    io::{self, Read, Write},
+    num::NonZeroUsize,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use chat_backup::{
+    archive::{self, ReadError},
+    encryption::Recipients,
+    name::{BackupName, Label},
+    retention::Retention,
+    storage::{self, BackupStorage, StorageError},
+};
+use clap::Args;
+use contract::{backup::Report, duration::Span};
+use flate2::{Compression, write::GzEncoder};
+use jiff::Timestamp;
+
+use super::{
+    AttemptError, BackupError, format_other_backup,
+    node_client::{self, NodeClient},
+    write_report,
+};
+
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+const VERSIONED_BUCKET_WARNING: &str = "the bucket has versioning, so deleting a backup only hides it. Add a lifecycle rule that \
+                              expires noncurrent versions, unless the bucket has one";
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// Address of a node's admin port, or of its control port with --certificates. Every IP address of the
+    /// host is tried.
+    #[arg(value_name = "HOST:PORT")]
+    node: String,
+    /// Where to store the backup: a path, or s3://BUCKET/FOLDER. S3 is configured by the environment
+    /// variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+    #[arg(long, value_name = "FOLDER")]
+    to: String,
+    /// Number of backups to keep; older ones are deleted [default: delete none].
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// Delete backups older than this, such as 30d. With --keep, a backup is retained if either flag retains
+    /// it.
+    #[arg(long, value_name = "DURATION")]
+    keep_for: Option<Span>,
+    /// Label to include in the backup's name. Retention only deletes backups with the same label and the same
+    /// data ID.
+    #[arg(long)]
+    label: Option<Label>,
+    /// Encrypt the backup to this age public key (age1…). May be repeated; any one of the private keys can
+    /// decrypt the backup.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    recipient: Vec<String>,
+    /// Encrypt the backup to the age public keys in this file, one per line. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    recipients_file: Vec<PathBuf>,
+    /// Directory with the client certificate (tls.crt, tls.key) and the nodes' CA certificate (ca.crt).
+    #[arg(long, value_name = "DIR")]
+    certificates: Option<PathBuf>,
+    /// Name to expect in the nodes' certificate, if different from HOST.
+    #[arg(long, requires = "certificates")]
+    name: Option<String>,
+    /// How long to retry while no node is ready, or S3 is unavailable.
+    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    wait: Span,
+    /// Write the result to this file as JSON.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+/// Creates a backup, deletes expired backups, and returns the message to print.
+pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
+    let Arguments {
+        node,
+        to,
+        keep,
+        keep_for,
+        label,
+        recipient,
+        recipients_file,
+        certificates,
+        name,
+        wait,
+        report,
+    } = arguments;
+    let recipients = Recipients::read(&recipient, &recipients_file).map_err(BackupError)?;
+    let nodes = NodeClient::new(&node, certificates.as_deref(), name.as_deref())?;
+    let folder = storage::open(&to)?;
+    let retention = (keep.is_some() || keep_for.is_some()).then(|| Retention {
+        keep: keep.unwrap_or(NonZeroUsize::MIN),
+        keep_for: keep_for.map(Span::as_duration),
+    });
+    let delete_expired = |newest: &BackupName| {
+        retention.map_or(Ok(()), |retention| delete_expired(&*folder, retention, newest))
+    };
+
+    let (name, bytes) = retry(wait.as_duration(), || {
+        let response = nodes.request_backup()?;
+        let name = BackupName {
+            is_encrypted: recipients.is_some(),
+            ..BackupName::new(Timestamp::now(), label.clone())
+        }
+        .with_data_id(node_client::data_id(&response));
+        // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
+        // reported by the second call below.
+        let _ = delete_expired(&name);
+        verify_and_store(response, &*folder, &name, recipients.as_ref()).map(|bytes| (name, bytes))
+    })?;
+    let not_deleted = delete_expired(&name).err().map(|error| error.to_string());
+    let not_deleted =
+        not_deleted.or_else(|| folder.keeps_deleted_files().then(|| VERSIONED_BUCKET_WARNING.to_owned()));
+    // Ignore listing errors, because write-only credentials are enough to store a backup.
+    let others = folder.listing().unwrap_or_default().newest_of_other_rooms(&name);
+
+    let mut text = format!("stored {} ({bytes} bytes)", folder.location(&name.to_string()));
+    text.extend(not_deleted.iter().map(|reason| format!("\nexpired backups are still there: {reason}")));
+    text.extend(others.iter().map(format_other_backup));
+    let stored = Report::Stored {
+        name: name.to_string(),
+        taken_at: name.taken_at.to_string(),
+        bytes,
+        not_deleted,
+        others,
+    };
+    write_report(report.as_deref(), &stored)?;
+    Ok(text)
+}
+
+/// Runs `attempt`, retrying transient errors with exponential backoff for up to `wait` after the first
+/// failure.
+pub(super) fn retry<T>(
+    wait: Duration,
+    attempt: impl Fn() -> Result<T, AttemptError>,
+) -> Result<T, BackupError> {
+    let (mut failing_since, mut backoff) = (None, INITIAL_BACKOFF);
+    loop {
+        let failure = match attempt() {
+            Ok(done) => return Ok(done),
+            Err(failure) => failure,
+        };
+        let remaining = wait.saturating_sub(failing_since.get_or_insert_with(Instant::now).elapsed());
+        if !failure.is_transient || remaining.is_zero() {
+            return Err(BackupError(failure.reason));
+        }
+        std::thread::sleep(backoff.min(remaining));
+        backoff = MAX_BACKOFF.min(backoff * 2);
+    }
+}
+
+/// Verifies, compresses and stores a backup, and returns its size in bytes. Nothing is stored unless the
+/// whole backup can be decoded.
+fn verify_and_store(
+    response: impl Read,
+    folder: &dyn BackupStorage,
+    name: &BackupName,
+    recipients: Option<&Recipients>,
+) -> Result<u64, AttemptError> {
+    let mut file = folder.create(&name.to_string())?;
+    if let Some(recipients) = recipients {
+        file = recipients.encrypt(file)?;
+    }
+    // Use fast compression, because most of a large backup is already compressed.
+    let mut tee =
+        TeeReader { input: response, out: GzEncoder::new(file, Compression::fast()), write_error: None };
+    let read = archive::read(&mut tee, drop, |_, _| Ok(()));
+    if let Some(error) = tee.write_error {
+        return Err(StorageError::from(error).into());
+    }
+    read.map_err(|error| AttemptError {
+        reason: format!("the node's response {error}. Nothing was stored"),
+        // The node may have stopped during the transfer.
+        is_transient: matches!(error, ReadError::Io(_) | ReadError::Damaged(_)),
+    })?;
+    Ok(tee.out.finish().map_err(StorageError::from)?.finish()?)
+}
+
+fn delete_expired(
+    folder: &dyn BackupStorage,
+    retention: Retention,
+    newest: &BackupName,
+) -> Result<(), StorageError> {
+    retention.expired(folder.backups()?, newest).iter().try_for_each(|name| folder.delete(&name.to_string()))
+}
+
+/// A reader that copies everything it reads from `input` to `out`.
+struct TeeReader<R, W> {
+    input: R,
+    out: W,
+    /// The error from writing to `out`, if any. It is stored separately so that it is not mistaken for a read
+    /// error.
+    write_error: Option<io::Error>,
+}
+
+impl<R: Read, W: Write> Read for TeeReader<R, W> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.input.read(buffer)?;
+        if let Err(error) = self.out.write_all(&buffer[..length]) {
+            self.write_error = Some(error);
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(length)
+    }
+}

@@ -1,0 +1,186 @@
+//! The channel list of each account: the channels that the account has joined and has neither parted nor been
+//! kicked from.
+//!
+//! Each entry also records whether the account is exempt from the channel's `+i` and `+k` modes. Entries
+//! persist after the account disconnects, and even after the channel is deleted.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    channels::ChannelShard,
+    command::ChannelFlag,
+    event::EventKind,
+    ids::{AccountNumber, ChannelId, Position, UserId},
+    names::folded,
+    outcome::Refusal,
+    shared_text::SharedText,
+    small_map::SmallMap,
+};
+
+/// The channel list of each account, keyed by account and then by case-folded channel name. Stored from
+/// feature level [`AccountNumber::SINCE`] on.
+pub(super) type AccountChannels = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
+
+/// An entry in an account's channel list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct AccountChannel {
+    /// The ID of the joined channel. The exemptions do not apply to a later channel with the same name.
+    channel: ChannelId,
+    #[serde(deserialize_with = "crate::shared_text::deserialize")]
+    name: Arc<str>,
+    joined: Position,
+    /// The position at which the account was last exempted from `+i`. The exemption is void if `+i` was set
+    /// again later.
+    invite_exempt_at: Option<Position>,
+    /// The position at which the account was last exempted from `+k`. The exemption is void if a key was set
+    /// later.
+    key_exempt_at: Option<Position>,
+}
+
+/// Whether a user may join a channel despite its `+i` (invite-only) and `+k` (key) modes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct JoinExemptions {
+    pub(super) invite_only: bool,
+    pub(super) key: bool,
+}
+
+fn channel_name_key(name: &str) -> SharedText {
+    SharedText::new(&folded(name))
+}
+
+impl ChannelShard {
+    /// Returns the names of the channels in this shard that are in the account's channel list.
+    pub fn channels_of_account(&self, account: AccountNumber) -> impl Iterator<Item = &Arc<str>> {
+        self.account_channels
+            .get(&account)
+            .into_iter()
+            .flat_map(|channels| channels.iter())
+            .map(|(_, found)| &found.name)
+    }
+
+    fn account_channel(&self, account: AccountNumber, channel: ChannelId) -> Option<&AccountChannel> {
+        let found =
+            self.account_channels.get(&account)?.get(&channel_name_key(&self.channel(channel)?.name))?;
+        (found.channel == channel).then_some(found)
+    }
+
+    pub(super) fn has_account_channel(&self, account: AccountNumber, channel: ChannelId) -> bool {
+        self.account_channel(account, channel).is_some()
+    }
+
+    pub(super) fn account_exemptions(&self, account: AccountNumber, channel: ChannelId) -> JoinExemptions {
+        let Some(entry) = self.account_channel(account, channel) else { return JoinExemptions::default() };
+        let (invite_only_at, key_at) = self
+            .admission_state(channel)
+            .map(|admission| (admission.invite_only_at, admission.key_at))
+            .unwrap_or_default();
+        JoinExemptions {
+            invite_only: entry.invite_exempt_at >= Some(invite_only_at),
+            key: entry.key_exempt_at >= Some(key_at),
+        }
+    }
+
+    /// Adds a channel to the account's channel list, or refreshes its entry. The given `+i` and `+k`
+    /// exemptions are added to the account's existing ones.
+    pub(super) fn add_account_channel(
+        &mut self,
+        account: AccountNumber,
+        channel: ChannelId,
+        exemptions: JoinExemptions,
+    ) {
+        let Some(name) = self.channel(channel).map(|found| Arc::clone(&found.name)) else { return };
+        if self.is_account_deleted(account) {
+            return;
+        }
+        let earlier = self.account_exemptions(account, channel);
+        let at = self.state.common.next_position();
+        let max_channels = usize::from(self.settings().limits.channels_per_user);
+        let entry = AccountChannel {
+            channel,
+            name,
+            joined: at,
+            invite_exempt_at: (earlier.invite_only || exemptions.invite_only).then_some(at),
+            key_exempt_at: (earlier.key || exemptions.key).then_some(at),
+        };
+        let channels = Arc::make_mut(self.account_channels.entry(account).or_default());
+        channels.insert(channel_name_key(&entry.name), entry);
+        if channels.len() > max_channels
+            && let Some(oldest) =
+                channels.iter().min_by_key(|(_, found)| found.joined).map(|(name, _)| name.clone())
+        {
+            channels.remove(&oldest);
+        }
+    }
+
+    /// Records the exemptions of a new member who joined without satisfying `+i` or `+k`. This is rare: such
+    /// a member was admitted by a mask list or a rank.
+    pub(super) fn record_exemptions_at_join(
+        &mut self,
+        user: UserId,
+        channel: ChannelId,
+        exemptions: JoinExemptions,
+    ) {
+        let Some(found) = self.channel(channel) else { return };
+        let exemptions = JoinExemptions {
+            invite_only: exemptions.invite_only || !found.has(ChannelFlag::InviteOnly),
+            key: exemptions.key || found.key.is_none(),
+        };
+        if !(exemptions.invite_only && exemptions.key) {
+            self.user_accounts.exemptions_at_join.insert((user, channel), exemptions);
+        }
+    }
+
+    /// Adds a channel that `user` is a member of to the account's channel list, with the user's `+i` and `+k`
+    /// exemptions.
+    pub(super) fn copy_membership_to_account(
+        &mut self,
+        account: AccountNumber,
+        user: UserId,
+        channel: ChannelId,
+    ) {
+        let Some(joined) =
+            self.channel(channel).and_then(|found| found.member(user)).map(|member| member.joined)
+        else {
+            return;
+        };
+        let (at_join, admission) =
+            (self.user_accounts.exemptions_at_join.get(&(user, channel)), self.admission_state(channel));
+        let exemptions = JoinExemptions {
+            invite_only: at_join.is_none_or(|had| had.invite_only)
+                || admission.is_some_and(|admission| admission.invite_only_at > joined),
+            key: at_join.is_none_or(|had| had.key)
+                || admission.is_some_and(|admission| admission.key_at > joined),
+        };
+        self.add_account_channel(account, channel, exemptions);
+    }
+
+    pub(super) fn exempt_current_members(&mut self, channel: ChannelId, exemptions: JoinExemptions) {
+        let members = self.channel(channel).into_iter().flat_map(|found| found.members.keys());
+        for account in members.filter_map(|user| self.known_account_of(*user)).collect::<Vec<_>>() {
+            self.add_account_channel(account, channel, exemptions);
+        }
+    }
+
+    pub(super) fn remove_account_channel(&mut self, account: AccountNumber, channel: ChannelId) {
+        if let Some(name) = self.channel(channel).map(|found| Arc::clone(&found.name)) {
+            let _ = self.remove_account_channel_by_name(account, &name);
+        }
+    }
+
+    /// Removes a channel from the account's channel list. Takes a name instead of an ID, because the channel
+    /// may no longer exist.
+    pub(super) fn remove_account_channel_by_name(
+        &mut self,
+        account: AccountNumber,
+        name: &str,
+    ) -> Result<EventKind, Refusal> {
+        let channels = self.account_channels.get_mut(&account).ok_or(Refusal::NoChange)?;
+        Arc::make_mut(channels).remove(&channel_name_key(name)).ok_or(Refusal::NoChange)?;
+        if channels.is_empty() {
+            self.account_channels.remove(&account);
+        }
+        Ok(EventKind::Noted)
+    }
+}

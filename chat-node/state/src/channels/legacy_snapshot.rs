@@ -1,0 +1,139 @@
+//! The snapshot format of history below feature level 5.
+//!
+//! The state contains an index of the messages, and separate chunks contain their text. A chunk is written
+//! only once. Messages that are removed later are omitted from the index.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
+    sync::Arc,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    channels::history::{Conversation, ConversationKey, LegacyHistory, Record},
+    common::CommonState,
+    event::Event,
+    ids::{Position, ShardId, UserId},
+    replay_buffer::estimated_size,
+    snapshot::{ContentType, RestoreError, decode, encode},
+};
+
+/// The snapshot index of one conversation: its metadata and the positions of its messages.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ConversationIndex {
+    key: ConversationKey,
+    last_number: u64,
+    owners: BTreeSet<UserId>,
+    /// The delta-encoded positions of the conversation's messages.
+    position_deltas: Vec<i64>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredRecord {
+    source: ShardId,
+    at: Position,
+    event: Arc<Event>,
+}
+
+impl LegacyHistory {
+    pub(super) fn index(&self) -> Vec<ConversationIndex> {
+        self.conversations.iter().map(|(key, conversation)| index_of(*key, conversation)).collect()
+    }
+
+    /// Encodes the messages after position `after` into chunks of about `chunk_bytes`. Returns each chunk
+    /// with the position of its last message.
+    pub(super) fn encode_chunks(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
+        let stored = |record: &Record| StoredRecord {
+            source: record.source,
+            at: record.at,
+            event: Arc::clone(&record.event),
+        };
+        let mut records: Vec<StoredRecord> =
+            self.records().filter(|record| record.at > after).map(stored).collect();
+        records.sort_by_key(|record| record.at);
+        let mut rest = &records[..];
+        let mut chunks = Vec::new();
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let is_within = |record: &&StoredRecord| {
+                bytes += estimated_size(&record.event);
+                bytes <= chunk_bytes
+            };
+            let (chunk, others) = rest.split_at(rest.iter().take_while(is_within).count().max(1));
+            chunks.push((chunk[chunk.len() - 1].at, encode(ContentType::History, &chunk, 0)));
+            rest = others;
+        }
+        chunks
+    }
+}
+
+fn index_of(key: ConversationKey, conversation: &Conversation) -> ConversationIndex {
+    let mut previous = 0;
+    let mut positions = Vec::with_capacity(conversation.records.len());
+    for record in conversation.records.iter() {
+        let position = record.at.0.cast_signed();
+        positions.push(position - previous);
+        previous = position;
+    }
+    ConversationIndex {
+        key,
+        last_number: conversation.last_number,
+        owners: conversation.owners.clone(),
+        position_deltas: positions,
+    }
+}
+
+/// The messages decoded from a snapshot's history chunks, keyed by position.
+pub(super) struct DecodedChunks<'a> {
+    common: &'a CommonState,
+    records: HashMap<Position, StoredRecord>,
+}
+
+impl<'a> DecodedChunks<'a> {
+    pub(super) fn decode<'b>(
+        common: &'a CommonState,
+        chunks: impl Iterator<Item = &'b [u8]>,
+    ) -> Result<Self, RestoreError> {
+        let mut records = HashMap::new();
+        for chunk in chunks {
+            let of_chunk: Vec<StoredRecord> = decode(ContentType::History, chunk)?;
+            records.extend(of_chunk.into_iter().map(|record| (record.at, record)));
+        }
+        Ok(Self { common, records })
+    }
+
+    pub(super) fn record(&self, at: Position) -> Result<Record, RestoreError> {
+        let missing = RestoreError::MissingMessage { shard: self.common.shard, position: at };
+        let StoredRecord { source, event, .. } = self.records.get(&at).ok_or(missing)?;
+        Ok(Record { source: *source, at, number: 0, event: Arc::clone(event) })
+    }
+
+    pub(super) fn history(&self, index: Vec<ConversationIndex>) -> Result<LegacyHistory, RestoreError> {
+        let (mut history, mut in_history) = (LegacyHistory::default(), HashSet::new());
+        for entry in index {
+            let mut last = 0_i64;
+            let mut records = VecDeque::with_capacity(entry.position_deltas.len());
+            for step in entry.position_deltas {
+                last = last.wrapping_add(step);
+                let record = self.record(Position(last.cast_unsigned()))?;
+                if !(1..=self.common.position.0).contains(&record.at.0) || !in_history.insert(record.at) {
+                    return Err(RestoreError::Inconsistent(
+                        "the history contains a duplicate message or a message whose position is out of range",
+                    ));
+                }
+                if record.source == self.common.shard && record.event.position != record.at {
+                    return Err(RestoreError::Inconsistent(
+                        "a message is stored at a position that differs from its event's position",
+                    ));
+                }
+                records.push_back(record);
+            }
+            history.restore_conversation(
+                entry.key,
+                Conversation::from_records(entry.last_number, entry.owners, records),
+            );
+        }
+        Ok(history)
+    }
+}

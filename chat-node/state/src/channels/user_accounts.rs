@@ -1,0 +1,180 @@
+//! Tracks the accounts of a shard's users, and handles account deletion.
+//!
+//! Messages and permissions refer to a [`PersonId`]. A guest who signs in keeps the data that was stored
+//! under the guest's user ID, so the shard records which account that former guest belongs to. Other users
+//! leave no such record.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use chat_protocol::name::nick_of;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    channels::{ChannelShard, MAX_TIMESTAMP_LEAD_MS, account_channels::JoinExemptions},
+    command::DeletedAccount,
+    event::EventKind,
+    ids::{AccountNumber, ChannelId, PersonId, UserId},
+    outcome::Refusal,
+};
+
+/// How long a shard remembers a deleted account. This is longer than any proposal that refers to the account
+/// can be in flight.
+const DELETED_ACCOUNT_RETENTION_MS: u64 = 86_400_000;
+
+/// A shard's mapping from users to accounts, and its list of recently deleted accounts. Stored from feature
+/// level [`AccountNumber::SINCE`] on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct UserAccounts {
+    /// The account of each user, for the users whose account a command has reported to this shard.
+    pub(super) accounts: BTreeMap<UserId, AccountNumber>,
+    /// The `+i` and `+k` exemptions that members had when they joined. Members who satisfied both modes have
+    /// no entry.
+    pub(super) exemptions_at_join: BTreeMap<(UserId, ChannelId), JoinExemptions>,
+    /// Current users who may have sent messages without being signed in to an account.
+    pub(super) wrote_as_guest: BTreeSet<UserId>,
+    /// Departed users who sent or received messages as guests and then signed in. Each value is the account
+    /// and an upper bound on the timestamps of those messages.
+    former_guests: BTreeMap<UserId, (AccountNumber, u64)>,
+    former_guests_by_account: BTreeSet<(AccountNumber, UserId)>,
+    /// The last nick of each guest who has left the room. An entry is retained while the guest has direct
+    /// conversations.
+    pub(super) last_nicks: BTreeMap<UserId, Arc<str>>,
+    /// Recently deleted accounts.
+    deleted_accounts: BTreeMap<AccountNumber, AccountDeletion>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct AccountDeletion {
+    at_ms: u64,
+    is_erased: bool,
+}
+
+impl ChannelShard {
+    /// Migrates the state when the log reaches the feature level that introduces account numbers. Earlier
+    /// messages and invitations refer only to user IDs.
+    pub(super) fn migrate_to_account_numbers(&mut self) {
+        self.user_accounts.wrote_as_guest = self.state.participants.keys().copied().collect();
+        self.migrate_legacy_invitations();
+    }
+
+    /// Returns the user's account, if a command has reported it to this shard.
+    pub fn known_account_of(&self, user: UserId) -> Option<AccountNumber> {
+        self.user_accounts.accounts.get(&user).copied()
+    }
+
+    /// Returns the account that a former guest signed in to before leaving the room.
+    pub fn account_of_former_guest(&self, user: UserId) -> Option<AccountNumber> {
+        self.user_accounts.former_guests.get(&user).map(|(account, _)| *account)
+    }
+
+    /// Returns the departed users who sent or received messages in this shard as guests and then signed in to
+    /// `account`.
+    pub fn former_guests_of(&self, account: AccountNumber) -> impl Iterator<Item = UserId> + '_ {
+        let all = (account, UserId(0))..=(account, UserId(u64::MAX));
+        self.user_accounts.former_guests_by_account.range(all).map(|(_, user)| *user)
+    }
+
+    pub fn last_nick_of(&self, guest: UserId) -> Option<&str> {
+        self.user_accounts.last_nicks.get(&guest).map(|nick| &**nick)
+    }
+
+    pub fn is_account_deleted(&self, account: AccountNumber) -> bool {
+        self.user_accounts.deleted_accounts.contains_key(&account)
+    }
+
+    pub(super) fn is_account_erased(&self, account: AccountNumber) -> bool {
+        self.user_accounts.deleted_accounts.get(&account).is_some_and(|end| end.is_erased)
+    }
+
+    /// Records that `user` is signed in to `account`. Adds the user's current channels to the account's
+    /// channel list.
+    pub(super) fn link_user_to_account(
+        &mut self,
+        user: UserId,
+        account: AccountNumber,
+    ) -> Result<EventKind, Refusal> {
+        let is_new = self.known_account_of(user) != Some(account);
+        if !is_new || self.is_account_deleted(account) || !self.state.participants.contains_key(&user) {
+            return Err(Refusal::NoChange);
+        }
+        self.user_accounts.accounts.insert(user, account);
+        for channel in self.channels_of(user).collect::<Vec<_>>() {
+            self.copy_membership_to_account(account, user, channel);
+        }
+        Ok(EventKind::Noted)
+    }
+
+    /// Transfers a departing user's channels and messages to the user's account. Must be called before the
+    /// user is removed from the shard.
+    pub(super) fn transfer_to_account(&mut self, user: UserId, account: AccountNumber) {
+        if self.state.forgotten.contains_key(&user) || self.is_account_deleted(account) {
+            return;
+        }
+        self.retain_direct_conversations(user);
+        let _ = self.link_user_to_account(user, account);
+        // Another user of the same account may have parted, which removed the channel from the account's
+        // list.
+        for channel in self.channels_of(user).collect::<Vec<_>>() {
+            if !self.has_account_channel(account, channel) {
+                self.copy_membership_to_account(account, user, channel);
+            }
+        }
+        if self.user_accounts.wrote_as_guest.contains(&user)
+            || self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
+        {
+            self.user_accounts
+                .former_guests
+                .insert(user, (account, self.time_ms().saturating_add(MAX_TIMESTAMP_LEAD_MS)));
+            self.user_accounts.former_guests_by_account.insert((account, user));
+        }
+    }
+
+    /// Removes the account mapping of a user who has left the room. Saves the user's last nick if direct
+    /// conversations still refer to the user as a guest.
+    pub(super) fn unlink_departed_user(&mut self, user: UserId, prefix: &str) {
+        self.user_accounts.accounts.remove(&user);
+        self.user_accounts.wrote_as_guest.remove(&user);
+        if self.level() >= AccountNumber::SINCE
+            && self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
+        {
+            self.user_accounts.last_nicks.insert(user, nick_of(prefix).into());
+        }
+    }
+
+    /// Removes the records of former guests whose messages have all expired.
+    ///
+    /// Records are removed in order of user ID, so an unexpired record delays the removal of later records.
+    pub(super) fn expire_former_guests(&mut self, oldest_allowed_ms: u64) {
+        while let Some(visit) =
+            self.user_accounts.former_guests.first_entry().filter(|visit| visit.get().1 < oldest_allowed_ms)
+        {
+            let (user, (account, _)) = visit.remove_entry();
+            self.user_accounts.former_guests_by_account.remove(&(account, user));
+        }
+    }
+
+    pub(super) fn delete_account(
+        &mut self,
+        account: AccountNumber,
+        ended: &DeletedAccount,
+    ) -> Result<EventKind, Refusal> {
+        if self.is_account_deleted(account) {
+            return Err(Refusal::NoChange);
+        }
+        let at_ms = self.age_ms();
+        self.user_accounts
+            .deleted_accounts
+            .retain(|_, end| at_ms.saturating_sub(end.at_ms) < DELETED_ACCOUNT_RETENTION_MS);
+        self.user_accounts
+            .deleted_accounts
+            .insert(account, AccountDeletion { at_ms, is_erased: ended.users_to_erase.is_some() });
+        self.user_accounts.accounts.retain(|_, of| *of != account);
+        self.revoke_account_access(account, ended);
+        let Some(users) = &ended.users_to_erase else { return Ok(EventKind::Noted) };
+        let users = users.iter().copied().chain(self.former_guests_of(account)).collect();
+        Ok(self.erase_account(account, &users, &ended.nicks))
+    }
+}

@@ -1,0 +1,184 @@
+//! Tests S3 responses that AWS, proxies and other servers send, but SeaweedFS does not. A local mock server
+//! sends them.
+
+use std::{
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    sync::atomic::{AtomicUsize, Ordering},
+    thread,
+};
+
+use super::{
+    commands::{LOCAL, SourceNode, assert_fails_with, backup_command, restore_command, run_command},
+    listing::list_command,
+    object_store::{BACKUP_URL, fill_history, with_s3_endpoint},
+};
+
+const PUT_OK_RESPONSE: &str = "200 OK\r\netag: \"1\"\r\n\r\n";
+
+/// Starts a mock HTTP server, and returns its URL.
+///
+/// `respond` receives the request head in lowercase. It returns the status, any headers, an empty line and
+/// the body.
+fn start_mock_server(respond: impl Fn(&str) -> String + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    let serve = move |stream: TcpStream| {
+        let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+        while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head)? > 0 {}
+        let head = head.to_lowercase();
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
+        let response = respond(&head);
+        let (head, body) = response.split_once("\r\n\r\n").expect("an empty line");
+        write!(
+            &stream,
+            "HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    };
+    thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(|stream| drop(serve(stream))));
+    url
+}
+
+fn error_response(status: &str, code: &str, message: &str) -> String {
+    format!("{status}\r\n\r\n<Error><Code>{code}</Code><Message>{message}</Message></Error>")
+}
+
+/// Returns the response of a server that accepts uploads but denies listing.
+fn write_only_response(request: &str) -> String {
+    match request.split(' ').next() {
+        Some("post") if request.contains("?uploads") => {
+            "200 OK\r\n\r\n<Result><UploadId>1</UploadId></Result>".to_owned()
+        }
+        Some("post") => "200 OK\r\n\r\n<Result><ETag>1</ETag></Result>".to_owned(),
+        Some("get") => error_response("403 Forbidden", "AccessDenied", "Access Denied"),
+        _ => PUT_OK_RESPONSE.to_owned(),
+    }
+}
+
+#[test]
+fn checksums_are_sent_for_object_lock_and_omitted_where_unsupported() {
+    let locked = start_mock_server(|request| {
+        if request.starts_with("put") && !request.contains("x-amz-checksum-sha256: ") {
+            let message =
+                "Content-MD5 OR x-amz-checksum- HTTP header is required with Object Lock parameters";
+            return error_response("400 Bad Request", "InvalidRequest", message);
+        }
+        write_only_response(request)
+    });
+    let without_checksums = start_mock_server(|request| {
+        if request.contains("x-amz-checksum") {
+            return error_response("400 Bad Request", "InvalidArgument", "Unsupported header");
+        }
+        write_only_response(request)
+    });
+    let original = SourceNode::start();
+    let back_up = || {
+        for endpoint in [&locked, &without_checksums] {
+            run_command(&mut with_s3_endpoint(backup_command(&original.node, BACKUP_URL), endpoint))
+                .expect("a backup");
+        }
+    };
+    back_up();
+    fill_history(&original.node);
+    back_up();
+}
+
+#[test]
+fn a_permanent_error_shows_the_server_message_and_is_not_retried() {
+    let original = SourceNode::start();
+    let refusals: [(String, &[&str]); 5] = [
+        (
+            error_response("403 Forbidden", "AccessDenied", "role/chat is not authorized to use key/7"),
+            &["role/chat is not authorized to use key/7", "s3:PutObject", "kms:Decrypt"],
+        ),
+        (
+            error_response("400 Bad Request", "KMS.DisabledException", "key/7 is disabled"),
+            &["key/7 is disabled"],
+        ),
+        (
+            "301 Moved Permanently\r\nx-amz-bucket-region: eu-west-3\r\n\r\n".to_owned(),
+            &["in another region, eu-west-3", "s3.region"],
+        ),
+        ("301 Moved Permanently\r\n\r\n".to_owned(), &["in another region"]),
+        (
+            "400 Bad Request\r\n\r\n<Code>AuthorizationHeaderMalformed</Code><Region>eu-west-3</Region>"
+                .to_owned(),
+            &["in another region, eu-west-3"],
+        ),
+    ];
+    for (answer, words) in refusals {
+        let endpoint = start_mock_server(move |_| answer.clone());
+        assert_fails_with(
+            with_s3_endpoint(backup_command(&original.node, BACKUP_URL), &endpoint).args(["--wait", "1h"]),
+            words,
+        );
+    }
+}
+
+#[test]
+fn transient_server_errors_are_retried() {
+    let original = SourceNode::start();
+    // Fail more requests than the S3 client library retries by itself.
+    let uploads = AtomicUsize::new(0);
+    let endpoint = start_mock_server(move |request| match uploads.fetch_add(1, Ordering::Relaxed) {
+        0..7 => "503 Service Unavailable\r\n\r\n".to_owned(),
+        7 => "404 Not Found\r\n\r\nno backend".to_owned(),
+        _ => write_only_response(request),
+    });
+    run_command(
+        with_s3_endpoint(backup_command(&original.node, BACKUP_URL), &endpoint).args(["--wait", "1h"]),
+    )
+    .expect("a backup");
+    let endpoint = start_mock_server(|_| "503 Service Unavailable\r\n\r\n".to_owned());
+    assert_fails_with(
+        with_s3_endpoint(backup_command(&original.node, BACKUP_URL), &endpoint).args(["--wait", "1s"]),
+        &["is unavailable"],
+    );
+}
+
+#[test]
+fn only_a_valid_s3_listing_counts_as_empty() {
+    let directory = crate::node::temp_dir();
+    let optional = |answer: &'static str| {
+        let mut command = with_s3_endpoint(
+            restore_command(BACKUP_URL, &directory.path().join("new"), LOCAL),
+            &start_mock_server(move |_| answer.to_owned()),
+        );
+        run_command(command.arg("--optional"))
+    };
+    for answer in
+        ["200 OK\r\n\r\n<html><body>Sign in</body></html>", "200 OK\r\n\r\n", "404 Not Found\r\n\r\n"]
+    {
+        let error = optional(answer).unwrap_err();
+        assert!(error.contains("cannot list") && error.contains("s3.endpoint"), "{error}");
+    }
+    let made_in_a_console = "200 OK\r\n\r\n<ListBucketResult><Contents><Key>team/lounge/</Key><Size>0</Size>\
+                             <LastModified>2026-12-25T03:00:00Z</LastModified></Contents></ListBucketResult>";
+    optional(made_in_a_console).expect("it is empty");
+}
+
+#[test]
+fn sts_errors_are_distinguished_from_bucket_errors() {
+    let original = SourceNode::start();
+    let bucket = start_mock_server(|_| PUT_OK_RESPONSE.to_owned());
+    let with_role = |sts: &str| {
+        let mut command = list_command(BACKUP_URL);
+        command.env_clear().env("AWS_ENDPOINT_URL", &bucket).env("AWS_ENDPOINT_URL_STS", sts);
+        command
+            .env("AWS_ROLE_ARN", "chat")
+            .env("AWS_WEB_IDENTITY_TOKEN_FILE", original.write_file("token", "hush"));
+        let error = run_command(&mut command).unwrap_err();
+        assert!(!error.contains("hush"), "{error}");
+        error
+    };
+    let unreachable = with_role(&format!("http://{}", harness::reserve()));
+    assert!(
+        unreachable.contains("cannot reach STS") && unreachable.contains("s3.stsEndpoint"),
+        "{unreachable}"
+    );
+    let denied =
+        with_role(&start_mock_server(|_| error_response("403 Forbidden", "AccessDenied", "Not authorized")));
+    assert!(denied.contains("trust policy") && denied.contains("Not authorized"), "{denied}");
+}

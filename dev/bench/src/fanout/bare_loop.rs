@@ -1,0 +1,63 @@
+//! The baseline for fan-out: a loop that copies bytes from one socket to all other sockets without parsing
+//! them.
+
+use std::{
+    io::{Read, Write},
+    net::{SocketAddr, TcpListener},
+    path::PathBuf,
+};
+
+use anyhow::Result;
+use clap::Args;
+use rustls::{ServerConnection, StreamOwned};
+
+use super::tls;
+
+/// The byte that a client sends first to identify itself as a reader. All readers must connect before the
+/// publisher.
+pub(super) const READER_GREETING: &str = "R";
+pub(super) const PUBLISHER_GREETING: &str = "P";
+pub(super) const WELCOME: &str = "welcome";
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Address to listen on.
+    #[arg(long)]
+    listen: SocketAddr,
+    /// Use TLS, with the certificate and key in this directory.
+    #[arg(long)]
+    tls: Option<PathBuf>,
+}
+
+trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
+/// Accepts clients, then copies the publisher's bytes to every reader until the publisher disconnects.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let tls = options.tls.as_deref().map(tls::server_config).transpose()?;
+    let listener = TcpListener::bind(options.listen)?;
+    let mut readers = Vec::new();
+    let mut publisher = loop {
+        let (socket, _) = listener.accept()?;
+        socket.set_nodelay(true)?;
+        let mut client: Box<dyn Stream> = match tls.clone() {
+            Some(config) => Box::new(StreamOwned::new(ServerConnection::new(config)?, socket)),
+            None => Box::new(socket),
+        };
+        let mut role = [0];
+        // The first connection is only a readiness probe, and sends nothing.
+        if client.read_exact(&mut role).is_ok() {
+            writeln!(client, "{WELCOME}")?;
+            if role == PUBLISHER_GREETING.as_bytes() {
+                break client;
+            }
+            readers.push(client);
+        }
+    };
+    let mut buffer = vec![0; 256 << 10];
+    while let read @ 1.. = publisher.read(&mut buffer)? {
+        readers.iter_mut().try_for_each(|reader| reader.write_all(&buffer[..read]))?;
+    }
+    Ok(())
+}

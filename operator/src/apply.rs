@@ -1,5 +1,5 @@
-//! Fourth stage of a reconcile: applies the plan in a fixed order. It writes the room's objects, then the
-//! default replicas, and then executes the plan's step.
+//! Fourth stage of a reconcile: applies the plan in a fixed order. It writes the room's objects
+//! (`objects.rs`), then the default replicas, and then executes the plan's step (`steps.rs`).
 //!
 //! A failed write blocks only the objects that would be unsafe without the failed object (see
 //! `failed_write.rs`).
@@ -10,7 +10,9 @@
 mod backup;
 mod failed_write;
 mod hibernation;
+mod objects;
 mod secrets;
+mod steps;
 
 use std::sync::Arc;
 
@@ -18,10 +20,8 @@ use futures::future::join_all;
 use k8s_openapi::{
     NamespaceResourceScope,
     api::{
-        apps::v1::StatefulSet,
         autoscaling::v1::{Scale, ScaleSpec},
         core::v1::{ConfigMap, PersistentVolumeClaim, Pod},
-        networking::v1::NetworkPolicy,
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -32,20 +32,17 @@ use kube::{
 
 use crate::{
     api::ChatRoom,
-    build::{self, Objects},
     error::{Error, rejection_message},
     metrics::Metrics,
     names,
     nodes::NodeRequest,
     observe::{Caches, Observed},
-    plan::{
-        CertificateWrite, ClaimAnnotations, ClaimOwners, DeletionCost, Plan, Relocation, Step, Target,
-        backup::BackupPlan, difference, hibernation::HibernationNotice, object_key,
-    },
+    plan::{ClaimAnnotations, Plan, Relocation, Step, Target, difference, object_key},
     validate::Room,
 };
 use failed_write::WriteResult;
-use secrets::MissingCertificates;
+use objects::ObjectChanges;
+use steps::needs_no_new_pod;
 
 pub use failed_write::{FailedWrite, FailureCause, ObjectPurpose};
 
@@ -157,21 +154,6 @@ pub async fn apply(
     (writer.outcome, writer.error)
 }
 
-/// Returns whether a step can run without creating a pod.
-///
-/// Only such steps are safe while the StatefulSet or Deployment is outdated.
-fn needs_no_new_pod(step: &Step) -> bool {
-    matches!(
-        step,
-        Step::Bootstrap { .. }
-            | Step::UnsafeRecovery { .. }
-            | Step::MarkRestoredClaimUsed { .. }
-            | Step::SetClaimOwners { .. }
-            | Step::ExpandVolume { .. }
-            | Step::WithdrawExpansion { .. }
-    )
-}
-
 /// Sets a room's `spec.replicas` through the `/scale` subresource, as an external autoscaler would.
 ///
 /// Returns `false` if nothing was written, which happens in two cases:
@@ -209,17 +191,6 @@ pub async fn write_scale(
     }
 }
 
-/// The part of a [`Plan`] that creates, updates or deletes the room's objects.
-struct ObjectChanges {
-    create_missing_secret: bool,
-    adopt_secret: bool,
-    certificates: Option<CertificateWrite>,
-    objects: Objects,
-    backup: BackupPlan,
-    delete_network_policies: Vec<Target>,
-    hibernation_notices: Vec<HibernationNotice>,
-}
-
 /// Performs the API writes of one reconcile and collects their results.
 struct Writer<'a> {
     client: &'a Client,
@@ -237,117 +208,6 @@ struct Writer<'a> {
 impl Writer<'_> {
     fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
         Api::namespaced(self.client.clone(), self.namespace)
-    }
-
-    /// Writes the room's Kubernetes objects in dependency order.
-    ///
-    /// Returns whether it is safe to replace pods. That is the case if the StatefulSet or Deployment is up to
-    /// date and the objects that its pods need are in place.
-    async fn write_objects(&mut self, room: &Room, observed: &Observed, changes: ObjectChanges) -> bool {
-        let Objects {
-            service_account,
-            mut config_map,
-            client_service,
-            network_policy,
-            stateful_set,
-            peer_service,
-            deployment,
-            disruption_budget,
-            store_service,
-            store_network_policy,
-            store_stateful_set,
-        } = changes.objects;
-        let existing = &observed.objects;
-
-        let missing_certificates = self.write_certificates(room, changes.certificates).await;
-        if missing_certificates != MissingCertificates::default()
-            && let Some(config_map) = &mut config_map
-        {
-            // The annotation would record that the Secrets were written.
-            Arc::make_mut(config_map).annotations_mut().remove(names::CERTIFICATES_HASH_ANNOTATION);
-        }
-        let account =
-            self.write(ObjectPurpose::Chat, service_account, existing.service_account.as_deref(), None).await;
-        let config = self.write(ObjectPurpose::Chat, config_map, existing.config_map.as_deref(), None).await;
-        for target in &changes.delete_network_policies {
-            self.delete::<NetworkPolicy>("NetworkPolicy", target, DeleteParams::default()).await;
-        }
-        let policy =
-            self.write(ObjectPurpose::Chat, network_policy, existing.network_policy.as_deref(), None).await;
-        let store_policy = self
-            .write(ObjectPurpose::Chat, store_network_policy, existing.store_network_policy.as_deref(), None)
-            .await;
-
-        if let Some(store) = room.managed_store()
-            && changes.create_missing_secret
-        {
-            match generate_password() {
-                Ok(password) => {
-                    self.create_missing_secret(
-                        ObjectPurpose::Chat,
-                        &build::store_secret(room, store, &password),
-                    )
-                    .await;
-                }
-                Err(bug) => self.error = Some(bug),
-            }
-        }
-        let mut unadopted_secret = None;
-        if let Some(store) = room.managed_store()
-            && changes.adopt_secret
-            && !self.adopt_secret(&store.secret, &room.owner).await
-        {
-            // The Secret is adopted only while the store has no owner, so the store's write must wait.
-            unadopted_secret = Some(format!("Secret {}", store.secret));
-        }
-        let store_service =
-            self.write(ObjectPurpose::Chat, store_service, existing.store_service.as_deref(), None).await;
-        // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
-        let store_blocker = account
-            .missing()
-            .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
-            .or(unadopted_secret.as_deref());
-        let store = self
-            .write(
-                ObjectPurpose::Chat,
-                store_stateful_set,
-                existing.store_stateful_set.as_deref(),
-                store_blocker,
-            )
-            .await;
-
-        let peers =
-            self.write(ObjectPurpose::Chat, peer_service, existing.peer_service.as_deref(), None).await;
-        self.write(ObjectPurpose::Chat, client_service, existing.client_service.as_deref(), None).await;
-        self.write(
-            ObjectPurpose::Maintenance,
-            disruption_budget,
-            existing.disruption_budget.as_deref(),
-            None,
-        )
-        .await;
-        // A Service that has the store's name but belongs to someone else would receive the store's password.
-        let log_blocker = account.missing().or(config.missing_or_outdated()).or(store_service.missing());
-        let nodes_blocker = log_blocker
-            .or(missing_certificates.node_secret.as_deref())
-            .or(peers.missing())
-            .or(policy.missing().filter(|_| observed.pods.is_empty()));
-        if nodes_blocker.is_none() {
-            self.announce_hibernation(&changes.hibernation_notices).await;
-        }
-        let stateful_set = self
-            .write(ObjectPurpose::Chat, stateful_set, existing.stateful_set.as_deref(), nodes_blocker)
-            .await;
-        let deployment =
-            self.write(ObjectPurpose::Chat, deployment, existing.deployment.as_deref(), nodes_blocker).await;
-        self.outcome.config_written = config == WriteResult::Changed;
-        self.outcome.store_written = store == WriteResult::Changed;
-        self.outcome.workload_written =
-            stateful_set == WriteResult::Changed || deployment == WriteResult::Changed;
-
-        let backup_blocker = account.missing().or(missing_certificates.backup_secret.as_deref());
-        self.apply_backup_plan(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
-        nodes_blocker.or(stateful_set.missing_or_outdated()).or(deployment.missing_or_outdated()).is_none()
     }
 
     /// Creates or updates an object with server-side apply. Does nothing if `desired` is `None`.
@@ -447,47 +307,6 @@ impl Writer<'_> {
         }
     }
 
-    async fn execute_step(&mut self, step: Step) {
-        let done = match &step {
-            Step::Bootstrap { pod, uid, member } => {
-                self.send_request(pod, uid, NodeRequest::Bootstrap { member }).await
-            }
-            Step::RemoveMember { pod, uid, member, .. } => {
-                self.send_request(pod, uid, NodeRequest::Remove { member }).await
-            }
-            Step::UnsafeRecovery { pod, uid, request, .. } => {
-                self.send_request(pod, uid, NodeRequest::UnsafeRecovery(request)).await
-            }
-            Step::DeleteStuckPod { target, .. }
-            | Step::RestartRemoved { target }
-            | Step::RestartNode { target } => {
-                self.delete::<Pod>("Pod", target, DeleteParams::default()).await
-            }
-            Step::DeleteClaim { target, .. } => {
-                let params = DeleteParams::default();
-                self.delete::<PersistentVolumeClaim>("PersistentVolumeClaim", target, params).await
-            }
-            Step::ReplaceStatefulSet { target, .. } => {
-                self.delete::<StatefulSet>("StatefulSet", target, DeleteParams::orphan()).await
-            }
-            Step::ExpandVolume { target, size } => self.expand_volume(target, size).await,
-            Step::WithdrawExpansion { target, size } => self.cancel_expansion(target, size).await,
-            Step::MarkAdditional { target } => {
-                let mark = serde_json::json!({"labels": {names::REPLACEMENT_POD_LABEL: "true"}});
-                self.patch_metadata::<Pod>("Pod", target, mark).await
-            }
-            Step::MarkRestoredClaimUsed { target } => {
-                self.annotate_claim(target, serde_json::json!({names::PVC_IN_USE_ANNOTATION: target.uid}))
-                    .await
-            }
-            Step::SetClaimOwners { claims, .. } => self.set_claim_owners(claims).await,
-            Step::SetDeletionCosts { deletion_costs } => self.set_deletion_costs(deletion_costs).await,
-        };
-        if done {
-            self.outcome.step_taken = Some(step);
-        }
-    }
-
     /// Asks overloaded chat nodes to move clients to other chat nodes. A later reconcile retries failed
     /// requests.
     async fn move_clients(&mut self, relocations: &[Relocation]) {
@@ -514,21 +333,6 @@ impl Writer<'_> {
         .await;
     }
 
-    /// Sends a request to a chat node and returns whether the node accepted it. A failure is recorded in the
-    /// outcome, and a later reconcile retries the request.
-    async fn send_request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
-        match self.caches.node_monitor.send_request(uid, request).await {
-            Ok(is_new) => {
-                self.outcome.is_duplicate_request = !is_new;
-                true
-            }
-            Err(message) => {
-                self.outcome.rejected_request = Some(Rejection { object: format!("node {pod}"), message });
-                false
-            }
-        }
-    }
-
     /// Deletes an object if it still has the UID and resource version in `target`. Returns whether the object
     /// was deleted.
     async fn delete<K>(&mut self, kind: &str, target: &Target, params: DeleteParams) -> bool
@@ -543,33 +347,6 @@ impl Writer<'_> {
         self.metrics.count_write(kind);
         let result = self.api::<K>().delete(&target.name, &params).await;
         self.check_write_result(kind, target, result)
-    }
-
-    /// Sets the `pod-deletion-cost` annotation on pods. Returns whether any pod was changed.
-    async fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) -> bool {
-        let mut changed = false;
-        for DeletionCost { pod, cost, computed_at } in deletion_costs {
-            let annotations = serde_json::json!({"annotations": {
-                names::DELETION_COST_ANNOTATION: cost.to_string(),
-                names::DELETION_COST_TIME_ANNOTATION: computed_at.to_string(),
-            }});
-            changed |= self.patch_metadata::<Pod>("Pod", pod, annotations).await;
-        }
-        changed
-    }
-
-    /// Sets the owner references of PersistentVolumeClaims. Returns whether any PVC was changed.
-    async fn set_claim_owners(&mut self, claims: &[ClaimOwners]) -> bool {
-        let mut changed = false;
-        for ClaimOwners { claim, owners } in claims {
-            // The patch replaces all owner references, so the resource version guards against concurrent
-            // changes by other clients.
-            let owners =
-                serde_json::json!({"ownerReferences": owners, "resourceVersion": claim.resource_version});
-            changed |=
-                self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
-        }
-        changed
     }
 
     /// Merge-patches the metadata of an object and returns whether the patch succeeded.
@@ -598,52 +375,4 @@ impl Writer<'_> {
         let metadata = serde_json::json!({"annotations": annotations});
         self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, metadata).await
     }
-
-    /// Cancels a volume expansion by lowering the PVC's storage request to `size`. Returns whether that
-    /// succeeded.
-    ///
-    /// Kubernetes before 1.32 rejects the change. In that case the larger request stays, and the operator
-    /// does not retry.
-    async fn cancel_expansion(&mut self, target: &Target, size: &str) -> bool {
-        let is_withdrawn = self.expand_volume(target, size).await;
-        if let Some(Rejection { object, message }) = self.outcome.rejected_expansion.take() {
-            tracing::warn!(
-                object,
-                message,
-                "failed to cancel the volume expansion; the PVC keeps the larger request"
-            );
-            self.annotate_claim(target, serde_json::json!({names::REQUESTED_SIZE_ANNOTATION: null})).await;
-        }
-        is_withdrawn
-    }
-
-    async fn expand_volume(&mut self, target: &Target, size: &str) -> bool {
-        let patch = serde_json::json!({
-            "metadata": {
-                "uid": target.uid,
-                "resourceVersion": target.resource_version,
-                "annotations": {names::REQUESTED_SIZE_ANNOTATION: size},
-            },
-            "spec": {"resources": {"requests": {"storage": size}}},
-        });
-        let params = PatchParams { field_manager: Some(names::OPERATOR.into()), ..PatchParams::default() };
-        self.metrics.count_write("PersistentVolumeClaim");
-        let claims = self.api::<PersistentVolumeClaim>();
-        let result = claims.patch(&target.name, &params, &Patch::Merge(patch)).await;
-        if let Some(message) = result.as_ref().err().and_then(rejection_message) {
-            let object = format!("PersistentVolumeClaim {}", target.name);
-            self.outcome.rejected_expansion = Some(Rejection { object, message });
-            return false;
-        }
-        self.check_write_result("PersistentVolumeClaim", target, result)
-    }
-}
-
-/// Generates a password of 256 random bits, encoded as hexadecimal digits.
-fn generate_password() -> Result<String, Error> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Error::Bug(format!("cannot get random numbers from the operating system: {error}"))
-    })?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }

@@ -233,7 +233,7 @@ impl ClientGroup {
     }
 
     /// Reads the full channel history from one endpoint, and checks that all other pods return the same
-    /// latest messages (invariant C7).
+    /// latest messages (invariant C2).
     async fn read_history(&mut self) -> Result<Vec<SeenMessage>> {
         self.checks += 1;
         let checks = self.checks;
@@ -248,7 +248,7 @@ impl ClientGroup {
             let end = history::read_latest_page(address, &self.channel, &name).await?;
             ensure!(
                 whole.ends_with(&end) && !end.is_empty(),
-                "C7: {pod} and {:?} have different histories: they end with {:?} and {:?}",
+                "C2: {pod} and {:?} have different histories: they end with {:?} and {:?}",
                 endpoint.pod,
                 end.last(),
                 whole.last()

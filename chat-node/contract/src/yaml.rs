@@ -92,6 +92,7 @@ pub fn explain_value_error(message: &str, expected_string: &str) -> String {
         "u16" | "u32" | "u64" | "i32" | "usize" => {
             "a whole number of 0 or more, without quotes or separators"
         }
+        "f64" => "a number, without quotes or a unit",
         "a boolean" => "true or false",
         "a sequence" => "a list, with `- ` before each element",
         _ if expected.starts_with("struct ") || expected == "a map" => MAPPING,

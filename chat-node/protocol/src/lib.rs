@@ -42,4 +42,4 @@ pub use msgid::{MsgId, StreamId};
 pub use numeric::Numeric;
 pub use tags::Tags;
 pub use time::UnixMillis;
-pub use write::{BodyWriter, LineWriter, Source};
+pub use write::{BodyWriter, LineWriter};

@@ -6,14 +6,6 @@ use crate::numeric::Numeric;
 use crate::tags;
 use crate::wire_sizes;
 
-/// The source of an IRC line, which is written after the leading `:`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source<'a> {
-    Server(&'a str),
-    /// A user, given as `nick!user@host`.
-    User(&'a str),
-}
-
 /// Appends one IRC line to a buffer. Add the tags first, then the command and its parameters, and end with
 /// [`finish`](BodyWriter::finish).
 ///
@@ -22,11 +14,11 @@ pub enum Source<'a> {
 /// with `_` in the rest of the body.
 ///
 /// ```
-/// # use chat_protocol::{LineWriter, Source};
+/// # use chat_protocol::{LineWriter};
 /// let mut out = Vec::new();
 /// LineWriter::begin(&mut out)
 ///     .tag("msgid", "1.0-7")
-///     .command(Source::Server("irc.example"), "PRIVMSG")
+///     .command("irc.example", "PRIVMSG")
 ///     .param("#rust")
 ///     .trailing("hello");
 /// assert_eq!(out, b"@msgid=1.0-7 :irc.example PRIVMSG #rust :hello\r\n");
@@ -106,11 +98,12 @@ impl<'b> LineWriter<'b> {
     }
 
     /// Ends the tag section, and writes the source and the command.
-    pub fn command(self, source: Source<'_>, verb: &str) -> BodyWriter<'b> {
+    ///
+    /// The source is a server name, or a user given as `nick!user@host`.
+    pub fn command(self, source: &str, verb: &str) -> BodyWriter<'b> {
         let mut body = self.start_body();
         body.out.push(b':');
-        let (Source::Server(name) | Source::User(name)) = source;
-        body.push_word(name);
+        body.push_word(source);
         body.out.push(b' ');
         body.push_word(verb);
         body
@@ -126,7 +119,7 @@ impl<'b> LineWriter<'b> {
     /// Ends the tag section, and starts a numeric reply addressed to `client`. An empty `client` is written
     /// as `*`.
     pub fn numeric(self, server: &str, numeric: Numeric, client: &str) -> BodyWriter<'b> {
-        self.command(Source::Server(server), numeric.digits().as_str()).param(client)
+        self.command(server, numeric.digits().as_str()).param(client)
     }
 
     fn push_tag_separator(&mut self) {
@@ -260,11 +253,7 @@ impl<'b> LineWriter<'b> {
         context: impl IntoIterator<Item = &'c str>,
         text: &str,
     ) {
-        self.command(Source::Server(server), reply.verb())
-            .param(command)
-            .param(code)
-            .params(context)
-            .trailing(text);
+        self.command(server, reply.verb()).param(command).param(code).params(context).trailing(text);
     }
 }
 
@@ -278,7 +267,7 @@ mod tests {
         String::from_utf8(out).expect("lines are UTF-8")
     }
 
-    const SERVER: Source<'_> = Source::Server("irc.example");
+    const SERVER: &str = "irc.example";
 
     #[test]
     fn server_tags_come_before_client_tags() {
@@ -287,7 +276,7 @@ mod tests {
                 .tag("chatroom.dev/id", "a;b")
                 .tag("bot", "")
                 .client_tags("+typing=active")
-                .command(Source::User("a!~b@c"), "TAGMSG")
+                .command("a!~b@c", "TAGMSG")
                 .param("#x")
                 .finish();
         });
@@ -304,7 +293,7 @@ mod tests {
             line.tag("label", "x\r\nQUIT")
                 .tag("bad key", "x")
                 .client_tags("+a\r\nQUIT")
-                .command(Source::Server("s\r\n"), "A\nB")
+                .command("s\r\n", "A\nB")
                 .param("")
                 .param(":c d")
                 .trailing("e\r\nQUIT\0");

@@ -3,8 +3,8 @@
 use chat_protocol::capability::{self, CapVersion};
 use chat_protocol::mode::{self, AppliedModeChange, Sign};
 use chat_protocol::{
-    Capabilities, Framed, Line, LineFramer, LineWriter, Mask, MsgId, Source, Tags, UnixMillis, chathistory,
-    list, mask, tags, who, wire_sizes,
+    Capabilities, Framed, Line, LineFramer, LineWriter, Mask, MsgId, Tags, UnixMillis, chathistory, list,
+    mask, tags, who, wire_sizes,
 };
 use proptest::prelude::*;
 
@@ -81,7 +81,7 @@ proptest! {
         let body = LineWriter::begin(&mut out)
             .tag("label", &tag_value)
             .client_tags(&client_tags)
-            .command(Source::User("nick!~user@0::1"), &verb)
+            .command("nick!~user@0::1", &verb)
             .params(params.iter().map(String::as_str));
         match &trailing {
             Some(trailing) => body.trailing(trailing),
@@ -114,7 +114,7 @@ proptest! {
         }
         let body = writer
             .client_tags(&client_tags)
-            .command(Source::Server(&source), &verb)
+            .command(&source, &verb)
             .params(params.iter().map(String::as_str));
         body.trailing(&trailing);
         let line = out.strip_prefix(b"earlier\r\n").expect("appended").strip_suffix(b"\r\n").expect("ended");

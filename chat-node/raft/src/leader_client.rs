@@ -8,7 +8,7 @@ use tokio::time::{self, Instant};
 
 use crate::{
     admin::{AdminError, AdminOutcome},
-    messages::{RejectReason, Request, Response, decode, encode},
+    messages::{PeerRejection, Request, Response, decode, encode},
     node::Node,
 };
 
@@ -68,7 +68,7 @@ pub(crate) async fn call_leader(
                 in_doubt = true;
                 last_error = reason;
             }
-            Some(Response::Rejected(RejectReason::DiskFull)) => {
+            Some(Response::Rejected(PeerRejection::DiskFull)) => {
                 let voters = group.metrics().membership_config.membership().voter_ids().count();
                 let another = group.wait_for_other_leader(leader);
                 let has_new_leader = voters > 1 && time::timeout_at(deadline, another).await.is_ok();
@@ -76,7 +76,7 @@ pub(crate) async fn call_leader(
                 match (has_new_leader, in_doubt) {
                     (true, _) => {}
                     (false, true) => return Err(last_error),
-                    (false, false) => return Ok(Response::Rejected(RejectReason::DiskFull)),
+                    (false, false) => return Ok(Response::Rejected(PeerRejection::DiskFull)),
                 }
             }
             Some(answer) => return Ok(answer),
@@ -119,8 +119,8 @@ pub(crate) async fn remove_member(node: &Node, member: u64) -> Result<AdminOutco
     match call_leader(node, ShardId::DIRECTORY, || Request::RemoveMember(member), APPEND_TIMEOUT).await {
         Ok(Response::Done) => Ok(AdminOutcome::Accepted),
         Ok(Response::AlreadyDone) => Ok(AdminOutcome::AlreadyDone),
-        Ok(Response::Rejected(RejectReason::Other(reason))) => Err(AdminError::Rejected(reason)),
-        Ok(Response::Rejected(RejectReason::NoSuchMember)) => {
+        Ok(Response::Rejected(PeerRejection::Other(reason))) => Err(AdminError::Rejected(reason)),
+        Ok(Response::Rejected(PeerRejection::NoSuchMember)) => {
             Err(AdminError::NoSuchMember(format!("there is no member {member:016x} in this room")))
         }
         Ok(other) => Err(AdminError::Failed(format!("unexpected response: {other:?}"))),

@@ -97,7 +97,7 @@ pub enum Response {
     /// The request should be sent to the leader, which has this address.
     Redirect(String),
     /// The request was rejected and had no effect.
-    Rejected(RejectReason),
+    Rejected(PeerRejection),
     /// The request failed temporarily, or its outcome is unknown.
     Failed(String),
     /// The end of each of the responding node's Raft logs, indexed by shard ID.
@@ -127,13 +127,20 @@ pub enum Response {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryDirective {
     pub shard: u16,
-    /// The directive's version, as `(leader term, sequence number)`. The sequence number increases whenever a
-    /// different set of members must keep the history.
-    pub version: (u64, u64),
+    pub version: DirectiveVersion,
     pub action: HistoryAction,
     /// The position up to which the voters have stored the history on disk. A learner may delete its own copy
     /// up to this position.
     pub replicated_up_to: Cutoff,
+}
+
+/// The version of a [`HistoryDirective`]. A member ignores directives that are older than its current one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DirectiveVersion {
+    /// The Raft term of the leader that sent the directive.
+    pub term: u64,
+    /// A counter that increases whenever a different set of members must keep the history.
+    pub sequence: u64,
 }
 
 /// What a member must do with its copy of a shard's message history.
@@ -164,7 +171,7 @@ pub struct ShardInventory {
     pub end: Cutoff,
     pub bytes: u64,
     /// The version of the latest history directive that the member has accepted from the shard's leader.
-    pub directive_version: (u64, u64),
+    pub directive_version: DirectiveVersion,
     /// Whether older history has been imported to the member's disk and will be included in its next
     /// snapshot.
     pub has_import: bool,
@@ -183,7 +190,7 @@ pub struct LogEnd {
 
 /// The reason why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RejectReason {
+pub enum PeerRejection {
     DiskFull,
     /// The sender was removed from the room, and cannot rejoin with the same member ID.
     Removed,

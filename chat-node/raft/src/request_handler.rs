@@ -17,7 +17,7 @@ use crate::{
     group::{Group, has_committed_in_term},
     group_log::InMemoryLog,
     messages::{
-        Announcement, Heartbeat, JoinResponse, LogEnd, RejectReason, Request, Response, SnapshotOffer,
+        Announcement, Heartbeat, JoinResponse, LogEnd, PeerRejection, Request, Response, SnapshotOffer,
         SnapshotPiece, decode, encode,
     },
     node::{AnnouncedNode, Node},
@@ -204,7 +204,7 @@ impl Node {
             Err(failed) => return failed,
         };
         if self.disk_health.is_full() {
-            return Response::Rejected(RejectReason::DiskFull);
+            return Response::Rejected(PeerRejection::DiskFull);
         }
         let batch = Batch { time_ms: self.corrected_time_ms().await, payload };
         let writing = async {
@@ -263,7 +263,7 @@ impl Node {
             return self.redirect_to_leader();
         }
         let Announcement { node, shards, cluster, has_log } = announcement;
-        let reject = |reason: String| Response::Rejected(RejectReason::Other(reason));
+        let reject = |reason: String| Response::Rejected(PeerRejection::Other(reason));
         let room_shards = self.groups.len() - 1;
         if usize::from(shards) != room_shards {
             return reject(format!(
@@ -313,7 +313,7 @@ impl Node {
         let stored = &metrics.membership_config;
         let is_committed = stored.log_id().is_some_and(|at| at.index < committed);
         if is_committed && stored.nodes().all(|(id, _)| *id != member.0) {
-            return Response::Rejected(RejectReason::Removed);
+            return Response::Rejected(PeerRejection::Removed);
         }
         Response::Failed("the room's membership is changing at the moment".to_owned())
     }
@@ -333,19 +333,19 @@ impl Node {
         }
         let mut others = self.members();
         let Some(mut node) = others.remove(&member) else {
-            return Response::Rejected(RejectReason::NoSuchMember);
+            return Response::Rejected(PeerRejection::NoSuchMember);
         };
         if node.leaving {
             return Response::AlreadyDone;
         }
         if others.values().all(|other| other.leaving) {
-            return Response::Rejected(RejectReason::Other(
+            return Response::Rejected(PeerRejection::Other(
                 "it is the last remaining member, and removing it would destroy the room: add another member first"
                     .to_owned(),
             ));
         }
         if let Some(reason) = self.reason_to_reject_removal(member) {
-            return Response::Rejected(RejectReason::Other(reason));
+            return Response::Rejected(PeerRejection::Other(reason));
         }
         node.leaving = true;
         self.announced_nodes().remove(&member);

@@ -25,7 +25,7 @@ use tokio::time;
 use crate::{
     leader_client::{APPEND_TIMEOUT, call_leader},
     live_members,
-    messages::{self, RejectReason, Request, Response},
+    messages::{self, PeerRejection, Request, Response},
     node::Node,
     threads,
     types::LogId,
@@ -83,7 +83,7 @@ impl Store for RaftStore {
         };
         match call_leader(&self.node, shard, request, APPEND_TIMEOUT).await {
             Ok(Response::Appended(index)) => Ok(index),
-            Ok(Response::Rejected(RejectReason::DiskFull)) => Err(StoreError::Refused(
+            Ok(Response::Rejected(PeerRejection::DiskFull)) => Err(StoreError::Refused(
                 RejectReason::DiskFull,
                 format!("the disk of the leader of shard {shard} is full"),
             )),

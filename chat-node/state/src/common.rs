@@ -83,7 +83,7 @@ impl CommonState {
     ///
     /// This is the log time minus any unconfirmed clock jump, so a wrong clock does not expire data early. It
     /// never goes backwards.
-    pub(crate) fn age_ms(&self) -> u64 {
+    pub(crate) fn expiry_time_ms(&self) -> u64 {
         self.unconfirmed_jump.corrected_time_ms(self.time_ms)
     }
 
@@ -230,13 +230,13 @@ macro_rules! common_queries {
             /// Returns the size in milliseconds of a forward clock jump that may still be a clock error, or 0
             /// if there is none.
             pub fn unconfirmed_jump_ms(&self) -> u64 {
-                self.time_ms() - self.age_ms()
+                self.time_ms() - self.expiry_time_ms()
             }
 
             /// Returns the current Unix time in milliseconds for expiry decisions: the log time minus any
             /// unconfirmed clock jump.
-            pub fn age_ms(&self) -> u64 {
-                self.state.common.age_ms()
+            pub fn expiry_time_ms(&self) -> u64 {
+                self.state.common.expiry_time_ms()
             }
 
             pub fn settings(&self) -> &Arc<Settings> {

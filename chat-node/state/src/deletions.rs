@@ -24,8 +24,8 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    pub fn is_due(self, age_ms: u64) -> bool {
-        age_ms >= self.due_ms || self.due_ms == self.since_ms
+    pub fn is_due(self, now_ms: u64) -> bool {
+        now_ms >= self.due_ms || self.due_ms == self.since_ms
     }
 
     /// Extends the grace period to `period_ms`, but never shortens it. A shorter period may be a typo, so it
@@ -120,7 +120,7 @@ impl CommonState {
     ) -> Result<(), Refusal> {
         let may_delete = |deadline: Deadline| {
             deadline.since_ms == deletion.since_ms
-                && (deletion.is_confirmed || deadline.is_due(self.age_ms()))
+                && (deletion.is_confirmed || deadline.is_due(self.expiry_time_ms()))
         };
         if pending.is_some_and(may_delete) { Ok(()) } else { Err(Refusal::NoChange) }
     }

@@ -7,8 +7,9 @@ use chat_history::Cutoff;
 use chat_log::snapshot::{ChunkRef, SnapshotMeta};
 use chat_raft::{
     messages::{
-        Announcement, Heartbeat, HistoryAction, HistoryDirective, HistoryInventory, JoinResponse,
-        LiveMembers, LogEnd, RejectReason, Request, Response, ShardInventory, SnapshotOffer, SnapshotPiece,
+        Announcement, DirectiveVersion, Heartbeat, HistoryAction, HistoryDirective, HistoryInventory,
+        JoinResponse, LiveMembers, LogEnd, PeerRejection, Request, Response, ShardInventory, SnapshotOffer,
+        SnapshotPiece,
     },
     record::log_id,
     types::{Entry, TypeConfig, Vote},
@@ -76,7 +77,7 @@ fn requests() -> Vec<Request> {
             is_split: true,
             directives: vec![HistoryDirective {
                 shard: 1,
-                version: (2, 3),
+                version: DirectiveVersion { term: 2, sequence: 3 },
                 action: HistoryAction::Hold,
                 replicated_up_to: CUTOFF,
             }],
@@ -107,7 +108,7 @@ fn responses() -> Vec<Response> {
         Response::SnapshotInstalled(vote().into()),
         Response::NotLeader(Some(1)),
         Response::Redirect("lounge-1.peers:7000".into()),
-        Response::Rejected(RejectReason::Removed),
+        Response::Rejected(PeerRejection::Removed),
         Response::Failed("no".into()),
         Response::LogEnds(vec![LogEnd { term: 1, length: 2 }]),
         Response::AlreadyDone,
@@ -126,7 +127,7 @@ fn responses() -> Vec<Response> {
                 cutoff: Cutoff::default(),
                 end: CUTOFF,
                 bytes: 2,
-                directive_version: (3, 4),
+                directive_version: DirectiveVersion { term: 3, sequence: 4 },
                 has_import: true,
             }],
         }),
@@ -140,10 +141,10 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     list.add_variants(
         "peer-refusal",
         vec![
-            RejectReason::DiskFull,
-            RejectReason::Removed,
-            RejectReason::NoSuchMember,
-            RejectReason::Other("no".into()),
+            PeerRejection::DiskFull,
+            PeerRejection::Removed,
+            PeerRejection::NoSuchMember,
+            PeerRejection::Other("no".into()),
         ],
     );
     list.add_variants::<AppendResponse>(

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use chat_protocol::{
-    Capabilities, Framed, Line, LineFramer, LineWriter, Mask, MsgId, Source, Tags, UnixMillis,
+    Capabilities, Framed, Line, LineFramer, LineWriter, Mask, MsgId, Tags, UnixMillis,
     capability::{self, CapVersion},
     chathistory,
     list::ListRequest,
@@ -50,7 +50,7 @@ pub(crate) fn fuzz_lines(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let mut out = Vec::new();
     let writer = LineWriter::begin(&mut out).tag("label", &text).client_tags(&text);
-    writer.command(Source::Server("irc.test"), "X").params(text.split(',')).trailing(&text);
+    writer.command("irc.test", "X").params(text.split(',')).trailing(&text);
     assert_valid_line(&out);
 }
 

@@ -23,9 +23,40 @@ const SHED_DURATION_SECS: u32 = 4;
 /// room's settings takes precedence.
 const MIN_SHED_RATE: u32 = 50;
 
+/// One round of rebalancing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rebalance {
+    /// Maximum number of clients that each node keeps.
+    pub keep: u32,
+    /// The clients that each node disconnects, in the order of the nodes.
+    pub moves: Vec<ClientMove>,
+}
+
+/// The clients that one node disconnects, so that they reconnect to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientMove {
+    /// Number of clients to disconnect. It is 0 if the node is not overloaded.
+    pub surplus: u32,
+    /// Number of clients to disconnect per second.
+    pub per_second: u32,
+}
+
+impl Rebalance {
+    /// Plans a round for nodes with the given client counts, or returns `None` if the load is balanced.
+    ///
+    /// `has_new_node` is whether a node has just started serving. No node disconnects more than `max_rate`
+    /// clients per second.
+    pub fn plan(clients: &[u32], saturation: Saturation, has_new_node: bool, max_rate: u32) -> Option<Self> {
+        let keep = clients_to_keep(clients, saturation, has_new_node)?;
+        let surpluses = clients.iter().map(|clients| clients.saturating_sub(keep));
+        let moves = surpluses.map(|surplus| ClientMove { surplus, per_second: shed_rate(surplus, max_rate) });
+        Some(Self { keep, moves: moves.collect() })
+    }
+}
+
 /// Returns how many clients per second a node should disconnect to shed `surplus` clients. The result is at
 /// most `max_rate`.
-pub fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
+fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
     (surplus / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
 }
 
@@ -41,7 +72,7 @@ pub fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
 /// If some nodes are full while others have capacity, a smaller imbalance triggers rebalancing. In that
 /// state, nothing is rebalanced while `has_new_node` is true, because rejected clients may be about to
 /// connect to the new node.
-pub fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) -> Option<u32> {
+fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) -> Option<u32> {
     let nodes = u64::try_from(clients.len()).ok().filter(|nodes| *nodes > 1)?;
     let total: u64 = clients.iter().copied().map(u64::from).sum();
     let average = u32::try_from(total.div_ceil(nodes)).ok()?;

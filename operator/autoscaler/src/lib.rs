@@ -18,7 +18,7 @@ mod window;
 
 use std::time::Duration;
 
-pub use balance::{REBALANCE_INTERVAL, clients_to_keep, shed_rate};
+pub use balance::{ClientMove, REBALANCE_INTERVAL, Rebalance};
 pub use objective::Objective;
 pub use recommendation::{Load, Targets};
 pub use saturation::Saturation;

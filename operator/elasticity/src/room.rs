@@ -3,7 +3,7 @@
 //! Clients behave as in a real run: a round-robin load balancer assigns them to nodes, and a rejected client
 //! retries after 200 ms.
 
-use autoscaler::{Load, Observation, REBALANCE_INTERVAL, Saturation};
+use autoscaler::{Load, Observation, REBALANCE_INTERVAL, Rebalance, Saturation};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 
 use crate::{sample::Node, saturating_u32};
@@ -260,10 +260,10 @@ impl Room {
         let has_new_node =
             saturation != Saturation::NoNodes && self.states.iter().any(|state| is_recent(state.serves_at));
         let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
-        let Some(keep) = autoscaler::clients_to_keep(&clients, saturation, has_new_node) else { return };
-        for (clients, state) in clients.into_iter().zip(&mut self.states) {
-            state.to_move = clients.saturating_sub(keep);
-            state.rate = autoscaler::shed_rate(state.to_move, max_rate);
+        let Some(rebalance) = Rebalance::plan(&clients, saturation, has_new_node, max_rate) else { return };
+        for (planned, state) in rebalance.moves.into_iter().zip(&mut self.states) {
+            state.to_move = planned.surplus;
+            state.rate = planned.per_second;
         }
         self.last_rebalance_at = Some(self.now);
     }

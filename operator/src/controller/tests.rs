@@ -383,7 +383,7 @@ async fn failed_write_is_reported_during_hibernation() {
 
 #[tokio::test]
 async fn sign_in_warning_stays_if_the_config_map_is_rejected() {
-    let server = backed_up(&stateful());
+    let server = server_with_backup(&stateful());
     let provider = json!({"issuer": "https://accounts.google.com", "clientId": "chat"});
     server.edit_room(|room| room["spec"]["chat"]["accounts"]["oidc"] = provider);
     server.reconcile().await.unwrap();

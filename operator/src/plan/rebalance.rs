@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use autoscaler::{REBALANCE_INTERVAL, Saturation};
+use autoscaler::{REBALANCE_INTERVAL, Rebalance, Saturation};
 use contract::status::{MoveClientsRequest, NodeState, NodeStatus};
 use k8s_openapi::{
     api::core::v1::Pod,
@@ -60,20 +60,19 @@ pub(super) fn relocations(
     let saturation = Saturation::from_nodes(loads, room.config.limits.max_connections);
     let ready_for = pods.iter().filter_map(|pod| Some(now.duration_since(pods::ready_since(pod)?))).min();
     let has_new_node = ready_for.is_some_and(|time| time.as_secs_f64() < REBALANCE_INTERVAL.as_secs_f64());
-    let Some(keep) = autoscaler::clients_to_keep(&clients, saturation, has_new_node) else {
+    let Some(Rebalance { keep, moves }) =
+        Rebalance::plan(&clients, saturation, has_new_node, room.rebalance_rate)
+    else {
         return Vec::new();
     };
     let is_due = ready_for.is_none_or(|time| time >= ROUTING_DELAY);
-    let above = pods.into_iter().zip(clients).filter(|(_, clients)| *clients > keep);
-    above
-        .map(|(pod, clients)| Relocation {
+    let overloaded = pods.into_iter().zip(moves).filter(|(_, planned)| planned.surplus > 0);
+    overloaded
+        .map(|(pod, planned)| Relocation {
             pod: pod.name_any(),
             uid: pod.uid().unwrap_or_default(),
             is_due,
-            request: MoveClientsRequest {
-                keep,
-                per_second: autoscaler::shed_rate(clients - keep, room.rebalance_rate),
-            },
+            request: MoveClientsRequest { keep, per_second: planned.per_second },
         })
         .collect()
 }

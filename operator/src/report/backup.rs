@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use super::{
     condition_types::{self, ConditionStatus, RoomCondition, truncate_with_ellipsis},
-    nodes, obstacles, other_backups,
+    failed_writes, nodes, other_backups,
 };
 use crate::{
     api::{ChatRoom, LastBackup, Mode, OtherBackup, RestoreResult},
@@ -182,7 +182,7 @@ fn schedule_failure(
         Ok(_) => {}
     }
     if let Some(message) =
-        outcome.and_then(|outcome| obstacles::describe_backup_errors(&outcome.failed_writes))
+        outcome.and_then(|outcome| failed_writes::describe_backup_errors(&outcome.failed_writes))
     {
         return failed(message);
     }

@@ -3,7 +3,7 @@
 //!
 //! `status` assembles the status from `conditions`, `guarantees` and the modules that each cover one subject,
 //! such as `nodes`, `store`, `volumes` and `backup`. `events` publishes the Kubernetes events, and `steps`
-//! provides the condition and event text for each step of a plan. `obstacles` reports objects that could not
+//! provides the condition and event text for each step of a plan. `failed_writes` reports objects that could not
 //! be written. `unverified` builds the status of a room whose state the operator cannot verify.
 
 pub mod backup;
@@ -12,6 +12,7 @@ mod conditions;
 mod data_loss;
 mod deletions;
 pub mod events;
+mod failed_writes;
 mod failover;
 mod failover_capacity;
 mod guarantees;
@@ -19,7 +20,6 @@ mod hibernation;
 mod history;
 mod managed_accounts;
 pub mod nodes;
-mod obstacles;
 mod other_backups;
 mod pinned_feature_level;
 mod retention;

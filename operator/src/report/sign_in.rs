@@ -24,7 +24,7 @@ pub(super) fn unrestricted_condition(
     observed: &Observed,
     level: Option<u16>,
 ) -> Option<RoomCondition> {
-    let is_config_map = |obstacle: &FailedWrite| obstacle.object.starts_with("ConfigMap ");
+    let is_config_map = |write: &FailedWrite| write.object.starts_with("ConfigMap ");
     let config = match result {
         ReconcileResult::Applied(room, outcome)
             if !room.paused && !outcome.failed_writes.iter().any(is_config_map) =>

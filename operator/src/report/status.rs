@@ -12,12 +12,11 @@ use super::{
     backup,
     condition_types::{self, ConditionStatus, RoomCondition},
     conditions::{Readiness, desired_nodes, readiness},
-    data_loss, deletions, failover, failover_capacity,
+    data_loss, deletions, failed_writes, failover, failover_capacity,
     guarantees::guarantees,
     hibernation::Hibernation,
     managed_accounts::AccountProblems,
     nodes::{self, NodeOverview},
-    obstacles,
     pinned_feature_level::PinnedFeatureLevel,
     retention, sign_in, store, volumes,
 };
@@ -189,7 +188,9 @@ fn with_lockout_and_write_errors(
         _ => readiness,
     };
     match result.applied() {
-        Some((_, outcome)) => obstacles::add_to_readiness(readiness, &outcome.failed_writes, old_conditions),
+        Some((_, outcome)) => {
+            failed_writes::add_to_readiness(readiness, &outcome.failed_writes, old_conditions)
+        }
         None => readiness,
     }
 }

@@ -10,7 +10,7 @@ use tokio::time;
 
 use super::RETRY_INTERVAL;
 use crate::{
-    messages::{Announcement, JoinResponse, RejectReason, Request, Response, decode, encode},
+    messages::{Announcement, JoinResponse, PeerRejection, Request, Response, decode, encode},
     node::Node,
     peers::{CallError, Peers},
 };
@@ -50,8 +50,8 @@ pub(super) async fn request_join(
         while let Some(answer) = answers.next().await {
             match answer.ok().flatten() {
                 Some(Response::Welcome(welcome)) => return Ok(welcome),
-                Some(Response::Rejected(RejectReason::Removed)) => return Err(JoinError::Removed),
-                Some(Response::Rejected(RejectReason::Other(reason))) => refusal = Some(reason),
+                Some(Response::Rejected(PeerRejection::Removed)) => return Err(JoinError::Removed),
+                Some(Response::Rejected(PeerRejection::Other(reason))) => refusal = Some(reason),
                 Some(Response::Failed(reason)) => last_error = reason,
                 Some(other) => last_error = format!("unexpected answer: {other:?}"),
                 None => {}

@@ -347,7 +347,7 @@ mod tests {
         let slot = Arc::clone(&slots).try_acquire_owned().expect("room");
         let outbox = Arc::new(Outbox { state: Mutex::default(), signal: Notify::new(), _permit: slot });
         let options = PeerOptions { max_pending_bytes: 1000, ..PeerOptions::default() };
-        let answer = |_, body| async { body };
+        let handle_request = |_, body| async { body };
         let mut handler = ServerHandler { member: MemberId(1), handle_request, outbox, options: &options };
         let mut requests = 0;
         while handler.accepts_frames() {

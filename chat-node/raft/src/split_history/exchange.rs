@@ -10,7 +10,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 
 use super::{
-    leader::LeaderDecision,
+    decision::LeaderDecision,
     state::{MemberReport, ShardState},
     status::to_stored_history,
 };

@@ -3,8 +3,8 @@
 //!
 //! Once per second, the members exchange *holdings*, which report the range of history that each member
 //! stores (`exchange.rs`). Based on these reports, the leader of each shard sends each member a *directive*
-//! (`leader.rs`). A directive tells the member to keep the history, or to release (delete) it up to a *mark*.
-//! The mark is a position up to which all voters have the history in segments.
+//! (`leader.rs`, with the rules in `decision.rs`). A directive tells the member to keep the history, or to
+//! release (delete) it up to a position. All voters have the history up to that position in segments.
 //!
 //! Two rules ensure that the voters always have the history:
 //!
@@ -20,6 +20,7 @@
 //! administrators. `replicas.rs` reads segments from other members, and `import.rs` imports segments from a
 //! backup.
 
+mod decision;
 mod disk;
 mod exchange;
 mod import;

@@ -10,7 +10,7 @@ use std::{
 use chat_catalog::{Catalog, Cutoff, HistoryDuty};
 use chat_entry::ids::{Index, MemberId, Position, ShardId};
 
-use super::leader::LeaderDecision;
+use super::decision::LeaderDecision;
 use crate::{
     messages::{HistoryAction, HistoryDirective, HistoryInventory, ShardInventory},
     node::Node,
@@ -66,7 +66,8 @@ pub(super) struct ShardState {
     /// This node's latest decision on which members keep the shard's history. `None` unless this node leads
     /// the shard.
     pub(super) decision: Option<LeaderDecision>,
-    pub(super) decision_version: u64,
+    /// The sequence number of the last decision. It is retained when this node stops leading the shard.
+    pub(super) last_decision_sequence: u64,
     /// The shard's current and target voters, as of the last computation of the voter placement.
     pub(super) placement: Option<(BTreeSet<u64>, BTreeSet<u64>)>,
 }
@@ -74,10 +75,10 @@ pub(super) struct ShardState {
 impl ShardState {
     pub(super) fn holding(&self) -> ShardInventory {
         let stored = self.stored;
-        let follows = self.directive.map(|(_, directive)| directive.version).unwrap_or_default();
+        let directive_version = self.directive.map(|(_, directive)| directive.version).unwrap_or_default();
         let cutoff = stored.cutoff.max(self.saving_cutoff).max(self.receiving_cutoff);
         let has_import = self.import.as_ref().is_some_and(|import| import.can_extend_below(cutoff));
-        ShardInventory { cutoff, directive_version: follows, has_import, ..stored }
+        ShardInventory { cutoff, directive_version, has_import, ..stored }
     }
 }
 
@@ -157,8 +158,7 @@ impl SplitHistoryState {
     pub(super) fn accept_directive(&mut self, directive: HistoryDirective, term: u64) {
         let now = self.now;
         let current = &mut self.shard_mut(ShardId(directive.shard)).directive;
-        let (leader_term, _) = directive.version;
-        let is_from_current_leader = leader_term >= term;
+        let is_from_current_leader = directive.version.term >= term;
         let is_latest = current.is_none_or(|(_, current)| current.version <= directive.version);
         if is_from_current_leader && is_latest {
             *current = Some((now, directive));

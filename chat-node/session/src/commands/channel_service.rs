@@ -224,7 +224,7 @@ impl Request<'_> {
         if account != *founder && !self.worker.is_server_operator(self.identity.user) {
             return Err(format!(
                 "Only {}, who registered {}, can do that.",
-                founder.name, subject.channel.name
+                founder.name, context.channel.name
             ));
         }
         Ok(account)

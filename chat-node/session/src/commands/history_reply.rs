@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use chat_protocol::{Capability, LineWriter, Source, UnixMillis, wire_sizes::MAX_BODY_BYTES};
+use chat_protocol::{Capability, LineWriter, UnixMillis, wire_sizes::MAX_BODY_BYTES};
 use chat_state::{
     channels::history::{Query, Record},
     command::{MessageKind, Target},
@@ -168,7 +168,7 @@ impl<Who> Request<'_, Who> {
         for (at_ms, target) in targets {
             let line = LineWriter::begin(&mut lines);
             let line = if batch { line.tag("batch", BATCH_REFERENCE) } else { line };
-            line.command(Source::Server(&self.worker.config.server_name), "CHATHISTORY")
+            line.command(&self.worker.config.server_name, "CHATHISTORY")
                 .param("TARGETS")
                 .param(&target)
                 .param(&UnixMillis(at_ms).to_string())
@@ -276,14 +276,14 @@ impl<Who> Request<'_, Who> {
             if batch {
                 LineWriter::begin(out)
                     .tag_if_some(MORE_TAG, more)
-                    .command(Source::Server(server), "BATCH")
+                    .command(server, "BATCH")
                     .params([&*format!("+{BATCH_REFERENCE}"), kind].into_iter().chain(target))
                     .finish();
             }
             out.extend_from_slice(lines);
             if batch {
                 LineWriter::begin(out)
-                    .command(Source::Server(server), "BATCH")
+                    .command(server, "BATCH")
                     .param(&format!("-{BATCH_REFERENCE}"))
                     .finish();
             }

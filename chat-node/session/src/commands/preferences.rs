@@ -3,7 +3,7 @@
 //! Clients with the `chatroom.dev/preferences` capability are sent the full list of these preferences.
 
 use chat_protocol::{
-    Capability, Line, LineWriter, Mask, Numeric, Source, casemap,
+    Capability, Line, LineWriter, Mask, Numeric, casemap,
     mask::{ACCOUNT_PREFIX, QUIET_PREFIX, is_address, matches_user},
     name, numeric,
 };
@@ -174,7 +174,7 @@ impl<Who> Request<'_, Who> {
         else {
             return;
         };
-        let (server, mut lines) = (Source::Server(&self.worker.config.server_name), Vec::new());
+        let (server, mut lines) = (&self.worker.config.server_name, Vec::new());
         let opening = [&*format!("+{BATCH_REFERENCE}"), Capability::Preferences.name()];
         LineWriter::begin(&mut lines).command(server, "BATCH").params(opening).finish();
         for (verb, subject) in self.worker.replicas.preferences_as_commands(identity.user) {
@@ -224,10 +224,7 @@ impl Worker {
                 );
             }
             Preference::Silence(_) | Preference::Mute(_) => self.reply_to(own).reply(|_, out| {
-                LineWriter::begin(out)
-                    .command(Source::User(&prefix), verb)
-                    .param(&format!("{sign}{subject}"))
-                    .finish();
+                LineWriter::begin(out).command(&prefix, verb).param(&format!("{sign}{subject}")).finish();
             }),
         }
     }

@@ -1,7 +1,7 @@
 //! The MARKREAD command (IRCv3 `draft/read-marker`), which synchronizes read positions between a user's
 //! clients.
 
-use chat_protocol::{Capability, Line, LineWriter, Source, UnixMillis, name};
+use chat_protocol::{Capability, Line, LineWriter, UnixMillis, name};
 use chat_state::{
     command::{Command, DirectoryCommand},
     ids::{ShardId, UserId},
@@ -54,11 +54,7 @@ impl<Who> Request<'_, Who> {
         let marker =
             marker.map_or_else(|| "*".to_owned(), |at_ms| format!("timestamp={}", UnixMillis(at_ms)));
         self.reply(|server, out| {
-            LineWriter::begin(out)
-                .command(Source::Server(server), "MARKREAD")
-                .param(target)
-                .param(&marker)
-                .finish();
+            LineWriter::begin(out).command(server, "MARKREAD").param(target).param(&marker).finish();
         });
     }
 }

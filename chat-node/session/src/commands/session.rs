@@ -1,6 +1,6 @@
 //! The session commands NICK, QUIT, PING and PONG.
 
-use chat_protocol::{Line, LineWriter, Source, name, numeric};
+use chat_protocol::{Line, LineWriter, name, numeric};
 use chat_state::{
     channels::QUIT,
     command::{Command, DirectoryCommand},
@@ -77,7 +77,7 @@ impl<Who> Request<'_, Who> {
             return;
         };
         self.reply(|server, out| {
-            LineWriter::begin(out).command(Source::Server(server), "PONG").param(server).trailing(token);
+            LineWriter::begin(out).command(server, "PONG").param(server).trailing(token);
         });
     }
 }

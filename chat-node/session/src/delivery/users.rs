@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chat_protocol::{LineWriter, Source, numeric};
+use chat_protocol::{LineWriter, numeric};
 use chat_state::{
     command::{Command, DirectoryCommand, ProviderCommand},
     entry::Proposal,
@@ -103,7 +103,7 @@ impl Worker {
     pub(crate) fn send_user_modes(&mut self, target: ReplyTarget, changes: &str) {
         let nick = self.client_name(target.id);
         self.reply_to(target).reply(|_, out| {
-            LineWriter::begin(out).command(Source::Server(&nick), "MODE").param(&nick).trailing(changes);
+            LineWriter::begin(out).command(&nick, "MODE").param(&nick).trailing(changes);
         });
     }
 }

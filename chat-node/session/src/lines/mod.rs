@@ -10,7 +10,7 @@ mod multiline;
 pub(crate) mod redaction;
 
 use chat_protocol::{
-    Capability, LineWriter, MsgId, Source, StreamId, UnixMillis,
+    Capability, LineWriter, MsgId, StreamId, UnixMillis,
     mode::{FLOOD_LETTER, Flag, Rank},
     multiline::is_multiline,
 };
@@ -202,7 +202,7 @@ impl Body<'_> {
         };
         match self {
             Self::Join { prefix, name, real_name, .. } => {
-                let line = line.command(Source::User(prefix), "JOIN").param(name);
+                let line = line.command(prefix, "JOIN").param(name);
                 if variant.has_extended_join() {
                     line.param(meta.account.unwrap_or("*")).trailing(real_name);
                 } else {
@@ -210,43 +210,37 @@ impl Body<'_> {
                 }
             }
             Self::Part { prefix, name, reason } => {
-                finish_line(line.command(Source::User(prefix), "PART").param(name), *reason);
+                finish_line(line.command(prefix, "PART").param(name), *reason);
             }
             Self::Kick { prefix, name, nick, reason } => {
-                line.command(Source::User(prefix), "KICK").param(name).param(nick).trailing(reason);
+                line.command(prefix, "KICK").param(name).param(nick).trailing(reason);
             }
             Self::Topic { prefix, name, topic } => {
-                line.command(Source::User(prefix), "TOPIC").param(name).trailing(topic);
+                line.command(prefix, "TOPIC").param(name).trailing(topic);
             }
             Self::Mode { prefix, name, changes } => {
                 let (letters, params) = format_mode_changes(changes);
                 let params = params.iter().map(String::as_str);
-                line.command(Source::User(prefix), "MODE")
-                    .param(name)
-                    .param(&letters)
-                    .params(params)
-                    .finish();
+                line.command(prefix, "MODE").param(name).param(&letters).params(params).finish();
             }
             Self::Invite { prefix, nick, name } => {
-                line.command(Source::User(prefix), "INVITE").param(nick).param(name).finish();
+                line.command(prefix, "INVITE").param(nick).param(name).finish();
             }
             Self::Message { prefix, kind, target, text, .. } => {
-                let line = line.command(Source::User(prefix), verb(*kind)).param(target);
+                let line = line.command(prefix, verb(*kind)).param(target);
                 if *kind == MessageKind::Tagmsg { line.finish() } else { line.trailing(text) }
             }
-            Self::Nick { prefix, nick } => line.command(Source::User(prefix), "NICK").param(nick).finish(),
-            Self::Away { prefix, message } => {
-                finish_line(line.command(Source::User(prefix), "AWAY"), *message)
-            }
+            Self::Nick { prefix, nick } => line.command(prefix, "NICK").param(nick).finish(),
+            Self::Away { prefix, message } => finish_line(line.command(prefix, "AWAY"), *message),
             Self::SetName { prefix, real_name } => {
-                line.command(Source::User(prefix), "SETNAME").trailing(real_name);
+                line.command(prefix, "SETNAME").trailing(real_name);
             }
             Self::Announcement { prefix, text } => {
-                line.command(Source::User(prefix), "WALLOPS").trailing(text);
+                line.command(prefix, "WALLOPS").trailing(text);
             }
-            Self::Quit { prefix, reason } => line.command(Source::User(prefix), "QUIT").trailing(reason),
+            Self::Quit { prefix, reason } => line.command(prefix, "QUIT").trailing(reason),
             Self::Account { prefix, account } => {
-                line.command(Source::User(prefix), "ACCOUNT").param(account.unwrap_or("*")).finish();
+                line.command(prefix, "ACCOUNT").param(account.unwrap_or("*")).finish();
             }
         }
     }

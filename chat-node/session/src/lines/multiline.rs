@@ -1,7 +1,7 @@
 //! Formats a multiline message as a batch, or as separate lines for clients without `draft/multiline`.
 
 use chat_protocol::{
-    Capability, LineWriter, Source,
+    Capability, LineWriter,
     multiline::{CONCAT_TAG, Piece, split_pieces},
     wire_sizes::MAX_BODY_TEXT_BYTES,
 };
@@ -19,7 +19,7 @@ pub(super) fn write(
     let pieces =
         split_pieces(text, MAX_BODY_TEXT_BYTES.saturating_sub(prefix.len() + verb.len() + target.len() + 5));
     // A `label` tag goes on the first line only, so only a `batch` tag is carried over.
-    let (source, outer) = (Source::User(prefix), context.recipient.tag.filter(|tag| tag.key == "batch"));
+    let (source, outer) = (prefix, context.recipient.tag.filter(|tag| tag.key == "batch"));
     if !context.variant.has_multiline() {
         for (nth, piece) in pieces.filter(|piece| !piece.text.is_empty()).enumerate() {
             let line = if nth == 0 {

@@ -1,8 +1,6 @@
 //! Formats the notification of a deleted message: REDACT, or a NOTICE for clients without
 //! `draft/message-redaction`.
 
-use chat_protocol::Source;
-
 use super::{TagContext, finish_line};
 
 /// Describes the message that a REDACT deleted.
@@ -43,7 +41,7 @@ impl<'a> Redaction<'a> {
         reason: &str,
         out: &mut Vec<u8>,
     ) {
-        let (line, source) = (context.begin_first_line("", out), Source::User(prefix));
+        let (line, source) = (context.begin_first_line("", out), prefix);
         if context.variant.has_redaction() {
             let line = line.command(source, "REDACT").param(target).param(self.msgid);
             return finish_line(line, Some(reason).filter(|reason| !reason.is_empty()));

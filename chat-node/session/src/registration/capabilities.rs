@@ -1,7 +1,7 @@
 //! CAP: negotiation of capabilities, during registration and after it.
 
 use chat_protocol::{
-    Capabilities, Capability, Line, LineWriter, Source,
+    Capabilities, Capability, Line, LineWriter,
     capability::{self, CapVersion, Nak},
     multiline, numeric, wire_sizes,
 };
@@ -65,7 +65,7 @@ impl<Who> Request<'_, Who> {
         let client = self.client_name();
         self.reply(|server, out| {
             LineWriter::begin(out)
-                .command(Source::Server(server), "CAP")
+                .command(server, "CAP")
                 .param(&client)
                 .param(answer)
                 .trailing(list.trim_end());
@@ -96,10 +96,7 @@ impl<Who> Request<'_, Who> {
             })
             .chain(sts);
             for list in capability::pack_lines(words, version, capacity) {
-                let line = LineWriter::begin(out)
-                    .command(Source::Server(server), "CAP")
-                    .param(&client)
-                    .param(subcommand);
+                let line = LineWriter::begin(out).command(server, "CAP").param(&client).param(subcommand);
                 let line = if list.continued { line.param("*") } else { line };
                 line.trailing(&list.text);
             }

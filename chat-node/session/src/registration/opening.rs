@@ -1,6 +1,6 @@
 //! The last step of registration: requests a session from the directory shard, and handles the result.
 
-use chat_protocol::{Capability, LineWriter, Source, numeric};
+use chat_protocol::{Capability, LineWriter, numeric};
 use chat_state::{
     command::{AttachSession, Command, DirectoryCommand, HostKey, OpenSession},
     directory::{BACKGROUND_AWAY_MESSAGE, HiddenHosts},
@@ -301,11 +301,7 @@ impl Worker {
     /// Sends the client the token with which it can resume its session after a disconnect.
     pub(crate) fn send_resume_token(&mut self, id: ConnectionId, token: &Token) {
         self.for_connection(id).reply(|server, out| {
-            LineWriter::begin(out)
-                .command(Source::Server(server), "RESUME")
-                .param("TOKEN")
-                .param(token.as_str())
-                .finish();
+            LineWriter::begin(out).command(server, "RESUME").param("TOKEN").param(token.as_str()).finish();
         });
     }
 }

@@ -2,7 +2,7 @@
 
 pub(crate) mod refusals;
 
-use chat_protocol::{Capability, LineWriter, Numeric, Source};
+use chat_protocol::{Capability, LineWriter, Numeric};
 
 use crate::{
     connection::Connection,
@@ -85,7 +85,7 @@ impl<Who> Request<'_, Who> {
         self.reply(|server, out| {
             let line = LineWriter::begin(out);
             if understood {
-                line.command(Source::Server(server), kind)
+                line.command(server, kind)
                     .param(command)
                     .param(code)
                     .params(context.iter().copied())
@@ -96,9 +96,7 @@ impl<Who> Request<'_, Who> {
                     words.push(' ');
                     words.push_str(word);
                 }
-                line.command(Source::Server(server), "NOTICE")
-                    .param(&client)
-                    .trailing(&format!("{words}: {text}"));
+                line.command(server, "NOTICE").param(&client).trailing(&format!("{words}: {text}"));
             }
         });
     }

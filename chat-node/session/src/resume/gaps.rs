@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chat_protocol::{LineWriter, MsgId, Source};
+use chat_protocol::{LineWriter, MsgId};
 use chat_state::{
     command::{Command, CommonCommand},
     ids::{ChannelId, Lineage, MAX_COUNTER, Position, PositionStatus, ShardId, UserId},
@@ -92,7 +92,7 @@ impl Worker {
             let oldest = msgid(shard, self.replicas.lineage_at(shard, *oldest), *oldest).to_string();
             self.for_connection(id).reply(|server, out| {
                 LineWriter::begin(out)
-                    .command(Source::Server(server), "RESUME")
+                    .command(server, "RESUME")
                     .param("GAP")
                     .param(&target)
                     .param(&oldest)
@@ -106,7 +106,7 @@ impl Worker {
     pub(crate) fn resync_channel(&mut self, id: ConnectionId, identity: Identity, channel: &ChannelRef) {
         let Some(prefix) = self.replicas.prefix_of(identity) else { return };
         self.for_connection(id).reply(|_, out| {
-            LineWriter::begin(out).command(Source::User(&prefix), "JOIN").param(&channel.name).finish();
+            LineWriter::begin(out).command(&prefix, "JOIN").param(&channel.name).finish();
         });
         self.for_connection(id).with_identity(identity).send_channel_modes(channel);
         self.for_connection(id).send_topic_and_names(channel);

@@ -14,7 +14,7 @@ mod relocation_state;
 use std::{collections::VecDeque, sync::Arc};
 
 use chat_protocol::name::nick_of;
-use chat_protocol::{Capability, LineWriter, Source};
+use chat_protocol::{Capability, LineWriter};
 use chat_state::{
     command::{Command, DirectoryCommand, Target},
     directory::Directory,
@@ -215,11 +215,7 @@ impl Worker {
         }
         let nick = self.client_name(id);
         self.for_connection(id).reply(|server, out| {
-            LineWriter::begin(out)
-                .command(Source::Server(server), "RESUME")
-                .param("SUCCESS")
-                .param(&nick)
-                .finish();
+            LineWriter::begin(out).command(server, "RESUME").param("SUCCESS").param(&nick).finish();
         });
         self.send_resume_token(id, &token);
         let diverged_shards = self.replicas.diverged_shards(&seen);
@@ -295,7 +291,7 @@ impl Worker {
 
     fn send_replay_batch_marker(&mut self, id: ConnectionId, open: bool) {
         self.for_connection(id).reply(|server, out| {
-            let line = LineWriter::begin(out).command(Source::Server(server), "BATCH");
+            let line = LineWriter::begin(out).command(server, "BATCH");
             if open {
                 line.param(&format!("+{REPLAY_BATCH_TAG}")).param(Capability::Resume.name()).finish();
             } else {

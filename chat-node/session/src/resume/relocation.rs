@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use chat_protocol::{Capability, LineWriter, Source};
+use chat_protocol::{Capability, LineWriter};
 
 use crate::{
     close::CloseReason,
@@ -130,7 +130,7 @@ impl Worker {
             let host = self.config.reconnect_to.clone();
             self.for_connection(id).reply(|server, out| {
                 LineWriter::begin(out)
-                    .command(Source::Server(server), "RECONNECT")
+                    .command(server, "RECONNECT")
                     .param(&host)
                     .param(&delay_secs.to_string())
                     .finish();

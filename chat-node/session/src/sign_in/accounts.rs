@@ -1,7 +1,7 @@
 //! Sign-in, account changes and server operator authentication. Verifies passwords, proposes the change, and
 //! replies through the mechanism that the client used.
 
-use chat_protocol::{Folded, LineWriter, Source, casemap, numeric};
+use chat_protocol::{Folded, LineWriter, casemap, numeric};
 use chat_state::{
     command::{Command, DirectoryCommand, PasswordKeys, SignInProof, SignedIn},
     directory::{Account, Accounts},
@@ -143,7 +143,7 @@ impl<Who> Request<'_, Who> {
             AuthMethod::Pass => {}
             AuthMethod::RegisterCommand => self.reply(|server, out| {
                 LineWriter::begin(out)
-                    .command(Source::Server(server), "REGISTER")
+                    .command(server, "REGISTER")
                     .param("SUCCESS")
                     .param(account)
                     .trailing("The account is registered, and you are signed in");
@@ -226,7 +226,7 @@ impl<Who> Request<'_, Who> {
         let client = self.client_name();
         self.reply(|server, out| {
             let prefix = format!("{}!services@{server}", service.name());
-            LineWriter::begin(out).command(Source::User(&prefix), "NOTICE").param(&client).trailing(text);
+            LineWriter::begin(out).command(&prefix, "NOTICE").param(&client).trailing(text);
         });
     }
 

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use chat_protocol::{Capability, LineWriter, Source, casemap, wire_sizes};
+use chat_protocol::{Capability, LineWriter, casemap, wire_sizes};
 use chat_state::{
     command::{ChannelCommand, Command, JoiningAccount, NamedAccount},
     ids::{AccountNumber, ShardId, UserId},
@@ -40,7 +40,7 @@ impl<Who> Request<'_, Who> {
         }
         for list in lists {
             self.reply(|server, out| {
-                LineWriter::begin(out).command(Source::Server(server), "CHANNELS").param(&list).finish();
+                LineWriter::begin(out).command(server, "CHANNELS").param(&list).finish();
             });
         }
     }

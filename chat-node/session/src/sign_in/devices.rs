@@ -2,7 +2,7 @@
 //!
 //! An authenticated client receives a token that it can use for later sign-ins. SIGNOUT revokes tokens.
 
-use chat_protocol::{Capability, Line, LineWriter, Source, numeric};
+use chat_protocol::{Capability, Line, LineWriter, numeric};
 use chat_state::{
     command::{DirectoryCommand, SignInProof, SignedIn},
     ids::SessionId,
@@ -101,12 +101,9 @@ impl<Who> Request<'_, Who> {
             let line = LineWriter::begin(out);
             match kind {
                 PendingKind::RememberDevice(token) => {
-                    line.command(Source::Server(server), "SIGNIN")
-                        .param("TOKEN")
-                        .param(token.as_str())
-                        .finish();
+                    line.command(server, "SIGNIN").param("TOKEN").param(token.as_str()).finish();
                 }
-                _ => line.command(Source::Server(server), "SIGNOUT").param("SUCCESS").finish(),
+                _ => line.command(server, "SIGNOUT").param("SUCCESS").finish(),
             }
         });
     }

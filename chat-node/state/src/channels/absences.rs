@@ -79,7 +79,7 @@ impl ChannelShard {
         if self.level() < Absences::SINCE || is_deliberate_quit(reason) {
             return;
         }
-        let until_ms = self.age_ms().saturating_add(self.settings().resume_window_ms);
+        let until_ms = self.expiry_time_ms().saturating_add(self.settings().resume_window_ms);
         let Some(found) = self.channel(channel) else { return };
         // A rank that depends on the identity provider is not saved. It is granted again if the account is
         // still entitled to it.
@@ -133,7 +133,7 @@ impl ChannelShard {
 
     /// Removes the saved ranks and retained empty channels that have expired.
     pub(super) fn expire_absences(&mut self) {
-        let now_ms = self.age_ms();
+        let now_ms = self.expiry_time_ms();
         while self.absences.ranks.first_key_value().is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms) {
             self.absences.ranks.pop_first();
         }

@@ -72,7 +72,12 @@ impl ChannelShard {
             && message.is_persistent()
             && !is_ranked
         {
-            self.flood_limits.check_and_count(*channel, origin.user, message, self.state.common.age_ms())?;
+            self.flood_limits.check_and_count(
+                *channel,
+                origin.user,
+                message,
+                self.state.common.expiry_time_ms(),
+            )?;
         }
         if let Some(id) = message.id {
             let position = self.state.common.next_position();

@@ -55,7 +55,7 @@ impl ChannelShard {
         self.replay_buffer.erase_at(stamp.at);
         // Other users see the reason, so it is subject to the same checks as a message. If a check fails,
         // only the reason is dropped, and the deletion still takes effect.
-        let now_ms = self.state.common.age_ms();
+        let now_ms = self.state.common.expiry_time_ms();
         let keeps_reason = may_write
             && !message.text.is_empty()
             && rate_limited_channel.is_none_or(|channel| {

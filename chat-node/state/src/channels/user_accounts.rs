@@ -164,7 +164,7 @@ impl ChannelShard {
         if self.is_account_deleted(account) {
             return Err(Refusal::NoChange);
         }
-        let at_ms = self.age_ms();
+        let at_ms = self.expiry_time_ms();
         self.user_accounts
             .deleted_accounts
             .retain(|_, end| at_ms.saturating_sub(end.at_ms) < DELETED_ACCOUNT_RETENTION_MS);

@@ -21,7 +21,7 @@ impl Directory {
     }
 
     pub(super) fn mark_absent(&mut self, user: UserId) {
-        let now_ms = self.age_ms();
+        let now_ms = self.expiry_time_ms();
         self.accounts.absent_since.insert(user, now_ms);
     }
 

@@ -111,7 +111,7 @@ impl Directory {
     }
 
     fn record_attestation(&mut self, account: &str, attestation: &Attestation) -> &mut AttestedAccount {
-        let now_ms = self.age_ms();
+        let now_ms = self.expiry_time_ms();
         let attested =
             Arc::make_mut(self.accounts.attestations.accounts.entry(account.to_owned()).or_default());
         if attestation.issued_at_s >= attested.attestation.issued_at_s {

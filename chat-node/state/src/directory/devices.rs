@@ -63,7 +63,7 @@ impl Directory {
         if max_devices == 0 || self.account(&account).is_none() {
             return Err(Refusal::Malformed);
         }
-        let device = Device { token, signed_in_at_ms: self.age_ms() };
+        let device = Device { token, signed_in_at_ms: self.expiry_time_ms() };
         let devices = Arc::make_mut(self.accounts.devices.0.entry(account).or_default());
         devices.push(device);
         devices.drain(..devices.len().saturating_sub(max_devices.into()));

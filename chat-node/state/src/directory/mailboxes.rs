@@ -63,7 +63,8 @@ impl Directory {
         self.state.users.insert(user, Arc::new(mailbox));
         self.nicks.insert(name.clone(), user);
         self.mailboxes.insert(user);
-        let expires_at_ms = self.is_connected(&name).then(|| self.age_ms() + TEMPORARY_MAILBOX_LIFETIME_MS);
+        let expires_at_ms =
+            self.is_connected(&name).then(|| self.expiry_time_ms() + TEMPORARY_MAILBOX_LIFETIME_MS);
         self.accounts.add_mailbox(user, name, position, expires_at_ms);
         Ok((Some(by), EventKind::MailboxOpened { user }))
     }

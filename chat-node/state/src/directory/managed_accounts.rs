@@ -247,7 +247,7 @@ impl Directory {
     fn displace_account(&mut self, key: &str, deadline: Deadline) {
         let aside = self.take_sign_in_methods(key, deadline);
         let mut former_users = self.accounts.former_users.remove_account(key);
-        former_users.extend(self.users_of_account(key).into_iter().map(|user| (user, self.age_ms())));
+        former_users.extend(self.users_of_account(key).into_iter().map(|user| (user, self.expiry_time_ms())));
         let number = self.accounts.numbers.remove(&aside.account);
         let belongings = SavedAccountData {
             number,

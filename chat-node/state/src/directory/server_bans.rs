@@ -80,8 +80,8 @@ impl Directory {
         self.require_server_operator(by)?;
         let mask = Mask::normalize(mask).map_err(|_| Refusal::Malformed)?.as_str().to_owned();
         let at_ms = self.time_ms();
-        let age_ms = self.age_ms();
-        self.server_bans.retain(|_, ban| !ban.is_expired(age_ms));
+        let now_ms = self.expiry_time_ms();
+        self.server_bans.retain(|_, ban| !ban.is_expired(now_ms));
         if self.server_bans.len() >= MAX_BANS {
             return Err(Refusal::ListFull);
         }

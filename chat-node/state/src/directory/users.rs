@@ -140,7 +140,7 @@ impl Directory {
         }
         self.move_guest_preferences_to_account(user);
         let max_age_ms = self.history_limits().max_age_ms;
-        self.accounts.remove_user(user, self.state.common.age_ms(), max_age_ms);
+        self.accounts.remove_user(user, self.state.common.expiry_time_ms(), max_age_ms);
         self.hidden_hosts.remove_user(user);
         self.mailboxes.remove(&user);
         let mut found = Arc::unwrap_or_clone(found);

@@ -59,7 +59,7 @@ pub(crate) fn spawn_cleanup_if_due(connections: &Arc<Connections>) {
     let connections = Arc::clone(connections);
     tokio::spawn(async move {
         if let Err(error) = delete_obsolete_files(&connections).await {
-            tracing::warn!(%error, "cannot delete obsolete files in the database; retrying in a minute");
+            tracing::warn!(%error, "cannot delete obsolete files in the database; retrying in a minute. If this persists, the database keeps growing: check that it is reachable and that the user may delete rows");
             connections.cleanup.request_later();
         }
         connections.cleanup.state().is_running = false;

@@ -254,7 +254,7 @@ impl Runner {
             let mut world = world.for_namespace(track.namespace());
             results.push((self.run_track(*track, &mut world).await, world));
         }
-        ended
+        results
     }
 
     async fn run_track(&self, track: Track, world: &mut World) -> PassedScenarios {

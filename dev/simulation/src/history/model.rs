@@ -64,7 +64,8 @@ impl HistoryModel {
     pub(crate) fn expire_messages(&mut self, shard: &ChannelShard) {
         if self.applies_limits {
             let before_ms = self.expired_before_ms.entry(shard.shard()).or_default();
-            *before_ms = shard.age_ms().saturating_sub(shard.history_limits().max_age_ms).max(*before_ms);
+            *before_ms =
+                shard.expiry_time_ms().saturating_sub(shard.history_limits().max_age_ms).max(*before_ms);
             self.mark_deleted_messages(shard);
         }
     }

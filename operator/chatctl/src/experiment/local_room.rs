@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use autoscaler::{Observation, REBALANCE_INTERVAL, Saturation};
+use autoscaler::{ClientMove, Observation, REBALANCE_INTERVAL, Rebalance, Saturation};
 use clients::endpoints::{Endpoint, Endpoints};
 use contract::{
     config::{ConnectionLimits, NodeConfig},
@@ -213,16 +213,14 @@ impl LocalRoom {
             statuses.map(|status| (status.connections, status.is_overrun)),
             self.arm.capacity,
         );
-        let Some(keep) = autoscaler::clients_to_keep(
-            &clients,
-            saturation,
-            self.last_scale_up.elapsed() < REBALANCE_INTERVAL,
-        ) else {
+        let has_new_node = self.last_scale_up.elapsed() < REBALANCE_INTERVAL;
+        let max_rate = self.arm.room.node.rebalance_rate;
+        let Some(Rebalance { keep, moves }) = Rebalance::plan(&clients, saturation, has_new_node, max_rate)
+        else {
             return Ok(false);
         };
-        let overloaded = self.nodes.iter().zip(clients).filter(|(_, clients)| *clients > keep);
-        let requests = overloaded.map(|(node, clients)| {
-            let per_second = autoscaler::shed_rate(clients - keep, self.arm.room.node.rebalance_rate);
+        let overloaded = self.nodes.iter().zip(moves).filter(|(_, planned)| planned.surplus > 0);
+        let requests = overloaded.map(|(node, ClientMove { per_second, .. })| {
             admin_request(node.spec.admin, move |admin| {
                 admin.move_clients(MoveClientsRequest { keep, per_second })
             })

@@ -39,7 +39,7 @@ pub(crate) struct Results {
     pub(crate) format: u32,
     pub(crate) name: String,
     pub(crate) experiment: ChatExperimentSpec,
-    #[serde(default = "default_begin")]
+    #[serde(default = "default_initial_state")]
     pub(crate) begin: InitialState,
     /// Default startup time of a simulated chat node, in seconds. `None` if the runs were not simulated.
     #[serde(default, skip_serializing_if = "Option::is_none")]

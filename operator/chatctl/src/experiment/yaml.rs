@@ -25,7 +25,6 @@ pub(super) fn deserialize_strict<T: DeserializeOwned>(value: Value, path_prefix:
         let field_path = path(&track.path().to_string());
         let field_path = field_path.trim_end_matches('.');
         let problem = yaml::explain_value_error(&error.to_string(), expected_string_at(field_path));
-        let problem = problem.replace("must be f64", "must be a number, without quotes or a unit");
         anyhow!("{field_path}: {problem}{}", example_at(field_path))
     })?;
     match unknown {

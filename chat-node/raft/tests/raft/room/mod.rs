@@ -27,7 +27,7 @@ use chat_raft::{
     control::Control,
     data_dir::DataDir,
     group::Group,
-    messages::{Announcement, RejectReason, Request, Response, decode, encode},
+    messages::{Announcement, PeerRejection, Request, Response, decode, encode},
     open::{Environment, OpenedMember, Options, open},
     peers::{Net, PeerIdentity, PeerOptions, Peers, Tcp},
     placement,
@@ -465,7 +465,7 @@ async fn a_leader_without_quorum_declares_no_member_removed() {
     let request = encode(&Request::Announce(announcement));
     let is_removed = async |address: &str| {
         let (_, answer) = peers.call_address(address, request.clone(), TIMEOUT).await.expect("answered");
-        matches!(decode::<Response>(&answer).expect("an answer"), Response::Rejected(RejectReason::Removed))
+        matches!(decode::<Response>(&answer).expect("an answer"), Response::Rejected(PeerRejection::Removed))
     };
     // Only the directory's leader says that.
     let deadline = Instant::now() + TIMEOUT;

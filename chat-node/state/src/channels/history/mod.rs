@@ -223,7 +223,7 @@ impl ChannelShard {
 
     /// Removes messages that are older than the settings allow.
     pub(super) fn expire_history(&mut self) {
-        let before_ms = self.age_ms().saturating_sub(self.history_limits().max_age_ms);
+        let before_ms = self.expiry_time_ms().saturating_sub(self.history_limits().max_age_ms);
         match &mut self.history {
             History::Legacy(legacy) => legacy.expire(before_ms),
             History::Summarized(summaries) => summaries.expire(before_ms),

@@ -98,7 +98,7 @@ impl ChannelShard {
         let History::Summarized(summaries) = &self.history else { return None };
         let HistoryLimits { max_age_ms, max_messages, max_bytes } =
             HistoryLimits::from_settings(self.settings());
-        let oldest_ms = self.age_ms().saturating_sub(max_age_ms);
+        let oldest_ms = self.expiry_time_ms().saturating_sub(max_age_ms);
         let bytes = max_conversation_bytes(summaries, max_bytes);
         Some((PendingLimits { oldest_ms, messages: max_messages.into(), bytes }, summaries))
     }

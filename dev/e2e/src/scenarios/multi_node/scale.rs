@@ -6,7 +6,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::{
     MultiNodeRoom, READER, WAIT_TIMEOUT, WRITER, World, disruption::Disruption, multi_node_room,
-    running_clients, scale,
+    running_clients, scale_room,
 };
 use crate::service_endpoints::watch_ready_endpoints;
 

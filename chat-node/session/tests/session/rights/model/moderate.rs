@@ -96,7 +96,7 @@ impl Model {
         let clients = self.devices(|session| Some(session.presence) == holder && session.is_connected);
         if clients.is_empty() && self.accounts.contains_key(&user) {
             let to = Side { user, nick, original: user };
-            self.messages.push(Message::generated(self.side(presence), Some(to)));
+            self.messages.push(Message::between(self.side(presence), Some(to)));
         }
         self.channel(name).invitations.extend((rank >= Some(Rank::HalfOp)).then_some((user, invitation)));
         Some(())

@@ -38,7 +38,7 @@ pub(super) struct Side {
 }
 
 impl Message {
-    pub(super) fn generated(from: Side, to: Option<Side>) -> Self {
+    pub(super) fn between(from: Side, to: Option<Side>) -> Self {
         Self {
             from,
             to,
@@ -194,7 +194,7 @@ impl Model {
             _ => Form::Line,
         };
         let mut message =
-            Message { form, predates_upgrade: self.awaits_upgrade, ..Message::generated(from, None) };
+            Message { form, predates_upgrade: self.awaits_upgrade, ..Message::between(from, None) };
         let mut conversation = None;
         if is_channel(target) {
             let channel = self.channels.get_mut(target)?;

@@ -44,7 +44,7 @@ impl Model {
         if is_channel(target) {
             self.channels.get_mut(target)?.history.push(self.messages.len());
         }
-        self.messages.push(Message::generated(from, to));
+        self.messages.push(Message::between(from, to));
         Some(Expected::Redacted(number, told))
     }
 }

@@ -13,12 +13,12 @@ use crate::{
 /// The room stays ready unless an object that clients depend on has a permanent error.
 pub(super) fn add_to_readiness(
     mut readiness: Readiness,
-    obstacles: &[FailedWrite],
+    failed_writes: &[FailedWrite],
     old: &[Condition],
 ) -> Readiness {
-    let permanent: Vec<_> = permanent_errors(obstacles).collect();
+    let permanent: Vec<_> = permanent_errors(failed_writes).collect();
     let Some(first) = permanent.first() else {
-        readiness.reconciling = transient_error_reason(obstacles, old).or(readiness.reconciling);
+        readiness.reconciling = transient_error_reason(failed_writes, old).or(readiness.reconciling);
         return readiness;
     };
     let reason = if first.cause == FailureCause::NameTaken {
@@ -27,7 +27,7 @@ pub(super) fn add_to_readiness(
         condition_types::REFUSED
     };
     let detail = ReasonAndMessage::new(reason, join_messages(permanent.iter().copied()));
-    if permanent.iter().any(|obstacle| obstacle.purpose == ObjectPurpose::Chat) {
+    if permanent.iter().any(|write| write.purpose == ObjectPurpose::Chat) {
         return Readiness::stalled(detail);
     }
     let stalled = match readiness.stalled {
@@ -39,38 +39,38 @@ pub(super) fn add_to_readiness(
 
 /// Describes the permanent errors from writing the Kubernetes objects that backups need, or returns `None` if
 /// there are none.
-pub(super) fn describe_backup_errors(obstacles: &[FailedWrite]) -> Option<String> {
+pub(super) fn describe_backup_errors(failed_writes: &[FailedWrite]) -> Option<String> {
     Some(join_messages(
-        permanent_errors(obstacles).filter(|obstacle| obstacle.purpose == ObjectPurpose::Backup),
+        permanent_errors(failed_writes).filter(|write| write.purpose == ObjectPurpose::Backup),
     ))
     .filter(|text| !text.is_empty())
 }
 
-fn permanent_errors(obstacles: &[FailedWrite]) -> impl Iterator<Item = &FailedWrite> {
+fn permanent_errors(failed_writes: &[FailedWrite]) -> impl Iterator<Item = &FailedWrite> {
     let failed_transiently = |object: &String| {
-        obstacles
+        failed_writes
             .iter()
             .any(|other| other.object == *object && matches!(other.cause, FailureCause::Failed(_)))
     };
-    obstacles.iter().filter(move |obstacle| match &obstacle.cause {
+    failed_writes.iter().filter(move |write| match &write.cause {
         FailureCause::NameTaken | FailureCause::Rejected(_) => true,
         FailureCause::Failed(_) => false,
         FailureCause::BlockedBy(other) => !failed_transiently(other),
     })
 }
 
-fn transient_error_reason(obstacles: &[FailedWrite], old: &[Condition]) -> Option<ReasonAndMessage> {
-    let first = obstacles.first()?;
+fn transient_error_reason(failed_writes: &[FailedWrite], old: &[Condition]) -> Option<ReasonAndMessage> {
+    let first = failed_writes.first()?;
     // Keep the previous message: the error text may differ on each attempt, and every status change triggers
     // another reconcile.
     let known = condition_types::find(old, condition_types::RECONCILING)
         .filter(|old| old.reason == condition_types::WRITE_FAILED && old.message.starts_with(&first.object));
-    let message = known.map_or_else(|| join_messages(obstacles.iter()), |old| old.message.clone());
+    let message = known.map_or_else(|| join_messages(failed_writes.iter()), |old| old.message.clone());
     Some(ReasonAndMessage::new(condition_types::WRITE_FAILED, message))
 }
 
-fn join_messages<'a>(obstacles: impl Iterator<Item = &'a FailedWrite>) -> String {
-    obstacles.map(ToString::to_string).collect::<Vec<_>>().join("; ")
+fn join_messages<'a>(failed_writes: impl Iterator<Item = &'a FailedWrite>) -> String {
+    failed_writes.map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
         let mut model = Model::new(stateless_room(1, &serde_json::json!({"managed": {}})));
         model.settle();
         let room = validate(&model.room, &model.observed, &model.defaults).unwrap();
-        for (part, cause, ready, rolled_out) in [
+        for (purpose, cause, ready, rolled_out) in [
             (ObjectPurpose::Maintenance, FailureCause::NameTaken, "True", "False NameTaken"),
             (
                 ObjectPurpose::Backup,
@@ -104,8 +104,8 @@ mod tests {
                 "False RefusedByApiServer",
             ),
         ] {
-            let obstacles = vec![FailedWrite { object: "Service x".into(), purpose, cause }];
-            let outcome = Outcome { failed_writes: obstacles, ..Outcome::default() };
+            let failed_writes = vec![FailedWrite { object: "Service x".into(), purpose, cause }];
+            let outcome = Outcome { failed_writes, ..Outcome::default() };
             let status = status(
                 &model.room,
                 &model.observed,

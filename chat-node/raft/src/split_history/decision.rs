@@ -1,0 +1,139 @@
+//! Decides which members keep a shard's history, which may delete it, and which learners may be promoted.
+//!
+//! These are pure functions of what the shard's leader knows. `leader.rs` collects their input.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chat_catalog::Cutoff;
+use chat_entry::ids::ShardId;
+
+use crate::messages::{DirectiveVersion, HistoryAction, HistoryDirective, ShardInventory};
+
+#[cfg(test)]
+mod tests;
+
+/// The range of a shard's history that each member has reported storing, by member ID.
+pub(super) type Reports = BTreeMap<u64, ShardInventory>;
+
+/// What a shard's leader knows about the shard's members and their copies of the history.
+pub(super) struct LeaderView {
+    pub(super) term: u64,
+    pub(super) voters: BTreeSet<u64>,
+    /// The members that should be the shard's voters, and must therefore keep its full history.
+    pub(super) target_voters: BTreeSet<u64>,
+    /// Whether split history is enabled on any member of the room.
+    pub(super) is_split: bool,
+    /// Whether the leader has committed an entry in its term, and no membership change is in progress.
+    pub(super) is_membership_settled: bool,
+    /// Whether the shard has enough voters to tolerate the configured number of failures.
+    pub(super) has_enough_voters: bool,
+    /// The latest report of each member, regardless of its age.
+    pub(super) all_reports: Reports,
+    /// The reports that arrived within the last few seconds.
+    pub(super) fresh_reports: Reports,
+}
+
+impl LeaderView {
+    /// Returns the position up to which the voters must store the history, so that learners may delete it.
+    ///
+    /// The result is never below `previous`, because a member may act on an earlier directive at any time.
+    fn release_cutoff(&self, previous: Cutoff) -> Cutoff {
+        let already_deleted = self.all_reports.values().map(|report| report.cutoff).max().unwrap_or_default();
+        let lower_bound = previous.max(already_deleted);
+        if !self.is_split {
+            return lower_bound;
+        }
+        let current_and_target_voters = self.voters.union(&self.target_voters);
+        let ends =
+            current_and_target_voters.filter_map(|id| self.all_reports.get(id)).map(|report| report.end);
+        lower_bound.max(ends.min().unwrap_or_default())
+    }
+
+    /// Returns whether learners may delete their history up to `cutoff`.
+    ///
+    /// Every voter must have confirmed recently that it stores all history up to that position.
+    fn may_release(&self, cutoff: Cutoff) -> bool {
+        let is_complete =
+            |report: &ShardInventory| report.cutoff.is_none() && report.end.position >= cutoff.position;
+        let all_voters_have_history =
+            self.voters.iter().all(|id| self.fresh_reports.get(id).is_some_and(is_complete));
+        self.is_split && self.is_membership_settled && self.has_enough_voters && all_voters_have_history
+    }
+}
+
+/// A leader's decision on which members keep or delete the history of a shard.
+pub(super) struct LeaderDecision {
+    version: DirectiveVersion,
+    voters: BTreeSet<u64>,
+    /// The members that should be the shard's voters, and must therefore keep its full history.
+    target_voters: BTreeSet<u64>,
+    /// The position up to which the voters must store the history.
+    release_cutoff: Cutoff,
+    /// Whether learners may delete their history up to `release_cutoff`.
+    may_release: bool,
+}
+
+impl LeaderDecision {
+    /// Makes the decision that follows `previous`. A previous decision from another Raft term is ignored.
+    ///
+    /// `last_sequence` is the sequence number of this node's last decision for the shard, in any term.
+    pub(super) fn new(view: LeaderView, previous: Option<&Self>, last_sequence: u64) -> Self {
+        let previous = previous.filter(|previous| previous.version.term == view.term);
+        let release_cutoff =
+            view.release_cutoff(previous.map(|previous| previous.release_cutoff).unwrap_or_default());
+        let may_release = view.may_release(release_cutoff);
+        let has_same_targets = previous.is_some_and(|previous| previous.target_voters == view.target_voters);
+        let sequence = if has_same_targets { last_sequence } else { last_sequence + 1 };
+        Self {
+            version: DirectiveVersion { term: view.term, sequence },
+            voters: view.voters,
+            target_voters: view.target_voters,
+            release_cutoff,
+            may_release,
+        }
+    }
+
+    pub(super) fn sequence(&self) -> u64 {
+        self.version.sequence
+    }
+
+    /// Returns the instruction that tells `member` what to do with its copy of the history.
+    pub(super) fn directive_for(&self, shard: ShardId, member: u64) -> HistoryDirective {
+        let action = if self.target_voters.contains(&member) {
+            HistoryAction::Keep
+        } else if self.may_release && !self.voters.contains(&member) {
+            HistoryAction::Release
+        } else {
+            HistoryAction::Hold
+        };
+        HistoryDirective {
+            shard: shard.0,
+            version: self.version,
+            action,
+            replicated_up_to: self.release_cutoff,
+        }
+    }
+
+    /// Returns whether a member that should be a voter is still a learner.
+    pub(super) fn awaits_promotion(&self) -> bool {
+        !self.target_voters.is_subset(&self.voters)
+    }
+
+    /// Returns whether all learners in `new_voters` have copied enough history to become voters.
+    ///
+    /// Each learner must have acknowledged this decision, so that it no longer acts on an earlier directive to
+    /// delete. Its copy must reach back as far as that of the most complete current voter.
+    pub(super) fn may_promote(&self, new_voters: &BTreeSet<u64>, fresh_reports: &Reports) -> bool {
+        let voter_reports = self.voters.iter().filter_map(|id| fresh_reports.get(id));
+        let lowest_voter_cutoff = voter_reports.map(|report| report.cutoff.position).min();
+        let is_ready = |report: &ShardInventory| {
+            let has_acknowledged = report.directive_version == self.version;
+            let has_oldest_history =
+                lowest_voter_cutoff.is_some_and(|lowest| report.cutoff.position <= lowest);
+            let reaches_release_cutoff = report.end.position >= self.release_cutoff.position;
+            has_acknowledged && has_oldest_history && reaches_release_cutoff
+        };
+        let mut learners = new_voters.difference(&self.voters);
+        learners.all(|id| self.target_voters.contains(id) && fresh_reports.get(id).is_some_and(is_ready))
+    }
+}

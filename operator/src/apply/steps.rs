@@ -1,0 +1,154 @@
+//! Executes the step of a plan: the one action, such as restarting a pod, that a reconcile may take.
+
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{PersistentVolumeClaim, Pod},
+};
+use kube::api::{DeleteParams, Patch, PatchParams};
+
+use super::{Rejection, Writer};
+use crate::{
+    error::rejection_message,
+    names,
+    nodes::NodeRequest,
+    plan::{ClaimOwners, DeletionCost, Step, Target},
+};
+
+/// Returns whether a step can run without creating a pod.
+///
+/// Only such steps are safe while the StatefulSet or Deployment is outdated.
+pub(super) fn needs_no_new_pod(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::Bootstrap { .. }
+            | Step::UnsafeRecovery { .. }
+            | Step::MarkRestoredClaimUsed { .. }
+            | Step::SetClaimOwners { .. }
+            | Step::ExpandVolume { .. }
+            | Step::WithdrawExpansion { .. }
+    )
+}
+
+impl Writer<'_> {
+    pub(super) async fn execute_step(&mut self, step: Step) {
+        let done = match &step {
+            Step::Bootstrap { pod, uid, member } => {
+                self.send_request(pod, uid, NodeRequest::Bootstrap { member }).await
+            }
+            Step::RemoveMember { pod, uid, member, .. } => {
+                self.send_request(pod, uid, NodeRequest::Remove { member }).await
+            }
+            Step::UnsafeRecovery { pod, uid, request, .. } => {
+                self.send_request(pod, uid, NodeRequest::UnsafeRecovery(request)).await
+            }
+            Step::DeleteStuckPod { target, .. }
+            | Step::RestartRemoved { target }
+            | Step::RestartNode { target } => {
+                self.delete::<Pod>("Pod", target, DeleteParams::default()).await
+            }
+            Step::DeleteClaim { target, .. } => {
+                let params = DeleteParams::default();
+                self.delete::<PersistentVolumeClaim>("PersistentVolumeClaim", target, params).await
+            }
+            Step::ReplaceStatefulSet { target, .. } => {
+                self.delete::<StatefulSet>("StatefulSet", target, DeleteParams::orphan()).await
+            }
+            Step::ExpandVolume { target, size } => self.expand_volume(target, size).await,
+            Step::WithdrawExpansion { target, size } => self.cancel_expansion(target, size).await,
+            Step::MarkAdditional { target } => {
+                let mark = serde_json::json!({"labels": {names::REPLACEMENT_POD_LABEL: "true"}});
+                self.patch_metadata::<Pod>("Pod", target, mark).await
+            }
+            Step::MarkRestoredClaimUsed { target } => {
+                self.annotate_claim(target, serde_json::json!({names::PVC_IN_USE_ANNOTATION: target.uid}))
+                    .await
+            }
+            Step::SetClaimOwners { claims, .. } => self.set_claim_owners(claims).await,
+            Step::SetDeletionCosts { deletion_costs } => self.set_deletion_costs(deletion_costs).await,
+        };
+        if done {
+            self.outcome.step_taken = Some(step);
+        }
+    }
+
+    /// Sends a request to a chat node and returns whether the node accepted it. A failure is recorded in the
+    /// outcome, and a later reconcile retries the request.
+    async fn send_request(&mut self, pod: &str, uid: &str, request: NodeRequest<'_>) -> bool {
+        match self.caches.node_monitor.send_request(uid, request).await {
+            Ok(is_new) => {
+                self.outcome.is_duplicate_request = !is_new;
+                true
+            }
+            Err(message) => {
+                self.outcome.rejected_request = Some(Rejection { object: format!("node {pod}"), message });
+                false
+            }
+        }
+    }
+
+    /// Sets the `pod-deletion-cost` annotation on pods. Returns whether any pod was changed.
+    async fn set_deletion_costs(&mut self, deletion_costs: &[DeletionCost]) -> bool {
+        let mut changed = false;
+        for DeletionCost { pod, cost, computed_at } in deletion_costs {
+            let annotations = serde_json::json!({"annotations": {
+                names::DELETION_COST_ANNOTATION: cost.to_string(),
+                names::DELETION_COST_TIME_ANNOTATION: computed_at.to_string(),
+            }});
+            changed |= self.patch_metadata::<Pod>("Pod", pod, annotations).await;
+        }
+        changed
+    }
+
+    /// Sets the owner references of PersistentVolumeClaims. Returns whether any PVC was changed.
+    async fn set_claim_owners(&mut self, claims: &[ClaimOwners]) -> bool {
+        let mut changed = false;
+        for ClaimOwners { claim, owners } in claims {
+            // The patch replaces all owner references, so the resource version guards against concurrent
+            // changes by other clients.
+            let owners =
+                serde_json::json!({"ownerReferences": owners, "resourceVersion": claim.resource_version});
+            changed |=
+                self.patch_metadata::<PersistentVolumeClaim>("PersistentVolumeClaim", claim, owners).await;
+        }
+        changed
+    }
+
+    /// Cancels a volume expansion by lowering the PVC's storage request to `size`. Returns whether that
+    /// succeeded.
+    ///
+    /// Kubernetes before 1.32 rejects the change. In that case the larger request stays, and the operator
+    /// does not retry.
+    async fn cancel_expansion(&mut self, target: &Target, size: &str) -> bool {
+        let is_withdrawn = self.expand_volume(target, size).await;
+        if let Some(Rejection { object, message }) = self.outcome.rejected_expansion.take() {
+            tracing::warn!(
+                object,
+                message,
+                "failed to cancel the volume expansion; the PVC keeps the larger request"
+            );
+            self.annotate_claim(target, serde_json::json!({names::REQUESTED_SIZE_ANNOTATION: null})).await;
+        }
+        is_withdrawn
+    }
+
+    async fn expand_volume(&mut self, target: &Target, size: &str) -> bool {
+        let patch = serde_json::json!({
+            "metadata": {
+                "uid": target.uid,
+                "resourceVersion": target.resource_version,
+                "annotations": {names::REQUESTED_SIZE_ANNOTATION: size},
+            },
+            "spec": {"resources": {"requests": {"storage": size}}},
+        });
+        let params = PatchParams { field_manager: Some(names::OPERATOR.into()), ..PatchParams::default() };
+        self.metrics.count_write("PersistentVolumeClaim");
+        let claims = self.api::<PersistentVolumeClaim>();
+        let result = claims.patch(&target.name, &params, &Patch::Merge(patch)).await;
+        if let Some(message) = result.as_ref().err().and_then(rejection_message) {
+            let object = format!("PersistentVolumeClaim {}", target.name);
+            self.outcome.rejected_expansion = Some(Rejection { object, message });
+            return false;
+        }
+        self.check_write_result("PersistentVolumeClaim", target, result)
+    }
+}

@@ -67,7 +67,7 @@ struct ServeArguments {
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listener)]
     irc: Option<ListenerFlag>,
     /// Address to listen on for the web client and WebSocket, or `off` [default: [::]:8080].
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = listener)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_listener)]
     web: Option<ListenerFlag>,
     /// Address to listen on for probes, metrics and status [default: [::]:9090].
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_address)]

@@ -135,7 +135,7 @@ pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<m
                 }
                 let hash = |(name, entry): (&String, &Result<Vec<CredentialLine>, AccountFileError>)| {
                     let entry =
-                        entry.as_ref().map(|lines| build_credentials(lines, derive_salt(&network, name)));
+                        entry.as_ref().map(|lines| build_credentials(lines, account_salt(&network, name)));
                     (name.clone(), entry.map_err(AccountFileError::clone))
                 };
                 let hashed =
@@ -175,7 +175,7 @@ fn log_scan(directory: &Path, found: &AccountFiles<Vec<CredentialLine>>) {
 ///
 /// The salt is deterministic, so an unchanged password has the same hash on every node and after every
 /// restart.
-fn derive_salt(network: &str, account: &str) -> [u8; 16] {
+fn account_salt(network: &str, account: &str) -> [u8; 16] {
     derive_salt(format!("{network}\0{}", account.to_ascii_lowercase()).as_bytes())
 }
 

@@ -52,19 +52,19 @@ pub(crate) fn fuzz_recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::assert_round_trip::<Span>(&text);
     let check = |recording: recorded::Recording| {
-        let recorded::Recording { first, start, stages, notes } = recording;
+        let recorded::Recording { start_time: first, initial_clients: start, stages, notes } = recording;
         assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()), "{start} clients at {first}");
         let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
         assert!(u64::try_from(duration.as_millis()).is_ok());
         assert!(notes.iter().all(|note| note.chars().count() < 200), "a note is long: {notes:?}");
     };
-    match recorded::recorded(&text, &recorded::Selection::default()) {
+    match recorded::parse_csv(&text, &recorded::Selection::default()) {
         Ok(recording) => check(recording),
         Err(error) => assert!(error.to_string().contains("line"), "the error has no line number: {error}"),
     }
     let time = |line: usize| text.lines().nth(line)?.split([',', ';', '\t']).next();
     let part = recorded::Selection { column: Some("2"), scale: 0.5, from: time(1), to: time(2) };
-    if let Ok(recording) = recorded::recorded(&text, &part) {
+    if let Ok(recording) = recorded::parse_csv(&text, &part) {
         check(recording);
     }
 }

@@ -219,7 +219,7 @@ impl FuzzRoom {
             let is_closed = self.room.closed.remove(id).is_some();
             if is_closed {
                 assert!(output.contains("ERROR "), "a connection was closed without a reason");
-                self.room.worker.forget(*id);
+                self.room.worker.remove_connection(*id);
             }
             !is_closed
         });

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use autoscaler::{REBALANCE_INTERVAL, Saturation, clients_to_keep};
+use autoscaler::{REBALANCE_INTERVAL, Rebalance, Saturation};
 use chat_protocol::{Framed, LineFramer};
 use chat_session::{
     AcceptQueue, BackgroundJobs, ClientInfo, ConnectionId, Framing, Now, SettingsRevision, Worker,
@@ -286,12 +286,10 @@ impl Room {
             (!node.accept_queue.is_connection_storm(now_ms)).then_some(movable)
         };
         let movable: Option<Vec<u32>> = self.nodes.iter().map(|node| movable(node.as_ref()?)).collect();
-        let Some(keep) = movable.and_then(|movable| clients_to_keep(&movable, Saturation::NoNodes, false))
-        else {
-            return false;
-        };
-        for node in self.nodes.iter_mut().flatten() {
-            node.worker.move_clients(keep as usize, 50, now);
+        let plan = |movable: Vec<u32>| Rebalance::plan(&movable, Saturation::NoNodes, false, 50);
+        let Some(Rebalance { keep, moves }) = movable.and_then(plan) else { return false };
+        for (node, planned) in self.nodes.iter_mut().flatten().zip(moves) {
+            node.worker.move_clients(keep as usize, planned.per_second, now);
         }
         true
     }

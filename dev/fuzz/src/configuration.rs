@@ -52,8 +52,11 @@ pub(crate) fn fuzz_recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::assert_round_trip::<Span>(&text);
     let check = |recording: recorded::Recording| {
-        let recorded::Recording { start_time: first, initial_clients: start, stages, notes } = recording;
-        assert!((1..text.split(['\n', '\r']).count()).contains(&stages.len()), "{start} clients at {first}");
+        let recorded::Recording { start_time, initial_clients, stages, notes } = recording;
+        assert!(
+            (1..text.split(['\n', '\r']).count()).contains(&stages.len()),
+            "{initial_clients} clients at {start_time}"
+        );
         let duration: Duration = stages.iter().map(|(duration, _)| *duration).sum();
         assert!(u64::try_from(duration.as_millis()).is_ok());
         assert!(notes.iter().all(|note| note.chars().count() < 200), "a note is long: {notes:?}");

@@ -14,20 +14,24 @@ use crate::segment::{Segment, verify_chunk};
 
 /// Format version of catalogs, segments and blocks.
 const FORMAT: u8 = 1;
-/// Format version of a catalog whose encoding starts with a [`Cutoff`].
+/// Format version of a catalog that omits older history. Its encoding starts with a [`Cutoff`], the position
+/// up to which history is omitted.
 const FORMAT_WITH_CUTOFF: u8 = 2;
 
-/// The position up to which a chat node does not store a shard's history.
+/// The boundary of a node's partial copy of a shard's history. Messages up to and including this position are
+/// not stored on the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Cutoff {
     pub position: Position,
-    /// Lineage (generation of the log) that `position` refers to. Segments from an earlier lineage may
-    /// contain different messages up to that position.
+    /// The lineage (log epoch number) that `position` belongs to.
+    ///
+    /// A new lineage starts after possible data loss, so segments from an earlier lineage may have different
+    /// messages at the same positions.
     pub lineage: Lineage,
 }
 
 impl Cutoff {
-    /// Returns whether there is no cutoff, which means that no history is missing.
+    /// Returns whether the cutoff is at position 0, which means that the node stores the complete history.
     pub fn is_none(self) -> bool {
         self.position == Position(0)
     }
@@ -36,14 +40,14 @@ impl Cutoff {
 /// The list of segments that store a shard's message history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Catalog {
-    /// Log lineage of the snapshot that contains this catalog.
+    /// Lineage (log epoch number) of the snapshot that contains this catalog.
     pub lineage: Lineage,
     /// Log index of the snapshot that contains this catalog.
     pub index: Index,
     #[serde(skip)]
     pub cutoff: Cutoff,
-    /// Last position covered by the catalog. The segments contain every retained message after the cutoff, up
-    /// to and including this position.
+    /// The last event position that the catalog covers. The segments contain all retained messages in
+    /// `(cutoff.position, through]`.
     pub through: Position,
     /// The segments, sorted by position. A range of positions without messages may have no segment.
     pub segments: Vec<Arc<Segment>>,
@@ -80,8 +84,8 @@ impl Catalog {
         NewChunk { first: Position(0), last: self.through, bytes }
     }
 
-    /// Builds a snapshot that contains this catalog, and updates the catalog's lineage, index and position
-    /// from `meta`.
+    /// Builds a snapshot from `state` and this catalog. Also updates the catalog to the log position in
+    /// `meta`.
     ///
     /// The chunks of all segments must already be stored.
     pub fn build_snapshot(&mut self, meta: SnapshotMeta, state: Vec<u8>) -> NewSnapshot {
@@ -113,11 +117,10 @@ impl Catalog {
         self.segments.len()
     }
 
-    /// Returns a copy of this catalog that takes its older messages from the segments of `own`, the local
-    /// catalog.
+    /// Merges this catalog, which another node wrote, with the local catalog `own`.
     ///
-    /// `self` is a catalog that another chat node wrote. Reusing local segments lets a node that was offline
-    /// fetch only the messages that it missed.
+    /// The result uses the local segments for older messages where possible. A node that was offline then
+    /// only has to fetch the messages that it missed.
     #[must_use]
     pub fn merged_with_local(&self, own: &Self) -> Self {
         if own.lineage != self.lineage || !(self.cutoff.position..=self.through).contains(&own.through) {
@@ -129,15 +132,18 @@ impl Catalog {
         Self { segments: segments.collect(), cutoff: own.cutoff, ..*self }
     }
 
-    /// Returns whether this catalog covers the positions immediately before `cutoff`.
+    /// Returns whether this catalog contains the messages that directly precede `cutoff`, so that it can be
+    /// prepended to a catalog that starts there.
     pub fn can_extend_below(&self, cutoff: Cutoff) -> bool {
         self.lineage >= cutoff.lineage
             && self.cutoff.position < cutoff.position
             && cutoff.position <= self.through
     }
 
-    /// Prepends the segments of `older` that lie before this catalog's cutoff, and lowers the cutoff. Does
-    /// nothing if `older` does not reach the cutoff.
+    /// Extends this catalog backwards with the segments of `older` that precede its start, and lowers
+    /// `self.cutoff` accordingly.
+    ///
+    /// Does nothing if there would be a gap between the two catalogs.
     pub fn prepend(&mut self, older: &Self) {
         if older.can_extend_below(self.cutoff) {
             self.segments.splice(..0, older.segments_between(older.cutoff.position, self.cutoff.position));
@@ -157,8 +163,10 @@ impl Catalog {
         &self.segments[..self.segments.partition_point(|segment| segment.through <= position)]
     }
 
-    /// Removes the segments that end at or before `cutoff`, and raises the catalog's cutoff to match. Used
-    /// when other chat nodes store their messages.
+    /// Removes the segments that end at or before `cutoff`, and records the new start of the history in
+    /// `self.cutoff`.
+    ///
+    /// Used to free space when other nodes store those messages.
     pub fn release_up_to(&mut self, cutoff: Cutoff) {
         let count = self.segments_up_to(cutoff.position).len();
         if let Some(last) = self.segments.drain(..count).next_back() {

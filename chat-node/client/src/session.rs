@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-/// Maximum number of stream positions sent in one `RESUME` line.
+/// Maximum number of event streams whose last received position is sent in one `RESUME` line.
 const MAX_STREAMS_PER_LINE: usize = 6;
 
 /// Client state that persists across reconnects.
@@ -14,7 +14,8 @@ pub(crate) struct Session {
     /// Tokens for resuming the session, oldest first. An older token stays valid until the server knows that
     /// the client has received the latest token.
     pub(crate) tokens: Vec<String>,
-    /// The last position received in each of the server's event streams, keyed by msgid prefix.
+    /// The sequence number of the last event received from each of the server's event streams. The key is the
+    /// msgid prefix that identifies the stream.
     stream_positions: BTreeMap<String, u64>,
     has_joined: bool,
     pub(crate) is_resuming: bool,
@@ -23,7 +24,7 @@ pub(crate) struct Session {
 /// The effect that a line from the server had on the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionUpdate {
-    /// The line needs no session-level action from the caller, which may handle the line itself.
+    /// The line did not change the session. The caller may process the line itself.
     Unaffected,
     /// The client has joined its channel and can send messages.
     Joined,
@@ -54,8 +55,7 @@ impl Session {
         push_line(out, format_args!("CAP END"));
     }
 
-    /// Records the stream position in a `msgid` or `chatroom.dev/seen` tag, so that a later resume continues
-    /// from there. Ignores other tags.
+    /// Updates the resume position from a `msgid` or `chatroom.dev/seen` message tag. Ignores other tags.
     pub(crate) fn record_position_tag(&mut self, key: &str, value: &str) {
         if matches!(key, "msgid" | "chatroom.dev/seen")
             && let Some((stream, at)) = value.rsplit_once('-')

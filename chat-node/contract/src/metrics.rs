@@ -10,15 +10,15 @@ pub const CONNECTIONS_CLOSED: &str = "chat_connections_closed";
 pub const MESSAGES: &str = "chat_messages";
 /// Counter of messages sent to recipients, counted once per receiving connection.
 pub const DELIVERIES: &str = "chat_deliveries";
-/// Counter of deliveries that waited for the node's polling timer, because the node was not notified of the
-/// new message.
+/// Counter of message deliveries that were delayed until the node's next poll, because the node was not
+/// notified of the message.
 pub const LATE_DELIVERIES: &str = "chat_late_deliveries";
-/// Counter of clients that resumed a session after seeing events that the log has since lost, for example in
-/// a store failover.
+/// Counter of session resumptions in which the client had received events that are no longer in the log, for
+/// example after a store failover with data loss.
 pub const RESUMES_AFTER_LOSS: &str = "chat_resumes_after_loss";
 /// Gauge of new connections that are queued for registration.
 pub const QUEUED_REGISTRATIONS: &str = "chat_newcomers";
-/// Counter of clients that disconnected before they received a session.
+/// Counter of clients that disconnected before their session was opened.
 pub const EARLY_DISCONNECTS: &str = "chat_left_early";
 /// Counter of events that were read to catch up clients that resumed a session.
 pub const RESUME_EVENTS_READ: &str = "chat_resume_events_read";

@@ -4,19 +4,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ChannelId, FeatureLevel};
 
-/// Lowest feature level at which deletions are delayed by a grace period.
+/// First feature level (log format version) at which deletions are delayed by a grace period.
 pub const SINCE: FeatureLevel = FeatureLevel(5);
 
-/// A shard's deletion grace period until its first `SetGracePeriod` command. It must be the same in all
-/// versions.
+/// The default grace period for deletions, which applies until a shard's first `SetGracePeriod` command.
+///
+/// It must never change, because all versions must compute the same state from the log.
 pub const INITIAL_GRACE_PERIOD_MS: u64 = 7 * 86_400_000;
 
 /// The data that a deletion removes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DeletionTarget {
-    /// A locked or replaced account, identified by its case-folded name.
+    /// An account that was locked, or whose name was given to another account. Holds the case-folded name.
     Account(String),
-    /// A channel that is no longer declared in the settings.
+    /// A preconfigured channel that was removed from the settings.
     Channel(ChannelId),
     /// The messages that exceed the history limits after those limits were lowered.
     History,
@@ -33,7 +34,8 @@ pub struct Deletion {
     pub is_confirmed: bool,
 }
 
-/// How long a shard delays deletions. The value is replaced only by one with a higher revision.
+/// The delay before a shard carries out a deletion. An update takes effect only if it has a higher
+/// `revision`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GracePeriod {
     pub revision: u64,

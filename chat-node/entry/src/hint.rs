@@ -3,7 +3,7 @@
 
 use crate::ids::{FeatureLevel, Incarnation};
 
-/// The chat nodes that should be woken up to read a new entry immediately.
+/// A wake-up notification that selects which nodes should read a new log entry immediately.
 ///
 /// A hint is not stored in the entry, and may be lost or duplicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,11 +14,14 @@ pub enum Hint {
 }
 
 impl Hint {
-    /// Lowest feature level at which every chat node sends hints, so that readers can rely on them.
+    /// First feature level (log format version) at which every node sends hints, so that readers can rely on
+    /// them.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
     pub const NO_NODES: Self = Self::Nodes(Vec::new());
-    /// Maximum number of listed nodes, above which a hint becomes [`Self::All`]. Each listed node costs one
-    /// store operation, whereas `All` costs one in total.
+    /// Maximum length of the node list. A longer list is replaced with [`Self::All`].
+    ///
+    /// Notifying individual nodes costs one store operation per node, whereas notifying all nodes costs a
+    /// single operation.
     const MAX_NODES: usize = 16;
 
     pub fn add(&mut self, node: Incarnation) {

@@ -55,12 +55,15 @@ pub struct ResourceBounds {
     ///
     /// Above this limit, a session is closed as soon as it loses its connection.
     pub detached_per_address: u32,
-    /// Maximum number of detached (disconnected but resumable) sessions in the room. The share that one IP
-    /// address may use shrinks as the room approaches this limit.
-    pub detached_sessions: u32,
-    /// Maximum bytes of history per channel and per pair of users, including per-message overhead.
+    /// Maximum number of detached (disconnected but resumable) sessions in the room.
     ///
-    /// The oldest messages are removed first. Ignored from feature level 5 on.
+    /// The limit per IP address decreases as the total approaches this value, so that a few addresses cannot
+    /// take all slots.
+    pub detached_sessions: u32,
+    /// Maximum bytes of history per channel and per pair of users, including per-message overhead. The oldest
+    /// messages are removed first.
+    ///
+    /// This limit is ignored once the feature level (log format version) reaches 5.
     pub history_bytes: u64,
     /// Maximum bytes of history for all conversations of a shard together.
     ///
@@ -79,10 +82,10 @@ impl Default for ResourceBounds {
     }
 }
 
-/// The settings of a shard before its first settings entry, with revision 0.
+/// The initial settings of a shard (revision 0), which apply until its log contains a settings entry.
 ///
-/// They must be the same in all versions, so they never change, even if the defaults in `contract::config`
-/// do.
+/// These values must never change, even if the defaults in `contract::config` do, because all versions must
+/// start from the same state.
 impl Default for Settings {
     fn default() -> Self {
         Self {

@@ -17,7 +17,8 @@ use crate::{
 pub(crate) struct SegmentCopy {
     shard: ShardId,
     source: SegmentSource,
-    /// The segments that remain to be copied, oldest first. The last segment is the one being copied.
+    /// The segments that remain to be copied, sorted oldest first. Copying starts with the newest segment, at
+    /// the end of the list.
     remaining_segments: Vec<Arc<Segment>>,
     /// The chunks of the current segment that have already been copied.
     pub(crate) copied_chunks: Vec<ChunkRef>,

@@ -16,11 +16,13 @@ use crate::{
     store::{MAX_READ_RETRIES, SegmentStore},
 };
 
-/// Passes the chunks that contain a snapshot's messages to `out`, and returns their catalog.
+/// Exports a snapshot's message history by passing each chunk to `out`. Returns the catalog that lists the
+/// exported segments.
 ///
-/// If a compaction replaces a segment during the export, the replacement is exported instead. `out` may
-/// therefore receive chunks that the catalog does not list. Older segments that this node does not store are
-/// read from another node.
+/// If a concurrent compaction replaces a segment, the replacement is exported instead. `out` may therefore
+/// receive extra chunks that the catalog does not list.
+///
+/// Older segments that this node does not store are read from another node.
 pub fn export(
     (store, options): (&SegmentStore, SegmentOptions),
     shard: ShardId,

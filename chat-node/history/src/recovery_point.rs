@@ -135,7 +135,8 @@ impl RecoveryPoint {
             .map_err(|source| RecoverError::Restore { shard, source })
     }
 
-    /// Returns the contents of the chunks that are needed to restore `snapshot`. See [`chunks_needed_at_startup`].
+    /// Returns the contents of the history chunks that are needed to restore `snapshot`. See
+    /// [`chunks_needed_at_startup`].
     pub fn read_startup_chunks(&self, snapshot: &Snapshot) -> Result<Cow<'_, [Vec<u8>]>, SnapshotError> {
         let shard = snapshot.meta.shard;
         match &self.history {

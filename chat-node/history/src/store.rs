@@ -95,7 +95,7 @@ pub struct SegmentStore {
 #[derive(Default)]
 struct ShardState {
     catalog: Arc<Catalog>,
-    /// The chunk that contains `catalog`, or `None` if no catalog has been saved.
+    /// The chunk file in which `catalog` is stored, or `None` if it has not been saved yet.
     catalog_chunk: Option<ChunkRef>,
     /// The contents of the latest chunks, cached in memory.
     recent: BTreeMap<ChunkRef, Arc<Vec<u8>>>,
@@ -145,8 +145,8 @@ impl SegmentStore {
         Ok(store)
     }
 
-    /// Sets the other nodes from which history can be read. Used in rooms where each node stores its own
-    /// segments.
+    /// Enables reading history from other nodes. Used when each node has its own copy of the segments rather
+    /// than a shared store.
     #[must_use]
     pub fn with_replicas(self, replicas: Arc<dyn Replicas>) -> Self {
         Self { replicas, ..self }
@@ -160,13 +160,14 @@ impl SegmentStore {
         self.shards.keys().copied()
     }
 
-    /// Returns the shard's latest catalog known to this node. The catalog is always part of a durable
-    /// snapshot.
+    /// Returns the shard's catalog (its list of segments) from the latest durable snapshot known to this
+    /// node.
     pub fn catalog(&self, shard: ShardId) -> Arc<Catalog> {
         Arc::clone(&self.lock_shard(shard).catalog)
     }
 
-    /// Makes the catalog of a saved snapshot visible to readers, unless a later catalog is already known.
+    /// Replaces the shard's in-memory catalog with `catalog`, which a snapshot has saved as `file`. Does
+    /// nothing if a later catalog is already known.
     pub(crate) fn publish(&self, shard: ShardId, file: ChunkRef, catalog: Catalog) {
         let mut known = self.lock_shard(shard);
         if catalog.index > known.catalog.index {
@@ -203,7 +204,8 @@ impl SegmentStore {
         self.with_retries(|| query.execute(self))
     }
 
-    /// Calls `read`, and retries if a compaction replaced a chunk or a read from another node failed.
+    /// Calls `read`, and retries it after a transient error: a concurrent compaction replaced a chunk, or a
+    /// remote read failed.
     pub(crate) fn with_retries<T>(
         &self,
         read: impl Fn() -> Result<T, HistoryError>,
@@ -219,10 +221,10 @@ impl SegmentStore {
         }
     }
 
-    /// Returns whether a failed read can be retried.
+    /// Classifies a read error. Returns `true` if a retry can succeed: compaction has replaced the chunk, or
+    /// a remote read failed.
     ///
-    /// A retry can succeed if compaction has replaced the chunk, or if the read failed on another node. If
-    /// the unreadable chunk is still in the catalog, it is marked as damaged.
+    /// If the unreadable chunk is still in use, marks it as damaged and returns `false`.
     pub(crate) fn is_retryable_or_mark_damaged(&self, error: &HistoryError) -> Result<bool, HistoryError> {
         let HistoryError::Chunk { shard, file, error: cause } = error else {
             return Ok(matches!(error, HistoryError::Replica { .. }));
@@ -262,7 +264,8 @@ impl SegmentStore {
         Ok(bytes)
     }
 
-    /// Returns the segments of another node that stores the given inclusive range of positions.
+    /// Selects another node that stores the shard's messages in the inclusive range `positions`, and returns
+    /// a handle to its segments.
     pub(crate) fn remote_source(
         &self,
         shard: ShardId,
@@ -361,8 +364,8 @@ impl SegmentStore {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Calls `visit` for each message of the scanned conversation in the source's segments, up to position
-    /// `last`.
+    /// Calls `visit` for each message in the given segments that matches `scan`. Messages after position
+    /// `last` are skipped.
     fn scan_segments(
         &self,
         SegmentSource { chunks, catalog }: &SegmentSource,
@@ -400,8 +403,9 @@ impl SegmentStore {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Scans the older messages that this node does not store, up to position `cutoff`, by reading them from
-    /// another node.
+    /// Runs `scan` against another node, for the old messages that are not stored locally.
+    ///
+    /// `cutoff` is the last position that is missing locally.
     fn scan_remote(
         &self,
         (scan, cutoff): (&Scan, Position),

@@ -6,12 +6,14 @@ use chat_state::ids::ShardId;
 
 use crate::store::{HistoryError, SegmentStore};
 
-/// Minimum size reported for a failed read. Callers throttle by the reported size, so this acts as a retry
-/// backoff.
+/// Minimum number of bytes that a failed read is charged against the verifier's rate limit. The large value
+/// delays the retry.
 const FAILED_READ_COST_BYTES: u64 = 16 << 20;
 
-/// Number of consecutive failed reads after which a chunk is marked as damaged. Failures only count while the
-/// shard's catalog is readable.
+/// Number of consecutive failed reads after which a chunk is marked as damaged.
+///
+/// A failure does not count if the shard's catalog (its list of segments) is unreadable too, since that
+/// indicates a storage outage.
 const MAX_READ_FAILURES: u32 = 10;
 
 /// Verifies the checksums of all chunks, one chunk per step.

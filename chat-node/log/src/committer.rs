@@ -61,7 +61,8 @@ impl Committer {
         self.read_only
     }
 
-    /// Sets the node's incarnation, the ID that this run of the process received when it registered.
+    /// Sets the node's incarnation: the ID that the running process was assigned when it registered with the
+    /// cluster.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         // A local log knows the outcome of all requests when `commit` returns.
         let in_flight = self.producer.set_incarnation(incarnation);
@@ -122,8 +123,10 @@ impl Committer {
         valid
     }
 
-    /// Commits only the essential requests, using the space reserved for them, and rejects the rest. Used
-    /// while the disk is full.
+    /// Commits requests while the disk is full.
+    ///
+    /// Essential requests, such as those that close sessions or free space, are written to reserved space.
+    /// All other requests are rejected.
     fn commit_essential(
         &mut self,
         requests: Vec<PendingRequest>,
@@ -141,8 +144,8 @@ impl Committer {
         Ok(result)
     }
 
-    /// Makes one attempt to commit the requests. Returns `Some` with the uncommitted requests if the disk is
-    /// full.
+    /// Tries once to commit the requests. Returns `None` on success, or the uncommitted requests if the disk
+    /// is full.
     fn try_commit(
         &mut self,
         requests: Vec<PendingRequest>,

@@ -25,8 +25,8 @@ const LOCAL_TERM: u64 = 0;
 
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// The configured room name and number of shards. The member ID and lineage are used only when a new data
-    /// directory is created.
+    /// The identity of this node's log. The room name and shard count come from the configuration. The other
+    /// fields are used only to initialize a new data directory.
     pub identity: Identity,
     pub segment_bytes: u64,
     pub disk_reserve_bytes: u64,
@@ -69,9 +69,9 @@ pub struct Recovered {
     pub identity: Identity,
     /// The latest snapshot of each shard, or `None` for a shard without a snapshot.
     pub snapshots: BTreeMap<ShardId, Option<Snapshot>>,
-    /// The entries that no snapshot covers, in log order.
+    /// The log entries that follow the snapshots, in log order.
     ///
-    /// Apply them first. They are read lazily from WAL segments that compaction may remove.
+    /// The entries are read lazily from the WAL, so consume them before compaction can remove their segments.
     pub entries: Entries,
     pub report: RecoveryReport,
     /// Errors of damaged snapshots that were skipped in favor of older snapshots.
@@ -281,10 +281,11 @@ impl LocalLog {
         Ok(entries)
     }
 
-    /// Starts a new lineage (epoch) in every non-empty shard, and returns the entries that record it.
+    /// Starts a new lineage (log epoch) in every non-empty shard, and returns the entries that record it.
+    /// Call this once after opening the log.
     ///
-    /// Call this once after opening the log. The disk may have been restored from a backup, which cannot be
-    /// detected. The new lineage keeps new events from being mistaken for the lost ones.
+    /// The node cannot detect whether its disk was restored from a backup and has lost entries. Starting a
+    /// new epoch on every start ensures that new events are not confused with lost events.
     pub fn start_new_lineages(&mut self, now_ms: u64) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         self.read_lineages().map_err(CommitError::Fatal)?;
         let used = self.lineages.iter().filter(|(shard, _)| self.last_index(**shard) > Index(0));
@@ -293,7 +294,9 @@ impl LocalLog {
         self.commit(batches, SpacePolicy::AllowReserved, now_ms)
     }
 
-    /// Scans the WAL for entries that start a lineage (epoch), and records the latest lineage of each shard.
+    /// Scans the WAL to find the current lineage of each shard, and stores it in `self.lineages`.
+    ///
+    /// A lineage is an epoch number that increases whenever entries may have been lost.
     fn read_lineages(&mut self) -> Result<(), WalError> {
         for record in self.wal.reader(self.wal.start()) {
             let record = record?;
@@ -315,9 +318,9 @@ impl LocalLog {
         Ok(self.wal.probe_space(self.rejected_batch_bytes)?)
     }
 
-    /// Appends a mark record, which proves to recovery that all earlier records were fsynced.
+    /// Appends a marker record to the WAL, which tells crash recovery that all earlier records were fsynced.
     ///
-    /// Called when the log is idle and at graceful shutdown. A full disk is not an error.
+    /// Called when the log is idle and at graceful shutdown. If the disk is full, the marker is skipped.
     pub fn write_mark(&mut self) -> Result<(), CommitError> {
         match self.wal.write_mark() {
             Err(AppendError::Full) | Ok(()) => Ok(()),
@@ -362,9 +365,10 @@ impl LocalLog {
         Entries { reader: self.wal.reader(from), after }
     }
 
-    /// Returns the WAL position at which to read each shard's entries from its index in `from` onward.
+    /// Finds where to start reading the WAL, given the first wanted index of each shard in `from`.
     ///
-    /// Also returns the index of the last entry to skip in each shard.
+    /// Returns the WAL position, and for each shard the index of the last entry to skip. Both can be passed
+    /// to [`Self::entries`].
     pub fn cursor_for(
         &self,
         from: &BTreeMap<ShardId, Index>,
@@ -464,13 +468,13 @@ pub enum InstallError {
 /// Iterates over the entries of all shards in log order.
 pub struct Entries {
     reader: Reader,
-    /// Index of the last entry that was returned or is to be skipped, for each shard.
+    /// For each shard, the index after which iteration continues. Entries up to this index are skipped.
     after: BTreeMap<ShardId, Index>,
 }
 
 impl Entries {
-    /// Returns the WAL position of the next record, and the index of the last entry read or skipped in each
-    /// shard.
+    /// Returns the iterator's progress: the WAL position of the next record, and for each shard the index
+    /// after which iteration continues.
     pub fn cursor(&self) -> (Option<Cursor>, &BTreeMap<ShardId, Index>) {
         (self.reader.cursor(), &self.after)
     }

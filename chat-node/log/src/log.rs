@@ -40,9 +40,10 @@ pub trait Log: Send + Sync {
     /// of the requests was queued, and the error contains all of them.
     fn append(&self, from: SubscriberId, shard: ShardId, requests: Vec<Request>) -> Result<(), AppendError>;
 
-    /// Like [`Self::append`], but notifies only the nodes that `hint_for` selects instead of all nodes.
+    /// Like [`Self::append`], but wakes only the nodes returned by `hint_for` to read the new entries,
+    /// instead of all nodes.
     ///
-    /// An implementation without selective notification does not call `hint_for`.
+    /// Implementations that always notify all nodes do not call `hint_for`.
     fn append_with_hint(
         &self,
         from: SubscriberId,
@@ -61,13 +62,14 @@ pub trait Log: Send + Sync {
         Box::pin(async { self.status().last_indexes() })
     }
 
-    /// Sets the node's incarnation, the ID that this run of the process received when it registered.
+    /// Sets the node's incarnation: the ID that the running process was assigned when it registered with the
+    /// cluster.
     ///
-    /// All later requests carry the incarnation. Earlier requests, except the registration itself, are
+    /// All later requests carry this ID. Until it is set, every request other than the registration is
     /// rejected with [`RejectReason::NotRegistered`].
     fn set_incarnation(&self, incarnation: Incarnation);
 
-    /// Notifies the log of the room's current feature level, which every node supports.
+    /// Notifies the log of the current feature level: the log format version that all nodes support.
     fn set_feature_level(&self, _level: FeatureLevel) {}
 
     /// Stores a snapshot of a shard, then compacts the entries that it covers.
@@ -106,8 +108,8 @@ pub type CommittedBatch = Arc<[(ShardId, Arc<Entry>)]>;
 pub enum Delivery {
     /// Entries that are committed and durable, and may be acknowledged to clients.
     Committed(CommittedBatch),
-    /// The entries in the next delivery were found by periodic polling, without a notification from the
-    /// writer.
+    /// Signals that the next batch of entries was discovered by periodic polling, because no notification
+    /// arrived from the node that wrote it.
     FoundByPolling,
     /// The request was rejected and will never be committed. Sent only to the subscriber that appended it.
     Rejected { shard: ShardId, request: Request, reason: RejectReason },
@@ -196,7 +198,8 @@ pub struct LogStatus {
     /// The shard that needs a snapshot before the oldest log file can be removed, if any.
     pub compaction_blocked_by: Option<ShardId>,
     pub read_only: Option<RejectReason>,
-    /// Whether the disk is nearly full. Set only by logs that cannot accept any write once the disk is full.
+    /// Whether the disk is nearly full. Reported only by log implementations for which a full disk blocks all
+    /// writes.
     pub is_short_of_space: bool,
     pub leadership: Leadership,
     /// Start time of the disk operation in progress, in milliseconds on the monotonic clock. `None` if no

@@ -38,7 +38,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct RaftStore {
     node: Arc<Node>,
-    /// Whether all members support `ProposeWithHint` requests, so that this node may send them.
+    /// Whether this node may send `ProposeWithHint` requests, which name the nodes to notify of an entry. Set
+    /// once all members support them.
     hints_enabled: AtomicBool,
 }
 
@@ -207,11 +208,10 @@ impl Store for RaftStore {
 }
 
 impl RaftStore {
-    /// Returns the IDs of the members that `hint` lists as recipients of a proposal, or `None` to notify all
-    /// members.
+    /// Returns the IDs of the Raft members to notify of a proposal, which `hint` lists.
     ///
-    /// The result is also `None` if hints are disabled, or a listed node has only just started and is not
-    /// known yet.
+    /// Returns `None` if all members must be notified. This includes the cases where selective notification
+    /// is disabled, or a listed node has just started and its member ID is not known yet.
     fn hinted_members(&self, hint: &Hint) -> Option<Vec<u64>> {
         let (Hint::Nodes(nodes), true) = (hint, self.hints_enabled.load(Ordering::Relaxed)) else {
             return None;
@@ -221,8 +221,9 @@ impl RaftStore {
         nodes.iter().map(|node| live.iter().find_map(|(id, live)| (live == node).then_some(*id))).collect()
     }
 
-    /// Requests a purge of the shard that prevents deleting the oldest log file, if a snapshot already covers
-    /// all of the shard's entries.
+    /// Requests a Raft log purge for the shard whose entries prevent deletion of the oldest log file.
+    ///
+    /// Does nothing unless a snapshot already covers all of that shard's entries.
     fn purge_blocking_shard(&self) {
         let Some(shard) = self.node.disk_health.compaction_blocked_by().map(ShardId) else { return };
         let Some(group) = self.node.group(shard) else { return };
@@ -239,10 +240,11 @@ impl RaftStore {
         }
     }
 
-    /// Proposes an empty entry to each shard whose log ends with a blank or membership entry.
+    /// Proposes an empty entry to each shard whose log ends with a Raft-internal (blank or membership) entry.
     ///
-    /// A snapshot must end at a normal entry, so it could not cover those entries otherwise. All such shards
-    /// are handled at once, because each would in turn prevent deleting the same log file.
+    /// A snapshot must end at a normal entry, so trailing internal entries cannot be compacted until a normal
+    /// entry follows. All such shards are handled at once, because each of them would otherwise block
+    /// deletion of the same log file in turn.
     fn propose_empty_entries(&self) {
         let groups = self.node.shards().zip(&self.node.groups);
         for (shard, _) in groups.filter(|(_, group)| group.state_machine.ends_with_internal_entry()) {
@@ -253,10 +255,10 @@ impl RaftStore {
         }
     }
 
-    /// Waits until Raft has registered the snapshot at `snapshot_index`, and then purges the log up to
-    /// `upto`.
+    /// Purges the shard's Raft log up to `upto`, after waiting for Raft to learn of the snapshot at
+    /// `snapshot_index`.
     ///
-    /// Raft purges only entries that a registered snapshot covers.
+    /// The wait is needed because Raft only purges entries that are covered by a snapshot it knows of.
     async fn purge_after_snapshot(&self, shard: ShardId, snapshot_index: u64, upto: LogId) {
         let Some(group) = self.node.group(shard) else { return };
         let mut metrics = group.raft.metrics();

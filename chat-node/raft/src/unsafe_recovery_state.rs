@@ -14,11 +14,12 @@ use chat_log::{
 
 use crate::messages::LogEnd;
 
-/// How long a member may go without responding before it counts as unreachable. No member counts as
-/// unreachable until polling has run for this long.
+/// Time without a response after which a member is considered unreachable. No member is considered
+/// unreachable before it has been polled for this long.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Tracks the progress of a requested unsafe recovery, and how complete the other members' logs are.
+/// Tracks the state of unsafe recovery (forced reconfiguration after a loss of quorum): whether it was
+/// requested, and how up to date the other members' logs are.
 pub(crate) struct UnsafeRecoveryTracker {
     identity: Identity,
     disk: Arc<dyn Disk>,
@@ -28,7 +29,8 @@ pub(crate) struct UnsafeRecoveryTracker {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) polling_since: Option<Duration>,
-    /// The monotonic time of each member's last response, and the log ends that it reported, by member ID.
+    /// The last response of each member, keyed by member ID: when it arrived (monotonic time), and where the
+    /// member's Raft logs end.
     pub(crate) last_responses: BTreeMap<u64, (Duration, Vec<LogEnd>)>,
     pub(crate) request: RecoveryRequest,
 }
@@ -51,8 +53,8 @@ impl UnsafeRecoveryTracker {
         self.state.lock().expect("no thread panics while it holds the recovery state")
     }
 
-    /// Returns whether an unsafe recovery was requested. If so, this member is about to become the only
-    /// voter, and no other member may be promoted.
+    /// Returns whether an unsafe recovery (a forced reconfiguration with this member as the only voter) was
+    /// requested. While this is true, no other member may be promoted.
     pub(crate) fn is_requested(&self) -> bool {
         self.state().request != RecoveryRequest::None
     }

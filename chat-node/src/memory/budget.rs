@@ -12,23 +12,25 @@ use contract::{
 
 use super::cgroup::Cgroup;
 
-/// The memory limit above which buffers stop growing, because more memory does not make a node faster. The
-/// replay buffer is the exception.
+/// Cap on the memory limit from which buffer sizes are derived, because larger buffers do not make a node
+/// faster.
+///
+/// The cap does not apply to the replay buffer, which holds events for resuming clients.
 pub(super) const MAX_USEFUL_MEMORY_BYTES: u64 = 1024 * MIB;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
     pub(crate) segments: MemoryLimits,
     pub(crate) replay: ReplayBudget,
-    /// Maximum size of a shard's messages that are held only in memory. At this size, a worker stops
+    /// Maximum size of a shard's tail (the messages held only in memory). At this size, a worker stops
     /// accepting new messages.
     ///
-    /// The size is measured by the history's own accounting.
+    /// The limit applies to the size that the history code calculates, not to measured memory use.
     pub(crate) max_tail_bytes: u64,
-    /// Size of a shard's messages held only in memory at which a snapshot is triggered.
+    /// Number of bytes in a shard's tail (the messages held only in memory) that triggers a snapshot.
     pub(crate) tail_snapshot_threshold_bytes: u64,
     pub(crate) segment_options: SegmentOptions,
-    /// Size of a shard's log entries at which a snapshot is triggered. A Raft log keeps twice this amount in
+    /// Number of bytes in a shard's log that triggers a snapshot. A Raft log keeps twice this amount in
     /// memory.
     pub(crate) snapshot_bytes: u64,
     /// Maximum size of the additional log entries that a Raft log retains for a lagging member.
@@ -49,9 +51,10 @@ fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a small number")
 }
 
-/// Returns log options whose append queue and subscriber buffers are sized for the memory limit.
+/// Returns log options whose append queue and subscriber buffers are scaled to the memory limit.
 ///
-/// Queued data uses nearly three times as much memory as its accounted size.
+/// The sizes are small fractions of the limit, because queued data uses nearly three times as much memory as
+/// is counted against them.
 pub(crate) fn log_queue_options() -> HandleOptions {
     let share = |part: u64| to_usize((capped_limit_bytes() / part).max(2 * MIB));
     HandleOptions {
@@ -61,16 +64,17 @@ pub(crate) fn log_queue_options() -> HandleOptions {
     }
 }
 
-/// Returns the options of a shared log with the queue sizes adjusted to the memory limit.
+/// Returns a copy of `options` whose queue sizes are scaled to the memory limit.
 pub(crate) fn with_log_queue_sizes(options: &SharedOptions) -> SharedOptions {
     let HandleOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
     SharedOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
-/// Returns the number of channel events to retain for resuming clients, so that they use about an eighth of
+/// Returns how many channel events to retain for resuming clients. The events use about an eighth of
 /// `limit_bytes`.
 ///
-/// An event's size grows with the number of workers, because workers share only its message.
+/// More workers mean fewer events, because each worker has its own copy of an event and shares only the
+/// message in it.
 fn replay_budget(limit_bytes: u64, shards: u64, workers: u64) -> ReplayBudget {
     let full = ReplayBudget::FULL.0;
     let event_bytes = 340 + 172 * workers;

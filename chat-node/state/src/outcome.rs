@@ -24,17 +24,20 @@ pub enum Refusal {
     Gap {
         expected: u64,
     },
-    /// The shard does not accept proposals from this run (incarnation) of the node. The node must register
-    /// again.
+    /// The proposal comes from a node process that is not registered, or whose registration was dropped. The
+    /// node must register again.
     UnknownNode,
     /// The session was closed, or has since been resumed on another connection.
     StaleSession,
-    /// The user has quit and was removed from this shard, or the shard cannot rule that out.
+    /// The user is unknown to this shard, usually because the user has quit.
+    ///
+    /// Also returned if the proposal is so old that the shard can no longer tell whether the user has quit.
     UnknownUser,
     /// The command is invalid, or was sent to the wrong kind of shard.
     Malformed,
-    /// The command would change nothing, for example because it sets a mode that is already set. Outdated
-    /// expiries and settings revisions also get this result.
+    /// The command has no effect, for example because it sets a mode that is already set.
+    ///
+    /// Also returned for an expiry command that is outdated, and for settings with an outdated revision.
     NoChange,
 
     // Directory.
@@ -105,7 +108,8 @@ pub enum Refusal {
     Duplicate {
         position: Position,
     },
-    /// The message ID is too old to be checked for duplicates.
+    /// The message ID is older than the deduplication window, so the message cannot be checked for being a
+    /// duplicate.
     DuplicateWindow,
     /// The message ID was already used for a different message.
     IdReused,

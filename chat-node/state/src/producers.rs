@@ -17,16 +17,19 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producers {
     active: BTreeMap<Incarnation, Producer>,
-    /// The highest node incarnation (process run) that was dropped. All incarnations up to this one are
-    /// rejected unless they are in `active`, even if they never proposed to this shard.
+    /// The highest ID of a node process that was dropped.
+    ///
+    /// Proposals from this or any lower ID are rejected unless the ID is in `active`. This includes processes
+    /// that never proposed to this shard.
     dropped_through: Incarnation,
 }
 
-/// A shard's record of the proposals from one incarnation (process run) of a node.
+/// The state that a shard keeps for each node process that sends it proposals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producer {
     pub last_sequence: u64,
-    /// Highest position of the directory shard that the node has reported in a proposal.
+    /// The highest position in the directory shard (shard 0) that the node had applied when it made a
+    /// proposal.
     pub directory_seen: Position,
 }
 
@@ -56,8 +59,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Like [`Self::admit`], but rejects nodes that are not registered. Used by the directory shard, where
-    /// nodes register explicitly.
+    /// Like [`Self::admit`], but rejects an unknown node instead of adding it. Used by the directory shard
+    /// (shard 0), with which nodes must register first.
     pub(crate) fn admit_registered(
         &mut self,
         stamp: ProducerStamp,
@@ -82,14 +85,16 @@ impl Producers {
         !was_dropped
     }
 
-    /// Returns whether `incarnation` is too old to be added as a new producer. Incarnation 0 identifies no
-    /// node and is never added.
+    /// Returns whether the node process with this ID is too old to be accepted, because it or a newer process
+    /// was already dropped.
+    ///
+    /// Also returns `true` for 0, which is not a valid ID.
     fn is_too_old(&self, incarnation: Incarnation) -> bool {
         incarnation <= self.dropped_through || incarnation == Incarnation(0)
     }
 
-    /// Returns the highest position of the directory shard that all active nodes have reported seeing, or 0
-    /// if no node is active.
+    /// Returns the position in the directory shard (shard 0) that every active node has reached, according to
+    /// its proposals. Returns 0 if no node is active.
     pub fn min_directory_seen(&self) -> Position {
         self.active.values().map(|producer| producer.directory_seen).min().unwrap_or(Position(0))
     }

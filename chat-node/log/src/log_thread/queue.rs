@@ -49,7 +49,8 @@ struct State {
     items: VecDeque<QueueItem>,
     requests: usize,
     bytes: usize,
-    /// Whether a lagging subscriber has emptied its buffer since the last dequeue.
+    /// Whether a lagging subscriber has emptied its buffer since the last dequeue. If so, the storage thread
+    /// wakes up even if no item is queued.
     subscriber_drained: bool,
     /// Whether the storage thread is waiting on the condition variable.
     is_consumer_waiting: bool,

@@ -21,25 +21,26 @@ use tokio::{
 use super::store::{Batch, Reader, StoreError};
 use crate::backoff::Backoff;
 
-/// Maximum time that a node waits for a hint (a wake-up notification) before it reads new entries anyway.
+/// Maximum time that a reader waits for a wake-up notification (hint) before it polls for new entries.
 pub const HINT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Number of reads after which a node re-evaluates whether waiting for hints (targeted wake-up notifications)
-/// saves enough reads.
+/// Number of reads in one evaluation window. After each window, the reader checks whether it still saves
+/// enough reads by sleeping until it is notified.
 const EVALUATION_WINDOW_READS: usize = 32;
-/// Minimum number of entries that the reads of one evaluation window must return for the node to keep waiting
-/// for hints.
+/// Minimum number of entries that [`EVALUATION_WINDOW_READS`] reads must return for batching to pay off. With
+/// fewer entries, the reader goes back to waking up for every entry.
 ///
-/// A read triggered by a hint costs more than a normal read, so saving only a quarter of the reads is not
-/// enough.
+/// The value requires batching to save a third of the reads. A quarter would not be enough, because a read
+/// that waits for a notification costs more than a normal read.
 const MIN_ENTRIES_PER_WINDOW: usize = 48;
-/// How long a node stops using hints (targeted wake-up notifications) after they saved too few reads.
+/// How long a reader wakes up for every entry after waiting for notifications (hints) turned out to save too
+/// few reads.
 const HINT_COOLDOWN: Duration = Duration::from_secs(1);
 
 /// Reads entries from the store and sends them to `batches` until the receiver is dropped.
 ///
-/// `hint_recipient` holds this node's incarnation while the node may wait for hints (targeted wake-up
-/// notifications).
+/// `hint_recipient` holds the ID under which this node receives wake-up notifications (hints). While it is
+/// `None`, the reader wakes up for every entry instead.
 pub(super) async fn run_reader<R: Reader>(
     mut reader: R,
     batches: mpsc::Sender<Result<Batch, StoreError>>,
@@ -83,11 +84,13 @@ fn hint_timeout() -> Duration {
     HINT_TIMEOUT
 }
 
-/// Moves the entries of the directory shard (shard 0) to the end of the batch.
+/// Reorders a batch so that the entries of the directory shard (users and sessions) come last.
 ///
-/// The node may have been woken by a new session. Messages written while the node slept are older than that
-/// session and must be in its history, so they are applied first. This is safe because workers hold back
-/// entries that depend on the directory shard.
+/// A sleeping node may be woken by a directory entry that opens a session. Channel messages written in the
+/// meantime predate that session and must appear in its history, so they are applied first.
+///
+/// The reordering is safe, because workers delay any channel entry until the directory entries that it
+/// depends on are applied.
 fn move_directory_entries_last(mut batch: Batch) -> Batch {
     batch.entries.sort_by_key(|entry| entry.shard.is_directory());
     batch
@@ -95,8 +98,10 @@ fn move_directory_entries_last(mut batch: Batch) -> Batch {
 
 #[derive(Clone, Copy, Debug)]
 enum WaitMode {
-    /// The reader wakes for every new entry. `reads` counts the reads since `since`, which lies in the future
-    /// while hints are temporarily disabled.
+    /// The reader wakes up for every new entry.
+    ///
+    /// `reads` counts the reads since `since`, to detect a busy room. Setting `since` to a future time keeps
+    /// the reader in this mode until then.
     ForEntries {
         since: Instant,
         reads: usize,
@@ -140,7 +145,10 @@ mod tests {
     use super::*;
     use crate::shared::{log_thread::SharedOptions, store::StoredEntry};
 
-    /// Simulates 1,000 identical reads and returns how many of them leave the reader waiting for hints.
+    /// Simulates 1,000 reads, `every_ms` apart, that each return `entries` entries. Returns how many of them
+    /// leave the reader in [`WaitMode::ForHints`].
+    ///
+    /// `is_by_timer` is whether the reads are triggered by a timeout rather than a notification.
     fn count_hinted_waits(mut waiting: WaitMode, every_ms: u64, entries: usize, is_by_timer: bool) -> usize {
         let entry = StoredEntry { shard: ShardId(1), index: Index(1), time_ms: 0, payload: Vec::new() };
         let (batch, mut now) =

@@ -42,7 +42,7 @@ use segment::{EntryRange, Segment, create_segment, min_volume_bytes, to_append_e
 
 use crate::disk::{Disk, DiskFile, is_out_of_space};
 
-/// Group ID of the directory shard.
+/// WAL group ID of the directory shard, which stores users and accounts.
 const DIRECTORY_GROUP: u16 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,13 +144,13 @@ pub struct Wal {
     retain_from: u64,
     /// Whether the last record is a [`RecordKind::Mark`].
     ends_with_mark: bool,
-    /// Whether the next append should start a new segment because the active segment is old. Set by
-    /// [`Self::compact`].
+    /// Whether the next append should start a new segment, because the active segment has been in use for too
+    /// long. Set by [`Self::compact`].
     is_active_segment_old: bool,
-    /// The highest index passed to [`Self::compact`] for the directory shard.
+    /// The highest index passed to [`Self::compact`] for the directory shard (shard 0).
     ///
-    /// It is tracked separately from `groups`, where a purge record raises the index before `compact` is
-    /// called.
+    /// `compact` needs the index of its previous call. The index in `groups` cannot be used for this, because
+    /// a purge record raises it before `compact` is called.
     directory_compacted_index: u64,
     broken: bool,
 }
@@ -228,11 +228,10 @@ impl Wal {
         result
     }
 
-    /// Appends a mark record, which proves to recovery that all earlier records were fsynced. Does nothing if
-    /// the last record is already a mark.
+    /// Appends a marker record, which tells crash recovery that all earlier records were fsynced.
     ///
-    /// Corruption of those records is then not mistaken for a torn write. Called when the log is idle and at
-    /// graceful shutdown.
+    /// Recovery can then distinguish corruption of those records from a torn write. Called when the log is
+    /// idle and at graceful shutdown. Does nothing if the last record is already a marker.
     pub fn write_mark(&mut self) -> Result<(), AppendError> {
         if self.ends_with_mark {
             return Ok(());
@@ -311,8 +310,8 @@ impl Wal {
         self.remove_compacted().map_err(AppendError::Fatal)
     }
 
-    /// Returns copies of each group's latest purge, vote and commit records, which every new segment starts
-    /// with.
+    /// Returns the records that are copied to the start of every new segment: the latest purge, vote and
+    /// commit record of each Raft group.
     fn records_to_carry_over(&self) -> Batch {
         let mut batch = Batch::default();
         for (group, state) in &self.groups.0 {
@@ -335,9 +334,9 @@ impl Wal {
     /// Records that a durable snapshot covers `group` up to `index`, and removes the segments that are no
     /// longer needed.
     ///
-    /// The directory shard is snapshotted at regular intervals. Its second snapshot within one segment
-    /// schedules a rotation. Otherwise, the active segment of a quiet room could retain deleted messages for
-    /// years.
+    /// Also limits the age of the active segment, which in a quiet room could otherwise retain deleted
+    /// messages for years. The periodic snapshots of the directory shard (shard 0) serve as the timer: the
+    /// second one within a segment schedules a rotation.
     pub fn compact(&mut self, group: u16, index: u64) -> Result<(), WalError> {
         if group == DIRECTORY_GROUP {
             let first = self.active().entries.get(&group).map(|range| range.first);
@@ -351,8 +350,8 @@ impl Wal {
         self.remove_compacted()
     }
 
-    /// Protects the segment with this sequence number and all later segments from removal, for a reader.
-    /// `None` lifts the protection.
+    /// Prevents removal of the segments from `sequence` onward, because a reader still needs them. `None`
+    /// allows their removal again.
     pub fn retain_from(&mut self, sequence: Option<u64>) -> Result<(), WalError> {
         self.retain_from = sequence.unwrap_or(u64::MAX);
         self.remove_compacted()
@@ -386,7 +385,8 @@ impl Wal {
         !is_active && !is_needed_by_reader && self.uncovered_entries(oldest).next().is_none()
     }
 
-    /// Returns the groups whose entries in `segment` are not all covered by a snapshot, with their index ranges.
+    /// Returns the groups (shards) that have entries in `segment` that are newer than their latest snapshot.
+    /// Each is paired with the range of its entries in the segment.
     fn uncovered_entries<'a>(&'a self, segment: &'a Segment) -> impl Iterator<Item = (u16, EntryRange)> + 'a {
         let covers = |group: &u16| self.groups.0.get(group).map_or(0, |group| group.compacted);
         segment
@@ -396,10 +396,10 @@ impl Wal {
             .map(|(group, range)| (*group, *range))
     }
 
-    /// Returns the group that needs a snapshot before the oldest segment can be removed.
+    /// Returns the group (shard) that needs a snapshot before the oldest segment can be removed.
     ///
-    /// If several groups do, returns the one whose entries start first in that segment. Returns `None` if no
-    /// completed segment is waiting for a snapshot.
+    /// If there are several, returns the group with the earliest entry in that segment. Returns `None` if
+    /// there is no such group, or the oldest segment is still being written.
     pub fn compaction_blocking_group(&self) -> Option<u16> {
         if self.segments.len() < 2 {
             return None;
@@ -409,8 +409,8 @@ impl Wal {
             .map(|(group, _)| group)
     }
 
-    /// Checks whether a batch of `needed_bytes` fits without using the reserve. Starts a new segment if
-    /// necessary.
+    /// Checks that a batch of `needed_bytes` can be written without using the space reserved for a full disk.
+    /// Starts a new segment if necessary.
     pub fn probe_space(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
         if self.broken {
             return Err(AppendError::Fatal(WalError::Broken));
@@ -434,8 +434,8 @@ impl Wal {
         })
     }
 
-    /// Returns whether the disk is nearly full. This lists the directory, so it is too slow to call for every
-    /// batch.
+    /// Returns whether the disk is nearly full. Too slow to call for every batch, because it lists the files
+    /// in the log's directory.
     pub fn is_short_of_space(&self) -> io::Result<bool> {
         let active = self.active();
         segment::is_short_of_space(&*self.disk, &self.options, active.capacity.saturating_sub(active.end))

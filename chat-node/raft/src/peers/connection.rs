@@ -246,7 +246,7 @@ mod tests {
 
     use super::*;
 
-    /// A handler that sends nothing and expects nothing.
+    /// A connection handler for tests that neither sends nor expects any frames.
     struct Idle(Notify);
 
     impl ConnectionHandler for Idle {
@@ -272,8 +272,9 @@ mod tests {
         }
     }
 
-    /// Drives a connection to a node of cluster 2. Returns why the connection ended, and all frames that the
-    /// peer received.
+    /// Runs a connection to a peer whose cluster ID is 2. `ours` is this node's cluster ID in the handshake.
+    ///
+    /// Returns why the connection ended, and all frames that the peer received.
     async fn connect_to_cluster_2(
         ours: Option<u64>,
         known: watch::Receiver<Option<u64>>,

@@ -29,7 +29,11 @@ const DIRECTIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const DIRECTIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl SplitHistoryState {
-    /// Loads the split history state from the history catalogs and pending imports in `store`.
+    /// Determines which message history this node has on disk, from the snapshots and pending backup imports
+    /// in `store`.
+    ///
+    /// `is_enabled` is whether the node is configured to split history across members instead of storing all
+    /// of it.
     pub(crate) fn load(
         store: &SnapshotStore,
         me: MemberId,
@@ -61,11 +65,11 @@ impl SplitHistoryState {
         Ok(state)
     }
 
-    /// Checks that a received snapshot omits no history that this node must keep, and records the snapshot's
-    /// `cutoff`.
+    /// Validates a snapshot from another node before it is saved, and records its `cutoff`. Fails if the
+    /// snapshot lacks messages that this node must keep.
     ///
-    /// The snapshot has no history up to `cutoff`. `skipped` is the part that this node chose not to
-    /// download. See [`Node::prepare_snapshot_save`] for local snapshots.
+    /// The snapshot contains no messages up to `cutoff`. This node itself chose not to download those up to
+    /// `skipped`. See [`Node::prepare_snapshot_save`] for local snapshots.
     fn prepare_received_snapshot(
         &mut self,
         shard: ShardId,
@@ -84,10 +88,11 @@ impl SplitHistoryState {
 }
 
 impl ShardState {
-    /// Returns the position up to which this node may omit history from a received snapshot.
+    /// Returns the position up to which this node may leave out old messages from a received snapshot.
     ///
-    /// A member that was told to hold its current history may also omit older history, unless it has a
-    /// complete copy.
+    /// This is the position that the voters have stored, if the leader has allowed this node to delete its
+    /// copy. The same applies if the node must retain its copy for now, but that copy is not complete.
+    /// Otherwise, nothing may be left out.
     fn max_skippable_cutoff(&self) -> Cutoff {
         let ShardInventory { cutoff, end, .. } = self.holding();
         let is_whole_copy = cutoff.is_none() && !end.is_none();
@@ -104,7 +109,8 @@ impl ShardState {
         }
     }
 
-    /// Records the history that `catalog` lists as stored, unless a later snapshot is already recorded.
+    /// Updates the range and size of the locally stored history from a snapshot's `catalog`. Ignores the
+    /// catalog of an outdated snapshot.
     fn record_catalog(&mut self, catalog: &Catalog) {
         if catalog.index >= self.snapshot_index {
             let end = Cutoff { position: catalog.through, lineage: catalog.lineage };
@@ -120,12 +126,13 @@ impl ShardState {
 }
 
 impl Node {
-    /// Checks that a snapshot deletes no history that this node must keep. Must be called before the snapshot
-    /// is saved.
+    /// Validates a local snapshot before it is saved, and returns its catalog (list of history segments), if
+    /// any.
     ///
-    /// The check is needed because the leader's instructions may have changed since the snapshot was built.
-    /// On success, the history to be deleted is immediately reported as missing. Returns the snapshot's
-    /// history catalog, if it has one.
+    /// Fails if the snapshot would delete messages that this node must keep. The leader may have changed that
+    /// requirement since the snapshot was built.
+    ///
+    /// On success, the node immediately stops reporting the affected messages as stored.
     pub(crate) fn prepare_snapshot_save(&self, new: &NewSnapshot) -> Result<Option<Catalog>, SnapshotError> {
         let first = new.new_chunks.first().filter(|chunk| chunk.to_ref().is_catalog());
         let Some(catalog) = first.and_then(|chunk| Catalog::decode(&chunk.bytes).ok()) else {
@@ -148,8 +155,9 @@ impl Node {
         Ok(Some(catalog))
     }
 
-    /// Records the history in a snapshot that was saved. Also removes the shard's backup import if it is no
-    /// longer needed.
+    /// Updates the record of which messages this node stores, after a snapshot with `catalog` was saved.
+    ///
+    /// Also cleans up the shard's history import from a backup, once it is no longer needed.
     pub(crate) async fn on_snapshot_saved(&self, shard: ShardId, catalog: &Catalog) {
         let should_end_import = {
             let mut state = self.history();
@@ -175,11 +183,11 @@ impl Node {
         }
     }
 
-    /// Returns the position up to which this node skips history when it downloads a snapshot.
+    /// Waits for the leader to say which history this node must keep, and returns the position up to which a
+    /// snapshot download leaves out old messages. Fails on timeout.
     ///
-    /// A new member of a large room could not store all history, and downloading it would delay startup. The
-    /// member copies the history of its assigned shards later. Fails if the leader's instructions do not
-    /// arrive in time.
+    /// The full history of a large room may not fit on a new member, and downloading it would delay startup.
+    /// The member later copies the history of the shards assigned to it.
     pub(crate) async fn history_to_skip(&self, shard: ShardId) -> Result<Cutoff, String> {
         let waiting = async {
             loop {
@@ -193,8 +201,9 @@ impl Node {
         cutoff.map_err(|_| "the leader has not yet told this node which history to keep".to_owned())
     }
 
-    /// Returns the position up to which a snapshot download may skip history, or `None` if the leader has
-    /// sent no recent instructions.
+    /// Returns the position up to which this node may leave out old messages when it downloads a snapshot.
+    ///
+    /// Returns `None` if the leader has not recently told this node which history to keep.
     fn try_history_to_skip(&self, state: &SplitHistoryState, shard: ShardId) -> Option<Cutoff> {
         if self.group(shard).is_none() || !state.is_room_split() || self.is_voter_in(shard) {
             return Some(Cutoff::default());
@@ -204,9 +213,10 @@ impl Node {
         has_fresh_directive.then(|| local.max_skippable_cutoff())
     }
 
-    /// Saves the snapshot received from member `from`, and records the history that it contains.
+    /// Saves the snapshot received from member `from`, and updates the record of which messages this node
+    /// stores.
     ///
-    /// Both steps run as one job, so a lost connection cannot cancel the work halfway.
+    /// Both steps run in a single job, so that a lost connection cannot cancel one without the other.
     pub(crate) async fn save_received_snapshot(
         &self,
         from: MemberId,

@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Node {
-    /// Decides which members keep or delete the history of `shard`, which this node leads.
+    /// Recomputes which members must keep the message history of `shard`, and which may delete their copy.
+    /// Called on the shard's leader.
     ///
     /// `target_voters` are the members that should be the shard's voters.
     pub(crate) fn update_history_decision(
@@ -54,7 +55,8 @@ impl Node {
         self.history().shard_mut(shard).decision = None;
     }
 
-    /// Returns whether the learners in `voters` have copied enough history to be promoted.
+    /// Returns whether the learners in the proposed voter set `voters` have copied enough of the shard's
+    /// message history to be promoted.
     pub(crate) fn learners_have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
         #[cfg(feature = "mutations")]
         if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::PromotionBeforeCopy) {
@@ -70,8 +72,10 @@ impl Node {
         decision.is_some_and(|decision| decision.may_promote(voters, &state.fresh_holdings(shard)))
     }
 
-    /// Returns the voters that `shard` should have, given its `current` voters. Returns `None` unless the
-    /// shard's history is split across members.
+    /// Returns the voters that the balanced placement assigns to `shard`, or `current` if no placement was
+    /// computed for these voters.
+    ///
+    /// Returns `None` if every member stores the shard's full history, so that placement does not matter.
     pub(crate) fn placed_voters(&self, shard: ShardId, current: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
         let state = self.history();
         let placed = state.shard(shard).placement.as_ref().filter(|(found, _)| found == current);
@@ -79,10 +83,10 @@ impl Node {
             .then(|| placed.map_or(current, |(_, chosen)| chosen).clone())
     }
 
-    /// Computes an even distribution of voters over the members. Returns the current and the target voters of
-    /// each channel shard.
+    /// Balances the Raft voters of all channel shards evenly across the members. Returns
+    /// `(current_voters, target_voters)` for each channel shard.
     ///
-    /// The `excluded` member is treated as if it had left the room.
+    /// The `excluded` member is treated as if it had left the cluster.
     pub(super) fn compute_even_placement(
         &self,
         excluded: Option<u64>,

@@ -39,19 +39,20 @@ impl Node {
         Some(stored)
     }
 
-    /// Returns the IDs of the shards whose older history is missing on this node.
+    /// Returns the IDs of the shards whose older messages are not stored on this node, as
+    /// `(available, unavailable)`.
     ///
-    /// The first list has the shards whose history is available from a responsive member. The second list has
-    /// the rest.
+    /// A shard is available if a reachable member stores its full history.
     pub fn shards_with_missing_history(&self) -> (Vec<u16>, Vec<u16>) {
         let state = self.history();
         let lacking = self.shards().filter(|shard| !state.shard(*shard).holding().cutoff.is_none());
         lacking.map(|shard| shard.0).partition(|shard| state.is_full_history_available(ShardId(*shard)))
     }
 
-    /// Returns why `member` cannot be removed yet, if the other members cannot take over its history.
+    /// Checks whether the other members can take over the message history that `member` stores. If they
+    /// cannot, returns the reason for rejecting its removal.
     ///
-    /// Returns `None` for an unresponsive member, which must be replaced in any case.
+    /// An unresponsive member can always be removed, because it must be replaced in any case.
     pub(crate) fn reason_to_reject_removal(&self, member: u64) -> Option<String> {
         if !self.history().is_room_split() {
             return None;

@@ -14,10 +14,12 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum number of deleted accounts handled per run. Each account makes every shard scan its channels.
+/// Maximum number of deleted accounts that one run of the background job processes. The limit bounds the
+/// load, because every shard scans its channels for each account.
 const MAX_DELETED_ACCOUNTS_PER_RUN: usize = 16;
 
-/// Removes a user who has quit from every shard that may know the user, and then releases the nick.
+/// Background job that cleans up after a user has quit. Removes the user from every shard that may have state
+/// for it, and then releases the nick.
 pub(crate) fn remove_closing_user(
     worker: &Worker,
     user: UserId,
@@ -57,8 +59,8 @@ pub(crate) fn remove_closing_user(
     }
 }
 
-/// Notifies every channel shard of deleted accounts, and then removes those accounts from the directory
-/// shard.
+/// Background job that notifies every channel shard of deleted accounts. Once all have been notified, it
+/// removes the accounts from the directory shard (users and accounts).
 pub(crate) fn propagate_account_deletions(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     for (account, ended) in worker.replicas.directory().deleted_accounts().take(MAX_DELETED_ACCOUNTS_PER_RUN)
     {
@@ -87,8 +89,9 @@ pub(crate) fn announce_away(worker: &Worker, job_requests: &mut JobRequests<'_>)
     }
 }
 
-/// Erases the messages of deleted accounts that predate account numbers. These messages are identified by
-/// user ID.
+/// Background job that erases the messages of deleted legacy accounts.
+///
+/// These accounts have no numeric account ID, so their messages are found by user ID.
 pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     let users = worker.replicas.directory().users_to_erase();
     if users.is_empty() {

@@ -26,14 +26,15 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum number of recent messages to scan in a direct conversation when looking for those a user missed.
+/// Maximum number of messages read from a direct conversation to find the messages that a user missed while
+/// offline.
 const MAX_PLAYBACK_SCAN_MESSAGES: usize = 3 * MAX_PLAYBACK_MESSAGES;
 
 /// The history of a channel or direct conversation, limited to what one user may read.
 pub(super) struct ReadableConversation<'a> {
     pub(super) name: &'a str,
     pub(super) parts: Vec<ConversationPart<'a>>,
-    /// The shards that will store the conversation's future messages.
+    /// The shards to which new messages of this conversation are written.
     shards: Vec<ShardId>,
 }
 
@@ -107,11 +108,11 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Replays the messages that `recipient` missed since `since_ms`, for a client that does not use
-    /// CHATHISTORY.
+    /// Replays the messages that `recipient` missed since `since_ms`. Used for clients that do not fetch
+    /// history with CHATHISTORY.
     ///
-    /// `user` is the user of this connection. `recipient` is the same user, or the placeholder user that
-    /// collected the account's offline messages.
+    /// `user` is this connection's user. `recipient` is usually the same. For offline messages, it is the
+    /// placeholder user that received them on behalf of the account.
     pub(crate) fn replay_missed_messages(&mut self, user: UserId, recipient: UserId, since_ms: u64) {
         let (replicas, page) = (&self.worker.replicas, Page::Latest(Some(Anchor::Time(since_ms))));
         let channels = replicas.channel_histories(recipient);
@@ -130,10 +131,12 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Delivers an account's offline messages to all of its clients, after the owner has connected.
+    /// Delivers the messages that an account received while offline to all of its clients, once its owner has
+    /// connected.
     ///
-    /// `mailbox` is the placeholder user that collected the messages and has just been closed. Clients that
-    /// use CHATHISTORY get the messages too, because they have already made their requests.
+    /// `mailbox` is the placeholder user that received the messages on behalf of the account, and has just
+    /// been closed. Clients that use CHATHISTORY also get the messages, because they have already fetched
+    /// their history.
     pub(crate) fn deliver_offline_messages(&mut self, mailbox: UserId, account: &str) {
         for user in self.replicas.directory().users_of_account(account) {
             for id in self.connections.of_user(user).to_vec() {
@@ -167,9 +170,11 @@ impl Replicas {
         Some(ReadableConversation { name: &channel.name, parts, shards: vec![id.shard] })
     }
 
-    /// Returns the latest timestamp that a read marker for this conversation may have, in Unix milliseconds.
+    /// Returns the upper bound for a read marker in the conversation between `user` and `target`, in Unix
+    /// milliseconds.
     ///
-    /// This can be later than `now_ms`, because the last message's timestamp may be ahead of the clocks.
+    /// The bound is the latest of `now_ms`, the log's time and the last message's timestamp, which may be
+    /// ahead of both.
     pub(crate) fn max_read_marker_ms(&self, user: UserId, target: &str, now_ms: u64) -> u64 {
         let parts = self.readable_conversation(user, target).map(|buffer| buffer.parts).unwrap_or_default();
         let last_ms = parts.iter().filter_map(|part| Some(part.latest_message()?.time_ms)).max();
@@ -199,10 +204,10 @@ impl Replicas {
         is_known.then_some((shard.shard(), position))
     }
 
-    /// Translates a CHATHISTORY request into a page of history, a message limit, and the end to keep on
-    /// truncation.
+    /// Translates a CHATHISTORY request into the range to read, the message limit, and which messages to keep
+    /// if the reply must be truncated.
     ///
-    /// Fails with the offending selector if a msgid does not belong to this conversation.
+    /// If a msgid does not belong to this conversation, returns its selector as the error.
     fn resolve_page(
         &self,
         conversation: &ReadableConversation<'_>,

@@ -11,7 +11,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Minimum registration timeout while the user is choosing another nick.
+/// Lower bound on the registration timeout after the client was asked to pick another nick, which may need
+/// user input.
 const NICK_CHOICE_TIMEOUT: Span = Span::from_secs(60);
 
 /// Interval at which a client with a blocked command is sent a PING, to show that the server is alive.

@@ -12,7 +12,8 @@ use chat_state::{
 use crate::{types::ConnectionId, worker::Worker};
 
 impl Worker {
-    /// Notifies clients that a deleted account's messages were erased from their conversations.
+    /// Notifies the clients in the affected conversations that a deleted account's messages were erased.
+    /// `kind` is the erasure event.
     ///
     /// If `only` is set, only that connection is notified.
     pub(super) fn announce_erasure(&mut self, kind: &EventKind, only: Option<(ConnectionId, UserId)>) {
@@ -47,7 +48,9 @@ impl Worker {
         }
     }
 
-    /// Notifies a resumed client of the message erasures that happened after the positions in `seen`.
+    /// Notifies a client that resumed its session of the messages that were erased while it was disconnected.
+    ///
+    /// `seen` holds the position of the last event that the client received from each shard.
     pub(crate) fn announce_missed_erasures(
         &mut self,
         id: ConnectionId,

@@ -48,7 +48,7 @@ impl LineFormat {
         }
     }
 
-    /// Returns whether the client has the `message-has_message_tags` capability, and so receives msgids and client-only
+    /// Returns whether the client has the `message-tags` capability, and so receives msgids and client-only
     /// tags.
     pub(crate) fn has_message_tags(self) -> bool {
         self.0 & TAGS != 0

@@ -15,8 +15,8 @@ use crate::{
     request::Request,
 };
 
-/// The `TARGMAX` value advertised for commands without a target limit. It exceeds the number of targets that
-/// fit in a line.
+/// The `TARGMAX` value advertised for commands that accept any number of targets. It is larger than the
+/// number of targets that fit in a line.
 const UNLIMITED_TARGETS: usize = wire_sizes::MAX_BODY_TEXT_BYTES / 2;
 
 impl<Who> Request<'_, Who> {
@@ -121,7 +121,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Replicas {
-    /// Returns whether all nodes support the membership prefixes and channel modes added in feature level 3.
+    /// Returns whether all nodes support the extended membership prefixes (such as founder) and channel modes
+    /// (such as no-CTCP). They require feature level (log format version) 3.
     fn supports_extended_modes(&self) -> bool {
         self.level() >= ChannelFlag::NoCtcp.min_feature_level().max(MemberRank::Founder.min_feature_level())
     }
@@ -129,8 +130,8 @@ impl Replicas {
 
 /// Builds this server's `RPL_ISUPPORT` tokens.
 ///
-/// `modes_c_and_d` is the last two groups of `CHANMODES`: modes that take a parameter only when set, and
-/// modes without a parameter.
+/// `modes_c_and_d` holds the type C and type D modes of `CHANMODES`, separated by a comma. Type C modes take
+/// a parameter only when set, and type D modes never do.
 fn isupport_tokens(network: &str, limits: &Limits, modes_c_and_d: &str, ranks: &[Rank]) -> Isupport {
     let letters: String = ranks.iter().map(|rank| rank.letter()).collect();
     let symbols: String = ranks.iter().map(|rank| rank.prefix()).collect();

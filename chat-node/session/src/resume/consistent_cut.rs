@@ -15,8 +15,8 @@ use chat_state::{
 
 use crate::worker::reorder_buffer::ReorderBuffer;
 
-/// Error returned when a channel shard's snapshot depends on an event that is missing from the directory
-/// shard's log.
+/// Error returned when a channel shard's snapshot depends on an event that the directory shard (users and
+/// accounts) has lost from its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the snapshot of shard {shard} refers to event {directory_seen} of the directory shard, whose log ends at {end}"
@@ -27,10 +27,11 @@ pub struct InconsistentSnapshot {
     pub end: Position,
 }
 
-/// Returns, for each shard, the index of the last log entry that does not depend on a lost entry.
+/// Computes the latest state that is consistent across all shards after entries were lost. Returns the index
+/// of the last entry to keep in each shard, starting with the directory shard (shard 0).
 ///
-/// The indexes are found by applying `entries` to state machines that were restored from snapshots. The
-/// directory shard comes first in the result.
+/// An entry is kept unless it depends on a lost entry. This is determined by replaying `entries` on
+/// `directory` and `channels`, which were restored from snapshots.
 pub fn find_consistent_cut(
     mut directory: Directory,
     mut channels: Vec<ChannelShard>,
@@ -77,7 +78,7 @@ mod tests {
         Entry { index: Index(index), time_ms: 0, proposals: vec![proposal] }
     }
 
-    /// Returns a log entry that adds one event to the directory shard.
+    /// Returns a test entry that adds one event to the directory shard (shard 0).
     fn directory_entry(index: u64) -> (ShardId, Entry) {
         let command =
             DirectoryCommand::RegisterNode { member: MemberId(7), nonce: index, level: FeatureLevel(1) };
@@ -91,7 +92,8 @@ mod tests {
         (ShardId::DIRECTORY, entry(index, proposal))
     }
 
-    /// Returns a channel shard entry that depends on the directory shard's events up to `directory_position`.
+    /// Returns a test entry for a channel shard. The entry can be applied only after the directory shard
+    /// (users and accounts) has reached `directory_position`.
     fn channel_entry(directory_position: u64, index: u64) -> (ShardId, Entry) {
         let command = Command::Common(CommonCommand::RaiseLevel(FeatureLevel(1)));
         let producer = ProducerStamp { incarnation: Incarnation(1), sequence: index };

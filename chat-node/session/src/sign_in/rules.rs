@@ -16,7 +16,8 @@ use sha2::{Digest, Sha256};
 pub enum UserAttribute<'a> {
     VerifiedEmail,
     Email(&'a str),
-    /// The domain of the user's email address, or a wildcard for a parent domain, such as `*.example.org`.
+    /// The domain of the user's email address. May also be a wildcard that matches the domain, such as
+    /// `*.example.org`.
     Domain(&'a str),
     Claim {
         name: &'a str,
@@ -25,10 +26,10 @@ pub enum UserAttribute<'a> {
 }
 
 impl UserAttribute<'_> {
-    /// Hashes this attribute into the [`Fact`] that is stored in the log.
+    /// Returns the SHA-256 hash of this attribute, which is the form ([`Fact`]) in which the log stores it.
     ///
-    /// The hashed text is a stored format and must never change. Only ASCII letters are lowercased, because
-    /// Unicode case folding would make look-alike names equal.
+    /// The input to the hash must never change, because the hashes are persisted. Only ASCII letters are
+    /// lowercased, because Unicode case folding would make look-alike names equal.
     pub fn to_fact(self) -> Fact {
         let text = match self {
             Self::VerifiedEmail => "verified".to_owned(),
@@ -56,8 +57,8 @@ fn is_case_insensitive(claim: &str, value: &str) -> bool {
 
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
-    /// The conditions that a user must all meet. Each is a set of hashed claims, of which the user needs at
-    /// least one.
+    /// The conditions of the rule, all of which must hold. A condition holds if the user has at least one of
+    /// the hashed claims in its set.
     conditions: Vec<BTreeSet<Fact>>,
     pub(super) excludes_strangers: bool,
 }
@@ -131,8 +132,10 @@ impl SignInRules {
         self.allow.is_empty() || self.allow.iter().any(|rule| rule.is_met_by(facts))
     }
 
-    /// Returns whether the hashed claims match an allow rule that is limited to specific domains, addresses
-    /// or claims. A rule that requires only a verified email address does not count.
+    /// Returns whether the hashed claims in `facts` match an allow rule for specific domains, email addresses
+    /// or claims.
+    ///
+    /// Rules that admit anyone with a verified email address are ignored.
     pub(super) fn matches_restrictive_rule(&self, facts: &BTreeSet<Fact>) -> bool {
         self.allow.iter().any(|rule| rule.excludes_strangers && rule.is_met_by(facts))
     }

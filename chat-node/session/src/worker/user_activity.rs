@@ -17,10 +17,10 @@ pub(crate) struct UserActivity {
     last_wrote_ms: HashMap<UserId, u64>,
     /// The real names of users who are quitting, kept until their nicks are released.
     closing_real_names: HashMap<UserId, String>,
-    /// The real names of former nick owners for WHOWAS, keyed by the position of the event that freed the
-    /// nick.
+    /// The real names of former nick owners, for WHOWAS. The key is the position of the event that released
+    /// the nick.
     ///
-    /// An entry is kept as long as the replay buffer holds its event.
+    /// An entry is removed when that event leaves the replay buffer of recent events.
     real_names: BTreeMap<Position, String>,
 }
 

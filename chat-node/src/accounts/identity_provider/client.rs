@@ -239,7 +239,7 @@ mod tests {
         }
     }
 
-    /// Calls the client from a blocking task of a Tokio runtime, as the web listener does.
+    /// Runs the client in `spawn_blocking`, which is how the web listener calls it.
     #[tokio::test]
     async fn a_form_with_a_secret_is_not_redirected() {
         let url = start_server();

@@ -16,7 +16,8 @@ use sha2::{Digest, Sha256};
 
 use super::claims::Claims;
 
-/// Prefix of Microsoft Entra issuer URLs. Entra's `sub` claim differs for each client ID.
+/// Prefix of Microsoft Entra issuer URLs. Entra users are identified by the `oid` claim by default, because
+/// their `sub` claim differs for each client ID.
 const ENTRA_ISSUER_PREFIX: &str = "https://login.microsoftonline.com/";
 
 pub(super) struct Policy {

@@ -21,22 +21,26 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of invitations per channel. Invitations of accounts do not expire, so a new invitation is
-/// rejected at this limit instead of evicting an old one.
+/// Maximum number of invitations per channel.
+///
+/// At this limit, new invitations are rejected. Old invitations are not evicted, because an invitation for an
+/// account must not expire.
 const MAX_TOTAL_INVITATIONS: usize = 10_000;
 
 pub(super) type AdmissionStates = BTreeMap<ChannelId, Arc<AdmissionState>>;
 
-/// A channel's invitations, and the log positions at which its `+i`, `+k` and ban modes were set.
+/// The state that decides who may join a channel: its invitations, and the event positions at which `+i`,
+/// `+k` and each ban were set.
 ///
-/// The position of `+i` or `+k` is 0 if the mode was set at a feature level that did not record it.
+/// The position of `+i` or `+k` is 0 if the mode was set before the log format recorded these positions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AdmissionState {
     pub(super) invite_only_at: Position,
     pub(super) key_at: Position,
-    /// The position at which each ban was set, keyed by case-folded mask.
+    /// The event position at which each ban was set, keyed by case-folded mask. An invitation overrides only
+    /// the bans that are older than it.
     ban_positions: BTreeMap<String, Position>,
-    /// The invited accounts and guests, each with the position of the invitation.
+    /// The invited accounts and guests, each with the position of the INVITE event.
     invitations: BTreeMap<PersonId, (Position, Invitee)>,
 }
 
@@ -58,7 +62,8 @@ impl ChannelShard {
         }
     }
 
-    /// Returns the position of the latest invitation of `user` or `account` to the channel.
+    /// Returns the event position at which `user` or `account` was last invited to the channel, or `None` if
+    /// neither has an invitation.
     fn invited_at(
         &self,
         channel: ChannelId,
@@ -74,11 +79,13 @@ impl ChannelShard {
         channel.legacy_invitations.contains(&user) || self.invited_at(channel.id, user, account).is_some()
     }
 
-    /// Returns which of `+i` and `+k` a joining user is exempt from.
+    /// Returns whether a joining user may bypass the channel's invite-only (`+i`) and key (`+k`) modes.
     ///
-    /// An exemption comes from a guest's invitation, the correct key, or an earlier membership of the
-    /// account. Mask lists, ranks and account invitations do not count here. They are checked at every join,
-    /// so that removing an entry revokes the access.
+    /// A user is exempt through a guest invitation, the correct key, or an earlier membership of the same
+    /// account.
+    ///
+    /// Exception lists, channel ranks and account invitations are deliberately ignored here. They are checked
+    /// on every JOIN, so that removing them revokes access.
     pub(super) fn join_exemptions(
         &self,
         channel: &Channel,
@@ -167,8 +174,10 @@ impl ChannelShard {
         }
     }
 
-    /// Updates the channel's admission state for changes to `+i`, `+k` and bans. Must be called before the
-    /// event for `changes` is recorded.
+    /// Records when `+i`, `+k` and bans are set, and updates the exemptions and invitations that they affect.
+    ///
+    /// Must be called before the event for `changes` is recorded, because it uses the position of the next
+    /// event.
     pub(super) fn track_mode_changes(&mut self, channel: ChannelId, changes: &[ModeChange]) {
         let at = self.state.common.next_position();
         for change in changes {
@@ -195,8 +204,8 @@ impl ChannelShard {
 
     /// Cancels the invitations of users who match a new ban mask.
     ///
-    /// Matching uses the name at the time of the invitation. A user who was renamed since then is checked
-    /// against the ban when joining.
+    /// The mask is matched against the name that each user had when invited. A user who has changed names
+    /// since then is checked against the ban on JOIN instead.
     fn cancel_banned_invitations(&mut self, channel: ChannelId, mask: &str) {
         let (Some(found), Some(admission)) = (self.channel(channel), self.admission_state(channel)) else {
             return;
@@ -212,8 +221,10 @@ impl ChannelShard {
         }
     }
 
-    /// Returns whether the account has an invitation to the channel or has the channel in its channel list. A
-    /// KICK revokes both, even if the account is not currently in the channel.
+    /// Returns whether the account has access to the channel that a KICK would revoke: an invitation, or an
+    /// entry in the account's list of joined channels.
+    ///
+    /// Both can exist while the account is not in the channel.
     pub fn has_revocable_access(&self, account: AccountNumber, channel: ChannelId) -> bool {
         self.has_account_channel(account, channel)
             || self
@@ -252,7 +263,8 @@ impl ChannelShard {
     }
 }
 
-/// Returns whether the list entry is an account mask for exactly `name` and was added during `period`.
+/// Returns whether `entry` is a mask that matches only the account `name`, and was added during `period`.
+/// Returns `false` if `period` is `None`.
 fn is_for_account(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
     period.is_some_and(|period| period.contains(entry.at_ms))
         && account_pattern(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))

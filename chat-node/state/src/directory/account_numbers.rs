@@ -14,20 +14,20 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Time window in milliseconds within which a new registration could get the same timestamp as a deleted
-/// account. See [`AccountNumbers::unique_registration_time_ms`].
+/// Maximum time in milliseconds by which a new account's registration time is advanced, to keep it distinct
+/// from that of a deleted account. See [`AccountNumbers::unique_registration_time_ms`].
 const REGISTRATION_COLLISION_WINDOW_MS: u64 = 1_000;
 
-/// Maps account names to account numbers, which are never reused. Empty below feature level
-/// [`AccountNumber::SINCE`].
+/// Maps account names to account numbers: numeric IDs that, unlike names, are never reused.
+///
+/// Empty until the feature level (log format version) reaches [`AccountNumber::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AccountNumbers {
     last: AccountNumber,
     /// The number of each account, keyed by case-folded account name.
     numbers: BTreeMap<String, AccountNumber>,
     names: BTreeMap<AccountNumber, String>,
-    /// The account that each closing user was signed in to. A closing user has quit, but its nick is not
-    /// released yet.
+    /// The account of each user who has quit but whose nick has not been released yet.
     closing: BTreeMap<UserId, AccountNumber>,
     closing_by_account: BTreeSet<(AccountNumber, UserId)>,
     ended: BTreeMap<AccountNumber, DeletedAccount>,
@@ -53,8 +53,8 @@ impl AccountNumbers {
         self.names.insert(number, name.to_owned());
     }
 
-    /// Removes the mapping between an account's name and its number. Returns the number, or `None` if
-    /// accounts are not numbered yet.
+    /// Removes the mapping between an account's name and its number, and returns the number. Returns `None`
+    /// if account numbers are not enabled yet.
     pub(super) fn remove(&mut self, account: &Account) -> Option<AccountNumber> {
         let number = self.numbers.remove(&folded(&account.name))?;
         self.names.remove(&number);
@@ -91,8 +91,9 @@ impl AccountNumbers {
         );
     }
 
-    /// Records that a closing user was signed in to the account `name`. Returns `false` if accounts are not
-    /// numbered yet.
+    /// Records the account `name` of a user who has quit but whose nick has not been released yet.
+    ///
+    /// Returns `false` if account numbers are not enabled yet.
     pub(super) fn add_closing_user(&mut self, user: UserId, name: &str) -> bool {
         let Some(number) = self.numbers.get(name) else { return false };
         self.closing.insert(user, *number);
@@ -112,10 +113,11 @@ impl AccountNumbers {
             .map(|(_, user)| *user)
     }
 
-    /// Returns the registration timestamp for a new account, adjusted to differ from that of a just-deleted
-    /// account.
+    /// Returns the registration time for a new account: `now_ms`, or slightly later if a recently deleted
+    /// account could have the same time.
     ///
-    /// Registered channels use the timestamp to distinguish successive owners of an account name.
+    /// The times must differ, because registered channels use them to tell apart accounts that had the same
+    /// name.
     pub(super) fn unique_registration_time_ms(&self, now_ms: u64) -> u64 {
         let may_collide = self.last.0 > 0
             && (now_ms..now_ms.saturating_add(REGISTRATION_COLLISION_WINDOW_MS))
@@ -125,22 +127,26 @@ impl AccountNumbers {
 }
 
 impl Directory {
-    /// Assigns a number to every existing account. Called once, when the feature level reaches
-    /// [`AccountNumber::SINCE`].
+    /// Assigns a numeric ID to every existing account. This migration runs once, when the feature level (log
+    /// format version) reaches [`AccountNumber::SINCE`].
     pub(super) fn assign_account_numbers(&mut self) {
         for name in self.accounts.accounts.keys() {
             self.accounts.numbers.assign(name);
         }
     }
 
-    /// Returns the number of the account `name`. Returns `None` if there is no such account, or below feature
-    /// level [`AccountNumber::SINCE`].
+    /// Returns the numeric ID of the account `name`, or `None` if there is no such account.
+    ///
+    /// Accounts have no numbers until the feature level (log format version) reaches
+    /// [`AccountNumber::SINCE`].
     pub fn account_number(&self, name: &str) -> Option<AccountNumber> {
         self.accounts.numbers.numbers.get(&folded(name)).copied()
     }
 
-    /// Returns the number and name of the account that `user` is signed in to. Returns `None` for guests, and
-    /// below feature level [`AccountNumber::SINCE`].
+    /// Returns the number and name of the account that `user` is signed in to.
+    ///
+    /// Returns `None` for guests, and until the feature level (log format version) reaches
+    /// [`AccountNumber::SINCE`].
     pub fn named_account_of(&self, user: UserId) -> Option<NamedAccount> {
         let name = self.accounts.account_name_of(user)?;
         let number = *self.accounts.numbers.numbers.get(name)?;
@@ -151,8 +157,7 @@ impl Directory {
         self.accounts.accounts.get(self.accounts.numbers.names.get(&number)?).map(|account| &**account)
     }
 
-    /// Returns the account that a closing user was signed in to. A closing user has quit, but its nick is not
-    /// released yet.
+    /// Returns the account of a user who has quit but whose nick has not been released yet.
     pub fn account_of_closing_user(&self, user: UserId) -> Option<AccountNumber> {
         self.accounts.numbers.closing.get(&user).copied()
     }
@@ -163,8 +168,8 @@ impl Directory {
 
     /// Returns the period during which this account's name belonged to other accounts.
     ///
-    /// Ban and invite exceptions for the name that were added in this period do not apply to this account.
-    /// Returns `None` if no channel can still have such exceptions.
+    /// Ban exceptions and invite exceptions from that period were meant for a previous owner, so this account
+    /// must not inherit them. Returns `None` if no channel can still have such exceptions.
     pub fn previous_owners_period(&self, account: &NamedAccount) -> Option<Period> {
         let name = folded(&account.name);
         let ended = self.accounts.numbers.ended.values().filter(|ended| ended.name == name);
@@ -174,8 +179,9 @@ impl Directory {
             .reduce(Period::union)
     }
 
-    /// Returns the number of the account that lost the case-folded `name` and is pending deletion, and the
-    /// period during which it owned the name.
+    /// Looks up a former owner of the case-folded `name` whose account is pending deletion.
+    ///
+    /// Returns that account's number and the period during which it had the name.
     pub(super) fn displaced_account_period(&self, name: &str) -> Option<(AccountNumber, Period)> {
         let aside = self.accounts.pending_deletions.get(name)?;
         let number = aside.number()?;

@@ -16,12 +16,13 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The identity provider's latest claims about account owners. Stored from feature level
-/// [`Attestation::SINCE`] on.
+/// The latest claims that the identity provider made (attested) about each account's owner.
+///
+/// Stored once the feature level (log format version) reaches [`Attestation::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Attestations {
-    /// The claims for each account, keyed by case-folded name. An account has no entry until its owner signs
-    /// in at a feature level that records claims.
+    /// The claims for each account, keyed by case-folded name. An account has no entry if its owner has not
+    /// signed in since the log format began to record claims.
     accounts: BTreeMap<String, Arc<AttestedAccount>>,
     /// Users who are server operators because of the identity provider's claims, each with the account that
     /// grants the status.
@@ -31,13 +32,14 @@ pub(super) struct Attestations {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AttestedAccount {
     pub attestation: Attestation,
-    /// When a token with these claims was last presented, in Unix milliseconds, excluding unconfirmed clock
-    /// jumps.
+    /// When the owner last presented a token with these claims, in Unix milliseconds.
+    ///
+    /// The time excludes any recent forward jump of the clock, which may still turn out to be an error.
     presented_at_ms: u64,
     /// Whether the account's name was derived from an email address.
     pub is_named_by_address: bool,
-    /// Position in the directory shard at which administrators last linked the account to a different
-    /// identity, or 0 if they never did.
+    /// The position of the event in which an administrator last linked the account to a different identity,
+    /// or 0 if that never happened.
     linked_at: Position,
 }
 
@@ -68,12 +70,16 @@ impl Directory {
         self.accounts.attestations.accounts.get(&folded(account)).map(|attested| &**attested)
     }
 
-    /// Returns the time in milliseconds since the account's owner last presented a token with these claims.
+    /// Returns the age of the claims in `attested`: the time in milliseconds since the account's owner last
+    /// presented a token that contained them.
     pub fn attestation_age_ms(&self, attested: &AttestedAccount, now_ms: u64) -> u64 {
         self.state.common.unconfirmed_jump.corrected_time_ms(now_ms).saturating_sub(attested.presented_at_ms)
     }
 
-    /// Returns whether `session` was opened before administrators linked `account` to its current owner.
+    /// Returns whether `session` belongs to a previous owner of `account`.
+    ///
+    /// This is the case if the session was opened before an administrator linked the account to a different
+    /// identity.
     pub fn is_session_of_former_owner(&self, account: &str, session: SessionId) -> bool {
         self.attested(account).is_some_and(|attested| session.0 < attested.linked_at.0)
     }
@@ -84,8 +90,10 @@ impl Directory {
         &self.accounts.attestations.server_operators
     }
 
-    /// Records the claims and alias identities from a sign-in through the identity provider. `account` is the
-    /// case-folded account name.
+    /// Records a sign-in through the identity provider: stores the user's claims, and links the user's
+    /// alternative identities to the account.
+    ///
+    /// `account` is the case-folded account name.
     pub(super) fn record_provider_sign_in(
         &mut self,
         account: &str,

@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 
 use crate::{directory::Directory, ids::FeatureLevel};
 
-/// A random ID that identifies a room's data. It survives failovers and restores, whereas an empty log gets a
-/// new ID.
+/// A random ID of a room's data set. It stays the same across failovers and restores, and changes only if the
+/// room starts over with an empty log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataId(u32);
 
@@ -24,15 +24,16 @@ impl fmt::Display for DataId {
 }
 
 impl Directory {
-    /// Returns the ID of the room's data, or `None` below feature level [`DataId::SINCE`].
+    /// Returns the random ID of the room's data. Returns `None` until the feature level (log format version)
+    /// reaches [`DataId::SINCE`].
     pub fn data_id(&self) -> Option<DataId> {
         self.data_id
     }
 
-    /// Generates the data ID if the feature level supports it and there is none yet. Called whenever the
-    /// level is raised.
+    /// Generates the random ID of the room's data, unless it already exists or the feature level (log format
+    /// version) is too low. Called whenever the level is raised.
     ///
-    /// The ID is a hash of the log time and the random nonces with which the nodes registered.
+    /// The ID is a hash of the log's current time and the random nonces with which the nodes registered.
     pub(super) fn generate_data_id(&mut self) {
         if self.level() < DataId::SINCE || self.data_id.is_some() {
             return;

@@ -13,9 +13,10 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The remembered devices of each account, oldest first, keyed by case-folded account name.
+/// The devices on which each account stays signed in, oldest first, keyed by case-folded account name.
 ///
-/// Stored from feature level [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE) on.
+/// Stored once the feature level (log format version) reaches
+/// [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Devices(BTreeMap<String, DevicesOfAccount>);
 
@@ -88,10 +89,10 @@ impl Directory {
         Ok((Some(by), EventKind::SignedOut { sessions: self.close_sessions_of(&account, None)? }))
     }
 
-    /// Closes all sessions of `account` except `except`, because they may have signed in with a credential
-    /// that was just revoked.
+    /// Signs out all sessions of `account` other than `except`. They may have used a credential that was just
+    /// revoked.
     ///
-    /// Does nothing below feature level [`AccountNumber::SINCE`].
+    /// Does nothing until the feature level (log format version) reaches [`AccountNumber::SINCE`].
     pub(super) fn sign_out_other_sessions(
         &mut self,
         account: &str,
@@ -103,10 +104,10 @@ impl Directory {
         Ok(())
     }
 
-    /// Closes all sessions of `account` except `except`, and returns their IDs.
+    /// Closes all sessions of `account` other than `except`, and returns their IDs.
     ///
-    /// The users are not closed here, because one event can close at most one user. A background job closes
-    /// them later, unless they are always-on.
+    /// Users that are left without a session are removed later by a background job, because one event can
+    /// remove only one user. Always-on users, which stay online without a session, are not removed.
     pub(super) fn close_sessions_of(
         &mut self,
         account: &str,

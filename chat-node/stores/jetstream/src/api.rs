@@ -16,8 +16,8 @@ use serde_json::json;
 
 use crate::{connection::Connection, error::ApiError};
 
-/// Typical time that a NATS cluster needs to replicate a message. Used as the delay before retrying a
-/// publish.
+/// Delay before retrying a publish that conflicts with a message still being replicated. This is the typical
+/// replication time of a NATS cluster.
 const REPLICATION_TIME: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize)]

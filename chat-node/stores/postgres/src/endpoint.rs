@@ -112,8 +112,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     Ok(Endpoint { config, tls, address, is_pooled })
 }
 
-/// Parses the URL, and returns the address shown in messages together with the password. Used by the fuzz
-/// targets.
+/// Parses the database URL, and returns its display address and its password. Used by the fuzz targets.
 #[cfg(debug_assertions)]
 pub fn address_and_password(
     credentials: &Credentials,

@@ -12,10 +12,10 @@ pub(crate) struct DurabilitySettings {
     pub(crate) appendonly: Option<bool>,
     pub(crate) appendfsync: Option<String>,
     pub(crate) no_appendfsync_on_rewrite: Option<bool>,
-    /// Whether the server can replay its append-only file after a restart.
+    /// Whether the server can replay its append-only file (AOF) after a restart.
     ///
-    /// Writes by scripts are stored as transactions in that file. During replay, many server versions skip
-    /// the writes that the user `default` has no permission for.
+    /// Writes from Lua scripts are stored in the AOF as transactions. Many server versions replay them with
+    /// the permissions of the `default` user, and skip any write that this user is not allowed to make.
     pub(crate) can_replay_aof: bool,
     pub(crate) maxmemory_policy: Option<String>,
     /// Number of replicas that are connected to the server.
@@ -49,8 +49,8 @@ impl DurabilitySettings {
         (!caveats.is_empty()).then(|| caveats.join("; "))
     }
 
-    /// Returns a warning if a restart of the server or a failure of its host can lose data, or if the fsync
-    /// settings block writes.
+    /// Returns a warning if the persistence settings are unsafe: a restart or host failure can lose data, or
+    /// the fsync settings block writes.
     fn restart_caveat(&self) -> Option<&'static str> {
         Some(match (self.appendonly, self.appendfsync.as_deref()) {
             (Some(false), _) => {
@@ -97,8 +97,9 @@ impl DurabilitySettings {
         })
     }
 
-    /// Returns a warning if the server's eviction policy is unknown. A server that is known to evict keys is
-    /// rejected when connecting.
+    /// Returns a warning if the server does not report its `maxmemory-policy`.
+    ///
+    /// A policy that evicts keys needs no warning, because such a server is rejected when connecting.
     fn eviction_caveat(&self) -> Option<&'static str> {
         self.maxmemory_policy.is_none().then_some(
             "the store does not report whether it evicts keys when its memory is full, which would lose messages: make \

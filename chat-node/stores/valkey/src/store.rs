@@ -46,8 +46,8 @@ pub struct ValkeyStore {
     last_entries: Mutex<Vec<(Index, Option<Fingerprint>)>>,
 }
 
-/// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
-/// both concurrently.
+/// Maximum number of attempts to load the snapshots and the log entries that follow them. An attempt fails if
+/// another node saves a snapshot and compacts the log in the meantime.
 const MAX_LOAD_ATTEMPTS: usize = 5;
 
 impl ValkeyStore {
@@ -133,8 +133,8 @@ impl ValkeyStore {
     /// Records the fingerprint of each shard's last entry, so that the reader can detect data loss after
     /// startup.
     ///
-    /// `connection` must be the connection on which `extents` were read, so that both come from the same
-    /// server process.
+    /// `extents` holds each shard's range of log indexes. It must have been read on `connection`, so that the
+    /// ranges and the fingerprints come from the same server process.
     async fn record_last_entries(
         &self,
         connection: &mut Connection,

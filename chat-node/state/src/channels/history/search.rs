@@ -23,24 +23,27 @@ pub struct Search {
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default)]
 pub struct Matches {
-    /// The matching messages, oldest first. Each is paired with the [ID](ConversationPart::id) of its
-    /// conversation part.
+    /// The matching messages, oldest first. Each is paired with the [shard and key](ConversationPart::id) of
+    /// the conversation in which it was found.
     pub records: Vec<((ShardId, ConversationKey), Record)>,
     /// The timestamp from which to continue the search, or `None` if the search is complete.
     pub next_ms: Option<u64>,
 }
 
-/// The text messages of one conversation part that fall within a search's time range.
+/// The messages to search in one shard's part of a conversation: its text messages within the requested time
+/// range.
 pub struct SearchScope<'a> {
     part: &'a DetachedPart,
     window: MessageWindow,
-    /// The segment scan for these messages, or `None` if no segment contains any of them.
+    /// The query that reads these messages from on-disk segments, or `None` if no segment contains any of
+    /// them.
     pub scan: Option<Scan>,
 }
 
 impl Search {
-    /// Creates a search over `conversations`, each given as the list of its parts. Only the latest
-    /// `max_messages` of each conversation are searched.
+    /// Creates a search over the latest `max_messages` messages of each conversation.
+    ///
+    /// Each conversation is given as a list of parts, one for each shard in which its messages originated.
     pub fn new<'a>(
         request: SearchRequest,
         conversations: impl IntoIterator<Item = Vec<ConversationPart<'a>>>,
@@ -89,8 +92,8 @@ impl SearchScope<'_> {
         self.part.tail.iter().filter(|record| self.part.is_visible(record, &self.window))
     }
 
-    /// Returns whether a record read from a segment is within this scope. The record must belong to the
-    /// scope's conversation.
+    /// Returns whether `record`, which was read from an on-disk segment, is one of the messages to search.
+    /// The caller must ensure that it belongs to the same conversation.
     pub fn contains_stored_record(&self, record: &Record) -> bool {
         self.scan.as_ref().is_some_and(|scan| scan.covers(record))
             && self.part.is_visible(record, &self.window)

@@ -25,8 +25,9 @@ const LOCAL_TERM: u64 = 0;
 
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// The identity of this node's log. The room name and shard count come from the configuration. The other
-    /// fields are used only to initialize a new data directory.
+    /// The expected identity of the log, with the configured room name and shard count.
+    ///
+    /// The member ID and lineage (log epoch number) are used only to initialize a new data directory.
     pub identity: Identity,
     pub segment_bytes: u64,
     pub disk_reserve_bytes: u64,

@@ -109,9 +109,11 @@ impl Overrides {
     }
 }
 
-/// Builds a validation error that points to the flag or file where each invalid key was set.
+/// Builds a validation error that tells the user where the invalid keys were set: in the configuration file
+/// or with a flag.
 ///
-/// `keys` contains one key, or several keys joined by [`KEY_SEPARATOR`].
+/// `keys` contains one configuration key, or several joined by [`KEY_SEPARATOR`]. `flags` maps each
+/// overridden key to its flag.
 fn locate_error(file: Option<String>, flags: &[(&str, &str)], keys: &str, reason: String) -> ConfigError {
     let flag_of = |key: &str| {
         let key = key.strip_suffix(".address").unwrap_or(key);
@@ -227,7 +229,8 @@ fn replace_any_address(listeners: &mut Listeners, any_address: IpAddr) {
 mod tests {
     use super::*;
 
-    /// Loads `text` as an invalid configuration file and returns the error message.
+    /// Loads a configuration file with the contents `text`, and returns the error message. Panics if loading
+    /// succeeds.
     fn load_error(text: &str) -> String {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.yaml");

@@ -85,8 +85,8 @@ impl PendingFile for EncryptedFile<'_> {
 
 /// Returns a reader that decrypts a stored backup, or passes it through if it is not encrypted.
 ///
-/// Encryption is detected from the content. `key_file` is read only for an encrypted backup, so a room can
-/// refer to a key that is not provided until it is needed.
+/// Encryption is detected from the content. `key_file` is opened only if the backup is encrypted, so the file
+/// does not have to exist otherwise.
 pub fn decrypt<'a>(
     mut stored: impl Read + 'a,
     key_file: Option<&Path>,

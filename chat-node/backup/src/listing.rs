@@ -4,8 +4,8 @@ use contract::backup::ListedBackup;
 
 use crate::{name::BackupName, storage::DirEntry};
 
-/// Maximum number of other rooms' backups listed in a report. Kubernetes truncates the report, a termination
-/// message, to 4 KiB.
+/// Maximum number of other rooms' backups listed in a report. The report becomes the pod's termination
+/// message, which Kubernetes truncates to 4 KiB.
 const MAX_OTHER_BACKUPS: usize = 8;
 
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ impl Listing {
         self.backups.iter().map(to_listed_backup).collect()
     }
 
-    /// Returns the newest backup of every other room or data set in the directory, newest first.
+    /// Returns the newest backup of each other room that has backups in this directory, newest first.
     ///
-    /// A backup belongs to another room or data set if its label or data ID differs from that of `own`.
+    /// Backups are grouped by the room label and data set ID in their names. The group of `own` is skipped.
     pub fn newest_of_other_rooms(&self, own: &BackupName) -> Vec<ListedBackup> {
         let (room, data) = own.label_and_data_id();
         // Backups with the same label and no data ID predate the ID, and count as the room's own.

@@ -35,8 +35,8 @@ impl Endpoints {
         Self::from_watch(watch::channel(endpoints).1)
     }
 
-    /// Creates a list that tracks the value of a watch channel. The receiver is dropped with the last clone
-    /// of the list.
+    /// Creates a list that always reflects the latest value of a watch channel. `receiver` is dropped when
+    /// the last clone of the list is dropped.
     pub fn from_watch(receiver: watch::Receiver<Vec<Endpoint>>) -> Self {
         Self { list: receiver, next_index: Arc::default() }
     }

@@ -16,9 +16,10 @@ pub async fn connect_guest(address: SocketAddr, nick: &str) -> Result<Connection
     connection.with_context(|| format!("cannot register {nick}"))
 }
 
-/// Floods a dedicated channel with large messages until the server rejects a message with `READ_ONLY`.
+/// Floods a dedicated channel with large messages until the server rejects one with `READ_ONLY`. Returns the
+/// parameters of that `FAIL` reply.
 ///
-/// Sends as fast as the rate limit allows. Returns the parameters of the `FAIL` reply.
+/// Sends as fast as the rate limit allows.
 pub async fn flood_until_read_only(address: SocketAddr, client_id: usize) -> Result<String> {
     let mut connection = connect_guest(address, &format!("flooder{client_id}")).await?;
     let channel = format!("#flood{client_id}");

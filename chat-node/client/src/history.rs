@@ -12,8 +12,8 @@ use crate::{
 
 /// Number of messages requested with each `CHATHISTORY` command.
 const PAGE_SIZE: usize = 500;
-/// Number of pages that are read before the client starts to throttle its requests. The server's rate limit
-/// allows a slightly larger burst.
+/// Number of pages that the client requests at full speed before it slows down. This is slightly below the
+/// burst that the server's rate limit allows.
 const BURST_PAGES: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -66,7 +66,7 @@ pub struct HistorySize {
     /// The size limit currently in effect, in bytes. It is divided equally among the channel shards.
     pub max_bytes: u64,
     /// Number of shards that have reached their share of the size limit. In these shards, new messages evict
-    /// old ones that the age and count limits would keep.
+    /// old ones even if the age and count limits have not been reached.
     pub full_shards: u16,
 }
 

@@ -34,7 +34,7 @@ impl NodeSpec {
 
     /// Builds this node's configuration from `shared`, the configuration common to all nodes of the room.
     ///
-    /// The web listener is disabled. With Raft, each node is its own failure domain.
+    /// The web listener is disabled. With Raft, each node is configured as if it ran on its own host.
     pub fn config(&self, shared: &NodeConfig) -> NodeConfig {
         let mut config = NodeConfig { data: self.data.clone(), ..shared.clone() };
         let listeners = &mut config.listeners;

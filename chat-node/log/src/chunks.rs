@@ -31,15 +31,15 @@ impl From<StoreError> for ChunkError {
 /// Synchronous access to stored chunks of message history. Every method blocks, at most for the timeout of
 /// the disk or store.
 pub trait Chunks: Send + Sync {
-    /// Returns the catalog chunk of the shard's latest snapshot, or `None` if there is no snapshot or no
-    /// catalog.
+    /// Returns the catalog of the shard's latest snapshot, which is the chunk that lists the snapshot's other
+    /// chunks. Returns `None` if there is no snapshot or no catalog.
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError>;
 
     /// Reads a byte range of a chunk without verifying its checksum. Returns fewer bytes if the chunk ends
     /// within the range.
     fn read(&self, shard: ShardId, chunk: &ChunkRef, range: Range<u64>) -> Result<Vec<u8>, ChunkError>;
 
-    /// Stores a chunk. It may be removed again unless the shard's next snapshot lists it.
+    /// Stores a chunk. The chunk may be garbage-collected if the shard's next snapshot does not reference it.
     fn write(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError>;
 
     /// Returns whether `bytes` more bytes can be stored while leaving space for snapshots. Returns `true` if
@@ -48,16 +48,16 @@ pub trait Chunks: Send + Sync {
         true
     }
 
-    /// Returns and clears the set of chunks that were marked for repair because they could not be sent to a
-    /// peer.
+    /// Returns and clears the set of chunks that need repair. A chunk is added to the set when reading it for
+    /// a peer fails.
     fn take_chunks_to_repair(&self) -> BTreeSet<(ShardId, ChunkRef)> {
         BTreeSet::new()
     }
 
     /// Discards a chunk that no snapshot will reference.
     ///
-    /// A shared store lets the chunk expire instead of deleting it, because another node may have written the
-    /// same chunk.
+    /// A store that several nodes share lets the chunk expire instead of deleting it, because another node
+    /// may have written the same chunk.
     fn discard(&self, _shard: ShardId, _chunk: &ChunkRef) {}
 }
 

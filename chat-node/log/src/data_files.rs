@@ -4,11 +4,11 @@
 const PREFIXES: [&str; 4] = ["wal-", "snapshot-", "chunk-", "import-"];
 /// File name suffix of a file that is still being written.
 pub(crate) const TEMPORARY: &str = ".tmp";
-/// Minimum length of the numeric part of a data file name. WAL segment names have exactly this many digits.
+/// Minimum number of digits in a data file name. The names of WAL segments have exactly this many digits.
 const MIN_DIGITS: usize = 16;
 
-/// Returns whether `file_name` is that of a WAL segment, snapshot, history chunk or history import. Temporary
-/// files of these kinds also match.
+/// Returns whether `file_name` names a data file: a WAL segment, snapshot, history chunk or history import.
+/// Temporary versions of these files also count.
 pub fn is_data_file(file_name: &str) -> bool {
     let file_name = file_name.strip_suffix(TEMPORARY).unwrap_or(file_name);
     PREFIXES.iter().filter_map(|prefix| file_name.strip_prefix(prefix)).any(|numbers| {

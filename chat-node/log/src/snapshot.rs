@@ -32,7 +32,8 @@ pub use format::{
 /// Number of snapshots kept per shard.
 pub const SNAPSHOTS_PER_SHARD: usize = 2;
 
-/// Number of bytes written to a file between two fsyncs. The limit keeps concurrent fsyncs of the WAL short.
+/// Number of bytes written to a snapshot or chunk file between fsyncs. Syncing in small steps avoids stalling
+/// concurrent fsyncs of the WAL.
 const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 
 /// Maximum size of a snapshot's state when decoding. The limit keeps a corrupt length from exhausting memory.
@@ -65,7 +66,7 @@ impl NewChunk {
     }
 }
 
-/// A reference to a stored chunk.
+/// Identifies a stored chunk of message history by its range of log positions, size and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct ChunkRef {
     pub first: Position,
@@ -82,15 +83,17 @@ impl ChunkRef {
         self.first == Position(0)
     }
 
-    /// Returns the name that identifies the chunk within its shard. It is used in shared stores and in error
-    /// messages.
+    /// Returns a name for the chunk that is unique within its shard. The name is used in external stores and
+    /// in error messages.
     pub fn name(&self) -> String {
         format!("chunk-{}-{}-{:08x}", self.first, self.last, self.crc)
     }
 }
 
-/// Returns the chunks that a node needs to start from a snapshot: only the catalog if there is one, otherwise
-/// all chunks.
+/// Returns the chunks that a node needs in order to start from a snapshot.
+///
+/// If the snapshot has a catalog (a chunk that lists the other chunks), only the catalog is needed. Otherwise
+/// all chunks are.
 pub fn chunks_needed_at_startup(chunks: &[ChunkRef]) -> &[ChunkRef] {
     if chunks.first().is_some_and(ChunkRef::is_catalog) { &chunks[..1] } else { chunks }
 }
@@ -100,11 +103,12 @@ pub fn chunks_needed_at_startup(chunks: &[ChunkRef]) -> &[ChunkRef] {
 pub struct NewSnapshot {
     pub meta: SnapshotMeta,
     pub state: Vec<u8>,
-    /// Chunks of the snapshot that are already stored.
+    /// The history chunks that this snapshot references but does not have to write, because they are already
+    /// stored.
     pub kept_chunks: Vec<ChunkRef>,
     pub new_chunks: Vec<NewChunk>,
-    /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
-    /// index is sufficient.
+    /// Opaque data with which the log backend finds this snapshot's place in its log. Empty if the log index
+    /// is enough for that.
     pub log_metadata: Vec<u8>,
 }
 
@@ -119,12 +123,13 @@ impl NewSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub meta: SnapshotMeta,
-    /// The encoded state machine. Empty in the result of a save, because the caller already has the state.
+    /// The encoded state machine. A save returns a snapshot with this field empty, because the caller already
+    /// has the state.
     pub state: Vec<u8>,
     /// The history chunks that the snapshot references, ordered by position.
     pub chunks: Vec<ChunkRef>,
-    /// Opaque metadata that the log implementation needs to locate the snapshot in its log. Empty if the
-    /// index is sufficient.
+    /// Opaque data with which the log backend finds this snapshot's place in its log. Empty if the log index
+    /// is enough for that.
     pub log_metadata: Vec<u8>,
 }
 
@@ -172,11 +177,11 @@ pub struct SnapshotStore {
     chunks_to_repair: Arc<Mutex<BTreeSet<(ShardId, ChunkRef)>>>,
 }
 
-/// A snapshot that a peer is sending. Its chunk files are retained although no local snapshot references them
-/// yet.
+/// A snapshot that is being received from a peer. Lists the chunk files that must not be deleted in the
+/// meantime.
 ///
-/// The mutex around this value also serializes the shard's snapshot saves. Otherwise one save could remove
-/// chunks that a concurrent save references.
+/// The mutex around this value also ensures that a shard saves only one snapshot at a time. Otherwise one
+/// save could delete chunks that another save needs.
 #[derive(Default)]
 struct IncomingSnapshot {
     index: Index,
@@ -344,8 +349,9 @@ impl SnapshotStore {
         Ok(bytes)
     }
 
-    /// Returns an error if the data directory contains any snapshot. Used for a directory without an identity
-    /// file, which must not have snapshots.
+    /// Returns an error if the data directory contains any snapshot.
+    ///
+    /// Called when the directory has no identity file, in which case it must not have snapshots either.
     pub fn ensure_no_snapshots(&self) -> Result<(), SnapshotError> {
         match self.files()?.into_keys().find(|name| format::parse_snapshot_name(name).is_some()) {
             None => Ok(()),

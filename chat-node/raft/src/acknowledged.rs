@@ -33,36 +33,37 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// Timeout for asking a peer what this member had acknowledged.
+/// Timeout for asking a peer, at startup, which log entries this member had acknowledged.
 ///
-/// It allows five round trips between distant nodes, since the TCP, TLS and protocol handshakes come first.
-/// If a peer is unresponsive, voting is delayed by this long after startup.
+/// The value allows five round trips between distant nodes, including the TCP, TLS and protocol handshakes.
+/// An unresponsive peer delays this member's first vote by this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time without a leader after which a member that is missing acknowledged entries logs a warning.
+/// How long a member that is missing acknowledged entries waits for a leader before it logs a warning.
 const NO_LEADER_WARNING_DELAY: Duration = Duration::from_secs(10);
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tracks how much of each shard's log the members have acknowledged, to detect a disk that was rolled back.
 pub(crate) struct AckTracker {
-    /// The log ends that members have acknowledged to this node as their leader, by member ID and then by
-    /// shard.
+    /// How far each member has acknowledged the log while this node was the leader. Keyed by member ID, with
+    /// one element per shard.
     acked_by_member: Mutex<BTreeMap<u64, Vec<LogEnd>>>,
-    /// For each shard, the highest log end that this member may have acknowledged before it started. `None`
-    /// until the peers have been asked.
+    /// For each shard, how far this member may have acknowledged the log before it restarted. `None` until
+    /// the peers have been asked.
     acked_before_start: watch::Sender<Option<Vec<LogEnd>>>,
     /// Whether the node started with an empty log. Such a node does not know its peers until a leader
     /// contacts it.
     is_new: bool,
 }
 
-/// The peers' combined reports of what this member did before it started. Each vector has one element per
-/// shard.
+/// What the peers report about this member's acknowledgements and votes before it restarted. Each vector has
+/// one element per shard.
 struct PeerReports {
-    /// The log ends that this member is known to have acknowledged.
+    /// For each shard, how far this member is known to have acknowledged the log.
     known_acked: Vec<LogEnd>,
-    /// The highest log ends that this member may have acknowledged.
+    /// For each shard, an upper bound on how far this member has acknowledged the log.
     possibly_acked: Vec<LogEnd>,
-    /// The latest term of each shard in which this member may have voted.
+    /// For each shard, the highest Raft term that a peer reported. This member may already have voted in that
+    /// term.
     terms: Vec<u64>,
 }
 
@@ -72,8 +73,10 @@ impl AckTracker {
         Self { acked_by_member: Mutex::default(), acked_before_start: watch::Sender::new(None), is_new }
     }
 
-    /// Waits until this member has advanced to the latest terms of its peers, so that it can safely respond
-    /// to a leader. Returns immediately on a new node.
+    /// Waits until this member has adopted the latest Raft terms that its peers reported at startup. It must
+    /// not respond to a leader before then.
+    ///
+    /// Returns immediately if the node started with an empty log.
     pub(crate) async fn wait_for_terms(&self) {
         if !self.is_new {
             // Cannot fail, because `self` owns the sender.
@@ -83,7 +86,7 @@ impl AckTracker {
 }
 
 impl LogEnd {
-    /// Returns the end of a log whose last entry is `last`.
+    /// Creates the `LogEnd` of a log whose last entry has the ID `last`.
     pub(crate) fn from_last_log_id(last: &LogId) -> Self {
         Self { term: term(last), length: last.index + 1 }
     }
@@ -103,7 +106,7 @@ impl Node {
         }
     }
 
-    /// Builds the response to a member that asks which entries it has acknowledged to this node.
+    /// Handles a restarted member's query for the log entries that it had acknowledged to this node.
     pub(crate) fn handle_acknowledged_request(&self, member: MemberId) -> Response {
         self.record_acknowledged();
         let by_others =
@@ -141,22 +144,24 @@ impl Node {
         all
     }
 
-    /// Returns whether this member has asked its peers which entries it acknowledged before it started. The
-    /// member does not vote until then.
+    /// Returns whether the startup query has finished, in which this member asks its peers which log entries
+    /// it had acknowledged. The member does not vote before then.
     pub fn has_queried_acknowledged(&self) -> bool {
         self.acknowledged.acked_before_start.borrow().is_some()
     }
 
-    /// Returns whether the shard's log may be missing entries that this member acknowledged before it
-    /// started.
+    /// Returns whether this member's log of `shard` may be missing entries that the member had acknowledged
+    /// before it restarted.
     pub(crate) fn is_missing_acknowledged(&self, shard: ShardId) -> bool {
         let before = self.acknowledged.acked_before_start.borrow();
         let before = before.as_ref().and_then(|before| before.get(usize::from(shard.0)));
         self.log_ends().get(usize::from(shard.0)) < before
     }
 
-    /// Returns the reason to deny a vote to a candidate whose last log entry is `last`, or `None` if Raft may
-    /// decide.
+    /// Checks a vote request from a candidate whose last log entry is `last`.
+    ///
+    /// Returns the reason for denying the vote if the candidate is missing entries that this member may have
+    /// acknowledged before it started. Returns `None` if the normal Raft rules apply.
     pub(crate) async fn reason_to_deny_vote(&self, shard: ShardId, last: Option<&LogId>) -> Option<String> {
         let mut before = self.acknowledged.acked_before_start.subscribe();
         let before = before.wait_for(Option::is_some).await.ok()?;
@@ -166,10 +171,10 @@ impl Node {
     }
 }
 
-/// Asks the peers which entries this member acknowledged before it started, and enables elections once that
-/// is safe.
+/// Runs the task that protects elections from a rolled-back disk.
 ///
-/// The task then keeps recording the acknowledgements of other members until it is dropped.
+/// At startup, the task asks the peers which entries this member had acknowledged, and enables elections once
+/// the member has those entries. It also records the acknowledgements of other members, until it is dropped.
 pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     for group in &node.groups {
         group.raft.runtime_config().elect(false);
@@ -215,9 +220,9 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     .await;
 }
 
-/// Advances the group to `term` by voting for an unused member ID.
+/// Raises this member's term in `group` to `term`, by casting a vote for an unused member ID.
 ///
-/// This member then rejects leaders of earlier terms, and all candidates in `term`.
+/// Afterwards, the member rejects leaders of earlier terms, and cannot vote for a real candidate in `term`.
 async fn advance_to_term(group: &Group, term: u64) {
     let (own, last) = group.log.inspect(|log| (log.vote, log.last()));
     if term > own.map_or(0, |vote| vote.leader_id.term) {
@@ -230,7 +235,8 @@ async fn advance_to_term(group: &Group, term: u64) {
     }
 }
 
-/// Enables elections for the shard once this member has all entries that it may have acknowledged.
+/// Waits until this member has all entries of `shard` that it may have acknowledged before it restarted, then
+/// allows it to start elections.
 async fn enable_elections_when_caught_up(node: &Node, shard: ShardId, group: &Group) {
     let mut metrics = group.raft.metrics();
     let mut complete = pin!(async {

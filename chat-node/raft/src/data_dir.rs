@@ -95,7 +95,9 @@ pub enum DataDirError {
 /// startup, clearing resumes.
 const CLEARING_MARKER_FILE: &str = "clearing";
 
-/// Deletes the identity and all data files except imported history, if the clearing marker file exists.
+/// Completes the clearing of a data directory. Does nothing unless [`CLEARING_MARKER_FILE`] exists.
+///
+/// Deletes the identity file and all data files, except the files of a history import.
 fn finish_clearing(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let files = disk.list()?;
     if !files.iter().any(|file| file.name == CLEARING_MARKER_FILE) {
@@ -214,7 +216,7 @@ impl DataDir {
         }
     }
 
-    /// Returns the memberships in a group's log and snapshot, latest first.
+    /// Returns the Raft membership configurations in a group's log and snapshot, latest first.
     fn memberships(&self, group: u16) -> impl Iterator<Item = &Membership> {
         let logged = self.logs.get(usize::from(group)).into_iter().flat_map(|log| log.entries.iter().rev());
         let logged = logged.filter_map(|entry| match &entry.payload {
@@ -252,8 +254,8 @@ impl DataDir {
         (LockedWal { wal, lock }, groups)
     }
 
-    /// Deletes the data of a member that was removed from the room, so that the node can join as a new
-    /// member.
+    /// Deletes this node's data after it was removed from the Raft cluster, so that it can join again as a
+    /// new member.
     pub fn clear(self) -> Result<(), DataDirError> {
         let Self { identity, disk, lock, .. } = self;
         let path = disk.location();
@@ -270,7 +272,8 @@ impl DataDir {
 
     /// Like [`Self::clear`], but keeps the message history so that it can be imported after the node rejoins.
     ///
-    /// After an unsafe recovery, this disk may have the only copy of that history.
+    /// This disk may have the only copy of that history if the cluster was forcibly recovered from a loss of
+    /// quorum.
     pub fn clear_except_history(self) -> Result<(), DataDirError> {
         for (Snapshot { meta, chunks, .. }, _) in self.snapshots.iter().flatten() {
             let earlier = self.store.imported_chunks(meta.shard).unwrap_or_default();

@@ -25,8 +25,8 @@ use crate::{
     runtime::{Instant, Runtime},
 };
 
-/// Time since the leader's last message after which openraft's ticks are enabled. This is one tick before the
-/// earliest possible election.
+/// How long the leader must be silent before openraft's periodic timeout check (its tick) is enabled. This is
+/// one tick before the earliest possible election.
 const ENABLE_TICKS_AFTER: Duration =
     Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
 /// How long after the leader's last message a follower rejects other candidates.
@@ -44,19 +44,21 @@ pub(crate) struct GroupTimer(Mutex<GroupState>);
 
 #[derive(Default)]
 struct GroupState {
-    /// When the last message that Raft accepted from a leader arrived.
+    /// When this node last received a valid message from the group's leader.
     leader_heard_at: Option<Instant>,
-    /// When entries last arrived from the leader. Cleared when the leader's silence triggers an election.
+    /// When log entries last arrived from the leader. Reset to `None` when this node starts an election
+    /// because the leader is silent.
     entries_heard_at: Option<Instant>,
     /// The heartbeat schedule, or `None` if this node is not the leader.
     heartbeats: Option<HeartbeatScheduler>,
 }
 
 impl GroupState {
-    /// Returns when the leader's lease expires and an early election should start, or `None` if the group is
-    /// idle by then.
+    /// Returns when to start an election if the leader stays silent. This is when its lease expires, counted
+    /// from `last_contact`.
     ///
-    /// An idle group's lease expires after a single late heartbeat, which does not justify an election.
+    /// Returns `None` if the group will be idle by then. An idle group sends heartbeats less often, so a
+    /// single late heartbeat would trigger a needless election.
     fn early_election_deadline(&self, last_contact: Instant) -> Option<Instant> {
         let busy_until = self.entries_heard_at? + IDLE_TIMEOUT;
         Some(last_contact + FOLLOWER_LEASE).filter(|end| *end < busy_until)
@@ -78,9 +80,10 @@ impl Timer {
     }
 
     /// Sleeps until the next multiple of `interval`. On an idle node, the deadline is rounded up to the next
-    /// idle heartbeat.
+    /// heartbeat.
     ///
-    /// This aligns periodic tasks so that they share a wakeup, which costs more than their work.
+    /// Periodic tasks use this to wake up together, because a wakeup costs more CPU time than their work
+    /// does.
     pub(crate) async fn sleep_aligned(&self, interval: Duration) {
         let due = self.next_multiple(Instant::now(), interval);
         let at = if self.is_idle() {
@@ -122,8 +125,8 @@ impl GroupTimer {
 }
 
 impl Node {
-    /// Wakes the timer so that the group can hold an election early. Call this after the group has dropped
-    /// its leader's lease.
+    /// Wakes the timer so that `group` can hold an election early. Call this after this node has stopped
+    /// honoring the current leader's lease.
     pub(crate) fn expect_election(&self, group: &Group) {
         group.timer.state().leader_heard_at = None;
         self.timer.wake();

@@ -159,10 +159,10 @@ impl From<AppendResult<TypeConfig>> for AppendResponse {
 }
 
 impl AppendResponse {
-    /// Converts the response to openraft's result for an append of the entries after `previous`, up to
-    /// `last`.
+    /// Converts the response to openraft's result type. Returns `None` if the response is not valid for the
+    /// request.
     ///
-    /// Returns `None` if the response is not valid for that append.
+    /// `previous` is the log ID that precedes the request's entries, and `last` is the ID of its last entry.
     pub(crate) fn into_append_result(
         self,
         previous: Option<types::LogId>,
@@ -185,10 +185,10 @@ impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
 }
 
 impl VoteRequest {
-    /// Converts the request to openraft's type, given the receiver's current vote.
+    /// Converts the request to openraft's type. `own_vote` is the receiver's current vote.
     ///
-    /// The wire format does not say which leader requested a transfer. A term has only one leader, so it is
-    /// taken from `own_vote`.
+    /// For a leadership transfer, openraft needs the leader that requested it, which the wire format omits.
+    /// That leader is taken from `own_vote`, because a term has only one leader.
     pub(crate) fn into_raft_request(self, own_vote: Option<types::Vote>) -> raft::VoteRequest<TypeConfig> {
         let has_asked =
             |own: &types::Vote| self.is_transfer && self.vote.term.checked_sub(1) == Some(own.leader_id.term);

@@ -115,8 +115,8 @@ pub struct StrictTransport {
 }
 
 impl StrictTransport {
-    /// Returns the `sts` entry for the capability list. WebSocket clients get none, since browsers enforce
-    /// HTTPS themselves.
+    /// Returns the `sts` entry for the capability list. Returns `None` for WebSocket clients, since browsers
+    /// enforce HTTPS themselves.
     pub(crate) fn capability_value(self, client_info: &ClientInfo) -> Option<String> {
         match (client_info.framing, client_info.secure) {
             (Framing::Tcp, false) => self.port.map(|port| format!("sts=port={port}")),
@@ -138,11 +138,11 @@ pub struct Counters {
     pub closed_timeout: u64,
     /// Number of clients rejected because the node was full.
     pub closed_full: u64,
-    /// Number of requests that the log rejected.
+    /// Number of this worker's requests that the log rejected instead of appending them.
     pub refused: u64,
-    /// Number of resumed clients that had seen events which the log later lost.
+    /// Number of clients that resumed a session after the log had lost events that they had already received.
     pub resumed_after_loss: u64,
-    /// Number of events read to catch up resuming clients.
+    /// Number of events that were read to find what resuming clients had missed.
     pub events_read: u64,
     /// Number of clients that disconnected before their session was opened.
     pub left_early: u64,

@@ -28,9 +28,11 @@ use crate::{accounts::scram_hash, worker::password_hasher::PBKDF2_ITERATIONS};
 
 /// Minimum interval between polls of the accounts directory.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Poll interval per account file. With thousands of files, this keeps polling at about 1 % of a CPU core.
+/// Time that each account file adds to the poll interval. With thousands of files, this keeps polling at
+/// about 1 % of a CPU core.
 const POLL_INTERVAL_PER_FILE: Duration = Duration::from_millis(1);
-/// How long a file change must be stable before it is applied. Editors truncate a file before they write it.
+/// How long a changed file must stay the same before it is applied. This avoids reading a file that an editor
+/// has truncated but not yet written.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of invalid account files listed in the status and in log messages.
 const MAX_LISTED_PROBLEMS: usize = 20;
@@ -114,10 +116,11 @@ impl AccountFileError {
     }
 }
 
-/// Spawns a thread that watches the accounts directory. The channel receives an initial scan, and another
-/// after every change.
+/// Spawns a thread that watches the accounts directory. The returned channel receives an initial scan, and
+/// another after every change.
 ///
-/// `network` is part of the salt, so that the same password hashes differently in different rooms.
+/// `network` is the IRC network name. It is part of the password salt, so that the same password has
+/// different hashes in different rooms.
 pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<mpsc::Receiver<AccountsScan>> {
     let (sender, readings) = mpsc::channel();
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {

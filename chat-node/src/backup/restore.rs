@@ -39,8 +39,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Backup to restore, or a directory whose latest backup is restored: a path, or s3://BUCKET/… as for
-    /// `chat-node backup`.
+    /// The backup to restore: a path, or s3://BUCKET/… as for `chat-node backup`. If this is a directory, its
+    /// latest backup is restored.
     #[arg(long, value_name = "BACKUP")]
     from: String,
     /// Restore only if the room is empty. If it already has data, succeed without changing anything.
@@ -49,8 +49,9 @@ pub(crate) struct Arguments {
     /// If the backup directory is empty or missing, succeed without restoring, so that the room starts empty.
     #[arg(long)]
     optional: bool,
-    /// Skip the message history, and upload it later with `chat-node restore-history`. Use this for a room
-    /// with log.raft.splitHistory that does not fit on one disk.
+    /// Restore everything except the message history, which you can upload later with
+    /// `chat-node restore-history`. Use this if the room has log.raft.splitHistory enabled and its history
+    /// does not fit on one disk.
     #[arg(long)]
     without_history: bool,
     /// File with age private keys, as written by `age-keygen`. Only read if the backup is encrypted.
@@ -132,7 +133,8 @@ struct VerifiedBackup {
 }
 
 impl VerifiedBackup {
-    /// Reads and verifies the backup. Returns `None` if there is no backup and the room may start empty.
+    /// Reads and verifies the backup. Returns `None` if there is no backup and `--optional` allows starting
+    /// without one.
     ///
     /// `existing` contains the snapshots left by an interrupted restore.
     fn read(
@@ -194,8 +196,8 @@ impl VerifiedBackup {
 
     /// Passes the snapshots and the message history to `write`, which stores them in the new log.
     ///
-    /// The history is streamed by reading the backup a second time, so that nothing is written until the
-    /// whole backup is verified.
+    /// The history is streamed from a second read of the backup. The first read only verifies it, so nothing
+    /// is written from a damaged backup.
     fn write(
         &self,
         arguments: &Arguments,
@@ -233,8 +235,8 @@ impl VerifiedBackup {
 
 /// Builds a shard's initial snapshot for the restored log.
 ///
-/// The snapshot starts a new lineage (a new branch of the log's history), because events after the backup are
-/// lost and their positions will be reused.
+/// Events after the backup are lost, and new events will reuse their positions. To tell them apart, the
+/// snapshot starts a new lineage (a new generation of the log).
 fn initial_snapshot(shard: Shard, existing: &Snapshots, now_ms: u64) -> NewSnapshot {
     // Reuse the lineage that an earlier attempt chose, so that the same backup produces the same bytes.
     let next_lineage = |shard: ShardId, last: Lineage| {

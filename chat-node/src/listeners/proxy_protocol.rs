@@ -18,8 +18,8 @@ const V1_SIGNATURE: &[u8] = b"PROXY ";
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before peeking again at an incomplete PROXY header.
 ///
-/// Polling is needed because peeked bytes stay in the socket, so readiness does not signal that more have
-/// arrived.
+/// Peeked bytes stay in the socket, so it remains readable. Waiting for readiness therefore cannot detect
+/// that more bytes have arrived.
 const PEEK_RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Maximum size of a PROXY header. A version 2 header may contain the client's certificate.
 const MAX_HEADER_BYTES: usize = 16 * 1024;

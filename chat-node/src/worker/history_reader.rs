@@ -15,8 +15,9 @@ use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
 
 /// Number of threads that read history. The threads mostly wait for I/O.
 const READER_THREADS: usize = 4;
-/// Time after queueing beyond which a job starts no new reads. The client's other replies are blocked until
-/// the job finishes.
+/// Timeout for a job, measured from when it was queued. After the timeout, the job starts no new reads.
+///
+/// A limit is needed because the client receives no other replies until the job finishes.
 const JOB_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of threads that run searches. They are separate from the reader threads, so that a search never

@@ -22,16 +22,16 @@ use chat_log::{log::Log, snapshot::SnapshotError};
 use chat_session::Worker;
 use chat_state::{channels::ChannelShard, ids::ShardId};
 
-/// Interval between checks for damaged chunks and for shards that need an extra snapshot.
+/// Interval between checks for damaged chunks and for shards that need a forced snapshot.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
-/// Delay before forcing another snapshot of a shard if the previous one did not help. This happens when the
-/// disk is full or damage cannot be repaired.
+/// Delay before retrying a forced snapshot if the shard still needs one, for example because the disk is full
+/// or a chunk cannot be repaired.
 const FORCED_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(30);
 
 const INITIAL_VERIFICATION_DELAY: Duration = Duration::from_secs(5);
 const VERIFICATION_INTERVAL: Duration = Duration::from_hours(24);
 const VERIFIED_BYTES_PER_MS: u64 = 4 << 10;
-/// Rate limit for copying history from another node. The copy shares disks and connections with the log.
+/// Rate limit for copying history from another node. It leaves disk and network bandwidth for the log.
 const MAX_COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 
 /// Captures a snapshot of all shards from a worker's state.
@@ -44,8 +44,8 @@ pub(crate) fn capture_room_snapshot(worker: &Worker) -> RoomSnapshot {
 enum SnapshotTrigger {
     /// The log requested the snapshot, or the node is shutting down.
     Log,
-    /// The worker holds too many unstored messages in memory. The snapshot is skipped if another node has
-    /// already stored them.
+    /// The worker holds too many messages in memory that are not yet stored in chunks. The snapshot is
+    /// skipped if another node has already stored them.
     LargeTail,
 }
 
@@ -71,9 +71,9 @@ impl Drop for CompletionGuard {
 
 /// The pending snapshot requests of one worker.
 ///
-/// A worker captures its next snapshot only after the previous one is written. A queued snapshot would pin
-/// events in memory that the worker has already dropped. Waiting also lets repeated requests for a shard be
-/// coalesced.
+/// A worker captures one snapshot at a time, after the previous one is written. Capturing earlier would keep
+/// old events in memory while the snapshot waits in the queue. Repeated requests for a shard are merged in
+/// the meantime.
 #[derive(Default)]
 pub(crate) struct SnapshotRequests {
     /// The shards for which the log has requested a snapshot, in request order.
@@ -93,16 +93,18 @@ impl SnapshotRequests {
         self.is_writing.load(Ordering::Acquire)
     }
 
-    /// Returns whether the worker should check for its next snapshot.
+    /// Returns whether the worker should call [`Self::start_next_snapshot`].
     ///
-    /// This is the case when no snapshot is being written, and a request is pending or a snapshot has just
-    /// finished.
+    /// Returns `false` while a snapshot is being written. Otherwise returns `true` if a request is pending or
+    /// the previous snapshot has just finished.
     pub(crate) fn is_ready_for_next(&self) -> bool {
         (self.was_writing || !self.requested_shards.is_empty()) && !self.is_writing()
     }
 
-    /// Captures and queues the next snapshot, if any. Requests from the log take priority over the shard that
-    /// `due_shard` returns.
+    /// Captures the next snapshot, if one is needed, and sends it to `queue`.
+    ///
+    /// Shards for which the log requested a snapshot come first. If there are none, `due_shard` is called to
+    /// choose a shard.
     pub(crate) fn start_next_snapshot(
         &mut self,
         queue: &SnapshotQueue,
@@ -130,8 +132,8 @@ pub(crate) struct SnapshotQueue {
 }
 
 impl SnapshotQueue {
-    /// Queues a final snapshot of `shard` at shutdown, without waiting for the worker's previous snapshot to
-    /// finish.
+    /// Queues the last snapshot of `shard` before shutdown. Does not wait for the worker's previous snapshot
+    /// to finish.
     pub(crate) fn queue_final_snapshot(&self, worker: &Worker, shard: ShardId) {
         self.send(worker, shard, SnapshotTrigger::Log, None);
     }
@@ -149,8 +151,10 @@ impl SnapshotQueue {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Returns and clears the set of shards that need an extra snapshot. The caller must append a log entry
-    /// to each shard to trigger the snapshot.
+    /// Returns and clears the set of shards that need a snapshot even without new entries, for example to
+    /// finish a compaction.
+    ///
+    /// The caller must trigger each snapshot by appending a log entry to the shard.
     pub(crate) fn take_forced_snapshots(&self) -> BTreeSet<ShardId> {
         std::mem::take(&mut self.forced_snapshots.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -190,7 +194,8 @@ struct SnapshotThread {
     next_maintenance_at: Instant,
     /// When to copy the next chunk of history from another node, or `None` if no copy is in progress.
     next_copy_at: Option<Instant>,
-    /// When a snapshot was last forced, for each shard that still needs one. Used for backoff.
+    /// When a snapshot was last forced, for each shard that still needs one. Used to delay retries by
+    /// [`FORCED_SNAPSHOT_BACKOFF`].
     last_forced_at: BTreeMap<ShardId, Instant>,
 }
 
@@ -243,8 +248,8 @@ impl SnapshotThread {
         bytes.map_or(VERIFICATION_INTERVAL, |bytes| Duration::from_millis(bytes / VERIFIED_BYTES_PER_MS))
     }
 
-    /// Verifies suspect chunks, refreshes the cache of recent history, and requests extra snapshots where
-    /// needed.
+    /// Runs the periodic maintenance: verifies chunks that may be damaged, refreshes the cache of recent
+    /// history, and forces snapshots where needed.
     fn run_maintenance(&mut self) {
         Verifier::verify_suspects(&self.store);
         self.store.cache_recent_chunks();

@@ -18,8 +18,8 @@ use crate::pinned;
 /// How strictly a TLS client verifies the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// Accepts any certificate, so the connection is encrypted but not authenticated. Users expect this from
-    /// a URL that requests TLS without specifying a CA.
+    /// Accepts any certificate, so the connection is encrypted but not authenticated. This is the
+    /// conventional behavior for a URL that requests TLS without specifying a CA.
     None,
     /// Accepts a certificate that is pinned or signed by a trusted CA. The server name is not checked.
     Chain,
@@ -63,8 +63,8 @@ struct Verifier {
     provider: Arc<CryptoProvider>,
 }
 
-/// With [`Verification::None`], handshake signatures are not checked either, since an unverified key proves
-/// nothing. Checking them would reject the X.509 v1 certificates that `openssl x509 -req` creates.
+/// [`Verification::None`] also skips the check of handshake signatures. A signature by an unverified key
+/// proves nothing, and the check would reject the X.509 v1 certificates that `openssl x509 -req` creates.
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,

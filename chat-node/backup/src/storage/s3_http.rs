@@ -16,8 +16,8 @@ use object_store::{
 
 use super::s3_error::{ErrorResponse, NotS3, StsError};
 
-/// Substrings that identify a response body as an S3 listing. There are several because servers name the root
-/// element differently.
+/// Substrings that identify a response body as an S3 object listing. Several are needed because S3
+/// implementations name the root XML element differently.
 const LISTING_MARKERS: [&str; 3] = ["ListBucket", "ListObjects", "<Contents>"];
 
 #[derive(Clone, Debug)]

@@ -29,8 +29,8 @@ use crate::{block::Row, reader::ChunkReader};
 const MESSAGES_PER_GROUP: usize = 8;
 /// Maximum length of an indexed term. Longer terms are truncated.
 const MAX_TERM_BYTES: usize = size_of::<u128>();
-/// Number of distinct terms at which a chunk's index is full. Keeps the builder's hash table at 6 MiB, even
-/// after one more block is added.
+/// Number of distinct terms at which a chunk's index counts as full. The value keeps the builder's hash table
+/// within 6 MiB, even if the last block adds more terms.
 const MAX_TERMS: usize = 90_000;
 /// Target size of an SSTable block, which is the unit of reading.
 const SSTABLE_BLOCK_BYTES: usize = 8 << 10;
@@ -60,7 +60,8 @@ impl IndexHeader {
 /// The posting list of a term: the message groups that contain the term.
 #[derive(Default)]
 struct Postings {
-    /// The number of the last group in the list, plus one.
+    /// The last group number in the list plus one, or 0 if the list is empty. The next gap is measured from
+    /// this value.
     next_group: u32,
     /// The group numbers, delta-encoded. Each varint is the number of groups skipped since the previous
     /// entry.
@@ -126,7 +127,8 @@ impl IndexBuilder {
     /// Returns `None` and writes no index in two cases:
     ///
     /// - The chunk has only one block, so scanning it is as fast as a lookup.
-    /// - The chunk with its index would be larger than its messages count against the history size limit.
+    /// - The index would make the chunk larger than `message_bytes`, the size that is charged to the history
+    ///   size limit.
     pub(crate) fn append_to(self, chunk: &mut Vec<u8>) -> Option<Slice> {
         let has_multiple_blocks = self.groups_per_block.len() >= 2;
         let exceeds_message_size = (chunk.len() + self.bytes) as u64 > self.message_bytes;
@@ -171,7 +173,8 @@ fn write_table(terms: &[(&u128, &Postings)]) -> io::Result<Vec<u8>> {
     writer.finish()
 }
 
-/// Returns, for each block of the chunk, whether the block may contain a message that matches all `prefixes`.
+/// Returns one flag per block of the chunk. A flag is set if the block may contain a message that has a word
+/// starting with each of the `prefixes`.
 pub(super) fn find_candidate_blocks(
     reader: &ChunkReader,
     head: &Arc<IndexHeader>,

@@ -44,10 +44,10 @@ pub trait Disk: Send + Sync {
 
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Yields to other threads if the disk schedules them cooperatively, as the simulated disk does. Returns
-    /// `false` if it does not.
+    /// Yields to other threads when running on the simulated disk, which schedules threads cooperatively.
+    /// Returns `false` on a real disk.
     ///
-    /// Call this while waiting for a lock, because blocking would stall all cooperatively scheduled threads.
+    /// Call this while waiting for a lock, because blocking would stall all simulated threads.
     fn yield_now(&self) -> bool {
         false
     }

@@ -35,8 +35,8 @@ enum Progress {
     /// The subscriber is catching up from the store. `after` holds the index of the last entry it received
     /// from each shard.
     ///
-    /// Shards that have caught up are already delivered live. While other nodes keep writing, there may never
-    /// be a moment at which all shards are caught up at once.
+    /// Shards catch up independently, and each switches to live delivery as soon as it has caught up. Waiting
+    /// for all shards at once might never end while other nodes keep writing.
     Behind { after: Vec<Index>, catch_up: Option<PendingCatchUp> },
 }
 
@@ -58,10 +58,10 @@ pub struct CatchUpRead {
 }
 
 impl Subscribers {
-    /// Adds a subscriber that starts at the index given in `from` for each shard, or at the oldest retained
-    /// entry for shards not listed.
+    /// Adds a subscriber. `from` gives the start index of each shard. Shards that are not listed start at
+    /// their oldest retained entry.
     ///
-    /// Fails if a start index has been compacted or lies beyond the next entry to be read.
+    /// Fails if a start index has already been compacted, or is beyond the next entry to be read.
     pub(super) fn subscribe(
         &mut self,
         from: &BTreeMap<ShardId, Index>,
@@ -143,11 +143,10 @@ impl Subscribers {
         });
     }
 
-    /// Returns whether any subscriber is catching up or has a large backlog, as of the last call to
-    /// [`Self::catch_up_reads`].
+    /// Returns whether any subscriber is catching up or has a large backlog. Only [`Self::catch_up_reads`]
+    /// marks a subscriber as caught up.
     ///
-    /// For a subscriber with a large backlog, also arranges for `on_drained` to be called once the backlog is
-    /// processed.
+    /// If a subscriber has a large backlog, this also requests a notification for when the backlog is empty.
     pub(super) fn is_any_behind(&self) -> bool {
         self.subscriptions.values().any(|Subscription { sender, progress }| {
             matches!(progress, Progress::Behind { .. })
@@ -227,10 +226,10 @@ impl Subscribers {
     }
 }
 
-/// Returns the entries of `batch` that a lagging subscriber can receive immediately, because it has caught up
-/// in their shards.
+/// Returns the entries of `batch` that can be sent to a lagging subscriber immediately. These are the entries
+/// of shards in which it has already caught up.
 ///
-/// Entries of the shard that is currently being read from the store are buffered in `catch_up` instead.
+/// If `catch_up` is reading a shard from the store, that shard's entries are buffered in `catch_up` instead.
 fn select_deliverable_entries(
     batch: &CommittedBatch,
     after: &mut [Index],

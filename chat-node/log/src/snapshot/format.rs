@@ -11,13 +11,14 @@ use crate::{
 
 const MAGIC: &[u8; 8] = b"CHATSNAP";
 const VERSION: u32 = 1;
-/// Format version in which log metadata follows the header. It is written only if there is such metadata,
-/// because older releases cannot read it.
+/// The file format version that adds log metadata after the header.
+///
+/// Older releases cannot read this version, so it is used only for snapshots that have log metadata.
 const VERSION_WITH_LOG_METADATA: u32 = 2;
 /// Size of the fixed prefix of a snapshot file: magic number, version, header length and CRC.
 const PREFIX_BYTES: usize = 8 + 4 + 4 + 4;
 
-/// Number of bytes at the start of a snapshot file that [`decode_catalog_ref`] needs.
+/// Number of bytes to read from the start of a snapshot file for [`decode_catalog_ref`].
 pub const START_BYTES: u64 = 128;
 
 #[derive(Serialize, Deserialize)]
@@ -100,10 +101,10 @@ pub(super) fn read_chunk_refs(read_prefix: impl Fn(u64) -> Option<Vec<u8>>) -> O
     postcard::from_bytes(start.get(PREFIX_BYTES..)?).ok().map(|head: Header| head.chunks)
 }
 
-/// Decodes the reference to the catalog chunk from the first bytes of a snapshot file. Returns `None` if the
-/// snapshot has no catalog.
+/// Decodes the reference to a snapshot's catalog (the chunk that lists its other chunks). Returns `None` if
+/// the snapshot has no catalog.
 ///
-/// The checksum is not verified.
+/// `start` holds the first [`START_BYTES`] bytes of the snapshot file. The checksum is not verified.
 pub fn decode_catalog_ref(start: &[u8]) -> Result<Option<ChunkRef>, ChunkError> {
     let damaged = || ChunkError::Damaged("the header of the latest snapshot cannot be decoded".to_owned());
     let head = start.get(PREFIX_BYTES..).filter(|_| start.starts_with(MAGIC)).ok_or_else(damaged)?;

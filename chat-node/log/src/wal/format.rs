@@ -169,10 +169,10 @@ pub struct DecodedRecord<'a> {
     pub next_offset: usize,
 }
 
-/// Decodes the record at `offset` in a segment. Returns `None` if there is no complete record with a valid
-/// checksum.
+/// Decodes the record at byte `offset` of a segment. Returns `None` if there is no complete record with a
+/// valid checksum.
 ///
-/// `window` contains the segment's bytes starting at offset `window_start`.
+/// `window` is a part of the segment that starts at byte `window_start`.
 pub fn decode_record(
     segment_crc: SegmentCrc,
     window: &[u8],

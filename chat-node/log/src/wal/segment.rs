@@ -13,15 +13,16 @@ const MIN_SEGMENT_BYTES: u64 = 64 << 10;
 /// Maximum size of a segment, limited by the 32-bit offsets in record headers.
 const MAX_SEGMENT_BYTES: u64 = 2 << 30;
 
-/// Limits the size of a segment to the disk size divided by this value.
+/// The disk size is divided by this value to get the maximum segment size.
 ///
-/// A segment can be removed only after the next one was created. On a small disk, a large segment could
-/// therefore never be removed.
+/// A segment can be removed only after the next one was created, so the disk must have space for more than
+/// one segment.
 const SEGMENT_SIZE_DIVISOR: u64 = 8;
-/// Limits the space reserved for snapshots to the disk size divided by this value.
+/// The disk size is divided by this value to get the maximum space reserved for snapshots.
 const RESERVE_SIZE_DIVISOR: u64 = 4;
 
-/// The segment size and reserve sizes in bytes, scaled down to fit the disk.
+/// The segment size and the amounts of reserved space, in bytes, after the configured values were reduced to
+/// fit the disk.
 struct EffectiveSizes {
     segment: u64,
     reserve: u64,
@@ -47,10 +48,10 @@ fn used_bytes(disk: &dyn Disk) -> io::Result<u64> {
     Ok(disk.list()?.iter().map(|file| file.length).sum())
 }
 
-/// Returns whether less than half a segment of space remains for the log, not counting the reserve for
-/// snapshots.
+/// Returns whether the disk is nearly full, which means that the log has space for less than half a segment.
 ///
-/// `active_segment_free` is the number of unused bytes in the active segment.
+/// The available space includes `active_segment_free`, the unused bytes in the active segment. It excludes
+/// the space that is reserved for snapshots.
 pub(super) fn is_short_of_space(
     disk: &dyn Disk,
     options: &WalOptions,
@@ -76,7 +77,7 @@ pub(super) struct Segment {
     pub(super) entries: BTreeMap<u16, EntryRange>,
 }
 
-/// The range of log indexes that one group has in a segment.
+/// The range of log indexes that a segment contains for one group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryRange {
     pub(super) first: u64,
@@ -105,9 +106,10 @@ impl Segment {
     }
 }
 
-/// Creates a segment file that starts with the records in `opening` and has space for `needed_bytes` more.
+/// Creates a segment file and writes the records in `opening` to it. The segment has space for at least
+/// `needed_bytes` of further records.
 ///
-/// The file, its header and these records are durable when the function returns.
+/// The file, its header and the records are durable when the function returns.
 pub(super) fn create_segment(
     disk: &Arc<dyn Disk>,
     options: &WalOptions,

@@ -114,11 +114,12 @@ impl Node {
         }
     }
 
-    /// Leaves split history mode if the full history fits on this node's disk. The node then copies the
-    /// missing history.
+    /// Tries to leave split history mode, in which each node stores only part of the message history. On
+    /// success, this node starts to copy the history that it lacks.
     ///
-    /// The check prevents a configuration mistake from filling every disk of the room. Returns the number of
-    /// additional bytes needed, or 0 if there is no known shortfall.
+    /// The mode is left only if the full history fits on this node's disk, so that a configuration mistake
+    /// cannot fill every disk. Returns how many more bytes of disk space are needed, or 0 if the history fits
+    /// or its size is unknown.
     fn try_end_split(&self) -> u64 {
         let mut state = self.history();
         // The size of a shard's history is known only if a reachable member has all of it.

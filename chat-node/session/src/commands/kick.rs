@@ -48,10 +48,10 @@ impl Request<'_> {
         self.propose(channel_ref.id.shard, Command::Channel(command), kind);
     }
 
-    /// Handles a KICK of an account that is not in the channel, by revoking its invitation or right to
-    /// rejoin.
+    /// Handles a KICK of an account that is not currently in the channel. Revokes the account's invitation or
+    /// its right to rejoin.
     ///
-    /// Returns `false` if `nick` does not refer to an absent account with such a right.
+    /// Returns `false` if `nick` is not such an account, or if there is nothing to revoke.
     fn kick_absent_account(&mut self, channel_ref: &ChannelRef, nick: &str) -> bool {
         let (directory, id) = (self.worker.replicas.directory(), channel_ref.id);
         let shard = self.worker.replicas.shard(id.shard);
@@ -100,7 +100,8 @@ impl Request<'_> {
 
     /// Returns whether the user is a channel member or a server operator. If not, sends `ERR_NOTONCHANNEL`.
     ///
-    /// Other users must not propose to the channel's shard, which may have no record of them.
+    /// Commands from other users must not reach the channel's shard, because the shard may not know those
+    /// users.
     pub(crate) fn check_member_or_server_operator(&mut self, channel_ref: &ChannelRef) -> bool {
         self.worker.is_server_operator(self.identity.user) || self.check_membership(channel_ref)
     }

@@ -7,7 +7,7 @@ use crate::{
     request::Request,
 };
 
-/// Number of command names per line of HELP.
+/// Number of command names on each line of the HELP reply.
 const NAMES_PER_LINE: usize = 8;
 
 impl Request<'_> {

@@ -187,7 +187,7 @@ impl Request<'_> {
 }
 
 impl<Who> Request<'_, Who> {
-    /// Proposes making the user a server operator.
+    /// Submits the log command that makes the user a server operator.
     ///
     /// The caller must have verified that the client owns `account`, and that the account is authorized.
     pub(crate) fn become_server_operator(&mut self, account: &str) {

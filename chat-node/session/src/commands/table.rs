@@ -15,16 +15,17 @@ pub(crate) struct CommandInfo {
     pub(crate) usage: &'static str,
     /// Number of leading parameters that must be present and non-empty for the handler to run.
     required_params: usize,
-    /// Whether the command sends a message, and so may run while earlier messages are still in flight.
+    /// Whether the command sends a chat message. Such a command may run before the client's earlier messages
+    /// are committed.
     pub(crate) is_message: bool,
-    /// Whether clients typically send the command once per channel after connecting.
+    /// Whether clients typically send this command once for each of their channels right after connecting.
     ///
-    /// Such commands have an extra rate limit allowance after registration.
+    /// The rate limiter allows an extra initial burst of such commands.
     pub(crate) is_sent_per_channel: bool,
-    /// Whether the command is unavailable until the cluster supports rich messages (multiline, reactions,
+    /// Whether the command is available only if all nodes support rich messages (multiline, reactions,
     /// redaction).
     ///
-    /// See [`Message::RICH_MESSAGES_SINCE`](chat_state::command::Message::RICH_SINCE) for the required feature level.
+    /// See [`Message::RICH_MESSAGES_SINCE`](chat_state::command::Message::RICH_MESSAGES_SINCE).
     pub(crate) requires_rich_messages: bool,
     /// The handler used before the client has registered, or `None` if the command requires registration.
     pub(crate) unregistered_handler: Option<fn(&mut Request<'_, Unidentified>, &Line<'_>)>,

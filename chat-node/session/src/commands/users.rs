@@ -125,7 +125,8 @@ impl Request<'_> {
 
     /// Handles WHOWAS, which lists the previous holders of a nick, most recent first.
     ///
-    /// It only covers events that are still retained for resuming sessions.
+    /// Only recent holders are found, because the search uses the buffer of events that is kept for resuming
+    /// sessions.
     pub(crate) fn whowas(&mut self, line: &Line<'_>) {
         let Some(nick) = line.params.non_empty(0) else {
             self.send_numeric(numeric::ERR_NONICKNAMEGIVEN, &[]);
@@ -186,8 +187,8 @@ impl Request<'_> {
 
     /// Sets this session's away status without sending a reply.
     ///
-    /// Does nothing if the chat node is read-only, or if the feature level does not support a per-session
-    /// status.
+    /// Does nothing if the chat node is read-only, or if the cluster does not support per-session away status
+    /// yet.
     pub(crate) fn set_away_quietly(&mut self, message: Option<&str>) {
         if self.worker.replicas.directory().level() >= AccountNumber::SINCE && self.worker.read_only.is_none()
         {
@@ -215,10 +216,10 @@ impl Request<'_> {
 }
 
 impl Worker {
-    /// Returns whether `target` refers to this server.
+    /// Returns whether the `target` parameter of a command refers to this server.
     ///
-    /// It does if it matches the server name, or if it is any user's nick, since all users are on the same
-    /// server.
+    /// The target can be the server name or any user's nick. A nick stands for that user's server, and all
+    /// users are on the same server.
     pub(crate) fn is_this_server(&self, target: &str) -> bool {
         glob(target, &self.config.server_name) || self.replicas.user_by_nick(target).is_some()
     }

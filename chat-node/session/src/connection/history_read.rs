@@ -16,16 +16,17 @@ pub(crate) struct PendingHistoryRead {
 /// The reply to build from the results of a history read.
 #[derive(Debug)]
 pub(crate) enum HistoryReply {
-    /// One page of a conversation's history. `context` holds the parameters that identify the request in a
-    /// FAIL reply.
+    /// One page of a conversation's history. If the read fails, the FAIL reply includes the parameters in
+    /// `context`.
     Page { name: String, keep: Keep, context: [String; 2] },
-    /// A CHATHISTORY TARGETS reply. The last message of each channel in `asked` is read, and merged with the
-    /// `known` times.
+    /// A CHATHISTORY TARGETS reply, which lists conversations with the time of their last message. `known`
+    /// holds the times that are already known. `asked` lists the channels whose last message is being read.
     Targets { known: Vec<(u64, String)>, asked: Vec<String>, from_ms: u64, to_ms: u64, limit: usize },
-    /// A playback of the messages that `recipient` missed, with one query per conversation in `names`.
+    /// A replay of the messages that `recipient` missed. `names` lists the conversations, each of which is
+    /// read with its own query.
     Playback { names: Vec<String>, recipient: UserId },
-    /// A lookup of the message that a REDACT command refers to. No reply is sent, and the command is retried
-    /// with the result.
+    /// A lookup of the message that a REDACT command targets. Instead of sending a reply, the command is run
+    /// again with the result.
     RedactLookup,
 }
 

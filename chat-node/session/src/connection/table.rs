@@ -9,8 +9,8 @@ use crate::{
     types::{ConnectionId, Identity},
 };
 
-/// A hash map with a fast, fixed-seed hasher. This is safe because the log assigns the keys, so clients
-/// cannot force collisions.
+/// A hash map with a fast, fixed-seed hasher. Hash flooding is not a risk, because the keys are IDs that the
+/// server assigns.
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
 
 const EXPECT_CONNECTION: &str = "the I/O layer has not removed the connection";
@@ -22,8 +22,8 @@ pub(crate) struct Connections {
     by_session: HashMap<SessionId, ConnectionId>,
     by_user: HashMap<UserId, Vec<ConnectionId>>,
     by_channel: HashMap<ChannelId, Vec<ConnectionId>>,
-    /// The connections that must receive each quitting user's QUIT, collected as channel shards remove the
-    /// user.
+    /// For each user who is quitting, the connections that must be sent the QUIT message. Connections are
+    /// added as each channel shard removes the user.
     quit_watchers: BTreeMap<UserId, Vec<ConnectionId>>,
     broadcasts: u64,
 }
@@ -139,7 +139,7 @@ impl Connections {
         }
     }
 
-    /// Records that `watchers` must receive the QUIT of `user`.
+    /// Records that the connections in `watchers` must be sent a QUIT message for `user`.
     pub(crate) fn add_quit_watchers(
         &mut self,
         user: UserId,

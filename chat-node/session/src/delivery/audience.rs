@@ -14,8 +14,8 @@ use crate::{types::ConnectionId, worker::Worker};
 impl Worker {
     /// Returns the connections in `channel` that receive a presence update (such as JOIN) about `user`.
     ///
-    /// Normally all members receive it. In a large channel, only the user's own connections do while the rate
-    /// limit is exceeded.
+    /// Normally these are the connections of all members. Updates in large channels are rate-limited. If the
+    /// limit is exceeded, only `user`'s own connections are returned.
     pub(crate) fn presence_recipients_in_channel(
         &mut self,
         channel: ChannelId,

@@ -33,7 +33,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum number of msgids that a client may list in `RESUME`: one per shard.
+/// Maximum number of message IDs in a `RESUME` command. The client lists the last message that it received
+/// from each shard.
 const MAX_RESUME_CURSORS: usize = 1 + MAX_SHARDS as usize;
 
 /// Per-worker state of connection registration, mainly the requests that are waiting to be committed.
@@ -43,10 +44,11 @@ pub(crate) struct Registrations {
     last_request: u64,
     /// Connections that are waiting for a session to be opened or resumed, keyed by request ID.
     opening: HashMap<u64, ConnectionId>,
-    /// Pending account registrations from clients that have no session yet, keyed by request ID. Each value
-    /// holds the connection and the ID of its credential check.
+    /// Pending `REGISTER` commands of clients that have no session yet, keyed by request ID. Each value is
+    /// the client's connection and the ID of its credential check.
     early_accounts: HashMap<u64, (ConnectionId, u64)>,
-    /// Requests that are waiting for a departing user's nick to be released, keyed by that user.
+    /// Requests for a nick that is still held by a user who is leaving, keyed by that user. They are retried
+    /// when the nick is released.
     nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
 }
 
@@ -134,8 +136,10 @@ impl<Who> Request<'_, Who> {
         registration.real_name = name::truncate(&real_name, MAX_REAL_NAME_BYTES).to_owned();
     }
 
-    /// Handles `AWAY` during registration (`draft/pre-away`). An away message is stored, and is applied and
-    /// acknowledged as the session's first command.
+    /// Handles `AWAY` before registration completes (`draft/pre-away`).
+    ///
+    /// An away message is only stored at this point. It is applied and acknowledged as soon as the session
+    /// starts.
     pub(crate) fn handle_pre_away(&mut self, line: &Line<'_>) {
         let text = line.params.non_empty(0);
         self.connection_mut().registration().away = text.map(str::to_owned);
@@ -146,9 +150,10 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Handles `RESUME` by storing the token and msgids until registration completes.
+    /// Handles `RESUME`. The resume token and the message IDs are stored until connection registration
+    /// completes.
     ///
-    /// `RESUME +` adds msgids to the previous line. If such a line is rejected, the earlier lines are
+    /// A continuation line, `RESUME +`, adds more message IDs. If it is rejected, the earlier lines are
     /// discarded too.
     pub(crate) fn handle_resume(&mut self, line: &Line<'_>) {
         if !self.connection().has(Capability::Resume) {

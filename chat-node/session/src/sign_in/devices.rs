@@ -61,8 +61,8 @@ impl Request<'_> {
 impl<Who> Request<'_, Who> {
     /// Issues a device token after a successful sign-in, so that the client can stay signed in.
     ///
-    /// No token is issued if the client signed in with a device token, because the sign-in would then never
-    /// expire.
+    /// A sign-in with a device token does not get a new token. Otherwise the client could renew its token
+    /// forever.
     pub(crate) fn issue_token_after_sign_in(&mut self, signed_in: &SignedIn) {
         let account = self.worker.replicas.directory().account(&signed_in.account);
         let earns_token = match signed_in.proof {
@@ -132,12 +132,14 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Returns whether every node supports device tokens and mailboxes for offline users.
+    /// Returns whether every node supports device tokens, which keep a client signed in. Offline messages
+    /// require the same version.
     pub(crate) fn supports_device_tokens(&self) -> bool {
         self.replicas.directory().level() >= DirectoryCommand::DEVICES_SINCE
     }
 
-    /// Closes the connections of `account` whose sessions were terminated by a change of its credentials.
+    /// Closes the connections of `account` whose sessions no longer exist. Called after a change to the
+    /// account's credentials has ended them.
     pub(crate) fn close_ended_sessions(&mut self, account: &str, reason: &CloseReason) {
         let directory = self.replicas.directory();
         let users = directory.users_of_account(account);

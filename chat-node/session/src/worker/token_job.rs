@@ -6,8 +6,9 @@ use chat_state::command::{Attestation, IdentityHash, NameSource};
 
 use crate::types::ConnectionId;
 
-/// An identity provider token to verify. The I/O layer does this, since it may have to fetch the provider's
-/// keys.
+/// A request to verify a token from the identity provider.
+///
+/// The worker passes this job to the I/O layer, because verification may have to fetch the provider's keys.
 pub struct TokenJob {
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
@@ -19,14 +20,18 @@ pub struct TokenJob {
 pub struct ProviderUser {
     /// The token's `sub` claim, used for logging.
     pub subject: String,
-    /// The user's hashed identities. Never empty.
+    /// Hashes that identify the user, each computed from the issuer and an identifying claim such as `sub`.
+    /// Never empty.
     ///
-    /// The first one that is linked to an account selects that account. `former_identities` is searched next.
+    /// The user is signed in to the account of the first hash that is linked to one. If none is linked,
+    /// `former_identities` is tried.
     pub identities: Vec<IdentityHash>,
-    /// The user's hashed identities under previous URLs of the identity provider.
+    /// Like `identities`, but computed with the identity provider's previous issuer URLs.
     pub former_identities: Vec<IdentityHash>,
-    /// The name (a valid nick) for the account created at the first sign-in, or an error message if no name
-    /// is usable.
+    /// The account name to use if this is the user's first sign-in, and where the name came from. The name is
+    /// a valid nick.
+    ///
+    /// Contains an error message if no usable name was found.
     pub account: Result<(String, NameSource), String>,
     pub attestation: Attestation,
 }

@@ -18,7 +18,8 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Identifies the latest direct message that was copied from another shard. Cursors sort in message order.
+/// Tracks the progress of copying direct messages from another shard, by identifying the latest copied
+/// message. Cursors sort in message order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CopyCursor {
     pub lineage: Lineage,
@@ -41,15 +42,16 @@ impl ChannelShard {
         self.state.copy_cursors.get(&source).copied().unwrap_or_default()
     }
 
-    /// Returns the shards that need, or previously needed, copies of this shard's direct messages.
+    /// Returns the shards to which this shard's direct messages are copied, including shards with no copies
+    /// pending.
     pub fn copy_targets(&self) -> impl Iterator<Item = ShardId> + '_ {
         self.indexes.last_pending_copy.keys().copied()
     }
 
-    /// Returns the commands that copy this shard's outstanding direct messages to shard `dest`, oldest first.
+    /// Returns the commands that copy this shard's direct messages to shard `dest`, oldest message first.
     ///
-    /// `after` is the result of [`Self::copy_cursor`] on `dest`. Messages that were removed from history are
-    /// skipped.
+    /// Only messages after the cursor `after` are included. Get the cursor by calling [`Self::copy_cursor`]
+    /// on `dest`. Messages that were removed from history are skipped.
     pub fn pending_copies(
         &self,
         dest: ShardId,
@@ -73,8 +75,8 @@ impl ChannelShard {
         due
     }
 
-    /// Records that the direct message at position `at` must be copied to the sender's home shard. Does
-    /// nothing if this shard is the sender's home shard.
+    /// Records that the direct message at position `at` must be copied to the shard that stores `sender`'s
+    /// direct messages. Does nothing if that is this shard.
     pub(super) fn record_pending_copy(&mut self, sender: UserId, at: Position) {
         let dest = home_shard(sender, self.state.shards);
         if dest != self.shard() {
@@ -84,8 +86,8 @@ impl ChannelShard {
 
     /// Converts a copy cursor to a position in this shard's current log.
     ///
-    /// The cursor may point at entries that were lost when a new lineage of the log started. In that case,
-    /// returns the position at which the cursor's lineage ended.
+    /// If the log has since lost the entry at the cursor, for example in a restore from backup, returns the
+    /// position at which the lost entries began.
     pub fn resolve_copy_cursor(&self, cursor: CopyCursor) -> Position {
         let ended = self
             .state
@@ -112,8 +114,9 @@ impl ChannelShard {
         dest != self.shard() && home_shard(sender, self.state.shards) == dest
     }
 
-    /// Returns the direct messages after position `after` that must be copied to shard `dest`. Reads the
-    /// history, for positions that are no longer in the replay buffer.
+    /// Returns the direct messages after position `after` that must be copied to shard `dest`.
+    ///
+    /// Searches the stored history. Used when `after` is too old for the in-memory buffer of recent events.
     fn find_pending_copies_in_history(&self, dest: ShardId, after: Position) -> Vec<&Arc<Event>> {
         let History::Legacy(legacy) = &self.history else { return Vec::new() };
         legacy

@@ -25,17 +25,18 @@ pub(super) type UndeclaredChannels = BTreeMap<ChannelId, UndeclaredChannel>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct UndeclaredChannel {
     deadline: Deadline,
-    /// The position of the settings event that removed the channel.
+    /// The log position of the settings change that removed the channel.
     removed_at: Position,
     /// The sequence number of the channel's latest message when the channel was removed from the settings.
     last_number: u64,
-    /// The topic that the settings last declared. If the channel is declared again with the same topic, a
-    /// topic set by its operators is preserved.
+    /// The channel's last topic in the settings. If the channel is added back with the same topic, the topic
+    /// is not applied again, so one that an operator has set is preserved.
     topic: String,
 }
 
 impl ChannelShard {
-    /// Creates, updates and retires declared channels to match the current settings.
+    /// Applies the channel list in the room's settings: creates or updates the listed channels, and schedules
+    /// the deletion of channels that were removed from the list.
     pub(super) fn sync_declared_channels(&mut self) -> EventKind {
         let settings = Arc::clone(&self.state.common.settings);
         let limits = settings.limits;
@@ -88,7 +89,8 @@ impl ChannelShard {
         }
     }
 
-    /// Returns whether a channel has members, history, mask list entries, or a topic set by a user.
+    /// Returns whether a channel has members, history, a topic set by a user, or entries in its ban,
+    /// exception or invite lists.
     fn has_members_or_content(&self, id: ChannelId) -> bool {
         let is_used = |channel: &Channel| {
             !channel.members.is_empty()
@@ -100,8 +102,9 @@ impl ChannelShard {
         self.channel(id).is_some_and(is_used) || self.history(id).bytes() > 0
     }
 
-    /// Returns the channels that were removed from the settings, each with its deletion deadline. Registered
-    /// channels are included, but lose no data at the deadline.
+    /// Returns the channels that were removed from the room's settings, each with its deletion deadline.
+    ///
+    /// The result includes channels that are registered with ChanServ, although their data is not deleted.
     pub fn undeclared_channels(&self) -> impl Iterator<Item = (&Channel, Deadline)> {
         self.undeclared.iter().filter_map(|(id, found)| Some((self.channel(*id)?, found.deadline)))
     }
@@ -115,7 +118,8 @@ impl ChannelShard {
             .map(|found| found.removed_at)
     }
 
-    /// Returns whether a channel is empty and exists only because its deletion is still pending.
+    /// Returns whether a channel has no members and is awaiting deletion after its removal from the room's
+    /// settings.
     pub fn is_dormant(&self, channel: &Channel) -> bool {
         channel.members.is_empty() && self.pending_deletion_before(channel.id).is_some()
     }
@@ -127,8 +131,8 @@ impl ChannelShard {
         Some(self.history(channel).since(since.unwrap_or_default()))
     }
 
-    /// Deletes the history that a channel had when it was removed from the settings. The channel then becomes
-    /// an ordinary channel.
+    /// Deletes the history of a channel that was removed from the room's settings. Messages sent after the
+    /// removal are kept, and the channel becomes an ordinary channel.
     pub(super) fn delete_undeclared(
         &mut self,
         channel: ChannelId,
@@ -152,10 +156,11 @@ impl ChannelShard {
 }
 
 impl Channel {
-    /// Applies the topic from the settings, and returns whether the channel's topic was set.
+    /// Applies the topic that the room's settings declare for this channel. Returns whether the topic was
+    /// set.
     ///
-    /// The topic is set when the channel is first declared with a non-empty topic, and whenever the declared
-    /// text changes. In between, operators may set a different topic.
+    /// The topic is set only when the declared text is new or has changed, so operators can override it in
+    /// the meantime. An initially empty text is ignored.
     fn declare_topic(&mut self, topic: &str, at_ms: u64) -> bool {
         let first = self.declared_topic.is_none();
         if self.declared_topic.as_deref() == Some(topic) {

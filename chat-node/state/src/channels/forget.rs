@@ -14,19 +14,20 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Number of records of departed users that a shard always retains.
+/// Number of departed users' records that a shard keeps before it starts to prune them.
 ///
-/// Beyond this number, the oldest record is pruned once every active node has reported a directory position
-/// at or after the user's departure.
+/// The oldest record is pruned first, and only after every active node has reported that it has seen the user
+/// leave.
 pub const MAX_FORGOTTEN_USERS: usize = 1024;
-/// Number of records of departed users that may accumulate beyond [`MAX_FORGOTTEN_USERS`] because an idle
-/// node blocks pruning. At this number, the idle node must submit a proposal.
+/// Maximum number of departed users' records, beyond [`MAX_FORGOTTEN_USERS`], that may wait to be pruned.
+///
+/// An idle node blocks pruning. Once this limit is reached, the node must submit a proposal to unblock it.
 const MAX_PRUNING_BACKLOG: usize = 256;
 
 /// The record of a user who has left the room and was removed from this shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
-    /// The position in the directory shard at which the user left the room.
+    /// The log position of the user's departure in the directory shard, which tracks users and sessions.
     pub closing: Position,
     /// The position of the event that removed the user from this shard.
     pub at: Position,
@@ -35,14 +36,16 @@ pub struct Forgotten {
 }
 
 impl State {
-    /// Rejects a user who has left the room and was removed from this shard.
+    /// Returns an error if `user` has left the room, or may have left it.
     ///
-    /// The user's record may already have been pruned. Pruning waits until every active node has seen the
-    /// departure, so only a lagging proposer can still refer to that user. Examples are another worker, or a
-    /// node that has not proposed to this shard before.
+    /// `directory_position` is how far the proposer has read the directory shard, which records departures.
     ///
-    /// An unknown user is therefore rejected if `directory_position` is older than the pruned records. If
-    /// that user does exist, the node may retry. A current participant of this shard is not affected.
+    /// This shard keeps a record of each departed user, and prunes it once every active node has seen the
+    /// departure. A lagging proposer can still refer to the user after that, for example another worker or a
+    /// node that is new to this shard.
+    ///
+    /// Users who are unknown to this shard are therefore rejected if `directory_position` is before the last
+    /// pruned departure. If the user does exist, the node may retry.
     pub(super) fn reject_forgotten_user(
         &self,
         user: UserId,
@@ -64,11 +67,12 @@ impl State {
 }
 
 impl ChannelShard {
-    /// Returns the record of a user who was removed from this shard. `ReleaseNick` refers to the position in
-    /// this record.
+    /// Returns the record of a user who left the room and was removed from this shard.
     ///
-    /// Returns `None` if the user was not removed, or if the record was pruned. After pruning, any later
-    /// position can be used instead.
+    /// Returns `None` if the user was not removed, or if the record has been pruned.
+    ///
+    /// The `ReleaseNick` command needs the position of the removal from this record. If the record has been
+    /// pruned, the command can use any later position.
     pub fn forgotten_user(&self, user: UserId) -> Option<&Forgotten> {
         self.state.forgotten.get(&user)
     }
@@ -105,22 +109,26 @@ impl ChannelShard {
         Ok(EventKind::Forgotten { user, channels })
     }
 
-    /// Marks the user's direct conversations to be retained. Must be called before the user is removed from
-    /// the shard.
+    /// Marks a user's direct conversations so that they are not deleted when the user leaves the room. Must
+    /// be called before the user is removed from the shard.
     pub(super) fn retain_direct_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
             self.forgotten_with_account.insert(user);
         }
     }
 
-    /// Returns whether the shard stores this user's direct messages. It does while the user is in the room,
-    /// and afterwards if the user was signed in to an account.
+    /// Returns whether the shard stores this user's direct messages.
+    ///
+    /// The messages are stored while the user is in the room. They are kept afterwards only if the user was
+    /// signed in to an account.
     pub(super) fn stores_direct_messages_of(&self, user: UserId) -> bool {
         !self.state.forgotten.contains_key(&user) || self.forgotten_with_account.contains(&user)
     }
 
-    /// Returns which of the two users read their direct conversation from this shard. A user qualifies if
-    /// this is the user's home shard and the user's direct messages are still stored.
+    /// Returns the subset of `one` and `other` whose direct messages are stored in this shard.
+    ///
+    /// Each user's direct messages belong to one shard, the user's home shard. A user whose direct messages
+    /// are no longer stored is excluded.
     pub(super) fn local_conversation_owners(&self, one: UserId, other: UserId) -> BTreeSet<UserId> {
         [one, other]
             .into_iter()
@@ -129,8 +137,9 @@ impl ChannelShard {
             .collect()
     }
 
-    /// Removes `user` from the owners of a direct conversation. Deletes the conversation if no owner remains
-    /// and neither party is an account.
+    /// Removes `user` from the owners of a direct conversation (the users who read it from this shard).
+    ///
+    /// A conversation between two guests is deleted when its last owner is removed.
     fn leave_conversation(&mut self, user: UserId, key: ConversationKey) {
         let Some(owners) = self.history.owners_mut(key) else { return };
         owners.remove(&user);
@@ -140,10 +149,11 @@ impl ChannelShard {
         }
     }
 
-    /// Returns whether `node` must submit a proposal so that the records of departed users can be pruned.
+    /// Returns whether `node` is blocking the pruning of departed users' records, and must submit a proposal
+    /// to unblock it.
     ///
-    /// A proposal reports the directory position that the node has seen. Any proposal is enough, even one
-    /// that changes nothing.
+    /// A record is pruned only after every active node has seen the user leave. Each proposal reports how far
+    /// its node has read the directory shard, so even a no-op proposal is enough.
     pub fn needs_proposal_from(&self, node: Incarnation) -> bool {
         let has_backlog = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_PRUNING_BACKLOG;
         let oldest = self.indexes.forgotten_by_closing.first().filter(|_| has_backlog);
@@ -152,8 +162,8 @@ impl ChannelShard {
             .is_some_and(|((closing, _), producer)| producer.directory_seen < *closing)
     }
 
-    /// Prunes the oldest records of departed users, down to [`MAX_FORGOTTEN_USERS`]. A record is pruned only
-    /// after every active node has seen the user's departure.
+    /// Prunes the oldest records of departed users until [`MAX_FORGOTTEN_USERS`] remain. A record is pruned
+    /// only after every active node has seen the user leave.
     pub(super) fn prune_forgotten(&mut self) {
         if self.state.forgotten.len() <= MAX_FORGOTTEN_USERS {
             return;

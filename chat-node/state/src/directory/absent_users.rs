@@ -7,14 +7,14 @@ use crate::{
     outcome::Refusal,
 };
 
-/// How long an always-on user can be without a session before it is closed: 30 days.
+/// How long the user of an always-on account stays in the room while it has no session: 30 days.
 pub(super) const MAX_ABSENCE_MS: u64 = 30 * 86_400_000;
 
 impl Directory {
     /// Returns whether the user stays in the room after its last session closes.
     ///
-    /// The account must be always-on, and the user must have the account's nick. Any other nick could be
-    /// claimed by another user.
+    /// This requires an always-on account, and a nick that equals the account name. Other nicks are not
+    /// reserved for the account, so another user could claim them.
     pub(super) fn stays_without_session(&self, user: UserId) -> bool {
         let (Some(account), Some(user)) = (self.account_of(user), self.user(user)) else { return false };
         account.is_always_on && folded(&account.name) == folded(&user.nick)
@@ -25,14 +25,14 @@ impl Directory {
         self.accounts.absent_since.insert(user, now_ms);
     }
 
-    /// Marks the user as connected again. Returns the time since which it had no session, or `None` if it was
-    /// not absent.
+    /// Records that an absent user has a session again. Returns when the absence began, in Unix milliseconds,
+    /// or `None` if the user was not absent.
     pub(super) fn mark_present(&mut self, user: UserId) -> Option<u64> {
         self.accounts.absent_since.remove(&user)
     }
 
-    /// Returns the users without a session that are due to be closed, for example because they timed out or
-    /// their account was deleted.
+    /// Returns the users without a session that should now be removed from the room, for example because they
+    /// were absent for too long or their account was deleted.
     pub fn expired_absent_users(&self, now_ms: u64) -> impl Iterator<Item = UserId> + '_ {
         let now_ms = self.state.common.unconfirmed_jump.corrected_time_ms(now_ms);
         let absent = self.accounts.absent_since.iter();

@@ -66,51 +66,56 @@ use crate::{
 
 /// The state machine of the directory shard (shard 0), which tracks users, sessions, accounts and nodes.
 ///
-/// Each nick belongs to at most one user at a time. A user owns its nick from `Opened` or `NickChanged` until
-/// its next `NickChanged` or its `NickReleased`. A user that is closing therefore still owns its nick.
+/// Each nick belongs to at most one user at a time. Ownership starts with an `Opened` or `NickChanged` event,
+/// and ends with the user's next `NickChanged` or `NickReleased` event. A user that is being removed from the
+/// room therefore still owns its nick.
 #[derive(Clone, Debug)]
 pub struct Directory {
     pub(crate) state: State,
-    /// How many node failures the room tolerates, or `None` until it is first set. Stored from feature level
-    /// [`Tolerance::SINCE`] on.
+    /// How many node failures the room tolerates, or `None` until it is first set. Stored only once the
+    /// feature level (the log format version) has reached [`Tolerance::SINCE`].
     tolerance: Option<Tolerance>,
     data_id: Option<DataId>,
-    /// The accounts and their sign-in state. Stored from feature level [`Accounts::SINCE`] on.
+    /// The accounts and their sign-in state. Stored only once the feature level (the log format version) has
+    /// reached [`Accounts::SINCE`].
     accounts: Accounts,
     server_bans: ServerBans,
     hidden_hosts: HiddenHosts,
-    /// The away status of each session. Stored from feature level
-    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The away status of each session. Stored only once the feature level (the log format version) has
+    /// reached [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     away: AwaySessions,
     preferences: Preferences,
     pub(crate) replay_buffer: ReplayBuffer,
-    /// Index from case-folded nick to its owner, including users that are closing. Rebuilt on restore.
+    /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
+    /// when a snapshot is loaded.
     nicks: BTreeMap<String, UserId>,
-    /// Index from the hash of each valid resume token to its session. Rebuilt on restore.
+    /// Maps the hash of each valid resume token to its session. Rebuilt when a snapshot is loaded.
     tokens: BTreeMap<TokenHash, SessionId>,
-    /// Index of the sessions that have no connection. Rebuilt on restore.
+    /// Index of the sessions that have no connection. Rebuilt when a snapshot is loaded.
     detached: DetachedSessions,
-    /// The placeholder users that receive direct messages for offline accounts. Rebuilt on restore.
+    /// The placeholder users that receive direct messages for offline accounts. Rebuilt when a snapshot is
+    /// loaded.
     mailboxes: BTreeSet<UserId>,
 }
 
-/// The core state of the directory shard, which is included in snapshots at every feature level.
+/// The core state of the directory shard: its nodes, users and sessions. All versions of the snapshot format
+/// include it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) common: CommonState,
     nodes: BTreeMap<Incarnation, Node>,
-    /// Member ID and nonce of the most recently ended node registrations. They prevent a delayed duplicate
-    /// from registering the node again.
+    /// The member ID and nonce of the node registrations that ended most recently. Used to ignore a delayed
+    /// duplicate of a registration, which would otherwise register the node again.
     ended_incarnations: Vec<(MemberId, u64)>,
     users: BTreeMap<UserId, Arc<User>>,
     sessions: BTreeMap<SessionId, Arc<Session>>,
     closing: BTreeMap<UserId, Arc<ClosingUser>>,
-    /// The users whose nicks were most recently released, keyed by the position of the `NickReleased` event.
+    /// The users whose nicks were most recently released, keyed by the log position of the release.
     released_nicks: BTreeMap<Position, UserId>,
 }
 
-/// Maximum number of nick releases that the directory remembers. It matches the number of departed users that
-/// a channel shard always remembers.
+/// Maximum number of entries in the list of recently released nicks. It equals the number of departed users'
+/// records that a channel shard always keeps.
 const MAX_RELEASED_NICKS: usize = MAX_FORGOTTEN_USERS;
 
 /// An IRC user, with its profile and sessions.
@@ -128,16 +133,16 @@ pub struct User {
     /// The channel shards that may hold state for this user.
     pub shards: BTreeSet<ShardId>,
     pub opened_at_ms: u64,
-    /// Position of the user's latest profile change that was evicted from the replay buffer, or 0 if there is
-    /// none.
+    /// Log position of the user's latest profile change that is no longer in the replay buffer (the recent
+    /// events kept for resuming clients), or 0 if there is none.
     ///
-    /// Profile changes are changes of nick, away status, real name or account.
+    /// A profile change is a change of nick, away status, real name or account.
     pub last_evicted_change: Position,
 }
 
 impl User {
-    /// Returns the away message to show for this user. A user who is not away but has no session gets a
-    /// default message.
+    /// Returns the away message to show for this user. A user who is offline (has no session) and has set no
+    /// away message gets a default one.
     pub fn away_message(&self) -> Option<&str> {
         let is_absent = self.sessions.is_empty();
         self.away.as_deref().or_else(|| is_absent.then_some("Not connected, and will see this later"))
@@ -148,12 +153,13 @@ impl User {
     }
 }
 
-/// One client's session with a user. It can outlive its connection and be resumed on another.
+/// A client's session as a particular user. The session can outlive its connection, and be resumed on a new
+/// one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Session {
     pub user: UserId,
     pub generation: Generation,
-    /// The node that holds the session's connection, or `None` while the session is detached.
+    /// The node process that holds the session's connection, or `None` while the session has no connection.
     pub incarnation: Option<Incarnation>,
     /// Why the last connection was closed. It becomes the QUIT reason if the client does not resume.
     pub disconnect_reason: String,
@@ -161,7 +167,7 @@ pub struct Session {
     pub secure: bool,
     /// The latest resume token, or `None` if the client cannot resume.
     pub token: Option<Token>,
-    /// The previous resume token. It stays valid until the client is known to have received the latest token.
+    /// The previous resume token. It stays valid until the client is known to have received the new one.
     pub previous_token: Option<Token>,
     pub opened_at_ms: u64,
 }
@@ -193,7 +199,8 @@ impl Session {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClosingUser {
     pub user: User,
-    /// Position of the user's `ClosingUser` event. The `Forget` commands sent to the channel shards refer to it.
+    /// The log position at which the user's removal started (its `ClosingUser` event). The `Forget` commands
+    /// that remove the user from the channel shards include this position.
     pub at: Position,
     pub reason: String,
 }
@@ -234,31 +241,34 @@ impl Directory {
         }
     }
 
-    /// Returns the user with this ID, or `None` if the user has quit or is closing.
+    /// Returns the user with this ID, or `None` if the user has left the room or is being removed from it.
     pub fn user(&self, user: UserId) -> Option<&User> {
         self.state.users.get(&user).map(|user| &**user)
     }
 
     /// Returns the user that receives messages sent to `folded_nick`. Returns `None` if the nick is unused or
-    /// its owner is closing.
+    /// its owner is being removed from the room.
     pub fn message_recipient(&self, folded_nick: &str) -> Option<UserId> {
         self.nick_owner(folded_nick).filter(|user| self.state.users.contains_key(user))
     }
 
-    /// Returns the user with this case-folded nick. Ignores closing users and the placeholder users of
-    /// offline accounts (mailboxes).
+    /// Returns the user with this case-folded nick.
+    ///
+    /// Returns `None` if the user is being removed from the room, or is only a mailbox (a placeholder for an
+    /// offline account).
     pub fn user_by_nick(&self, folded_nick: &str) -> Option<UserId> {
         self.message_recipient(folded_nick).filter(|user| !self.mailboxes.contains(user))
     }
 
-    /// Returns the owner of this case-folded nick, even if that user is closing.
+    /// Returns the owner of this case-folded nick, even if that user is being removed from the room.
     pub fn nick_owner(&self, folded_nick: &str) -> Option<UserId> {
         self.nicks.get(folded_nick).copied()
     }
 
-    /// Returns the user's `nick!user@host`, even if the user is closing.
+    /// Returns the user's IRC prefix, `nick!user@host`.
     ///
-    /// Channel shards may still produce events for a closing user, and those events need the prefix.
+    /// This also works while the user is being removed from the room, because channel shards may still
+    /// produce events that need the prefix.
     pub fn prefix(&self, user: UserId) -> Option<&Arc<str>> {
         self.user(user)
             .or_else(|| self.state.closing.get(&user).map(|closing| &closing.user))
@@ -270,7 +280,8 @@ impl Directory {
         self.tolerance
     }
 
-    /// Returns all users, except the placeholder users of offline accounts (mailboxes).
+    /// Returns all users, except mailboxes (placeholder users that receive direct messages for offline
+    /// accounts).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
         self.state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, user)| (*id, &**user))
     }
@@ -311,10 +322,10 @@ impl Directory {
         self.state.closing.get(&user).map(|closing| &**closing)
     }
 
-    /// Returns the users whose `NickReleased` event came after `seen` and has been evicted from the replay
-    /// buffer.
+    /// Returns the users who quit after position `seen`, but whose quit (the `NickReleased` event) is too old
+    /// to be replayed to a resuming client.
     ///
-    /// Only the last [`MAX_RELEASED_NICKS`] releases are covered.
+    /// Only the last [`MAX_RELEASED_NICKS`] quits are considered.
     pub(crate) fn users_with_evicted_quit(&self, seen: Position) -> impl Iterator<Item = UserId> + '_ {
         let oldest = self.replay_buffer.oldest();
         let after = self.state.released_nicks.range((Bound::Excluded(seen), Bound::Unbounded));
@@ -330,8 +341,10 @@ impl Directory {
         self.state.nodes.get(&incarnation)
     }
 
-    /// Returns the incarnation number of the node that registered with `member` and `nonce`, if it is still
-    /// registered. A node uses this to learn its own incarnation.
+    /// Returns the incarnation (the ID of one run of a node's process) that was assigned to the registration
+    /// with `member` and `nonce`. Returns `None` if that node is not registered.
+    ///
+    /// A node calls this after registering to learn its own ID.
     pub fn incarnation_of(&self, member: MemberId, nonce: u64) -> Option<Incarnation> {
         self.nodes()
             .find(|(_, node)| node.member == member && node.nonce == nonce)

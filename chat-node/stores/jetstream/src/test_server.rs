@@ -85,14 +85,14 @@ impl TestServer {
         Self::start_members(3, false, "", AdminAuth::Anonymous)
     }
 
-    /// Starts `server_count` servers, which must be version 2.10 or newer. If `flushes_always` is set, they
+    /// Starts `server_count` servers, which must be version 2.10 or newer. If `fsync_always` is set, they
     /// fsync every message before acknowledging it.
     pub fn start_flushing(server_count: usize, flushes_always: bool) -> Self {
         Self::start_members(server_count, flushes_always, "", AdminAuth::Anonymous)
     }
 
-    /// Starts `server_count` servers from the given `nats-server` binary. They fsync every message before
-    /// acknowledging it.
+    /// Starts `server_count` servers using the given `nats-server` binary. The servers fsync every message
+    /// before acknowledging it.
     pub fn start_flushing_from(binary: &Path, server_count: usize) -> Self {
         Self::start_on(binary, reserve_addresses(server_count), true, "", AdminAuth::Anonymous)
     }
@@ -229,7 +229,8 @@ impl TestServer {
         wait_until("another server leads the stream", || self.leader_name() != killed);
     }
 
-    /// Kills and restarts the server that leads the room's stream. That server may hold the only replica.
+    /// Kills and restarts the leader of the room's stream. This also works if that server holds the only
+    /// replica.
     pub fn restart_leader(&mut self) {
         let leader = self.leader_name();
         self.members[server_index(&leader)].kill();
@@ -318,7 +319,7 @@ impl TestServer {
     }
 }
 
-/// For a cluster, the address, data directory and process ID refer to the first server.
+/// If there are several servers, `address`, `data_dir` and `process_id` refer to the first one.
 impl StoreServer for TestServer {
     fn address(&self) -> SocketAddr {
         self.members[0].address

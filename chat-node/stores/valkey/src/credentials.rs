@@ -111,8 +111,9 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
     })
 }
 
-/// Parses the URL and returns the address shown in error messages, and the password. Used by the fuzz
-/// targets.
+/// Parses the store's URL and returns the server address and the password. Used by the fuzz targets.
+///
+/// The address is formatted as in error messages.
 #[cfg(debug_assertions)]
 pub fn address_and_password(
     credentials: &Credentials,

@@ -117,8 +117,10 @@ async fn query_sentinel_with_login(
     })
 }
 
-/// Returns an error message suffix that lists the primaries monitored by the sentinel, such as `, but a, b`.
-/// The suffix is empty if no primaries are known.
+/// Returns the names of the primaries that the sentinel monitors, for appending to a "does not monitor a
+/// primary named …" error.
+///
+/// The result looks like `, but a, b`. It is empty if no primaries are known.
 async fn describe_monitored_primaries(connection: &mut Connection) -> String {
     let masters: Result<Vec<HashMap<String, String>>, _> =
         redis::cmd("SENTINEL").arg("MASTERS").query_async(connection).await;

@@ -13,14 +13,16 @@ use serde::{Deserialize, Serialize};
 use super::{ConversationKey, MessageStamp, summaries::Summaries, summary::Summary};
 use crate::ids::{PersonId, Position};
 
-/// Markers for expired and erased messages, which apply to all conversations of a shard.
+/// Records which messages have expired or were erased. Applies to all conversations of a shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tombstones {
     /// Messages with an earlier timestamp have expired. This value never decreases, even if `maxAge` is
     /// raised.
     pub(super) expired_before_ms: u64,
-    /// For each erased author, the position before which the author's messages are erased. An entry is
-    /// retained while the history contains older messages.
+    /// The authors whose messages were erased, each with the log position of the erasure. Only messages
+    /// before that position are erased.
+    ///
+    /// An entry is kept as long as the history contains messages older than its position.
     pub(super) erased: Arc<BTreeMap<PersonId, Position>>,
 }
 
@@ -31,11 +33,14 @@ impl Tombstones {
     }
 }
 
-/// The retained messages of a conversation: where they start, and which ones were redacted.
+/// Describes which messages of a conversation are retained: all messages from a starting point on, except
+/// redacted ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RetainedRange {
-    /// A lower bound on the positions of the retained messages. It excludes messages of an earlier
-    /// conversation between the same users, which used the same sequence numbers.
+    /// The lowest log position that a retained message can have.
+    ///
+    /// Sequence numbers alone are ambiguous, because an earlier conversation between the same users used the
+    /// same numbers.
     pub(super) at: Position,
     pub(super) number: u64,
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
@@ -58,17 +63,17 @@ impl RetainedRange {
     }
 }
 
-/// An index of the position ranges that contain redacted messages, so that compaction rewrites only the
-/// affected segments.
+/// An index of the ranges of log positions that contain redacted messages. Compaction uses it to rewrite only
+/// the affected history segments.
 ///
-/// Entries outlive the messages, because a segment may still contain a message's text after the message has
-/// left the history.
+/// An entry is kept after its messages have been removed from history, because their text may still be stored
+/// in a segment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Redactions(Arc<BTreeMap<u64, Position>>);
 
 impl Redactions {
-    /// Number of consecutive log positions that share one index entry. The entry holds the position of the
-    /// latest redaction that affected this range.
+    /// Number of consecutive log positions that one index entry covers. The entry's value is the position of
+    /// the latest redaction of a message in that range.
     const POSITIONS_PER_ENTRY: u64 = 16_384;
 
     pub(super) fn record(&mut self, original: Position, at: Position) {
@@ -84,8 +89,7 @@ impl Redactions {
     }
 }
 
-/// A point-in-time description of which messages a shard retains. It does not cover messages after
-/// `position`.
+/// Describes which messages a shard retains as of log position `position`. Later messages are not covered.
 #[derive(Clone, Debug)]
 pub struct Retention {
     pub position: Position,
@@ -124,14 +128,15 @@ impl Retention {
         self.starts.get(&key).is_some_and(|start| start.contains(stamp)) && !self.tombstones.covers(stamp)
     }
 
-    /// Returns whether this message and all earlier messages of its conversation have been removed from
-    /// history.
+    /// Returns whether the message identified by `stamp`, and all earlier messages in conversation `key`,
+    /// have been removed from history.
     pub fn is_removed_through(&self, key: ConversationKey, stamp: &MessageStamp) -> bool {
         stamp.time_ms < self.tombstones.expired_before_ms
             || self.starts.get(&key).is_none_or(|start| !start.starts_at_or_before(stamp))
     }
 
-    /// Returns the position of the latest event that may have deleted a message in the range `first..=last`.
+    /// Returns the position of the latest deletion or redaction that may have affected the messages at
+    /// positions `first..=last`.
     pub fn latest_deletion_in(&self, first: Position, last: Position) -> Position {
         self.redactions.latest(first, last).unwrap_or_default().max(self.deleted_at)
     }

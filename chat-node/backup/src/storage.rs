@@ -136,8 +136,10 @@ fn resolve_location(location: &str) -> Result<(Box<dyn BackupStorage>, Option<&s
 pub struct BackupSource {
     folder: Box<dyn BackupStorage>,
     file: String,
-    /// The newest backups in the same directory that belong to other rooms or data sets, one for each. Empty
-    /// if this backup was selected by name.
+    /// The newest backup of each other room that uses the same directory. A room that was recreated with
+    /// empty data counts as another room.
+    ///
+    /// Empty if this backup was selected by file name.
     pub alternatives: Vec<ListedBackup>,
 }
 

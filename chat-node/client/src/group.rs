@@ -21,10 +21,11 @@ use crate::{
 /// Time that newly started clients have to get their first messages acknowledged.
 const FIRST_ACK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Number of messages above which a channel's history may start to evict old messages.
+/// Number of test messages that a channel's history is guaranteed to retain. Beyond this number, old messages
+/// may have been evicted.
 ///
-/// A channel retains 8 MiB, which is more than this many test messages. Eleven writers reach this number in
-/// 15 minutes.
+/// A channel retains 8 MiB, which is more than these messages need. Eleven sending clients reach this number
+/// in 15 minutes.
 const MIN_HISTORY_CAPACITY: usize = 30_000;
 
 /// Maximum number of violations listed in an error message.
@@ -40,7 +41,7 @@ pub struct ClientGroup {
     transcript: Transcript,
 }
 
-/// The longest time that a sending client went without an acknowledgement from the server.
+/// The longest gap between two acknowledgements that a sending client received from the server.
 #[derive(Debug)]
 pub struct Pause {
     pub client: String,
@@ -179,10 +180,10 @@ impl ClientGroup {
         }
     }
 
-    /// Verifies what all clients sent and received against the channel history, and returns a one-line
-    /// summary.
+    /// Checks the messages that the clients sent and received against the channel history, and returns a
+    /// one-line summary.
     ///
-    /// The writers are paused until all their messages are acknowledged and the verification is done.
+    /// Sending is paused during the check, which first waits until all sent messages are acknowledged.
     pub async fn check(&mut self, within: Duration) -> Result<String> {
         self.verify(within).await?;
         self.set_paused(false);
@@ -233,7 +234,7 @@ impl ClientGroup {
     }
 
     /// Reads the full channel history from one endpoint, and checks that all other pods return the same
-    /// latest messages (invariant C2).
+    /// latest messages.
     async fn read_history(&mut self) -> Result<Vec<SeenMessage>> {
         self.checks += 1;
         let checks = self.checks;

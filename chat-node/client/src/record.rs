@@ -24,7 +24,7 @@ pub struct ConnectionRecord {
     pub closed_on_request: bool,
 }
 
-/// A record of the messages that one test client sent and received, and of the errors that it encountered.
+/// The messages that one test client sent and received, and the errors that it encountered.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     pub name: String,
@@ -36,8 +36,8 @@ pub struct Record {
     /// Numbers of the messages whose outcome was unknown at some point, for example because the connection
     /// closed before the acknowledgement.
     pub in_doubt: BTreeSet<u64>,
-    /// Numbers of the unacknowledged messages that the client gave up on because it does not resend. The
-    /// server may or may not have stored them.
+    /// Numbers of the unacknowledged messages that the client gave up on, because it is configured not to
+    /// resend. The server may or may not have stored them.
     pub abandoned: BTreeSet<u64>,
     /// The channel messages received in each session, in order of arrival. Includes echoes of the client's
     /// own messages, and messages replayed after a resume.
@@ -174,6 +174,6 @@ impl Record {
 
 /// Maximum number of errors recorded between two acknowledgements.
 const MAX_ERRORS_BETWEEN_ACKS: usize = 16;
-/// Number of most recent messages that are scanned for pending messages and latencies. It exceeds the number
-/// of messages that a client can have in flight.
+/// Number of most recently sent messages to examine when collecting latencies or unacknowledged messages. It
+/// is larger than the number of messages that a client can have in flight.
 const MAX_SCANNED_MESSAGES: usize = 64;

@@ -8,11 +8,11 @@ use crate::ids::Incarnation;
 pub struct Leadership {
     /// Whether this chat node is the leader, which runs the room's background jobs.
     pub is_leader: bool,
-    /// The chat nodes that sent a heartbeat recently, or `None` if this node is the log's only user.
+    /// The chat nodes that sent a heartbeat recently, or `None` if this is a standalone node.
     pub alive: Option<Arc<BTreeSet<Incarnation>>>,
 }
 
 impl Leadership {
-    /// The role of a chat node that has the log to itself, and is therefore always the leader.
+    /// The role of a standalone chat node, which is always the leader.
     pub const SINGLE_NODE: Self = Self { is_leader: true, alive: None };
 }

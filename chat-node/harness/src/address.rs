@@ -21,8 +21,9 @@ const RESERVATION_PORT: u16 = 23_400;
 /// Start of Linux's default ephemeral port range, which is used for port 0 and outgoing connections.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
-/// Maximum number of random IP addresses to try. It is only reached if another process has bound the
-/// reservation port on all addresses.
+/// Maximum number of random loopback addresses to try before giving up.
+///
+/// The limit is only reached if another process has bound [`RESERVATION_PORT`] on all addresses.
 const MAX_ATTEMPTS: usize = 100;
 
 /// This process's loopback IP address, and the UDP socket that reserves it until the process exits.

@@ -13,8 +13,8 @@ use crate::process::{Process, find_program};
 
 /// Server binaries to search for, as pairs of file name and `argv[0]`.
 ///
-/// Debian's `redis-tools` package ships the server as `redis-check-rdb`, and does not install a service that
-/// starts automatically.
+/// `redis-check-rdb` is the Redis server under another name. It comes with Debian's `redis-tools` package,
+/// which does not install a service that starts automatically.
 const SERVER_BINARIES: [(&str, &str); 3] = [
     ("valkey-server", "valkey-server"),
     ("redis-server", "redis-server"),

@@ -26,9 +26,9 @@ const BLOCKS_PER_STEP: usize = 64;
 
 pub(crate) struct Compaction {
     pub(crate) shard: ShardId,
-    /// The exclusive start of the range of positions being compacted.
+    /// The event position immediately before the range being compacted.
     pub(crate) after: Position,
-    /// The inclusive end of the range of positions being compacted.
+    /// The last event position (inclusive) of the range being compacted.
     pub(crate) through: Position,
     /// The storage that contains the input segments. For a repair, this is another node's storage.
     source: Arc<dyn Chunks>,

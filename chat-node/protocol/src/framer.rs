@@ -17,8 +17,8 @@ pub enum Framed<'a> {
 /// Buffers bytes from a socket and splits them into lines. Lines end with LF or CR LF, and empty lines are
 /// skipped.
 ///
-/// Some notification scripts end their lines with a bare CR, so CR also ends a line until the first chunk
-/// that contains an LF. From that chunk on, a bare CR stays in the line, so that the text after it cannot
+/// A bare CR also ends a line, because some notification scripts send only CR. This fallback is disabled as
+/// soon as the input contains an LF. A bare CR then stays in the line, so that the text after it cannot
 /// become a separate command.
 ///
 /// ```
@@ -42,10 +42,10 @@ pub struct LineFramer {
 /// The line terminator to look for in the current chunk of input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LineEnding {
-    /// Earlier chunks contained no LF, and the current chunk has not been searched yet.
+    /// No LF has been seen so far, and the current chunk of input has not been searched yet.
     Unknown,
-    /// The current chunk contains no LF, so CR ends a line. Remembering this avoids a quadratic search for
-    /// LF.
+    /// The current chunk of input contains no LF, so CR ends a line. Caching this result avoids searching the
+    /// chunk for LF again for every line.
     Cr,
     /// An LF has been seen, so only LF ends a line.
     Lf,
@@ -61,8 +61,8 @@ enum State {
     Skipping,
 }
 
-/// Maximum buffer capacity to retain between lines. A buffer that grew larger for a tagged line is freed, so
-/// that idle connections use little memory.
+/// Maximum buffer capacity to retain between lines. A line with message tags may need a larger buffer, which
+/// is freed afterwards so that idle connections use little memory.
 const MAX_RETAINED_CAPACITY_BYTES: usize = wire_sizes::MAX_BODY_BYTES;
 
 impl LineFramer {

@@ -200,8 +200,8 @@ pub enum ChannelModeItem<'a> {
     Query(ListMode),
     /// An unknown mode letter, to be reported with `ERR_UNKNOWNMODE` (472). Returned at most once per letter.
     Unknown(char),
-    /// A mode letter whose required parameter is missing, to be reported with `ERR_INVALIDMODEPARAM` (696)
-    /// and `*`.
+    /// A mode letter whose required parameter is missing. It is reported with `ERR_INVALIDMODEPARAM` (696),
+    /// with `*` in place of the parameter.
     MissingParam(char),
     /// A member limit that is not a positive number, to be reported with `ERR_INVALIDMODEPARAM` (696).
     BadLimit(&'a str),

@@ -6,15 +6,16 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// Identifies a stream of events: one lineage (generation) of one shard's log. A store that may have lost
-/// entries continues under a new lineage.
+/// Identifies a stream of events by its shard and by the generation (lineage) of that shard's log. A new
+/// generation starts whenever log entries may have been lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     pub shard: u32,
     pub lineage: u32,
 }
 
-/// A message ID, which consists of an event stream and the event's position in it. Positions start at 1.
+/// An IRC message ID (`msgid`). It consists of the ID of an event stream and the message's sequence number in
+/// that stream, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MsgId {
     pub stream: StreamId,

@@ -12,8 +12,8 @@ use crate::{
     node::Node,
 };
 
-/// How long to retry an append until a leader accepts it. After this timeout, the outcome is reported as
-/// unknown, and the caller sends the append again.
+/// How long an append is retried until a leader accepts it. After this timeout, the append's outcome is
+/// reported as unknown, and the caller must resend it.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial backoff before a request to the same leader is retried. A new leader rejects requests until a
 /// quorum has acknowledged it.
@@ -25,8 +25,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Sends a request to the shard's leader, which may be this node, and retries until `timeout` expires.
 ///
-/// A `DiskFull` rejection is returned only if no other member takes over and no earlier attempt can have
-/// succeeded.
+/// If the leader's disk is full, waits for a new leader. If none is elected, returns the `DiskFull`
+/// rejection, or an error if an earlier attempt may have succeeded.
 pub(crate) async fn call_leader(
     node: &Node,
     shard: ShardId,

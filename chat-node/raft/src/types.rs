@@ -16,8 +16,8 @@ use crate::runtime::Runtime;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
-/// The standard Raft leader ID, which allows at most one leader per term. A log ID is then a term and an
-/// index, as in the write-ahead log.
+/// The standard Raft leader ID, which allows at most one leader per term. With this type, a log ID consists
+/// of only a term and an index, which matches the format of the write-ahead log.
 pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub type Vote = openraft::impls::Vote<LeaderId>;
 pub type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
@@ -52,7 +52,7 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// The application data of a Raft entry: a batch of proposals that is opaque to Raft.
+/// The payload of a Raft entry: a batch of proposed commands, which Raft treats as opaque bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// The time at which the leader appended the batch, in Unix milliseconds.
@@ -73,10 +73,11 @@ impl fmt::Display for Batch {
     }
 }
 
-/// The result of applying a Raft entry: its index in the shard, or `None` for a blank or membership entry.
+/// The result of applying a Raft entry: its index in the shard's own numbering, or `None` for a blank or
+/// membership entry.
 ///
-/// Blank and membership entries are not counted, so a shard's entries are numbered from 1 without gaps, as in
-/// the other log backends.
+/// That numbering counts only application entries. It therefore starts at 1 and has no gaps, as in the other
+/// log backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedIndex(pub Option<Index>);
 

@@ -39,13 +39,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a requested recovery is retried before it is cancelled.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The log end that is assumed for a member whose response was unexpected. It is the maximum, because that
-/// member may have any entries.
+/// Placeholder for the last log position of a member that sent an unexpected response.
+///
+/// The placeholder is the maximum value, so that the member counts as having the most complete log.
 const UNKNOWN_LOG_END: LogEnd = LogEnd { term: u64::MAX, length: u64::MAX };
 
 impl Node {
-    /// Returns the shards that have lost their quorum, and what an unsafe recovery from this member would
-    /// lose.
+    /// Returns the shards that have lost their quorum, and the data that would be lost if this member forced
+    /// a recovery.
     ///
     /// Returns `None` if every shard has a quorum, or if it is not known yet which members are reachable.
     pub(crate) fn quorum_loss(&self) -> Option<QuorumLoss> {
@@ -81,8 +82,9 @@ impl Node {
         })
     }
 
-    /// Validates and records a request for an unsafe recovery, in which this member forms a new cluster from
-    /// its own data.
+    /// Validates and records a request for an unsafe recovery after a loss of quorum.
+    ///
+    /// In an unsafe recovery, this member forms a new cluster from its own data.
     pub(crate) fn start_unsafe_recovery(
         &self,
         member: MemberId,
@@ -159,8 +161,10 @@ pub(crate) async fn run_unsafe_recovery(node: Arc<Node>) {
     }
 }
 
-/// Takes the next step of a requested recovery. Returns `Ok` once the recovery is persisted, or the reason
-/// why it must be retried.
+/// Performs the next step in preparing a requested unsafe recovery.
+///
+/// Returns `Ok` once the recovery is recorded on disk. Otherwise, returns the reason why the caller must try
+/// again.
 async fn try_prepare_recovery(node: &Arc<Node>) -> Result<(), String> {
     let loss = node.quorum_loss().ok_or("every shard has a quorum again")?;
     if !loss.preferred_member.is_empty() {
@@ -187,10 +191,10 @@ async fn try_prepare_recovery(node: &Arc<Node>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns every voter set in which a new leader may need a majority.
+/// Returns every voter set in which a candidate may need a majority to become the leader.
 ///
-/// This includes the last committed membership, because an uncommitted change may have reached only this
-/// node.
+/// The result covers both the latest and the last committed membership, because an uncommitted change may
+/// have reached only this node.
 fn required_voter_sets(metrics: &RaftMetrics<TypeConfig>) -> Vec<BTreeSet<u64>> {
     [&metrics.membership_config, &metrics.committed_membership_config]
         .into_iter()
@@ -208,11 +212,11 @@ fn groups_without_quorum(voters: &[Vec<BTreeSet<u64>>], reachable: &BTreeSet<u64
         .collect()
 }
 
-/// Returns the peer with the most complete logs of `lost_groups`, or `None` if no peer is ahead of this
-/// member.
+/// Returns the peer that has the most complete logs for the Raft groups in `lost_groups`, or `None` if no
+/// peer is ahead of this member.
 ///
-/// Logs are compared in shard order. The directory shard comes first, because entries of other shards are
-/// unusable beyond its end.
+/// Logs are compared in shard order. The directory shard, which stores users and accounts, comes first:
+/// entries of other shards are unusable without the directory entries that they depend on.
 fn more_complete_member(
     lost_groups: &[u16],
     own: &[LogEnd],

@@ -65,16 +65,18 @@ pub struct GroupView {
     /// The group's voter sets: two during a joint-consensus membership change, otherwise one.
     pub joint_config: Vec<BTreeSet<u64>>,
     pub nodes: BTreeMap<u64, PeerNode>,
-    /// The members that should be in the group. These are the room's members and, for the directory shard,
-    /// the nodes that are waiting to join.
+    /// The members that should be in the Raft group: all members of the room. For group 0 (the directory
+    /// shard), this also includes the nodes that are waiting to join.
     pub desired_members: BTreeMap<u64, PeerNode>,
-    /// The IDs of the members that belong to any other group. Only filled in for the directory shard.
+    /// The IDs of the members that belong to any other Raft group. Only populated for group 0, the directory
+    /// shard.
     pub in_other_groups: BTreeSet<u64>,
     /// The IDs of the members that have replicated nearly all of the log.
     pub caught_up: BTreeSet<u64>,
     /// The IDs of the members that sent a heartbeat recently.
     pub alive: BTreeSet<u64>,
-    /// The IDs of the members that may be serving clients.
+    /// The IDs of the live members that have registered as chat nodes, and may therefore have connected
+    /// clients.
     pub serving: BTreeSet<u64>,
     /// Whether this node has been the leader for at least `MIN_LEADERSHIP_DURATION`.
     pub has_led_long_enough: bool,
@@ -317,8 +319,8 @@ fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long: bo
     }
 }
 
-/// Returns the desired members of the directory shard: the current members with their latest announced
-/// addresses, plus the nodes that are waiting to join.
+/// Returns the desired membership of the directory shard's Raft group: the current members with their latest
+/// announced addresses, plus the nodes that are waiting to join.
 fn directory_members(
     nodes: &BTreeMap<u64, PeerNode>,
     announced: &mut BTreeMap<u64, AnnouncedNode>,

@@ -27,7 +27,7 @@ pub(crate) struct Replicas {
     channels: Vec<ChannelShard>,
 }
 
-/// All methods that modify the replicas.
+/// Methods that modify the replicas. All other methods are read-only.
 impl Replicas {
     pub(crate) fn new(directory: Directory, channels: Vec<ChannelShard>) -> Self {
         Self { directory, channels }
@@ -55,8 +55,10 @@ impl Replicas {
         }
     }
 
-    /// Frees the in-memory messages up to `through`, which are stored durably. The replicated state does not
-    /// change.
+    /// Frees the in-memory copies of the shard's messages up to and including the position `through`. These
+    /// messages must already be stored durably.
+    ///
+    /// The replicated state does not change.
     pub(crate) fn drop_stored_messages(&mut self, shard: ShardId, through: Position) {
         self.channels[usize::from(shard.0) - 1].drop_stored_messages(through);
     }
@@ -80,12 +82,12 @@ impl Replicas {
         u16::try_from(self.channels.len()).expect("shards are numbered by u16")
     }
 
-    /// Returns the lowest feature level among the channel shards.
+    /// Returns the lowest feature level (log format version) among the channel shards.
     pub(crate) fn level(&self) -> FeatureLevel {
         self.channels.iter().map(ChannelShard::level).min().unwrap_or_default()
     }
 
-    /// Returns whether the feature level of every shard allows multiline messages, redactions, search and
+    /// Returns whether every shard's log format supports multiline messages, redactions, search and
     /// preferences.
     pub(crate) fn supports_rich_messages(&self) -> bool {
         self.level().min(self.directory.level()) >= Message::RICH_MESSAGES_SINCE
@@ -105,8 +107,10 @@ impl Replicas {
         }
     }
 
-    /// Returns whether a position from an earlier or current `lineage` (version of the log) is still part of
-    /// the shard's log.
+    /// Checks whether the event at `position` is still part of the shard's log.
+    ///
+    /// `lineage` is the log generation in which the position was assigned. A new generation starts whenever
+    /// entries may have been lost.
     pub(crate) fn position_status(
         &self,
         shard: ShardId,
@@ -126,8 +130,8 @@ impl Replicas {
         }
     }
 
-    /// Returns the lineage (version of the log) in which the event at `position` was written. It is part of
-    /// the event's msgid.
+    /// Returns the lineage (log generation) in which the event at `position` was created. The lineage and the
+    /// position are both part of the event's IRC `msgid`.
     pub(crate) fn lineage_at(&self, shard: ShardId, position: Position) -> Lineage {
         match shard {
             ShardId::DIRECTORY => self.directory.lineage_at(position),

@@ -131,8 +131,8 @@ struct WatchedCertificate {
     certificate: Arc<Certificate>,
     /// The file contents, or the read error, from the latest attempt to load the certificate.
     last_processed: FileState,
-    /// The changed file contents or read error seen by the latest poll, until the next poll confirms the
-    /// change.
+    /// New file contents, or a read error, that the latest poll found. The change is applied if the next poll
+    /// finds the same.
     pending: Option<FileState>,
     last_warned: Option<Instant>,
 }

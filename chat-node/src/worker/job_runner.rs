@@ -23,25 +23,27 @@ const TICK_MS: u64 = 1_000;
 pub(crate) struct JobRunner {
     background_jobs: BackgroundJobs,
     log: Arc<dyn Log>,
-    /// The incarnation (the ID of this run of the process) that was last passed to the log.
+    /// The incarnation (the ID of this run of the process) that was last passed to [`Log::set_incarnation`].
     announced_incarnation: Option<Incarnation>,
     on_initialized: Option<Box<dyn FnOnce() + Send>>,
     publish_summary: Box<dyn FnMut(StateSummary) + Send>,
     managed_accounts: mpsc::Receiver<AccountsScan>,
-    /// The latest result of loading the managed accounts, or `None` before the first result arrives.
+    /// The result of the latest scan of the account files that administrators provide, or `None` before the
+    /// first scan completes.
     loaded_accounts: Option<AccountsScan>,
     warnings: Arc<Warnings>,
     requests: Vec<(ShardId, Request)>,
     next_tick_ms: u64,
-    /// Whether a warning has been logged for the current suspicious forward jump of the log's clock.
+    /// Whether a warning has already been logged for the current forward jump in the timestamps of log
+    /// entries.
     has_reported_clock_jump: bool,
 }
 
 impl JobRunner {
     /// Creates a job runner.
     ///
-    /// `on_initialized` is called once, when the node is registered and its settings are in effect. `publish`
-    /// is called periodically with a summary of the state.
+    /// `on_initialized` is called once, when the node has registered with the room and its settings are in
+    /// effect. `publish` is called periodically with a summary of the room's state.
     pub(crate) fn new(
         background_jobs: BackgroundJobs,
         log: Arc<dyn Log>,
@@ -159,7 +161,7 @@ impl JobRunner {
         self.background_jobs.set_leadership(self.log.leadership());
     }
 
-    /// Handles a request that the log rejected. Notifies the background jobs if the request was theirs.
+    /// Handles the log's rejection of a request. If a background job made the request, notifies the jobs.
     pub(crate) fn on_rejected(&mut self, request: &Request) {
         let opens_session = match &request.command {
             Command::Directory(DirectoryCommand::Attach(_)) => true,

@@ -12,16 +12,21 @@ use crate::ids::FeatureLevel;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Forward steps of the log time that are larger than this are treated as possible clock errors. Restarting a
-/// room after this much downtime looks the same.
+/// Forward jumps between the timestamps of consecutive log entries that exceed this threshold are treated as
+/// possible clock errors.
+///
+/// A restart after this much downtime is indistinguishable from such an error.
 const JUMP_THRESHOLD_MS: u64 = DAY_MS;
-/// How long the log time must advance normally after a clock jump before the jump is accepted as correct.
+/// How long the timestamps of log entries must advance normally after a forward jump before the jump is
+/// accepted as correct.
 const JUMP_CONFIRMATION_MS: u64 = DAY_MS;
-/// Maximum time that a single log entry counts towards confirming a clock jump. While a jump is unconfirmed,
-/// the nodes write at least one entry per hour.
+/// Maximum amount by which one log entry advances the confirmation period of a clock jump.
+///
+/// While a jump is unconfirmed, the nodes write at least one entry per hour, so normal gaps between entries
+/// stay below this limit.
 const MAX_CONFIRMATION_PER_ENTRY_MS: u64 = 2 * HOUR_MS;
-/// Tolerated clock skew between nodes. The log time is only corrected backwards if it is ahead by more than
-/// this.
+/// Tolerated clock skew between nodes. A shard's clock is only set back if it is ahead of a new entry's
+/// timestamp by more than this.
 const MAX_CLOCK_SKEW_MS: u64 = HOUR_MS;
 
 /// Tracks a forward jump in the log's timestamps that may have been caused by a wrong clock.
@@ -29,17 +34,18 @@ const MAX_CLOCK_SKEW_MS: u64 = HOUR_MS;
 pub(crate) struct UnconfirmedJump {
     /// Size of the unconfirmed clock jump in milliseconds, or 0 if there is no such jump.
     ahead_ms: u64,
-    /// Log time that has elapsed since the jump, in milliseconds.
+    /// Time since the jump in milliseconds, measured by the timestamps of log entries.
     elapsed_ms: u64,
 }
 
 impl UnconfirmedJump {
     pub(crate) const SINCE: FeatureLevel = FeatureLevel(4);
 
-    /// Returns the log time for a new entry with the timestamp `stamped_ms`, and updates the jump tracking.
+    /// Returns the shard's time after a new log entry with the timestamp `timestamp_ms`, and updates the jump
+    /// tracking.
     ///
-    /// `last_ms` is the log time of the previous entry. The log time only moves backwards to undo an
-    /// unconfirmed jump, and only to a time that would have been plausible without the jump.
+    /// `last_ms` is the shard's time after the previous entry. An earlier timestamp is normally ignored. It
+    /// is accepted only if it undoes an unconfirmed jump, and would have been plausible without that jump.
     pub(crate) fn advance(&mut self, last_ms: u64, stamped_ms: u64) -> u64 {
         if stamped_ms < last_ms {
             let is_corrected = stamped_ms.saturating_add(MAX_CLOCK_SKEW_MS)
@@ -70,7 +76,7 @@ impl UnconfirmedJump {
         stamped_ms
     }
 
-    /// Returns `time_ms` minus the unconfirmed jump. This corrected time is used for expiry.
+    /// Subtracts the unconfirmed clock jump from `time_ms`. Expiry deadlines are checked against the result.
     pub(crate) fn corrected_time_ms(self, time_ms: u64) -> u64 {
         time_ms.saturating_sub(self.ahead_ms)
     }
@@ -84,8 +90,8 @@ impl UnconfirmedJump {
 mod tests {
     use super::*;
 
-    /// Applies entries with the given timestamps. Returns the log time and the corrected time after each
-    /// entry.
+    /// Simulates log entries with the given timestamps. For each entry, returns the shard's time with and
+    /// without the unconfirmed clock jump.
     fn apply_timestamps(stamped: &[u64]) -> Vec<(u64, u64)> {
         let (mut jump, mut time_ms) = (UnconfirmedJump::default(), 0);
         let mut advance = |stamped_ms: &u64| {

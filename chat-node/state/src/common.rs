@@ -26,22 +26,28 @@ pub(crate) struct CommonState {
     pub(crate) position: Position,
     pub(crate) index: Index,
     pub(crate) time_ms: u64,
-    /// The log's lineages, keyed by the last event position before each one started. A new lineage starts
-    /// when entries may have been lost.
+    /// The generations of the shard's log, keyed by the position of the last event before each generation. A
+    /// new generation (lineage) starts whenever entries may have been lost.
     pub(crate) lineages: BTreeMap<Position, Lineage>,
     pub(crate) settings: Arc<Settings>,
     pub(crate) level: FeatureLevel,
     pub(crate) producers: Producers,
-    /// A forward clock jump that is not confirmed yet. Snapshots encode it separately, from feature level
-    /// [`UnconfirmedJump::SINCE`] on.
+    /// A forward clock jump that may still turn out to be a clock error.
+    ///
+    /// Snapshots encode this field separately, once the feature level (log format version) reaches
+    /// [`UnconfirmedJump::SINCE`].
     #[serde(skip)]
     pub(crate) unconfirmed_jump: UnconfirmedJump,
-    /// State for deletions that wait for a grace period. Snapshots encode it separately, from feature level
-    /// [`deletions::SINCE`] on.
+    /// The state of deletions that are delayed by a grace period.
+    ///
+    /// Snapshots encode this field separately, once the feature level (log format version) reaches
+    /// [`deletions::SINCE`].
     #[serde(skip)]
     pub(crate) grace: GracePeriodState,
-    /// Limit on the number of events in the room's replay buffers. Snapshots encode it separately, from
-    /// feature level [`ReplayBudget::SINCE`] on.
+    /// Maximum number of events that the room retains for replay to resuming clients.
+    ///
+    /// Snapshots encode this field separately, once the feature level (log format version) reaches
+    /// [`ReplayBudget::SINCE`].
     #[serde(skip)]
     pub(crate) replay_budget: ReplayBudget,
 }
@@ -79,10 +85,10 @@ impl CommonState {
         };
     }
 
-    /// Returns the current Unix time in milliseconds for expiry decisions.
+    /// Returns the time against which expiry deadlines are checked, in Unix milliseconds.
     ///
-    /// This is the log time minus any unconfirmed clock jump, so a wrong clock does not expire data early. It
-    /// never goes backwards.
+    /// This is the time of the last log entry minus any unconfirmed forward clock jump, so a wrong clock does
+    /// not expire data early. The result never decreases.
     pub(crate) fn expiry_time_ms(&self) -> u64 {
         self.unconfirmed_jump.corrected_time_ms(self.time_ms)
     }
@@ -111,7 +117,8 @@ impl CommonState {
         self.lineages.range(..=before).next_back().map_or_else(|| self.lineage(), |(_, lineage)| *lineage)
     }
 
-    /// Applies a `BeginLineage` proposal, or returns `None` for any other command.
+    /// Applies a `BeginLineage` command, which starts a new log generation after possible data loss. Returns
+    /// `None` for any other command.
     ///
     /// This command has no sequence number, so it bypasses the per-node duplicate detection.
     pub(crate) fn apply_begin_lineage(&mut self, proposal: &Proposal) -> Option<Result<EventKind, Outcome>> {
@@ -126,8 +133,10 @@ impl CommonState {
         Some(Ok(EventKind::LineageBegun { lineage }))
     }
 
-    /// Returns whether `position`, numbered under `lineage`, is still part of this shard's log. See
-    /// [`PositionStatus`] for the cases.
+    /// Checks whether the event at `position` is still part of this shard's log.
+    ///
+    /// `lineage` is the log generation in which the position was assigned. A new generation starts whenever
+    /// entries may have been lost. See [`PositionStatus`] for the possible results.
     pub(crate) fn position_status(&self, lineage: Lineage, position: Position) -> PositionStatus {
         let Some((begun, _)) = self.lineages.iter().find(|(_, known)| **known == lineage) else {
             let next = self.lineages.iter().find(|(_, known)| **known > lineage);
@@ -147,10 +156,10 @@ impl CommonState {
         self.lineages.insert(self.position, lineage);
     }
 
-    /// Prepares a restored state to continue in the log of a new room, after `index`.
+    /// Prepares state that was restored from a backup for use with a new log, which continues after `index`.
     ///
-    /// Resets the settings revisions to 0. The new room's revisions start over, so any of its settings must
-    /// replace the restored ones.
+    /// Resets the revision numbers of the settings to 0. Revisions start over in the new room, and its
+    /// settings must replace the restored settings even if their revision is lower.
     pub(crate) fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         self.index = index;
         self.begin_lineage(lineage);
@@ -160,8 +169,8 @@ impl CommonState {
 
     /// Replaces the settings if `settings` has a higher revision.
     ///
-    /// Lowered history limits take effect only after the grace period. `is_empty` is whether the shard has no
-    /// data that history limits apply to.
+    /// If the new settings lower the history limits, the lower limits take effect only after the grace period
+    /// for deletions. Pass `true` for `is_empty` if the shard has no data to which these limits apply.
     pub(crate) fn apply_settings(&mut self, settings: &Arc<Settings>, is_empty: bool) -> Result<(), Refusal> {
         if settings.revision <= self.settings.revision {
             return Err(Refusal::NoChange);
@@ -180,10 +189,11 @@ impl CommonState {
         if is_same { Err(Refusal::NoChange) } else { Ok(EventKind::Noted) }
     }
 
-    /// Raises the feature level, even to a level that this binary does not support.
+    /// Raises the shard's feature level (log format version) to `level`.
     ///
-    /// In that case, the resulting [`EventKind::LevelRaised`] stops the node. The node must not stop earlier,
-    /// because the directory rejects a level that any registered node does not support.
+    /// Succeeds even if this binary does not support `level`. The node then stops when it handles the
+    /// returned [`EventKind::LevelRaised`]. The node must not stop at the mere proposal, because the
+    /// directory shard rejects the proposal unless all registered nodes support the level.
     pub(crate) fn raise_level(&mut self, level: FeatureLevel) -> Result<EventKind, Refusal> {
         if level <= self.level {
             return Err(Refusal::NoChange);
@@ -196,7 +206,7 @@ impl CommonState {
     }
 }
 
-/// Generates `apply` and the accessors that the directory and the channel shards have in common.
+/// Implements the methods that all shard state machines share: `apply`, and accessors for [`CommonState`].
 macro_rules! common_queries {
     ($machine:ty) => {
         impl $machine {
@@ -210,7 +220,7 @@ macro_rules! common_queries {
                 self.end();
             }
 
-            /// Returns the position of the latest event.
+            /// Returns the position (sequence number) of the shard's latest event.
             pub fn position(&self) -> Position {
                 self.state.common.position
             }
@@ -233,8 +243,9 @@ macro_rules! common_queries {
                 self.time_ms() - self.expiry_time_ms()
             }
 
-            /// Returns the current Unix time in milliseconds for expiry decisions: the log time minus any
-            /// unconfirmed clock jump.
+            /// Returns the time against which expiry deadlines are checked, in Unix milliseconds.
+            ///
+            /// This is the time of the last log entry minus any unconfirmed forward clock jump.
             pub fn expiry_time_ms(&self) -> u64 {
                 self.state.common.expiry_time_ms()
             }
@@ -247,14 +258,14 @@ macro_rules! common_queries {
                 self.state.common.grace.period
             }
 
-            /// Returns the effective history limits. Recently lowered limits only take effect after the grace
-            /// period.
+            /// Returns the message history limits that are currently in effect. A limit that was lowered
+            /// takes effect only after the grace period for deletions.
             pub fn history_limits(&self) -> HistoryLimits {
                 self.state.common.history_limits()
             }
 
-            /// Returns the log time in milliseconds since the last [`CommonCommand::Sweep`], the periodic
-            /// command that triggers a snapshot.
+            /// Returns the milliseconds since the last [`CommonCommand::ForceSnapshot`], measured by the
+            /// timestamps of log entries.
             pub fn ms_since_forced_snapshot(&self) -> u64 {
                 self.time_ms().abs_diff(self.state.common.grace.swept_ms)
             }
@@ -267,8 +278,10 @@ macro_rules! common_queries {
                 self.state.common.level
             }
 
-            /// Returns whether `position`, numbered under `lineage`, is still part of this shard's log. See
-            /// [`PositionStatus`] for the cases.
+            /// Checks whether the event at `position` is still part of this shard's log.
+            ///
+            /// `lineage` is the log generation in which the position was assigned. A new generation starts
+            /// whenever entries may have been lost. See [`PositionStatus`] for the possible results.
             pub fn position_status(&self, lineage: Lineage, position: Position) -> PositionStatus {
                 self.state.common.position_status(lineage, position)
             }
@@ -277,14 +290,14 @@ macro_rules! common_queries {
                 self.state.common.lineage()
             }
 
-            /// Returns the log lineage in which the event at `position` was created. The event's IRC `msgid`
-            /// contains both values.
+            /// Returns the lineage (log generation) in which the event at `position` was created. The lineage
+            /// and the position are both part of the event's IRC `msgid`.
             pub fn lineage_at(&self, position: Position) -> Lineage {
                 self.state.common.lineage_at(position)
             }
 
-            /// Starts a new log lineage for all subsequent events. Every replica must call this at the same
-            /// position.
+            /// Starts a new lineage (log generation), to which all subsequent events belong. Every replica
+            /// must call this method after the same event.
             pub fn begin_lineage(&mut self, lineage: Lineage) {
                 self.state.common.begin_lineage(lineage);
             }

@@ -12,32 +12,33 @@ use crate::{copy::SegmentCopy, store::HistoryError};
 
 /// Number of copied chunks after which a snapshot is requested, so that a restart loses little progress.
 const SNAPSHOT_AFTER_COPIED_CHUNKS: u64 = 64;
-/// Amount of droppable history, in chunks, above which a learner requests an extra snapshot to free the
-/// space. Smaller amounts are dropped at the next regular snapshot.
+/// Amount of deletable history, in chunks, above which a learner requests an extra snapshot to free the disk
+/// space. Smaller amounts are deleted with the next regular snapshot.
 const RELEASE_THRESHOLD_CHUNKS: u64 = 4;
-/// Maximum number of snapshots that a learner requests to drop its history while the voters' stored history
-/// does not advance.
+/// Maximum number of snapshots that a learner requests in order to delete its history up to the same
+/// position. The count resets when the voters have stored more history.
 const MAX_RELEASE_ATTEMPTS: u8 = 3;
 
-/// A node's progress in copying or dropping the older history of one shard.
+/// A node's progress in copying a shard's older message history from other nodes, or in deleting its own
+/// copy.
 #[derive(Default)]
 pub(super) struct SplitProgress {
     copy: Option<SegmentCopy>,
     /// Number of bytes copied since the last snapshot.
     unsaved_bytes: u64,
-    /// Number of snapshots still needed to free the space of dropped segments. A disk retains the two latest
-    /// snapshots.
+    /// Number of further snapshots needed before the disk space of deleted segments is freed. The two latest
+    /// snapshots are retained, and may still refer to these segments.
     snapshots_until_freed: u8,
-    /// The position up to which the last snapshot was allowed to drop segments.
+    /// The event position up to which the last snapshot was allowed to delete this node's history segments.
     release_position: Position,
-    /// Number of consecutive snapshots that tried to drop segments up to `release_position`.
+    /// Number of consecutive snapshots that tried to delete the history segments up to `release_position`.
     release_attempts: u8,
-    /// Whether a warning has been logged since the last successful copy step.
+    /// Whether a copy failure has been logged since the last chunk was copied successfully.
     has_warned: bool,
 }
 
 impl SplitProgress {
-    /// Returns the chunks that have been copied so far for a partially copied segment.
+    /// Returns the chunks received so far for the segment that is being copied from another node.
     pub(super) fn copied_chunks(&self) -> impl Iterator<Item = ChunkRef> {
         self.copy.iter().flat_map(|copy| &copy.copied_chunks).copied()
     }
@@ -53,7 +54,7 @@ impl SplitProgress {
 }
 
 impl SnapshotWriter {
-    /// Copies one chunk of missing history from another node.
+    /// Copies the next chunk of message history that this node lacks from another node.
     ///
     /// Returns the chunk's size in bytes, or `None` if nothing can be copied at the moment.
     pub fn copy_next_chunk(&mut self) -> Option<u64> {
@@ -103,8 +104,11 @@ impl SnapshotWriter {
         None
     }
 
-    /// Applies the catalog changes that need no network access: adds imported segments, drops segments that
-    /// other nodes store, or gives up lost history.
+    /// Updates the shard's list of history segments with the changes that need no network access.
+    ///
+    /// Adds segments that were imported from other nodes, and removes segments that this node no longer has
+    /// to store. If an administrator has accepted the loss of older history, stops treating that history as
+    /// missing.
     pub(super) fn apply_local_changes(&mut self, shard: ShardId, draft: &mut CatalogDraft) {
         let previous_cutoff = draft.catalog.cutoff;
         if let Some(import) = self.store.replicas.completed_import(shard) {
@@ -139,7 +143,8 @@ impl SnapshotWriter {
         }
     }
 
-    /// Returns whether dropping the segments up to `position` frees enough space to justify extra snapshots.
+    /// Returns whether deleting the history segments up to `position` would free enough disk space to justify
+    /// extra snapshots.
     fn frees_enough_space(&self, catalog: &Catalog, position: Position) -> bool {
         let bytes: u64 = catalog.segments_up_to(position).iter().map(|segment| segment.bytes()).sum();
         let has_full_history = catalog.cutoff.is_none();
@@ -148,7 +153,8 @@ impl SnapshotWriter {
         bytes > threshold
     }
 
-    /// Returns whether copying, importing or dropping the shard's older history is waiting for a snapshot.
+    /// Returns whether a snapshot is needed to make progress with copying, importing or deleting the shard's
+    /// older history.
     pub(super) fn split_needs_snapshot(&self, shard: ShardId) -> bool {
         if shard.is_directory() {
             return false;

@@ -21,8 +21,9 @@ use crate::{
 impl DataDir {
     /// Starts a new lineage (log generation) in every shard in which this member is the only voter.
     ///
-    /// Writes the vote and the first entry that the member would write after winning an election. This is
-    /// safe because no other member can be elected: every later membership needs this member's vote first.
+    /// Writes the vote and the first entry directly, as if the member had won an election. This is safe
+    /// because no other member can become the leader without this member's vote, even after a membership
+    /// change.
     ///
     /// After an error, the data directory must be reopened.
     pub fn start_new_lineages(&mut self, now_ms: u64) -> Result<(), DataDirError> {

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// Maximum size of a frame in bytes. A larger frame indicates a bug, or a sender that is not a chat node.
 pub(super) const MAX_FRAME_BYTES: usize = 64 << 20;
 const LENGTH_BYTES: usize = 4;
-/// Size in bytes of the frame header, which consists of the call number and the frame kind.
+/// Size in bytes of the frame header, which consists of the request ID and the frame kind.
 const HEADER_BYTES: usize = 9;
 pub(super) const MAX_BODY_BYTES: usize = MAX_FRAME_BYTES - HEADER_BYTES;
 

@@ -12,31 +12,35 @@ use crate::messages::{DirectiveVersion, HistoryAction, HistoryDirective, ShardIn
 #[cfg(test)]
 mod tests;
 
-/// The range of a shard's history that each member has reported storing, by member ID.
+/// The range of a shard's message history that each member has reported storing, by member ID.
 pub(super) type Reports = BTreeMap<u64, ShardInventory>;
 
 /// What a shard's leader knows about the shard's members and their copies of the history.
 pub(super) struct LeaderView {
     pub(super) term: u64,
     pub(super) voters: BTreeSet<u64>,
-    /// The members that should be the shard's voters, and must therefore keep its full history.
+    /// The members that are chosen to be the shard's Raft voters. They must store its full message history.
     pub(super) target_voters: BTreeSet<u64>,
-    /// Whether split history is enabled on any member of the room.
+    /// Whether any member has enabled split history, a mode in which only a shard's voters store its older
+    /// messages.
     pub(super) is_split: bool,
     /// Whether the leader has committed an entry in its term, and no membership change is in progress.
     pub(super) is_membership_settled: bool,
     /// Whether the shard has enough voters to tolerate the configured number of failures.
     pub(super) has_enough_voters: bool,
-    /// The latest report of each member, regardless of its age.
+    /// Each member's latest report of the history that it stores, regardless of the report's age.
     pub(super) all_reports: Reports,
-    /// The reports that arrived within the last few seconds.
+    /// Each member's latest report of the history that it stores, if the report arrived within the last few
+    /// seconds.
     pub(super) fresh_reports: Reports,
 }
 
 impl LeaderView {
-    /// Returns the position up to which the voters must store the history, so that learners may delete it.
+    /// Returns the event position up to which the voters must store the message history, so that learners can
+    /// delete their copies.
     ///
-    /// The result is never below `previous`, because a member may act on an earlier directive at any time.
+    /// The result is never below `previous`, because a learner may still act on an earlier instruction to
+    /// delete up to that position.
     fn release_cutoff(&self, previous: Cutoff) -> Cutoff {
         let already_deleted = self.all_reports.values().map(|report| report.cutoff).max().unwrap_or_default();
         let lower_bound = previous.max(already_deleted);
@@ -49,7 +53,7 @@ impl LeaderView {
         lower_bound.max(ends.min().unwrap_or_default())
     }
 
-    /// Returns whether learners may delete their history up to `cutoff`.
+    /// Returns whether learners may delete their copy of the message history up to the position `cutoff`.
     ///
     /// Every voter must have confirmed recently that it stores all history up to that position.
     fn may_release(&self, cutoff: Cutoff) -> bool {
@@ -61,22 +65,26 @@ impl LeaderView {
     }
 }
 
-/// A leader's decision on which members keep or delete the history of a shard.
+/// The leader's plan for which members store a shard's message history, and which members may delete their
+/// copy.
 pub(super) struct LeaderDecision {
     version: DirectiveVersion,
     voters: BTreeSet<u64>,
-    /// The members that should be the shard's voters, and must therefore keep its full history.
+    /// The members that are chosen to be the shard's Raft voters. They must store its full message history.
     target_voters: BTreeSet<u64>,
-    /// The position up to which the voters must store the history.
+    /// The event position up to which the voters must store the message history, so that learners can delete
+    /// their copies.
     release_cutoff: Cutoff,
-    /// Whether learners may delete their history up to `release_cutoff`.
+    /// Whether learners may delete their copy of the message history up to `release_cutoff`.
     may_release: bool,
 }
 
 impl LeaderDecision {
-    /// Makes the decision that follows `previous`. A previous decision from another Raft term is ignored.
+    /// Computes the history plan for a shard from `view` and the `previous` plan. A plan from another Raft
+    /// term is ignored.
     ///
-    /// `last_sequence` is the sequence number of this node's last decision for the shard, in any term.
+    /// `last_sequence` is the sequence number of the last plan that this node made for the shard, in any
+    /// term.
     pub(super) fn new(view: LeaderView, previous: Option<&Self>, last_sequence: u64) -> Self {
         let previous = previous.filter(|previous| previous.version.term == view.term);
         let release_cutoff =
@@ -97,7 +105,8 @@ impl LeaderDecision {
         self.version.sequence
     }
 
-    /// Returns the instruction that tells `member` what to do with its copy of the history.
+    /// Returns the instruction for `member` to store, delete or leave unchanged its copy of the shard's
+    /// message history.
     pub(super) fn directive_for(&self, shard: ShardId, member: u64) -> HistoryDirective {
         let action = if self.target_voters.contains(&member) {
             HistoryAction::Keep
@@ -119,10 +128,11 @@ impl LeaderDecision {
         !self.target_voters.is_subset(&self.voters)
     }
 
-    /// Returns whether all learners in `new_voters` have copied enough history to become voters.
+    /// Returns whether all learners in `new_voters` have copied enough message history to become voters.
     ///
-    /// Each learner must have acknowledged this decision, so that it no longer acts on an earlier directive to
-    /// delete. Its copy must reach back as far as that of the most complete current voter.
+    /// Each learner must have acknowledged the leader's current plan, so that it no longer follows an earlier
+    /// instruction to delete history. The learner's history must also reach back as far as that of any
+    /// current voter.
     pub(super) fn may_promote(&self, new_voters: &BTreeSet<u64>, fresh_reports: &Reports) -> bool {
         let voter_reports = self.voters.iter().filter_map(|id| fresh_reports.get(id));
         let lowest_voter_cutoff = voter_reports.map(|report| report.cutoff.position).min();

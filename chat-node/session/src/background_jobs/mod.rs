@@ -56,39 +56,41 @@ use crate::{
     worker::Worker,
 };
 
-/// Default time after which an idle shard gets a log entry, since a shard's clock advances only with its
-/// entries.
+/// Default interval between `ForceSnapshot` commands for each shard, whether the shard is idle or busy.
 ///
-/// From feature level 5, every shard also gets a `Sweep` command (which triggers a snapshot) at this
-/// interval, even if it is busy.
+/// A shard's clock advances only with its log entries. If the log format predates that command (below feature
+/// level 5), an idle shard therefore gets a no-op entry at this interval.
 const DEFAULT_SWEEP_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// Whether the settings in this node's configuration file have a revision.
+/// How the settings in this node's configuration file get their revision number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingsRevision {
-    /// The settings have a revision. The log accepts them if it is higher than the current one.
+    /// The configuration file has a revision number. Its settings are applied only if that number is higher
+    /// than the current revision.
     Explicit,
-    /// The settings have no revision. If they differ from those in the log, they become the next
-    /// revision.
+    /// The configuration file has no revision number. If its settings differ from the replicated settings,
+    /// they are proposed with the next revision number.
     Automatic,
 }
 
-/// Generates the maintenance proposals of a node, such as applying settings and expiring sessions.
+/// Runs a node's maintenance jobs, such as applying settings and expiring sessions. The jobs produce commands
+/// to append to the log.
 pub struct BackgroundJobs {
     member: MemberId,
     nonce: u64,
     settings: Settings,
     revision: SettingsRevision,
-    /// The configured fault tolerance. `None` if the nodes do not replicate the log themselves.
+    /// The configured number of node failures to tolerate. `None` if the nodes do not replicate the log with
+    /// Raft.
     tolerance: Option<ConfiguredTolerance>,
-    /// The maximum feature level to which this node raises the room.
+    /// The highest feature level (log format version) to which this node may upgrade the room.
     max_level: FeatureLevel,
     replay_budget: ReplayBudget,
     sweep_interval_ms: u64,
     leadership: Leadership,
     /// The node incarnations (process runs) that have sent at least one heartbeat.
     ever_alive: BTreeSet<Incarnation>,
-    /// The monotonic time at which each node incarnation was first seen to miss its heartbeats.
+    /// The monotonic time at which each node process was first seen to miss its heartbeats, in milliseconds.
     unresponsive_since: BTreeMap<Incarnation, u64>,
     managed_accounts: ManagedAccounts,
     deletions: Deletions,
@@ -98,18 +100,19 @@ pub struct BackgroundJobs {
     requested_at: BTreeMap<Job, u64>,
     /// The monotonic time at which each session was first seen without a connection.
     detached_since: BTreeMap<(SessionId, Generation), u64>,
-    /// How far the copying of direct messages has been requested, for each source and destination shard.
+    /// For each pair of source and destination shard, the point up to which copies of direct messages have
+    /// been requested.
     copy_cursors: BTreeMap<(ShardId, ShardId), CopyCursor>,
-    /// The position up to which each shard was fully scanned for direct messages to copy. A shard that has
-    /// not advanced is skipped.
+    /// For each shard, the last event that was scanned for direct messages to copy to other shards. A shard
+    /// without newer events is not scanned again.
     scanned_to: BTreeMap<ShardId, Position>,
     /// The index of each shard's latest entry, and the monotonic time at which it was first seen.
     last_entries: BTreeMap<ShardId, (Index, u64)>,
-    /// The shards for which this node has yet to propose a `Sweep` command, which triggers a snapshot.
+    /// The shards for which a snapshot was requested, but no `ForceSnapshot` command has been proposed yet.
     requested_snapshots: BTreeSet<ShardId>,
 }
 
-/// The fault tolerance in a node's configuration file.
+/// The number of node failures to tolerate, as set in a node's configuration file.
 #[derive(Clone, Copy)]
 struct ConfiguredTolerance {
     /// The revision of the configuration file, or 0 if it has none.
@@ -117,7 +120,7 @@ struct ConfiguredTolerance {
     node_failures: u16,
 }
 
-/// The state that the directory shard and the channel shards have in common.
+/// The properties of a shard that the background jobs need, for any kind of shard.
 struct ShardSummary {
     id: ShardId,
     index: Index,
@@ -174,36 +177,37 @@ impl BackgroundJobs {
         }
     }
 
-    /// Limits the feature level to which this node raises the room, so that nodes of older versions can still
-    /// join.
+    /// Limits the feature level (log format version) to which this node upgrades the room, so that nodes that
+    /// run older releases can still join.
     pub fn with_max_level(mut self, level: FeatureLevel) -> Self {
         self.max_level = level.min(FeatureLevel::SUPPORTED);
         self
     }
 
-    /// Sets the time within which deleted messages are purged from storage. The default is one day.
+    /// Sets the maximum time until deleted messages are purged from storage. The default is one day.
     pub fn with_purge_deadline(mut self, time: Duration) -> Self {
         self.sweep_interval_ms = u64::try_from(time.as_millis() / 24).unwrap_or(DEFAULT_SWEEP_INTERVAL_MS);
         self
     }
 
-    /// Sets the size of the replay buffers (recent events kept for resuming clients). It applies to the room
-    /// while this node is the leader.
+    /// Sets how many recent events the room retains for replay to resuming clients. The value takes effect
+    /// only while this node is the leader.
     pub fn with_replay_budget(mut self, budget: ReplayBudget) -> Self {
         self.replay_budget = budget;
         self
     }
 
-    /// Sets the number of tolerated node failures that this node proposes.
+    /// Sets the number of node failures that the room should tolerate. This node proposes that value to the
+    /// room.
     ///
-    /// `revision` is the revision of the configuration file, or 0 if it has none.
+    /// `revision` is the revision number of the configuration file, or 0 if the file has none.
     pub fn with_tolerance(mut self, revision: u64, node_failures: u16) -> Self {
         self.tolerance = Some(ConfiguredTolerance { revision, node_failures });
         self
     }
 
-    /// Replaces the settings that this node proposes. The configured fault tolerance is kept, and takes on
-    /// the new revision.
+    /// Replaces the room settings that this node proposes. The configured fault tolerance keeps its value,
+    /// but gets the revision number of the new settings.
     pub fn set_settings(&mut self, settings: Settings, revision: SettingsRevision) {
         if let Some(tolerance) = &mut self.tolerance {
             tolerance.revision = settings.revision;
@@ -215,7 +219,8 @@ impl BackgroundJobs {
     /// Sets the accounts that administrators have configured. Pass `None` if the account files cannot be
     /// read.
     ///
-    /// The log is updated to match only once, because another node may read a newer version later.
+    /// The accounts are written to the replicated state once. Later differences are not corrected, because
+    /// they may come from a node that has read newer files.
     pub fn set_managed_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.managed_accounts = ManagedAccounts::new(entries);
     }
@@ -248,8 +253,8 @@ impl BackgroundJobs {
         self.leadership = leadership;
     }
 
-    /// Runs the latency-sensitive jobs, and returns their requests for the log. Called after every batch of
-    /// entries.
+    /// Runs the latency-sensitive jobs, and returns the requests that they want to append to the log. Called
+    /// after each batch of log entries is applied.
     pub fn run(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let mut job_requests = JobRequests {
             requested_at: &mut self.requested_at,
@@ -276,8 +281,8 @@ impl BackgroundJobs {
         self.copy_direct_messages(worker, requests)
     }
 
-    /// Runs all jobs, including the periodic ones, and returns their requests for the log. Called about once
-    /// per second.
+    /// Runs all jobs, including the periodic jobs, and returns the requests that they want to append to the
+    /// log. Called about once per second.
     pub fn tick(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let mut requests = self.run(worker, now);
         let Some(incarnation) = worker.incarnation() else { return requests };
@@ -331,9 +336,10 @@ impl BackgroundJobs {
         requests
     }
 
-    /// Returns whether every running node supports the feature level that introduces grace periods.
+    /// Returns whether every running node supports the log format version that adds grace periods for
+    /// deletions.
     ///
-    /// Stopped nodes are ignored, since they hold the level back only until they are declared dead.
+    /// Stopped nodes are ignored. They block the upgrade to that version only until they are declared dead.
     fn running_nodes_support_grace_periods(&self, directory: &Directory, this_node: Incarnation) -> bool {
         let alive = self.leadership.alive.as_ref();
         let is_running =
@@ -341,7 +347,7 @@ impl BackgroundJobs {
         directory.nodes().all(|(other, node)| node.level >= GRACE_SINCE || !is_running(&other))
     }
 
-    /// Proposes the configured deletion grace period if the shard has a different one.
+    /// Proposes the configured grace period for deletions if the shard currently uses a different period.
     fn update_grace_period(
         &self,
         shard: &ShardSummary,
@@ -357,9 +363,11 @@ impl BackgroundJobs {
         }
     }
 
-    /// Proposes a `Sweep` command, which advances the shard's clock and triggers a snapshot, if one is due.
+    /// Proposes a `ForceSnapshot` command for the shard if a snapshot was requested or the snapshot interval
+    /// has elapsed. The command also advances the shard's clock.
     ///
-    /// At feature levels without that command, an idle shard gets a no-op entry instead.
+    /// If the shard's log format predates that command, an idle shard gets a no-op entry to advance its
+    /// clock.
     fn sweep_if_due(&mut self, worker: &Worker, shard: &ShardSummary, job_requests: &mut JobRequests<'_>) {
         let now_ms = job_requests.now.monotonic_ms;
         let (last_index, seen_ms) = self.last_entries.entry(shard.id).or_insert((shard.index, now_ms));
@@ -426,8 +434,9 @@ impl BackgroundJobs {
         }
     }
 
-    /// Handles a background request that the log rejected. Resets the progress of copying direct messages, so
-    /// that the copies are retried.
+    /// Handles the rejection of a background job's request by the log.
+    ///
+    /// Resets the job that copies direct messages between shards, so that the job requests its copies again.
     pub fn on_request_rejected(&mut self) {
         self.copy_cursors.clear();
         self.scanned_to.clear();
@@ -446,8 +455,8 @@ impl BackgroundJobs {
 
     /// Returns the number of node failures that the room tolerates.
     ///
-    /// The value comes from the log, or from this node's configuration if the log has none yet. Returns
-    /// `None` until the node is registered, since its copy of the log may be stale before that.
+    /// Uses the replicated value, or this node's configuration if no value has been replicated yet. Returns
+    /// `None` until the node has registered with the room, because its state may be stale until then.
     pub fn tolerated_failures(&self, worker: &Worker) -> Option<u16> {
         worker.incarnation()?;
         let configured = self.tolerance?.node_failures;
@@ -481,7 +490,8 @@ impl BackgroundJobs {
     }
 }
 
-/// Proposes to raise a shard to the highest feature level that all nodes support.
+/// Proposes to raise a shard's feature level (log format version) to the highest level that all nodes
+/// support.
 fn raise_feature_level(directory: &Directory, shard: &ShardSummary, job_requests: &mut JobRequests<'_>) {
     // Once the directory shard has been raised, it admits no node with a lower level. The channel shards must
     // not get ahead of it.
@@ -501,10 +511,15 @@ fn raise_feature_level(directory: &Directory, shard: &ShardSummary, job_requests
     }
 }
 
-/// Proposes a no-op to each channel shard that needs a proposal from this run of the node.
+/// Proposes a no-op command to each channel shard that needs to hear from this `incarnation` (run of the
+/// node's process).
 ///
-/// A shard that has never seen an incarnation treats it as stopped as soon as any later incarnation stops. A
-/// shard also has to remember departed users until every incarnation has proposed something since they left.
+/// A shard needs such a command in two cases:
+///
+/// - The shard has not seen the incarnation yet. It would reject the incarnation once any newer incarnation
+///   has stopped.
+/// - The shard has too many records of departed users. It can prune a record only after every node has
+///   proposed a command since the user left.
 fn announce_incarnation(worker: &Worker, incarnation: Incarnation, job_requests: &mut JobRequests<'_>) {
     for shard in worker.replicas.channels() {
         if shard.producers().get(incarnation).is_none() || shard.needs_proposal_from(incarnation) {

@@ -8,7 +8,8 @@ use std::ops::Range;
 
 use crate::lines::encode::LineFormat;
 
-/// Total size of the shared buffers at which every connection copies out its unsent bytes.
+/// Maximum total size of the shared buffers. At this size, every connection copies its unsent bytes to a
+/// private buffer, so that the shared buffers can be cleared.
 ///
 /// Without this limit, one slow reader would keep all shared lines in memory.
 const MAX_SHARED_BYTES: usize = 256 * 1024;
@@ -17,15 +18,16 @@ const MAX_SHARED_BYTES: usize = 256 * 1024;
 const MAX_REUSED_BUFFER_BYTES: usize = 32 * 1024;
 /// Number of unused bytes at the start of a shared buffer, so that the data is not page-aligned.
 ///
-/// TLS copies lines to an offset of 5 bytes within a page. On some AMD CPUs, that copy is several times
-/// slower if the source is page-aligned.
+/// The TLS layer copies lines to a destination that is 5 bytes past a page boundary. On some AMD CPUs, that
+/// copy is several times slower if the source is page-aligned.
 const PADDING_BYTES: usize = 64;
-/// Maximum number of already sent bytes left in a connection's buffer. Removal is deferred because it moves
-/// the unsent bytes.
+/// Maximum number of already sent bytes to leave at the front of a connection's buffer. They are removed in
+/// batches, because each removal moves the unsent bytes.
 const MAX_SENT_BYTES: usize = 64 * 1024;
 
-/// Encoded broadcast lines that a worker's connections share. The next broadcast clears them if no [`Output`]
-/// refers to them.
+/// Buffers of encoded broadcast lines, shared by all connections of a worker.
+///
+/// The buffers are cleared before the next broadcast if no [`Output`] refers to them.
 #[derive(Default)]
 pub(crate) struct SharedLines {
     buffers: Vec<(LineFormat, Vec<u8>)>,
@@ -54,9 +56,9 @@ enum Storage {
 }
 
 impl SharedLines {
-    /// Calls `write` to append a line to the buffer for `variant`, and returns the line's span.
+    /// Calls `write` to append a line to the shared buffer for `format`, and returns the line's byte range.
     ///
-    /// The span is valid until the next call to [`Self::make_space`].
+    /// The range is valid until the next call to [`Self::make_space`].
     pub(crate) fn add(&mut self, variant: LineFormat, write: impl FnOnce(&mut Vec<u8>)) -> Span {
         let at = self.buffers.iter().position(|(other, _)| *other == variant).unwrap_or_else(|| {
             self.buffers.push((variant, vec![0; PADDING_BYTES]));
@@ -72,7 +74,10 @@ impl SharedLines {
         }
     }
 
-    /// Frees shared buffers before the next broadcast. `outputs` must include the output of every connection.
+    /// Clears the shared buffers before the next broadcast, if no connection refers to them. If the buffers
+    /// have reached their size limit, first copies the unsent bytes to each connection's private buffer.
+    ///
+    /// `outputs` must include the output of every connection.
     pub(crate) fn make_space<'a>(&mut self, outputs: impl Iterator<Item = &'a mut Output>) {
         if self.ref_count > 0 && self.bytes() >= MAX_SHARED_BYTES {
             for output in outputs {
@@ -194,7 +199,10 @@ mod tests {
     }
 
     proptest! {
-        /// The lines are huge so that a few steps reach the size limits. The last reader never reads.
+        /// Checks that each connection receives exactly the bytes written to it, and that memory use stays
+        /// bounded.
+        ///
+        /// The lines are large, so that a few steps reach the size limits. The last connection never reads.
         #[test]
         fn each_reader_gets_exactly_its_bytes_in_bounded_memory(
             steps in prop::collection::vec((0..8, 0..READERS - 1, any::<u8>(), 1_usize..4), 0..60),

@@ -18,8 +18,8 @@ const INTERVAL_MS: u64 = 20;
 ///
 /// Clients that have waited this long may have given up, so serving them could be wasted work.
 const LIFO_THRESHOLD_MS: u64 = 1_000;
-/// Time after a connection storm during which the node asks no clients to move to other nodes. Moving them
-/// would feed another storm.
+/// Cooldown after a connection storm, during which the node does not ask clients to move to other nodes.
+/// Their reconnects would cause another storm.
 const STORM_COOLDOWN_MS: u64 = 5_000;
 
 /// A queue that admits new connections at a bounded rate. `T` is a connection that is waiting to be admitted.
@@ -33,7 +33,8 @@ pub struct AcceptQueue<T> {
     interval_ends_ms: u64,
     /// Number of connections admitted in the current interval.
     admitted_in_interval: usize,
-    /// The last time at which more connections were waiting than one interval admits.
+    /// When the last connection storm was observed. In a storm, more connections are waiting than can be
+    /// admitted in one interval.
     last_storm_ms: Option<u64>,
     /// Statistics for estimating the admission rate. `None` once the queue has drained.
     busy_period: Option<BusyPeriod>,

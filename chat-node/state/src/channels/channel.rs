@@ -16,11 +16,14 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of guest invitations per channel. Beyond this limit, the invitations of the oldest users
-/// are dropped first. At feature levels without account invitations, the limit covers all invitations.
+/// Maximum number of invitations per channel for guests (users without an account). Beyond this limit, the
+/// invitation of the guest who connected first is dropped.
+///
+/// In older log formats, which cannot invite accounts, the limit applies to all invitations.
 pub(crate) const MAX_INVITATIONS: usize = 256;
 
-/// The lowest feature level that supports network masks and [`QUIET_PREFIX`] bans.
+/// The first feature level (log format version) that supports more than plain wildcard masks, such as IP
+/// network masks and [`QUIET_PREFIX`] bans.
 const EXTENDED_MASKS_SINCE: FeatureLevel = FeatureLevel(3);
 
 /// The attributes of a user that ban, exception and invitation masks are matched against.
@@ -82,11 +85,15 @@ pub struct Channel {
     pub bans: Vec<ListEntry>,
     pub exceptions: Vec<ListEntry>,
     pub invitations: Vec<ListEntry>,
-    /// Users who were invited by an operator and have not joined yet. Used only below feature level 5. Later
-    /// levels track invitations in `admission.rs`.
+    /// Users who were invited by an operator and have not joined yet.
+    ///
+    /// Only used while the feature level (log format version) is below 5. `admission.rs` tracks invitations
+    /// at later levels.
     pub(crate) legacy_invitations: BTreeSet<UserId>,
-    /// The topic from the room's settings, or `None` if the settings do not declare this channel. A declared
-    /// channel exists even without members.
+    /// The topic that the room's configuration sets for this channel, or `None` if the channel is not
+    /// configured.
+    ///
+    /// A configured channel exists even without members.
     pub declared_topic: Option<String>,
 }
 
@@ -110,8 +117,10 @@ pub struct Member {
     pub(crate) ranks: Ranks,
     /// The position of the member's JOIN event in this shard.
     pub joined: Position,
-    /// The position in the directory shard that the proposing node had reached at the time of the join. The
-    /// JOIN event carries the member's `nick!user@host` as of that position.
+    /// The last event of the directory shard (which stores users and nicks) that the joining user's node had
+    /// applied at the time of the join.
+    ///
+    /// The JOIN event carries the member's `nick!user@host` as of that event.
     pub joined_directory_position: Position,
 }
 
@@ -120,8 +129,10 @@ pub struct Member {
 pub(crate) struct Ranks(u8);
 
 impl Ranks {
-    /// Flag that is set if the identity provider controls the member's operator rank. The flag stays set
-    /// while the rank is revoked. Used from feature level 5 on.
+    /// Flag that is set if the external identity provider manages the member's channel operator status. The
+    /// flag stays set while that status is revoked.
+    ///
+    /// Only used from feature level (log format version) 5 on.
     const PROVIDER_CONTROLLED: u8 = 1 << 7;
 
     pub(super) fn set_operator_from_provider(&mut self, is_operator: bool) {
@@ -179,7 +190,7 @@ impl Member {
         }
     }
 
-    /// Returns whether the identity provider controls the member's operator rank.
+    /// Returns whether the member's channel operator status is managed by the external identity provider.
     pub fn has_provider_rank(&self) -> bool {
         self.ranks.0 & Ranks::PROVIDER_CONTROLLED != 0
     }
@@ -194,7 +205,7 @@ impl Member {
         MemberRank::ALL.into_iter().filter(move |prefix| member.has(*prefix))
     }
 
-    /// Returns whether the member has the rank `at_least` or a higher rank. Always `true` if `at_least` is
+    /// Returns whether the member's rank is `min_rank` or higher. Always returns `true` if `min_rank` is
     /// `None`.
     pub fn is_at_least(&self, at_least: Option<MemberRank>) -> bool {
         at_least.is_none() || self.highest_prefix() >= at_least
@@ -288,7 +299,9 @@ impl Channel {
         Ok(())
     }
 
-    /// Checks that a non-member may join, using the rules below feature level 5. Later levels use
+    /// Checks that a non-member may join the channel.
+    ///
+    /// Only used while the feature level (log format version) is below 5. The current rules are in
     /// `admission.rs`.
     ///
     /// An invitation from an operator overrides `+i` and bans, but not `+k` or `+l` (RFC 2811, section 4.3).

@@ -75,30 +75,46 @@ type Identities = BTreeMap<UserId, Identity>;
 #[derive(Clone, Debug)]
 pub struct ChannelShard {
     pub(crate) state: State,
-    /// The ranks and empty channels that are retained for members who lost their connection. Stored from
-    /// feature level [`Absences::SINCE`] on.
+    /// The ranks of members who lost their connection, and the channels that they left empty. Both are
+    /// retained for a while, in case the members rejoin.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
     absences: Absences,
-    /// The registered channels. Stored from feature level [`Absences::SINCE`] on.
+    /// The registered channels.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
     registrations: Registrations,
-    /// The address and account name of each user at the user's latest join. Stored from feature level
-    /// [`Absences::SINCE`] on.
+    /// The IP address and account name of each user, as of the user's latest JOIN.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
     identities: Identities,
-    /// Users who left the room while signed in to an account, and whose direct conversations are therefore
-    /// retained. Stored from feature level [`Absences::SINCE`] on.
+    /// Users who left the room while signed in to an account. Their direct messages are retained.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
     forgotten_with_account: BTreeSet<UserId>,
-    /// The message rate limits of the channels. Stored from feature level [`Absences::SINCE`] on.
+    /// The message rate limit of each channel.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
     flood_limits: FloodLimits,
-    /// Channels that were removed from the settings and are awaiting deletion. Stored from feature level
-    /// [`deletions::SINCE`](crate::deletions::SINCE) on.
+    /// Channels that were removed from the room's configuration and are awaiting deletion.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`deletions::SINCE`](crate::deletions::SINCE).
     undeclared: UndeclaredChannels,
-    /// The mapping from users to their accounts. Stored from feature level
-    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The account that each user belongs to.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     user_accounts: UserAccounts,
-    /// The invitations and join restrictions of each channel. Stored from feature level
-    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The invitations and join restrictions of each channel.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     admission_states: AdmissionStates,
-    /// The channels that each account has joined. Stored from feature level
-    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE) on.
+    /// The channels that each account has joined.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     account_channels: AccountChannels,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
@@ -106,8 +122,8 @@ pub struct ChannelShard {
     indexes: Indexes,
 }
 
-/// The core state of a channel shard, which snapshots contain at every feature level. The replay buffer and
-/// the history are encoded separately.
+/// The part of a channel shard's state that every snapshot format contains. The replay buffer and the message
+/// history are encoded separately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) common: CommonState,
@@ -116,9 +132,9 @@ pub(crate) struct State {
     channels: BTreeMap<ChannelId, Arc<Channel>>,
     participants: BTreeMap<UserId, Arc<Participant>>,
     forgotten: BTreeMap<UserId, Forgotten>,
-    /// The highest directory position at which a user who was pruned from `forgotten` left the room.
+    /// The directory shard's event position of the latest departure whose record was pruned from `forgotten`.
     pruned_through: Position,
-    /// The progress of copying direct messages to this shard, for each source shard.
+    /// For each other shard, how far its direct messages have been copied to this shard.
     copy_cursors: BTreeMap<ShardId, CopyCursor>,
     /// The last membership state of users who left a channel, keyed by the position of the PART or KICK
     /// event. An entry is removed when its event is evicted from the replay buffer.
@@ -137,7 +153,8 @@ struct Indexes {
     channels_by_name: BTreeMap<String, ChannelId>,
     /// The direct conversations of each account or guest.
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
-    /// The users whom the shard has removed, ordered by the directory position at which they left the room.
+    /// The users who have left the room and were removed from this shard, in order of departure. The position
+    /// is that of the departure event in the directory shard.
     forgotten_by_closing: BTreeSet<(Position, UserId)>,
     /// For each other shard, the position of the latest direct message that must be copied to that shard.
     last_pending_copy: BTreeMap<ShardId, Position>,
@@ -176,7 +193,7 @@ impl ChannelShard {
         }
     }
 
-    /// Attaches this state to the log of a new room. The new log continues after `index`.
+    /// Prepares state that was restored from a backup for use with a new log, which continues after `index`.
     pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         self.state.common.move_to_new_log(index, lineage);
     }

@@ -34,35 +34,41 @@ use crate::{
 /// Maximum number of accounts in a room.
 const MAX_ACCOUNTS: usize = 1_000_000;
 
-/// All accounts of a room, with their credentials and signed-in users. Stored from feature level
-/// [`Accounts::SINCE`] on.
+/// All accounts of a room, with their credentials and signed-in users.
+///
+/// Included in snapshots once the feature level (log format version) reaches [`Accounts::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Accounts {
     /// The accounts, keyed by case-folded name.
     pub(super) accounts: BTreeMap<String, Arc<Account>>,
     signed_in: BTreeMap<UserId, UserSignIn>,
     pub(super) server_operators: BTreeSet<UserId>,
-    /// For each user without a session, the time at which its last session closed. A value of 0 marks the
-    /// user to be closed as soon as possible.
+    /// The time at which each disconnected user's last session closed, in Unix milliseconds. A value of 0
+    /// schedules the user for immediate removal.
     ///
-    /// For mailboxes, the value is chosen so that they expire at the intended time.
+    /// A mailbox (the placeholder user of an offline account) has no sessions. Its value is calculated from
+    /// the time at which it should expire.
     pub(super) absent_since: BTreeMap<UserId, u64>,
     pub(super) read_markers: ReadMarkers,
     pub(super) former_users: FormerUsers,
     /// Maps the fingerprint of each TLS client certificate to the case-folded name of its account.
     pub(super) certificates: BTreeMap<Fingerprint, String>,
     pub(super) identities: Identities,
-    /// Users whose messages must still be erased from history. Only used for accounts that were deleted
-    /// before accounts had numbers.
+    /// Users of deleted accounts whose messages must still be erased from history.
+    ///
+    /// Only used for accounts that were deleted under an older log format, in which messages identify the
+    /// user but not the account.
     users_to_erase: BTreeSet<UserId>,
-    /// The sign-in tokens of each account's devices. Snapshots encode them separately, because a later
-    /// feature level added them.
+    /// The sign-in tokens of each account's devices.
+    ///
+    /// Skipped by serde and encoded separately, because older snapshot formats lack this field.
     #[serde(skip)]
     pub(super) devices: Devices,
     #[serde(skip)]
     pub(super) attestations: Attestations,
-    /// Accounts that are pending deletion. Snapshots encode them separately, because a later feature level
-    /// added them.
+    /// Accounts that are pending deletion.
+    ///
+    /// Skipped by serde and encoded separately, because older snapshot formats lack this field.
     #[serde(skip)]
     pub(super) pending_deletions: PendingAccountDeletions,
     #[serde(skip)]
@@ -89,11 +95,12 @@ pub struct Account {
     /// The keys derived from the password. `None` if the account only signs in with certificates or through
     /// the identity provider.
     pub password: Option<PasswordKeys>,
-    /// Position of the event in the directory shard that last set or removed the password.
+    /// The position of the event that last set or removed the password. It serves as the password's version
+    /// number.
     pub password_set_at: Position,
     pub registered_at_ms: u64,
     pub kind: AccountKind,
-    /// Whether the account's user stays in its channels after its last client disconnects.
+    /// Whether the account stays in its channels after its last client disconnects, as with an IRC bouncer.
     pub is_always_on: bool,
 }
 
@@ -125,7 +132,7 @@ impl Account {
 }
 
 impl Accounts {
-    /// The lowest feature level that supports accounts.
+    /// The first feature level (log format version) that supports accounts.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
     /// Returns the case-folded name of the account that `user` is signed in to.
@@ -158,7 +165,7 @@ impl Accounts {
         }
     }
 
-    /// Removes the sign-in, server operator status and other per-user state of a user that is closing.
+    /// Removes the sign-in, server operator status and other state of a user who is leaving the room.
     pub(super) fn remove_user(&mut self, user: UserId, now_ms: u64, max_age_ms: u64) {
         if let Some(UserSignIn { account, .. }) = self.signed_in.get(&user)
             && !self.numbers.add_closing_user(user, account)
@@ -172,9 +179,10 @@ impl Accounts {
         self.read_markers.remove_user(user);
     }
 
-    /// Signs in a mailbox, the placeholder user that receives an offline account's direct messages.
+    /// Signs in a mailbox, the placeholder user that receives direct messages while an account is offline.
     ///
-    /// The mailbox expires at `expires_at_ms`. With `None`, it stays until the account's owner connects.
+    /// The mailbox expires at `expires_at_ms`. If that is `None`, the mailbox remains until the account's
+    /// owner connects.
     pub(super) fn add_mailbox(
         &mut self,
         user: UserId,
@@ -191,12 +199,13 @@ impl Accounts {
         self.signed_in.entry(user).and_modify(|signed_in| signed_in.at = at);
     }
 
-    /// Marks a user that has no session to be closed by a background job.
+    /// Schedules a disconnected user for removal from the room. A background job performs the removal.
     pub(super) fn schedule_close(&mut self, user: UserId) {
         self.absent_since.insert(user, 0);
     }
 
-    /// Marks all users of the account `name` that have no session to be closed by a background job.
+    /// Schedules all disconnected users of the account `name` for removal from the room. A background job
+    /// performs the removal.
     fn schedule_close_of_absent_users(&mut self, name: &str) {
         for (user, since_ms) in &mut self.absent_since {
             if self.signed_in.get(user).is_some_and(|signed_in| signed_in.account == name) {
@@ -212,10 +221,10 @@ impl Accounts {
         !self.accounts.contains_key(&nick) || account == Some(&nick)
     }
 
-    /// Checks that a sign-in is still valid, and returns the case-folded name of its account.
+    /// Checks that the credentials in `signed_in` are still valid, and returns the case-folded account name.
     ///
-    /// `current_account` is the account that the user is already signed in to, if any. For a new user of the
-    /// identity provider, the returned account may not exist yet.
+    /// `current_account` is the account that the user is already signed in to, if any. On a first sign-in
+    /// through the identity provider, the returned account may not exist yet.
     fn validate_sign_in(
         &self,
         signed_in: &SignedIn,
@@ -244,10 +253,10 @@ impl Accounts {
         }
     }
 
-    /// Returns the case-folded name of the account that is linked to `identity`.
+    /// Returns the case-folded name of the account that is linked to the external `identity`.
     ///
-    /// If no account is linked yet, returns `name`, provided that the identity may create or claim that
-    /// account.
+    /// If no account is linked yet, returns `name`. Fails if the user may neither create nor claim an account
+    /// with that name.
     fn resolve_identity_account(
         &self,
         identity: &IdentityHash,
@@ -293,13 +302,18 @@ impl Accounts {
 }
 
 impl Directory {
-    /// Returns the users of this account who quit before accounts had numbers.
+    /// Returns the users who were signed in to `account` and have since quit.
+    ///
+    /// Only covers users who quit under an older log format, in which messages identify the user but not the
+    /// account.
     pub fn former_users<'a>(&'a self, account: &str) -> impl Iterator<Item = UserId> + use<'a> {
         self.accounts.former_users.users_of(&folded(account))
     }
 
-    /// Returns the account that `user` was signed in to when it quit. Only covers users who quit before
-    /// accounts had numbers.
+    /// Returns the account that `user` was signed in to when the user quit.
+    ///
+    /// Only covers users who quit under an older log format, in which messages identify the user but not the
+    /// account.
     pub fn account_of_former_user(&self, user: UserId) -> Option<&Account> {
         let name = self.accounts.former_users.account_of(user)?;
         self.accounts.accounts.get(name).map(|account| &**account)
@@ -325,7 +339,7 @@ impl Directory {
 
     /// Returns whether the user signed in after the account's last password change.
     ///
-    /// A client that only knew an earlier password may still be connected.
+    /// This detects clients that signed in with an old password and are still connected.
     pub fn has_current_sign_in(&self, user: UserId) -> bool {
         let signed_in = self.accounts.signed_in.get(&user);
         let changed_at = self.account_of(user).map(|account| account.password_set_at);
@@ -398,10 +412,11 @@ impl Directory {
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
     }
 
-    /// Opens a session for a new client, which is signed in if `signed_in` is set.
+    /// Opens a session for a new client. `signed_in` holds the client's account and proof of authentication,
+    /// or is `None` for a guest.
     ///
-    /// If a user of the same account already has the requested nick, adds the session to that user. Otherwise
-    /// creates a new user.
+    /// If a user of the same account already has the requested nick, the session is added to that user.
+    /// Otherwise, a new user is created.
     pub(super) fn open_with_sign_in(
         &mut self,
         node: Incarnation,
@@ -431,8 +446,9 @@ impl Directory {
         Ok((user, kind))
     }
 
-    /// Checks that a sign-in is still valid, and returns the case-folded name of its account. `user` is
-    /// `None` if the client has no user yet.
+    /// Checks that the credentials in `signed_in` are still valid, and returns the case-folded account name.
+    ///
+    /// `user` is the client's user ID, or `None` if the client is still registering its connection.
     pub(super) fn validate_sign_in(
         &self,
         signed_in: &SignedIn,
@@ -448,11 +464,11 @@ impl Directory {
         }
     }
 
-    /// Links the identity of an identity provider sign-in to `account`, creating the account if necessary.
-    /// Returns how the account's owner changed.
+    /// Links the external identity in `signed_in` to `account`, creating the account if necessary. Returns
+    /// how the account's owner changed.
     ///
-    /// A newly linked account loses its password, because someone else may know it. Other kinds of sign-in
-    /// change nothing.
+    /// A newly linked account loses its password, because someone else may know that password. Does nothing
+    /// unless the user signed in through the identity provider.
     fn link_identity(&mut self, signed_in: &SignedIn, account: &str) -> OwnerChange {
         let identity = match &signed_in.proof {
             SignInProof::Identity(identity) => *identity,

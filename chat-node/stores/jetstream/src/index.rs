@@ -18,13 +18,13 @@ pub(crate) struct EntryLocation {
     pub(crate) crc: Option<u32>,
 }
 
-/// The stream locations of a shard's retained log entries, in log order.
+/// Maps a shard's log indexes to the locations of the entries in the JetStream stream.
 #[derive(Clone, Debug)]
 pub(crate) struct ShardIndex {
     /// Log index of the oldest retained entry.
     first: Index,
     locations: VecDeque<EntryLocation>,
-    /// Lineage of the latest entry. The lineage increases whenever entries may have been lost.
+    /// The lineage (log generation) of the latest entry. It increases whenever entries may have been lost.
     lineage: Lineage,
 }
 
@@ -35,10 +35,10 @@ impl Default for ShardIndex {
 }
 
 impl ShardIndex {
-    /// Records an entry read from the stream and returns its log index.
+    /// Records an entry that was read from the stream, and returns its log index.
     ///
-    /// Entries must be inserted in stream order, but may be inserted again. Returns `None` and ignores the
-    /// entry if its lineage is older than that of a preceding entry.
+    /// Entries must be inserted in stream order. Inserting a known entry again is allowed. An entry whose
+    /// `lineage` (log generation) is older than that of a preceding entry is ignored, and `None` is returned.
     pub(crate) fn insert(&mut self, lineage: Lineage, location: EntryLocation) -> Option<Index> {
         if self.locations.back().is_some_and(|last| location.sequence <= last.sequence) {
             let (index, known) = self.find_mut(location.sequence)?;
@@ -53,9 +53,11 @@ impl ShardIndex {
         Some(self.last())
     }
 
-    /// Renumbers the entries so that the entry at stream position `sequence` has log index `index`.
+    /// Renumbers the entries so that the entry with the JetStream sequence number `sequence` has the log
+    /// index `index`.
     ///
-    /// Returns `false` if no entry has that sequence number, or if the first index would be less than 1.
+    /// Returns `false` if no entry has that sequence number, or if the first entry would get an index below
+    /// 1.
     pub(crate) fn renumber(&mut self, index: Index, sequence: u64) -> bool {
         let Ok(position) = self.locations.binary_search_by_key(&sequence, |slot| slot.sequence) else {
             return false;

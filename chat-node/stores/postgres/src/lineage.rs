@@ -10,11 +10,11 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections};
 
-/// Loads each shard's lineage, the ID that distinguishes histories of the log.
+/// Ensures that each shard has a valid lineage (log generation).
 ///
-/// Starts a new lineage if the database has restarted, failed over or been restored since the current one
-/// started. Entries unknown to the running nodes may then have been lost. The new lineage ensures that a
-/// position in the lost history is never mistaken for a position in the new one.
+/// Starts a new lineage if the database has restarted, failed over or been restored since the current lineage
+/// started. Such an event may lose entries without the running nodes noticing. The new lineage ensures that
+/// the position of a lost entry is never mistaken for the position of a new entry.
 pub(crate) async fn load_or_start(
     connections: &Connections,
     connection: &Connection,

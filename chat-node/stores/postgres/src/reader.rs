@@ -11,7 +11,8 @@ use crate::{connection::Connection, connections::Connections, lineage, notificat
 
 /// Polling interval while no `NOTIFY` messages are arriving, for example behind a connection pooler.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Fallback polling interval while `NOTIFY` messages are arriving. The leader sends at least one per second.
+/// Polling interval while `NOTIFY` messages are arriving, in case a notification is missed. The leader sends
+/// at least one notification per second.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the last `NOTIFY` message the reader assumes that notifications still work.
 const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -38,8 +39,8 @@ pub struct PostgresReader {
     /// Whether more entries may already be available, so that the next read should not wait for a
     /// notification.
     may_have_more: bool,
-    /// The node whose targeted notifications (hints) the connection listens for, or `None` if it listens for
-    /// every append.
+    /// The node whose `NOTIFY` messages the connection listens for, or `None` if it listens for notifications
+    /// of every append.
     hint_recipient: Option<Incarnation>,
 }
 

@@ -4,8 +4,10 @@ use chat_trust::{Trust, Verification};
 use rustls::RootCertStore;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// Builds the TLS connector for the database. Returns `None` if verification is enabled and `ca` is set but
-/// contains no certificate.
+/// Builds the TLS connector for the database. `ca` contains the trusted certificates in PEM format, or is
+/// `None` to use the system's trust store.
+///
+/// Returns `None` if verification is enabled and `ca` contains no usable certificate.
 pub(crate) fn connector(verification: Verification, ca: Option<&[u8]>) -> Option<MakeRustlsConnect> {
     // These may include the server's own certificate instead of a CA's.
     let known = chat_trust::parse_pem_certificates(ca.unwrap_or_default());

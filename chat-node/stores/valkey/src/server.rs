@@ -140,8 +140,8 @@ async fn get_config_value(
     Ok(none_if_unsupported(pair, address)?.and_then(|pair| pair.into_iter().nth(1)))
 }
 
-/// Returns whether the user `default` has the write permission that is needed to replay the append-only file.
-/// Returns `true` if this cannot be determined.
+/// Returns whether the ACL user `default` has write permission, which the server needs to replay its
+/// append-only file. Returns `true` if this cannot be determined.
 ///
 /// See [`DurabilitySettings::can_replay_aof`].
 async fn can_replay_aof(connection: &mut Connection, address: &str, key: &str) -> Result<bool, OpenError> {

@@ -13,7 +13,8 @@ const DEFAULT_SENTINEL_PORT: u16 = 26_379;
 const MAX_REQUIRED_REPLICAS: u16 = 100;
 
 pub(crate) struct StoreUrl {
-    /// The server's address and login. With Sentinel, the address is a placeholder.
+    /// The server's address and credentials. With Sentinel, the address is a placeholder, because the
+    /// sentinels provide the real address.
     pub(crate) server: ConnectionInfo,
     /// Additional nodes of the server's cluster that the URL lists.
     pub(crate) additional_nodes: Vec<Address>,
@@ -71,13 +72,15 @@ impl Address {
 pub(crate) enum UrlError {
     /// The text does not match any supported URL format.
     UnknownFormat,
-    /// The URL has a specific problem. The text completes the sentence "the URL in FILE …".
+    /// The URL is invalid. The string describes the problem, and is appended to "the URL in FILE" in the
+    /// error message.
     Invalid(String),
 }
 
 /// URL schemes of other services that users may configure by mistake.
 ///
-/// Error messages quote only these schemes, because a file that contains just a password may look like a URL.
+/// Error messages quote a scheme only if it is in this list. Any other "scheme" could be part of a password
+/// that was put in the URL file by mistake.
 const OTHER_SERVICE_SCHEMES: [&str; 12] = [
     "amqp",
     "etcd",
@@ -186,7 +189,8 @@ impl<'a> UrlParts<'a> {
         names.iter().find_map(|name| self.option_values(name).next())
     }
 
-    /// Returns the addresses of all hosts in the URL, including those in the Go client's `addr` parameters.
+    /// Returns the addresses of all hosts in the URL, including those in `addr` query parameters, which the
+    /// Go client library uses.
     fn addresses(&self, default_port: u16) -> Result<Vec<Address>, UrlError> {
         let hosts = self.hosts.iter().copied().chain(self.option_values("addr"));
         let addresses: Option<Vec<_>> = hosts.map(|host| Address::parse(host, default_port)).collect();

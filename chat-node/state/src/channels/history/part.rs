@@ -19,16 +19,19 @@ use crate::{
     ids::{PersonId, Position, ShardId, UserId},
 };
 
-/// A read-only view of the messages of a conversation that originated in a single shard.
+/// A read-only view of the messages that one shard holds for a conversation. All messages in the view were
+/// originally sent to the same shard.
+///
+/// A direct conversation can consist of several such parts.
 #[derive(Clone, Copy, Debug)]
 pub struct ConversationPart<'a> {
     shard: &'a ChannelShard,
     key: ConversationKey,
-    /// The position of the earliest message that the reader may see.
+    /// The event position of the earliest message that is visible through this view.
     since: Position,
 }
 
-/// Metadata of the latest message in one shard's part of a conversation.
+/// Metadata of the latest message in a [`ConversationPart`].
 #[derive(Clone, Copy, Debug)]
 pub struct LatestMessage<'a> {
     pub time_ms: u64,
@@ -64,8 +67,8 @@ impl<'a> ConversationPart<'a> {
 
     /// Returns the metadata of the latest message, or `None` if there are no messages.
     ///
-    /// For a channel, also returns `None` if the messages of the last two authors were erased. Only a query
-    /// can find the latest message in that case.
+    /// Only the latest messages of the two most recent authors are tracked. If both authors' messages in a
+    /// channel were erased, this method also returns `None`, and the caller must query the history instead.
     pub fn latest_message(&self) -> Option<LatestMessage<'a>> {
         let (stamp, prefix, to_nick) = match &self.shard.history {
             History::Legacy(_) => {
@@ -83,20 +86,22 @@ impl<'a> ConversationPart<'a> {
         (at >= self.since).then_some(LatestMessage { time_ms, author, prefix, to_nick })
     }
 
-    /// Returns whether `person` wrote a message in this part of a direct conversation. Always `false` below
-    /// feature level 5.
+    /// Returns whether `person` wrote any of these direct messages.
+    ///
+    /// Always returns `false` while the shard uses the legacy history format (below feature level 5).
     pub fn has_author(&self, person: PersonId) -> bool {
         let History::Summarized(summaries) = &self.shard.history else { return false };
         let mut newest = summaries.conversations.get(&self.key).into_iter().flat_map(|found| &found.newest);
         newest.any(|last| last.stamp.author == Some(person))
     }
 
-    /// Returns whether a message that was added to this conversation part is still in history.
+    /// Returns whether the message identified by `stamp` is still in the history. The message must belong to
+    /// this conversation part.
     pub fn retains(&self, stamp: &MessageStamp) -> bool {
         self.detach().is_some_and(|part| stamp.number < part.numbers.end && part.retains(stamp))
     }
 
-    /// Returns the unique ID of this conversation part: the shard that stores it and the conversation key.
+    /// Returns a unique ID for these messages: the shard that stores them and the conversation key.
     pub fn id(&self) -> (ShardId, ConversationKey) {
         (self.shard.shard(), self.key)
     }
@@ -120,7 +125,7 @@ impl<'a> ConversationPart<'a> {
         Some(&legacy.conversations.get(&key)?.records)
     }
 
-    /// Returns an owned snapshot of this view that another thread can read, or `None` if there are no
+    /// Returns an owned copy of this view that can be sent to another thread, or `None` if there are no
     /// messages.
     pub(super) fn detach(&self) -> Option<DetachedPart> {
         let (shard, key) = (self.shard.shard(), self.key);
@@ -157,12 +162,15 @@ impl<'a> ConversationPart<'a> {
     }
 }
 
-/// The direct messages that one shard holds between a user and `peer`.
+/// The direct messages between a user and `peer` that are stored in one shard.
 #[derive(Clone, Copy, Debug)]
 pub struct DirectPart<'a> {
     pub peer: PersonId,
-    /// The reader's user ID, if the messages predate feature level 5. That user's home shard holds the
-    /// received messages and copies of the sent messages.
+    /// The ID of the user who is reading, if the messages were stored in the legacy format (below feature
+    /// level 5).
+    ///
+    /// In that format, each user is assigned a shard that holds the received messages and copies of the sent
+    /// messages.
     pub legacy_user: Option<UserId>,
     pub messages: ConversationPart<'a>,
 }
@@ -173,7 +181,7 @@ pub enum Direction {
     Backward,
 }
 
-/// Selects which kinds of records a reader receives in addition to text messages.
+/// Selects whether a history query returns reactions and redactions. Text messages are always returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFilter {
     pub reactions: bool,
@@ -193,13 +201,15 @@ impl RecordFilter {
     }
 }
 
-/// A filter that selects messages by time, position and kind. A message must satisfy every field.
+/// A filter that selects messages by timestamp, event position and kind. A message must match every field.
 #[derive(Clone, Debug)]
 pub struct MessageWindow {
     pub times_ms: Range<u64>,
-    /// The range of log positions, in the shard where the messages originated.
+    /// The range of event positions to select. Positions refer to the shard to which the messages were
+    /// originally sent.
     pub positions: Range<Position>,
-    /// The range of `(timestamp, position)` pairs, with positions in the shard that stores the messages.
+    /// The range of `(timestamp, event position)` pairs to select. Positions refer to the shard that stores
+    /// the messages.
     pub(super) sort_keys: Range<(u64, Position)>,
     pub(super) events: RecordFilter,
 }
@@ -225,8 +235,8 @@ impl MessageWindow {
     }
 }
 
-/// A request to read one conversation's messages from a shard's segments. The reader uses the fields to skip
-/// irrelevant blocks.
+/// A request to read one conversation's messages from a shard's stored history segments. The fields let the
+/// reader skip blocks without matching messages.
 #[derive(Clone, Debug)]
 pub struct Scan {
     pub shard: ShardId,
@@ -239,8 +249,8 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Returns whether a record from a segment lies at or before the end of this scan. Later records are read
-    /// from memory instead.
+    /// Returns whether `record` lies at or before the last position of this scan. Later records must be read
+    /// from memory instead of from a segment.
     pub(super) fn covers(&self, record: &Record) -> bool {
         self.spans.last().is_some_and(|span| record.at <= *span.end())
     }
@@ -254,7 +264,7 @@ impl Scan {
     }
 }
 
-/// Read access to the messages that are stored in segments, on disk or in a store.
+/// Read access to history segments, which hold a shard's older messages on disk or in an external store.
 pub trait Segments {
     type Error;
 
@@ -264,7 +274,7 @@ pub trait Segments {
     -> Result<(), Self::Error>;
 }
 
-/// An owned snapshot of a [`ConversationPart`] that can be read on another thread.
+/// An owned copy of a [`ConversationPart`] that can be sent to another thread.
 #[derive(Clone, Debug)]
 pub(super) struct DetachedPart {
     pub(super) shard: ShardId,
@@ -272,8 +282,8 @@ pub(super) struct DetachedPart {
     retained: RetainedRange,
     numbers: Range<u64>,
     tombstones: Tombstones,
-    /// The position ranges of the messages that are stored in segments, each with its latest timestamp in
-    /// milliseconds.
+    /// The ranges of event positions whose messages are stored in segments rather than in memory. Each range
+    /// is paired with the timestamp of its latest message, in Unix milliseconds.
     stored_spans: Vec<(RangeInclusive<Position>, u64)>,
     pub(super) tail: Arc<VecDeque<Record>>,
 }
@@ -339,7 +349,8 @@ impl DetachedPart {
         self.retained.contains(stamp) && !self.tombstones.covers(stamp)
     }
 
-    /// Builds the segment scan for `window`. Returns `None` if no segment can contain a matching message.
+    /// Plans a scan of the stored history segments for messages in `window`. Returns `None` if no segment
+    /// needs to be read.
     pub(super) fn plan_scan(&self, window: &MessageWindow, direction: Direction) -> Option<Scan> {
         let oldest_ms = window.times_ms.start.max(self.tombstones.expired_before_ms);
         let window = MessageWindow { times_ms: oldest_ms..window.times_ms.end, ..window.clone() };

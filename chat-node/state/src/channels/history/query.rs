@@ -20,8 +20,9 @@ pub enum Anchor {
     Time(u64),
 }
 
-/// The range of messages that a CHATHISTORY query requests. Messages at an anchor are excluded, except with
-/// `Around`.
+/// The range of messages that a CHATHISTORY query requests. The variants correspond to its subcommands.
+///
+/// Only `Around` includes the messages at the anchor itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Page {
     Before(Anchor),
@@ -46,8 +47,8 @@ pub struct Query {
     events: RecordFilter,
 }
 
-/// The sort key for merging messages from different shards: timestamp, storing shard, and position in that
-/// shard.
+/// The sort key for merging messages from different shards: the timestamp, the shard that stores the message,
+/// and the event position in that shard.
 type SortKey = (u64, ShardId, Position);
 
 /// A boundary between two consecutive messages of a conversation.
@@ -55,8 +56,10 @@ type SortKey = (u64, ShardId, Position);
 struct Boundary {
     /// The sort key of the first message after the boundary.
     sort_key: SortKey,
-    /// The source shard and position of the boundary, if it was given as a `msgid`. Messages from that shard
-    /// are compared by position only, because its clock may have jumped.
+    /// The shard and event position from the `msgid`, if the client gave the boundary as a `msgid`.
+    ///
+    /// Messages from that shard are compared by position instead of by timestamp, because the shard's clock
+    /// may have jumped.
     msgid: Option<(ShardId, Position)>,
 }
 
@@ -72,8 +75,10 @@ impl Boundary {
         self.msgid.filter(|(source, _)| *source == part.source()).map(|(_, position)| position)
     }
 
-    /// Returns the boundary as a `(timestamp, position)` pair within `part`. Returns `None` if the boundary's
-    /// `msgid` applies to `part` instead.
+    /// Returns the boundary as a `(timestamp, position)` pair for comparison with the messages in `part`.
+    ///
+    /// Returns `None` if the boundary is a `msgid` from the same shard as these messages. They are then
+    /// compared by position only.
     fn sort_key_in(self, part: &DetachedPart) -> Option<(u64, Position)> {
         let (time_ms, shard, at) = self.sort_key;
         self.position_in(part).is_none().then_some(match part.shard.cmp(&shard) {
@@ -101,10 +106,11 @@ impl Segments for NoSegments {
 }
 
 impl Query {
-    /// Creates a query for up to `limit` messages from the given parts of a conversation.
+    /// Creates a query for up to `limit` messages of a conversation, whose `parts` may be stored in different
+    /// shards.
     ///
-    /// Only the latest `max_messages` across all parts are visible. The query enforces this because each
-    /// shard limits only its own part.
+    /// `max_messages` is the conversation's retention limit, and older messages are hidden. The query must
+    /// enforce this limit, because each shard applies it only to its own part.
     pub fn new<'a>(
         parts: impl IntoIterator<Item = ConversationPart<'a>>,
         page: Page,
@@ -121,7 +127,8 @@ impl Query {
         Self { events, ..self }
     }
 
-    /// Runs the query on the in-memory messages. Returns `None` if a segment would have to be read.
+    /// Runs the query on the in-memory messages. Returns `None` if older messages would have to be read from
+    /// storage.
     pub fn execute_in_memory(&self) -> Option<Vec<Record>> {
         self.execute(&NoSegments).ok()
     }
@@ -177,8 +184,8 @@ impl Query {
 struct Reader<'a, S> {
     parts: &'a [DetachedPart],
     segments: &'a S,
-    /// The timestamp of the oldest visible message. Older messages exceed the conversation's message count
-    /// limit.
+    /// The timestamp of the oldest visible message, in Unix milliseconds. Older messages are hidden because
+    /// the conversation has reached its message limit.
     oldest_ms: u64,
     events: RecordFilter,
 }
@@ -261,8 +268,10 @@ impl<S: Segments> Reader<'_, S> {
     }
 }
 
-/// Returns the timestamp of the oldest message among the latest `max_messages` across all parts. Returns 0 if
-/// the limit excludes no messages, or if there is only one part.
+/// Applies the limit `max_messages` to all `parts` of a conversation combined, and returns the timestamp of
+/// the oldest message within that limit.
+///
+/// Returns 0 if the limit excludes no messages, or if there is only one part.
 pub(super) fn oldest_visible_time_ms<S: Segments>(
     parts: &[DetachedPart],
     max_messages: u64,

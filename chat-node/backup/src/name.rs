@@ -23,7 +23,7 @@ pub struct BackupName {
     pub is_encrypted: bool,
 }
 
-/// The part of a backup's file name that distinguishes rooms that share a directory.
+/// The part of a backup's file name that tells rooms apart if they store backups in the same directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Label(String);
 
@@ -39,7 +39,8 @@ impl FromStr for Label {
     }
 }
 
-/// Splits a label into its user-defined prefix and its data ID suffix. Either part may be absent.
+/// Splits a label into its user-defined prefix and the suffix that holds the room's data ID, as in
+/// `prod-id_1a2b3c4d`. Either part may be absent.
 fn split_label(label: &str) -> (Option<&str>, Option<&str>) {
     let (chosen, last) = label.rsplit_once('-').map_or((None, label), |(chosen, last)| (Some(chosen), last));
     match last.strip_prefix(DATA_ID_PREFIX).filter(|id| is_data_id(id)) {
@@ -53,10 +54,10 @@ fn is_data_id(text: &str) -> bool {
 }
 
 impl BackupName {
-    /// Appends `id`, the ID of the room's data set, to the label. Does nothing if `id` is `None` or
-    /// malformed.
+    /// Appends the room's data ID to the label. Does nothing if `id` is `None` or malformed.
     ///
-    /// Because the ID is part of the label, versions without data IDs can still parse the name.
+    /// The data ID identifies a room's data across failovers and restores. It is part of the label so that
+    /// older versions can still parse the file name.
     #[must_use]
     pub fn with_data_id(self, id: Option<&str>) -> Self {
         let Some(id) = id.filter(|id| is_data_id(id)) else { return self };
@@ -64,8 +65,8 @@ impl BackupName {
         Self { label: Some(Label(format!("{chosen}{DATA_ID_PREFIX}{id}"))), ..self }
     }
 
-    /// Returns the user-defined part of the label, which identifies the room, and the ID of the room's data
-    /// set.
+    /// Splits the label into its user-defined part and the data ID, which identifies the room's data across
+    /// failovers and restores. Either part may be absent.
     pub(crate) fn label_and_data_id(&self) -> (Option<&str>, Option<&str>) {
         self.label.as_ref().map_or((None, None), |Label(label)| split_label(label))
     }

@@ -49,10 +49,10 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = 100)))]
     pub operator_rules: Vec<SignInRule>,
 
-    /// Channel modes that are always set: C (no CTCP requests), M (only signed-in or voiced users may speak;
-    /// requires feature level 5), R (only signed-in users may join), i (invite-only), m (only operators and
-    /// voiced users may speak), n (only members may speak), s (hidden from channel lists), t (only operators
-    /// may set the topic).
+    /// Channel modes that are always set, as a string of mode letters such as "nt". The letters are C (no
+    /// CTCP requests), M (only signed-in or voiced users may speak; requires feature level 5), R (only
+    /// signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
+    /// members may speak), s (hidden from channel lists) and t (only operators may set the topic).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{

@@ -16,8 +16,8 @@ pub struct Candidate<'a> {
     /// Host that the member runs on, or empty if unknown.
     pub host: &'a str,
     pub zone: &'a str,
-    /// Whether the member can become a voter in more shards. An unavailable member remains a voter in its
-    /// current shards, because most outages are short.
+    /// Whether the member may be made a voter of additional shards. An unavailable member stays a voter in
+    /// its current shards, because most outages are short.
     pub is_available: bool,
 }
 
@@ -77,8 +77,8 @@ impl<Id: Copy + Ord> Placement<'_, Id> {
         available.map(|(id, _)| *id).filter(move |id| !self.shards[shard].contains(id))
     }
 
-    /// Counts the voters of `shard` that share a host with member `id`, and those that share its zone. The
-    /// voter `excluded` is not counted.
+    /// Returns how many voters of `shard` are on the same host as member `id`, and how many are in the same
+    /// zone. The voter `excluded` is not counted.
     fn count_colocated_voters(&self, shard: usize, id: Id, excluded: Id) -> (usize, usize) {
         let own = self.members[&id];
         let shared = |own: &str, other: &str| usize::from(!own.is_empty() && own == other);
@@ -140,15 +140,17 @@ mod tests {
 
     type Shards = Vec<BTreeSet<usize>>;
 
-    /// Creates one member for each letter in `hosts`. The letter is the member's host.
+    /// Creates one test member per letter in `hosts`, using the letter as its host name.
     fn members(hosts: &str) -> BTreeMap<usize, Candidate<'_>> {
         (0..hosts.len())
             .map(|id| (id, Candidate { host: &hosts[id..=id], zone: "", is_available: true }))
             .collect()
     }
 
-    /// Applies the target placement one shard at a time, replanning after each, until it is stable. Returns
-    /// the number of shard copies made. `seed` determines the order of the shards.
+    /// Simulates rebalancing, and returns how many times a shard was copied to a new voter.
+    ///
+    /// Moves one shard at a time to its target voters and recomputes the targets, until nothing changes.
+    /// `seed` determines the order of the shards.
     fn settle(shards: &mut Shards, members: &BTreeMap<usize, Candidate<'_>>, seed: usize) -> usize {
         let mut copies = 0;
         for step in 1..200 {

@@ -122,8 +122,10 @@ fn is_domain(text: &str) -> bool {
 }
 
 impl IdentityProvider {
-    /// Returns whether sign-in is limited to specific users, which requires `allow` to be set and all of its
-    /// rules to be restrictive.
+    /// Returns whether sign-in is limited to specific users.
+    ///
+    /// This is the case if `allow` is set and each of its rules requires a domain, an email address or a
+    /// claim.
     pub fn restricts_sign_in(&self) -> bool {
         self.allow.as_ref().is_some_and(|rules| rules.iter().all(SignInRule::is_restrictive))
     }
@@ -167,7 +169,7 @@ impl IdentityProvider {
     }
 }
 
-/// Returns whether identity providers are known to put email addresses into `claim`.
+/// Returns whether the claim named `claim` may contain an email address with common identity providers.
 pub fn may_contain_email(claim: &str) -> bool {
     let claim = claim.trim().to_ascii_lowercase();
     claim.contains("mail") || ["preferred_username", "upn", "unique_name"].contains(&&*claim)

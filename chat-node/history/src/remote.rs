@@ -11,16 +11,16 @@ use chat_state::ids::{Position, ShardId};
 
 use crate::store::HistoryError;
 
-/// One node's catalog of a shard, and the storage from which the catalog's segments can be read.
+/// A node from which a shard's history can be read: its list of history segments, and access to their data.
 #[derive(Clone)]
 pub(crate) struct SegmentSource {
     pub(crate) chunks: Arc<dyn Chunks>,
     pub(crate) catalog: Arc<Catalog>,
 }
 
-/// Selects the node from which a shard's older history is read.
+/// Selects the node from which to read the older history of a shard that this node does not store.
 ///
-/// The selection is sticky until a read fails, because each node stores the same history in different chunks.
+/// The same node is used until a read fails, because nodes divide the same history into different chunks.
 #[derive(Default)]
 pub(crate) struct RemoteSelector(Mutex<State>);
 
@@ -37,8 +37,8 @@ impl RemoteSelector {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the segments of another node that stores the positions `first..=last`. Reuses the previously
-    /// selected node if possible.
+    /// Selects another node that stores the shard's history from `first` to `last`, inclusive. Reuses the
+    /// previously selected node if possible.
     pub(crate) fn select_source(
         &self,
         replicas: &dyn Replicas,
@@ -66,9 +66,10 @@ impl RemoteSelector {
         Err(HistoryError::NoReplica { shard, reason })
     }
 
-    /// Deselects `source` after a failed read, and returns the error to report.
+    /// Stops using `source` after a failed read, so that the next read tries another node. Returns the error
+    /// to report.
     ///
-    /// A read fails if the other node is unreachable, or if the chunk has been compacted, dropped or damaged.
+    /// A read fails if the node is unreachable, or if the chunk has been compacted, dropped or damaged.
     pub(crate) fn handle_read_failure(
         &self,
         source: &SegmentSource,

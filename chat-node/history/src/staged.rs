@@ -37,8 +37,8 @@ impl StagedChunks {
         self.lock_buffered().retain(|file, _| files.contains(file));
     }
 
-    /// Adds the buffered chunks to `snapshot`. The chunks also stay in the buffer, because the snapshot may
-    /// be rejected.
+    /// Adds copies of the buffered chunks to `snapshot`. The buffer keeps them in case the snapshot is
+    /// rejected.
     pub(crate) fn add_to_snapshot(&self, snapshot: &mut NewSnapshot) {
         let waiting = self.lock_buffered();
         snapshot.kept_chunks.retain(|file| !waiting.contains_key(file));

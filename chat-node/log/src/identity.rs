@@ -20,20 +20,21 @@ pub struct Identity {
     pub room: String,
     /// Number of channel shards, not counting the directory shard (shard 0).
     pub shards: u16,
-    /// The log's lineage when the data directory was created. The lineage is an epoch number that increases
+    /// The log's lineage when the data directory was created. A lineage is a generation number that increases
     /// whenever entries may have been lost.
     pub lineage: Lineage,
     /// The Raft cluster that this member belongs to, or `None` for a single-node log.
     pub cluster: Option<ClusterId>,
-    /// ID of the new single-member cluster that this member creates from its own data at its next start.
-    /// `None` unless an unsafe recovery was requested.
+    /// ID of the cluster that replaces the current one if an unsafe recovery is pending, and otherwise
+    /// `None`. At its next start, this member creates that cluster from its own data, as the only member.
     pub successor: Option<ClusterId>,
 }
 
 /// Identifies the Raft cluster of a room.
 ///
-/// The upper 32 bits are 0 for a bootstrapped cluster. After an unsafe recovery, they hold the new lineage
-/// (epoch) of the room's logs. The lower 32 bits distinguish clusters that were created independently.
+/// The upper 32 bits are 0 for a bootstrapped cluster. For a cluster created by an unsafe recovery (a forced
+/// restart after losing the quorum), they hold the new generation number of the logs. The lower 32 bits
+/// distinguish clusters that were created independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub u64);
 
@@ -43,16 +44,17 @@ impl ClusterId {
         Self(random & u64::from(u32::MAX))
     }
 
-    /// Returns the ID of the cluster that replaces this one when `member` performs an unsafe recovery.
+    /// Returns the ID of the new cluster that `member` creates in an unsafe recovery (a forced restart after
+    /// losing the quorum).
     ///
-    /// The new lineage (epoch) is derived from the current time, as in a shared store. It is always greater
-    /// than the previous lineage.
+    /// The ID contains a new lineage (generation number of the log). The lineage is derived from `now_ms`, as
+    /// in the external stores, and is always greater than the previous one.
     pub fn after_unsafe_recovery(self, member: MemberId, now_ms: u64) -> Self {
         let lineage = self.lineage().next(now_ms);
         Self(u64::from(lineage.0) << 32 | member.0 & u64::from(u32::MAX))
     }
 
-    /// Returns the lineage (epoch) that the room's logs had when the cluster was created.
+    /// Returns the lineage (generation number) of the room's logs at the time this cluster was created.
     pub fn lineage(self) -> Lineage {
         Lineage(u32::try_from(self.0 >> 32).expect("half of the bits are left"))
     }
@@ -144,7 +146,7 @@ impl Identity {
 
     /// Checks that the room name and the number of shards match the `configured` identity.
     ///
-    /// The member ID and lineage are not compared, because the stored values are authoritative.
+    /// The other fields, such as the member ID, are not compared because the stored values are authoritative.
     pub fn check_against(&self, configured: &Self, disk: &dyn Disk) -> Result<(), IdentityError> {
         if self.room != configured.room {
             let (found, wanted) = (self.room.clone(), configured.room.clone());

@@ -40,7 +40,7 @@ capabilities! {
     AwayNotify = "away-notify",
     Batch = "batch",
     CapNotify = "cap-notify",
-    /// Sends the client its account's channel list after it signs in.
+    /// Sends the client the list of its account's channels after sign-in.
     Channels = "chatroom.dev/channels",
     /// Enables exactly-once sending of messages, using the `chatroom.dev/id` tag.
     MessageId = "chatroom.dev/id",
@@ -50,7 +50,7 @@ capabilities! {
     SignIn = "chatroom.dev/sign-in",
     AccountRegistration = "draft/account-registration",
     ChatHistory = "draft/chathistory",
-    /// The former name of `no-implicit-names`.
+    /// The draft name of the `no-implicit-names` capability.
     DraftNoImplicitNames = "draft/no-implicit-names",
     PreAway = "draft/pre-away",
     ReadMarker = "draft/read-marker",
@@ -230,10 +230,10 @@ pub fn apply_request(
     })
 }
 
-/// Returns the items to list in `CAP LS` and `CAP NEW`.
+/// Formats the capabilities in `set` for a `CAP LS` or `CAP NEW` reply.
 ///
-/// Each item is a capability name. With version 302, it also includes the result of `value`, as in
-/// `name=value`.
+/// Each item is a capability name. For clients that negotiated version 302, the item is `name=value` if the
+/// `value` callback returns a value.
 pub fn list_items(
     set: Capabilities,
     version: CapVersion,

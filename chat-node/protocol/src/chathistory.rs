@@ -59,9 +59,9 @@ impl<'a> HistoryRequest<'a> {
     }
 }
 
-/// An error from parsing a CHATHISTORY request.
+/// An error from parsing a CHATHISTORY request, reported to the client in a `FAIL CHATHISTORY` reply.
 ///
-/// It is sent as `FAIL CHATHISTORY <code()> <context()…> :<text>`, where the text is the error's message.
+/// The reply consists of [`Self::code`], [`Self::context`] and the error's message.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum HistoryError<'a> {
     #[error("A subcommand is missing: BEFORE, AFTER, LATEST, AROUND, BETWEEN or TARGETS")]

@@ -42,7 +42,7 @@ pub fn split_pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'
     })
 }
 
-/// An error in a multiline batch. It is sent as `FAIL BATCH <code()> <context()…> :<text>`.
+/// An error in a multiline batch, reported to the client in a `FAIL BATCH` reply.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum MultilineError {
     #[error("Nothing was sent: a message has up to {MAX_BYTES} bytes. Send it in parts")]

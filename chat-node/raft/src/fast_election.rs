@@ -21,19 +21,20 @@ use crate::{group::Group, node::Node, runtime::Instant, types::TypeConfig};
 
 /// Delay before the first fast election, which gives the other voters time to notice that the leader is gone.
 const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(5);
-/// Delay between the candidacies of successive voters after the leader's process has died. It is long enough
-/// for one election.
+/// Delay between one voter starting an election and the next voter doing so, after the leader's process has
+/// died. It is long enough for one election to finish.
 const DEAD_LEADER_STAGGER: Duration = Duration::from_millis(20);
-/// Delay between the candidacies of successive voters after the leader has stopped sending heartbeats.
+/// Delay between one voter starting an election and the next voter doing so, after the leader has stopped
+/// sending heartbeats.
 ///
-/// It is long enough to avoid split votes between distant voters, and adds little to the 500 ms that have
-/// already passed.
+/// It is long enough to avoid split votes between distant voters, and short compared to the 500 ms that it
+/// takes to detect the silence.
 const SILENT_LEADER_STAGGER: Duration = Duration::from_millis(100);
 /// Maximum number of fast elections that a voter starts before it falls back to the regular election timeout.
 const MAX_ELECTION_ATTEMPTS: u32 = 5;
 
-/// Starts an election whenever the process of a group's leader is found to have died. Runs until the node is
-/// dropped.
+/// Starts an election as soon as a group leader's process is found to have died, without waiting for the
+/// election timeout. Runs until the node is dropped.
 pub async fn run_fast_elections(node: Weak<Node>) {
     let Some(mut lost_members) = node.upgrade().map(|node| node.peers.subscribe_to_lost_members()) else {
         return;
@@ -79,7 +80,8 @@ impl LeaderFailure {
     }
 }
 
-/// Returns how many voters become candidates before this node does, or `None` if this node is not a voter.
+/// Returns this node's zero-based position in the order in which voters start an election, or `None` if it is
+/// not a voter. `failed_leader` is left out of that order.
 fn candidate_rank(me: MemberId, failed_leader: u64, group: &Group) -> Option<u32> {
     let candidates: BTreeSet<_> = group.membership().voter_ids().filter(|id| *id != failed_leader).collect();
     let rank = candidates.iter().position(|id| *id == me.0)?;

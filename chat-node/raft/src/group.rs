@@ -31,8 +31,8 @@ use crate::{
 const APPEND_TIMEOUT_MS: u64 = 250;
 /// Minimum and maximum election timeout, in milliseconds.
 ///
-/// A follower first waits for the leader's lease to expire, so it starts an election after about twice this
-/// time without a heartbeat.
+/// The timeout starts only after the leader's lease has expired. A follower therefore starts an election
+/// after about twice this time without a heartbeat.
 pub(crate) const ELECTION_TIMEOUT_MS: (u64, u64) = (300, 500);
 /// How long a leader assumes that it is still the leader after a quorum last acknowledged it.
 const LEADER_LEASE: Duration = Duration::from_millis(1_500);
@@ -67,10 +67,11 @@ impl Group {
         }
     }
 
-    /// Waits while this node is the leader and its log has an uncommitted entry with the same payload.
+    /// Waits until the log no longer has an uncommitted entry equal to `payload`, or this node is no longer
+    /// the leader.
     ///
-    /// This keeps retries from filling the leader's memory when voters with full disks respond to heartbeats
-    /// but commit nothing.
+    /// Voters with full disks respond to heartbeats but commit nothing. Without this wait, retried proposals
+    /// would pile up in the leader's memory.
     pub(crate) async fn wait_for_uncommitted_duplicate(&self, me: u64, payload: &[u8]) {
         let mut metrics = self.raft.metrics();
         while metrics.borrow_and_update().current_leader == Some(me)

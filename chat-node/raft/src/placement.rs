@@ -12,9 +12,9 @@ pub fn full_voter_count(tolerated_failures: u16) -> usize {
 
 /// Returns how many voters a group should have in a room with `members` members.
 ///
-/// If there are too few members for `tolerated_failures`, the count is rounded down to an odd number. An even
-/// count would need a larger quorum without tolerating more failures. The exception is a room of two: both
-/// members vote, so that entries are still stored on more than one disk.
+/// This is normally `2 * tolerated_failures + 1`. With fewer members than that, the member count is rounded
+/// down to an odd number, because an even count needs a larger quorum without tolerating more failures. In a
+/// room of two, both members vote so that entries are stored on more than one disk.
 pub fn target_voter_count(tolerated_failures: u16, members: usize) -> usize {
     let target = full_voter_count(tolerated_failures);
     if members >= target {

@@ -197,7 +197,8 @@ impl Node {
     /// Proposes a batch to Raft and waits until it is committed. Fails if this node is not the shard's
     /// leader.
     ///
-    /// `hint` lists the members whose clients are waiting for the batch. `None` means all members.
+    /// `waiting_members` lists the members whose clients are waiting for the batch, so that replication to
+    /// them is not delayed. `None` means all members.
     async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Response {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
@@ -256,8 +257,7 @@ impl Node {
         }
     }
 
-    /// Handles the announcement of a new node that wants to join, or of a member whose address may have
-    /// changed.
+    /// Handles a node announcing itself, either to join the cluster or to update its address.
     async fn handle_announcement(&self, from: MemberId, announcement: Announcement) -> Response {
         if !self.directory().is_confirmed_leader(self.me.0) {
             return self.redirect_to_leader();
@@ -298,11 +298,10 @@ impl Node {
         })
     }
 
-    /// Responds to a node that has log entries but is not in the membership, telling it whether it was
-    /// removed.
+    /// Tells a node that has log entries, but is not in the Raft membership, whether it has been removed.
     ///
-    /// A removed member deletes its data. Removal is therefore reported only by a leader that a quorum has
-    /// confirmed, and only from a committed membership.
+    /// A node deletes its data when it learns of its removal. To avoid a false report, this node first
+    /// confirms its leadership with a quorum and checks that the membership is committed.
     async fn handle_unknown_member(&self, member: MemberId) -> Response {
         let committed = match read_commit_index(self.directory()).await {
             Response::CommitIndex(committed) => committed,
@@ -326,7 +325,7 @@ impl Node {
         }
     }
 
-    /// Marks a member as leaving, after which the leaders of all groups replace it as a voter.
+    /// Marks a member as leaving the cluster. Each group's leader then replaces it with another voter.
     async fn handle_remove_member(&self, member: u64) -> Response {
         if !self.directory().is_confirmed_leader(self.me.0) {
             return Response::NotLeader(self.directory().leader());
@@ -362,7 +361,8 @@ impl Node {
         self.groups.iter().map(|group| group.log.inspect(log_end)).collect()
     }
 
-    /// Makes the member `from` the only voter and the leader of a group that this node leads.
+    /// Makes the member `from` the only voter of `group`, and transfers the leadership to it. Fails if this
+    /// node is not the group's leader.
     async fn make_sole_voter(&self, from: MemberId, shard: ShardId, group: &Group) -> Response {
         if !group.is_confirmed_leader(self.me.0) || !has_committed_in_term(&group.metrics()) {
             return Response::NotLeader(group.leader());

@@ -90,7 +90,8 @@ pub(crate) async fn handle_move_clients(
     http::text_response(StatusCode::ACCEPTED, "ok\n")
 }
 
-/// Handles a hibernation notice, which announces that the next shutdown signal stops the whole room.
+/// Handles a request announcing that the room is about to hibernate (scale to zero). The next shutdown signal
+/// then means that all nodes are stopping.
 pub(crate) async fn handle_hibernate(
     shared_state: &SharedState,
     request: Request<Incoming>,

@@ -19,8 +19,8 @@ use crate::{
     listeners::http::{self, Body},
 };
 
-/// Maximum size of a request body. A history chunk is about 4 MiB, and the catalog for a terabyte of history
-/// also fits.
+/// Maximum size of a request body. It fits a history chunk (about 4 MiB), or the segment list for a terabyte
+/// of history.
 const MAX_BODY_BYTES: usize = 64 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -31,8 +31,8 @@ use super::{AttemptError, BackupError, create::retry, node_client::NodeClient, w
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Addresses of all nodes' admin ports, or of their control ports with --certificates. Every IP address
-    /// of a host is tried.
+    /// Addresses of all chat nodes. Use their admin ports, or their control ports if --certificates is given.
+    /// Every IP address of a host is tried.
     #[arg(value_name = "HOST:PORT", required = true)]
     nodes: Vec<String>,
     /// The backup that was restored with `chat-node restore --without-history`.
@@ -44,7 +44,7 @@ pub(crate) struct Arguments {
     /// Directory with the client certificate (tls.crt, tls.key) and the nodes' CA certificate (ca.crt).
     #[arg(long, value_name = "DIR")]
     certificates: Option<PathBuf>,
-    /// Name to expect in the nodes' certificate, if different from HOST.
+    /// Server name to expect in the nodes' TLS certificate. Defaults to HOST.
     #[arg(long, requires = "certificates")]
     name: Option<String>,
     /// How long to retry each step while the nodes are not ready.
@@ -102,7 +102,7 @@ struct Upload<'a> {
     arguments: &'a Arguments,
     nodes: NodeClient,
     data_id: Option<String>,
-    /// The encoded catalog (list of history segments) of each shard that has history.
+    /// The encoded list of history segments for each shard that has history.
     catalogs: BTreeMap<ShardId, Vec<u8>>,
     /// The destination node and remaining chunks of each shard whose upload has started.
     targets: BTreeMap<ShardId, UploadTarget>,

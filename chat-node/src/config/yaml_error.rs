@@ -10,7 +10,8 @@ use serde_yaml::Error;
 const NO_CHANNEL_NAME: &str =
     r##"is missing; `#` begins a comment in YAML, so write the name in quotes: `- name: "#lounge"`"##;
 
-/// Converts a YAML error into a message for the user. `path` is the key path at which parsing `text` failed.
+/// Converts a YAML error into a message for the user. `text` is the YAML document, and `path` is the key path
+/// at which parsing failed.
 pub(super) fn explain(text: &str, path: &str, error: &Error) -> YamlError {
     let YamlError { key, reason, line } = yaml::explain_error(text, path, error);
     let is_channel_name = key.starts_with("chat.channels[") && key.ends_with("].name");

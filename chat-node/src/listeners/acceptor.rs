@@ -187,7 +187,8 @@ impl UpgradableConnection for TlsStream<TcpStream> {
     }
 }
 
-/// Serves one HTTP connection. If the connection is upgraded, the WebSocket takes over `permit`.
+/// Serves one HTTP connection. `permit` is its slot in the connection limit, and passes to the WebSocket if
+/// the connection is upgraded.
 async fn serve<C: UpgradableConnection>(connection: C, peer: Client, permit: Permit, web: &WebContext) {
     let permit = Mutex::new(Some(permit));
     http::serve(connection, |request| respond::<C>(request, peer, &permit, web)).await;

@@ -16,10 +16,10 @@ use crate::listeners::{
     proxy_protocol,
 };
 
-/// Minimum interval between warnings about the same proxy. It prevents the proxy's clients from flooding the
-/// log with invalid input.
+/// Minimum interval between warnings about the same proxy, so that clients cannot flood the log by sending
+/// invalid input.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of proxies for which the time of the last warning is stored.
+/// Maximum number of proxies tracked for rate-limiting warnings.
 const MAX_WARNED_PROXIES: usize = 1_000;
 
 /// The IP address and TLS status of a connected client.

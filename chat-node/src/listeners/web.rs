@@ -39,9 +39,9 @@ const ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 /// Path of the JSON document with the room information that the web client shows before it connects.
 const ROOM_INFO_PATH: &str = "/room.json";
 
-/// Request header in which the web client sends its origin, to ask whether that origin is allowed.
+/// Request header in which the web client sends its origin, to ask whether that origin may open a WebSocket.
 ///
-/// Browsers do not tell a page why a WebSocket handshake failed.
+/// The client has to ask because browsers do not tell a page why a WebSocket handshake failed.
 const PAGE_ORIGIN_HEADER: HeaderName = HeaderName::from_static("page-origin");
 
 /// Public information about the room, used by the web client's login form.
@@ -51,12 +51,13 @@ pub(crate) struct RoomInfo {
     account_required: bool,
     /// The channels that the login form suggests joining.
     channels: Vec<String>,
-    /// Whether the web client is also served over HTTPS. If so, it does not accept passwords over plain HTTP.
+    /// Whether the web client is also served over HTTPS. If so, the web client refuses to send passwords over
+    /// plain HTTP.
     has_tls: bool,
     /// The host name of the OpenID Connect provider, if one is configured.
     identity_provider: Option<String>,
     network: String,
-    /// Whether the requesting page's origin is not allowed to open a WebSocket.
+    /// Whether WebSocket connections from the requesting page's origin would be rejected.
     refuses_page: bool,
 }
 

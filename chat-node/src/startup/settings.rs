@@ -23,9 +23,10 @@ pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
     SplitOptions { is_enabled: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
 }
 
-/// Returns the room settings to store in the log.
+/// Converts the node's configuration into the room settings that are stored in the log.
 ///
-/// If no revision is configured, the revision is 0, which means "assign the next revision".
+/// If the configuration has no revision, the settings get revision 0, which tells the state machine to assign
+/// the next revision.
 pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
     let ChatSettings { motd, channels, history, limits, deletion_grace_period: _, delete_now: _ } =
         &config.chat;
@@ -71,8 +72,10 @@ pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
 mod tests {
     use super::*;
 
-    /// The state machine's initial settings must never change. If a configuration default changes, set its
-    /// former value in this test.
+    /// Checks that the default configuration maps to the state machine's initial settings.
+    ///
+    /// The initial settings must never change. If you change a configuration default, set the old value
+    /// explicitly in this test.
     #[test]
     fn former_config_defaults_are_the_initial_settings() {
         let config = NodeConfig {

@@ -39,7 +39,7 @@ impl WorkerWaker {
     }
 }
 
-/// Allows the log's subscribers to wake the worker.
+/// Lets the log wake the worker when it has something to deliver.
 impl Wake for WorkerWaker {
     fn wake(self: Arc<Self>) {
         self.notify();

@@ -9,8 +9,8 @@ use chat_session::CloseCode;
 
 /// Maximum length of an accepted message: one IRC line, plus the CR LF that some clients append.
 const MAX_LINE_BYTES: usize = MAX_CLIENT_LINE_BYTES + 2;
-/// Maximum message length before the connection is closed. A message within this limit but above
-/// `MAX_LINE_BYTES` is only dropped.
+/// Maximum size of a WebSocket message. A larger message closes the connection, whereas a smaller message
+/// that exceeds `MAX_LINE_BYTES` is just discarded.
 const MAX_MESSAGE_BYTES: u64 = 64 * 1024;
 /// Maximum payload size of a control frame (RFC 6455 section 5.5).
 const MAX_CONTROL_PAYLOAD_BYTES: usize = 125;
@@ -91,8 +91,7 @@ pub(crate) struct Decoder {
     returned: ReturnedBuffer,
 }
 
-/// Identifies the buffer that the last result of [`Decoder::next`] borrowed. The next call clears that
-/// buffer.
+/// The decoder buffer that the previous result of [`Decoder::next`] borrowed from. The next call clears it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ReturnedBuffer {
     #[default]
@@ -111,7 +110,7 @@ struct Frame {
     mask: [u8; 4],
 }
 
-/// A data message that is being received.
+/// The state of a text or binary message that has not been fully received yet.
 #[derive(Clone, Copy, Debug)]
 struct Message {
     is_text: bool,
@@ -353,7 +352,7 @@ mod tests {
 
     const MASK: [u8; 4] = [0x37, 0xfa, 0x21, 0x3d];
 
-    /// Encodes a masked client frame.
+    /// Encodes a masked client frame. `first_byte` contains the FIN bit and the opcode.
     fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
         let mut out = vec![first];
         match payload.len() {
@@ -372,7 +371,7 @@ mod tests {
         out
     }
 
-    /// Decodes `bytes` that arrive in chunks of the given size.
+    /// Decodes `bytes` in chunks of `chunk_size` bytes, and returns a description of each result.
     fn decode(bytes: &[u8], chunk: usize) -> Result<Vec<String>, Violation> {
         let mut decoder = Decoder::default();
         let mut out = Vec::new();

@@ -11,14 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{common::CommonState, event::EventKind, outcome::Refusal, settings::Settings};
 
-/// Start and end of the grace period of a pending deletion, in Unix milliseconds.
+/// The grace period of a pending deletion, as start and end times in Unix milliseconds.
 ///
-/// The end is compared with a clock that ignores unconfirmed jumps. A clock jump therefore does not shorten
-/// the period, and no period ends on the first day after a long downtime.
+/// A forward clock jump does not shorten the period, because expiry ignores a jump of more than a day until
+/// the clock has run normally for another day. A long downtime looks like such a jump, so no period ends on
+/// the first day after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deadline {
-    /// Start of the grace period. It also identifies the deletion, so that a delayed command cannot match a
-    /// later deletion of the same object.
+    /// Start of the grace period. It also serves as the ID of the deletion, so that a delayed command is not
+    /// applied to a later deletion of the same object.
     pub since_ms: u64,
     pub due_ms: u64,
 }
@@ -28,8 +29,8 @@ impl Deadline {
         now_ms >= self.due_ms || self.due_ms == self.since_ms
     }
 
-    /// Extends the grace period to `period_ms`, but never shortens it. A shorter period may be a typo, so it
-    /// must not affect pending deletions.
+    /// Extends the grace period to `period_ms`. Never shortens it, so that a typo in the configuration cannot
+    /// bring pending deletions forward.
     pub(crate) fn extend(&mut self, period_ms: u64) {
         self.due_ms = self.due_ms.max(self.since_ms.saturating_add(period_ms));
     }
@@ -67,37 +68,39 @@ impl HistoryLimits {
     }
 }
 
-/// Previous history limits that remain in effect during the grace period after the configured limits were
-/// lowered.
+/// The previous history limits, which stay in effect for a grace period after an administrator lowers the
+/// limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLimits {
     pub limits: HistoryLimits,
     pub deadline: Deadline,
 }
 
-/// Per-shard state for deletions that wait for a grace period. Stored from feature level [`SINCE`] on.
+/// Per-shard state for deletions that wait for a grace period. Only persisted once the feature level (log
+/// format version) has reached [`SINCE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GracePeriodState {
     pub(crate) period: GracePeriod,
     pub(crate) held: Option<HeldLimits>,
-    /// Log time of the last `Sweep` command, which triggers a periodic snapshot. Initially the time at which
-    /// the feature level reached [`SINCE`].
+    /// Log time of the last periodic `ForceSnapshot` command, in Unix milliseconds. Initially the time at
+    /// which the shard's feature level (log format version) reached [`SINCE`].
     pub(crate) swept_ms: u64,
 }
 
 impl CommonState {
-    /// Returns the deadline for a deletion whose grace period starts now. Returns `None` at feature levels
-    /// that delete immediately.
+    /// Returns the deadline for a deletion whose grace period starts now. Returns `None` if the shard's
+    /// feature level (log format version) predates grace periods, in which case deletions are immediate.
     pub(crate) fn new_deadline(&self) -> Option<Deadline> {
         let since_ms = self.time_ms;
         let due_ms = since_ms.saturating_add(self.grace.period.period_ms);
         (self.level >= SINCE).then_some(Deadline { since_ms, due_ms })
     }
 
-    /// Replaces the grace period if `period` has a higher revision, and extends the deadline for lowered
-    /// history limits.
+    /// Updates the grace period for deletions, unless the revision of `period` is not newer than the current
+    /// one.
     ///
-    /// The caller must extend the deadlines of pending account or channel deletions.
+    /// If lowered history limits are pending, their deadline is extended to match. The caller must do the
+    /// same for pending account and channel deletions.
     pub(crate) fn set_grace_period(&mut self, period: GracePeriod) -> Result<EventKind, Refusal> {
         if period.revision <= self.grace.period.revision {
             return Err(Refusal::NoChange);
@@ -109,10 +112,11 @@ impl CommonState {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// Checks that `deletion` may be carried out now. `pending` is the deadline of the object to delete, if
-    /// it has one.
+    /// Checks that `deletion` may be carried out now.
     ///
-    /// The deletion must match that deadline, and must be either due or confirmed by an administrator.
+    /// `pending` is the object's grace period, or `None` if the object is not scheduled for deletion.
+    /// `deletion` must refer to that grace period. The period must have ended, unless an administrator
+    /// confirmed the deletion.
     pub(crate) fn check_deletion(
         &self,
         deletion: &Deletion,
@@ -136,8 +140,8 @@ impl CommonState {
         self.grace.held.map_or(wanted, |held| held.limits.max_per_field(wanted))
     }
 
-    /// Keeps the current history limits in effect for a grace period if the `next` settings lower any of
-    /// them. Lowering a limit again restarts the period.
+    /// If the `next` settings lower any history limit, keeps the current limits in effect for a grace period.
+    /// Lowering a limit again restarts the period.
     pub(crate) fn defer_lower_history_limits(&mut self, next: &Settings) {
         let wanted = HistoryLimits::from_settings(next);
         if !wanted.is_at_least(HistoryLimits::from_settings(&self.settings))

@@ -20,11 +20,13 @@ pub struct NamedAccount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoiningAccount {
     pub account: AccountNumber,
-    /// The rank that the channel's registration or the configuration grants to the account, if any.
+    /// The rank, such as operator, that the account gets on joining. It comes from the channel's registration
+    /// or from the configuration.
     pub rank: Option<MemberRank>,
-    /// The period in which the account's name belonged to a different account, if any.
+    /// The period in which a different account had this account's name, if any.
     ///
-    /// Channel exceptions that were set for the name during this period do not apply to this account.
+    /// Channel list entries, such as ban exceptions, that were added for the name during this period do not
+    /// apply to this account.
     pub previous_owner_period: Option<Period>,
 }
 
@@ -36,19 +38,20 @@ pub struct Invitee {
     pub account: Option<NamedAccount>,
 }
 
-/// A deleted account whose deletion the channel shards have not processed yet.
+/// A deleted account that the channel shards have yet to clean up after.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedAccount {
     /// The account's case-folded name.
     pub name: String,
-    /// The period in which the account owned its name. Channel exceptions that were set for the name during
-    /// this period belong to this account.
+    /// The period in which the account owned its name. Channel list entries, such as ban exceptions, that
+    /// were added for the name during this period refer to this account.
     pub name_period: Period,
     /// The nicks that the account's users had when it was deleted.
     pub nicks: Vec<String>,
-    /// The account's users if its messages must be erased, or `None` if the messages are kept.
+    /// The IDs of the account's users if the account's messages must be erased, or `None` if the messages are
+    /// kept.
     ///
-    /// The user IDs are needed because some messages do not record their author's account.
+    /// The IDs are needed because some messages record only the user who sent them, and not the account.
     pub users_to_erase: Option<BTreeSet<UserId>>,
 }
 

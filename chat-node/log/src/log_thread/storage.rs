@@ -24,11 +24,11 @@ pub(super) struct Storage {
     on_fatal: OnFatal,
     subscribers: BTreeMap<SubscriberId, Subscription>,
     next_subscriber: u64,
-    /// Whether entries were committed since the last mark record, which proves to recovery that earlier
-    /// records were fsynced.
+    /// Whether a mark record must be written because entries were committed since the last one. A mark record
+    /// tells crash recovery that all earlier WAL records were fsynced.
     needs_mark: bool,
     next_probe: Duration,
-    /// The state of the log at the last snapshot request. The request is repeated only after that state changes.
+    /// The most recent snapshot request for compaction. Used to avoid sending the same request twice.
     requested_snapshot: Option<SnapshotRequest>,
 }
 
@@ -51,8 +51,8 @@ struct Subscription {
 enum Progress {
     /// The subscriber is up to date and receives each commit immediately.
     Live,
-    /// The subscriber is catching up from disk. Reading continues at `cursor` and skips each shard's entries
-    /// up to its index in `after`.
+    /// The subscriber is catching up from disk. `cursor` is the next WAL position to read. `after` holds, for
+    /// each shard, the index of the last entry that the subscriber does not need.
     Behind { cursor: Cursor, after: BTreeMap<ShardId, Index> },
 }
 
@@ -251,7 +251,7 @@ impl Storage {
         Ok(more)
     }
 
-    /// Protects the WAL segments that lagging subscribers have yet to read from removal.
+    /// Prevents the removal of WAL segments that lagging subscribers have not read yet.
     fn retain_unread_segments(&mut self) -> Result<(), Fatal> {
         let cursors = self.subscribers.values().filter_map(|subscription| match &subscription.progress {
             Progress::Behind { cursor, .. } => Some(*cursor),
@@ -321,8 +321,9 @@ impl Storage {
         Ok(())
     }
 
-    /// Asks the subscribers for the snapshot that would allow removing the oldest WAL segment. The request is
-    /// not repeated until the log's segments or that shard's snapshot change.
+    /// Requests a snapshot of the shard that prevents the oldest WAL segment from being removed.
+    ///
+    /// The request is repeated only after the set of WAL segments or that shard's snapshot has changed.
     fn request_snapshot_for_compaction(&mut self) {
         let log = self.committer.log();
         let Some(shard) = log.compaction_blocked_by() else { return };
@@ -339,8 +340,8 @@ impl Storage {
         }
     }
 
-    /// Requests a snapshot of each shard in which `batch` may have deleted message history. The disk space is
-    /// freed only by the next snapshot.
+    /// Requests a snapshot of each shard in which `batch` may have deleted message history, because only a
+    /// new snapshot frees the disk space.
     fn request_snapshots_after_deletion(&self, batch: &CommittedBatch) {
         for (shard, entry) in batch.iter() {
             let makes_space = || entry.proposals.iter().any(|proposal| proposal.command.may_free_space());

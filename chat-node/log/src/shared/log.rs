@@ -47,12 +47,12 @@ pub struct SharedLog {
     /// The retry backoff for each shard's appends. Shards back off independently, because one may fail while
     /// the others work.
     append_retries: Vec<RetryState>,
-    /// The backoff for extra heartbeats, which probe whether an unreachable store has recovered.
+    /// The backoff for heartbeat retries, which probe whether an unreachable store has recovered.
     heartbeat_retry: RetryState,
     /// When the store stopped responding, or `None` if it is reachable.
     unreachable_since: Option<Duration>,
-    /// The last snapshot request made to unblock compaction, as the shard and its snapshot index at that
-    /// time. Used to avoid duplicate requests.
+    /// The shard for which compaction last requested a snapshot, and that shard's snapshot index at the time.
+    /// Used to avoid duplicate requests.
     last_compaction_request: Option<(ShardId, Index)>,
     /// When a snapshot was last requested to free space in a full store.
     last_reclaim_at: Option<Duration>,
@@ -99,7 +99,8 @@ impl SharedLog {
         self.append_pipeline.incarnation()
     }
 
-    /// Sets the incarnation (the ID of this run of the process) that the node received when it registered.
+    /// Sets the node's incarnation: the ID that this run of the process was assigned when it registered in
+    /// the log.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.append_pipeline.set_incarnation(incarnation);
     }
@@ -135,7 +136,9 @@ impl SharedLog {
         Ok(subscriber)
     }
 
-    /// Queues a worker's requests for appending to `shard`. The worker is notified of any that are rejected.
+    /// Queues a worker's requests for appending to `shard`, and notifies the worker of any that are rejected.
+    ///
+    /// `hint` lists the chat nodes to wake once the requests are appended.
     pub fn enqueue(&mut self, from: SubscriberId, shard: ShardId, requests: Vec<Request>, hint: Hint) {
         self.append_pipeline.add_hint(shard, hint);
         let refused: Vec<_> = requests
@@ -163,11 +166,11 @@ impl SharedLog {
         next_appends
     }
 
-    /// Returns whether the node has not registered yet and its workers are still catching up with the log.
+    /// Returns whether the node is still replaying the log at startup and has not registered itself yet.
     ///
-    /// Appends, including the registration, are held back during this time. Other nodes expect heartbeats as
-    /// soon as a node has registered, but the node cannot send any until it has processed its own
-    /// registration.
+    /// All appends, including the registration, wait until the replay has finished. Other nodes expect
+    /// heartbeats as soon as a node has registered, but it can only send them after it has read its own
+    /// registration from the log.
     fn is_catching_up_at_startup(&self) -> bool {
         self.append_pipeline.incarnation().is_none() && self.subscribers.is_any_behind()
     }
@@ -180,13 +183,13 @@ impl SharedLog {
         self.append_retries.iter().filter_map(|retry| retry.at).min()
     }
 
-    /// Returns when the next extra heartbeat is due after a failure, or `None` if only regular heartbeats are
-    /// scheduled.
+    /// Returns when a failed heartbeat or read should be followed up with a heartbeat retry, or `None` if no
+    /// retry is scheduled.
     pub fn next_heartbeat_at(&self) -> Option<Duration> {
         self.heartbeat_retry.at
     }
 
-    /// Records that a heartbeat is being sent, which cancels any scheduled extra heartbeat.
+    /// Cancels any scheduled heartbeat retry, because a heartbeat is being sent now.
     pub fn on_heartbeat_started(&mut self) {
         self.heartbeat_retry.at = None;
     }
@@ -261,7 +264,7 @@ impl SharedLog {
         }
     }
 
-    /// Returns the store reads to start so that lagging workers can catch up.
+    /// Returns the reads that the caller must issue to the store so that lagging workers can catch up.
     pub fn catch_up_reads(&mut self) -> Vec<CatchUpRead> {
         let read = self.last_read_indexes();
         self.subscribers.catch_up_reads(&read, self.options.subscriber_buffer_bytes)
@@ -420,10 +423,10 @@ impl SharedLog {
         }
     }
 
-    /// Requests a snapshot of one shard so that a full store can delete that shard's old entries.
+    /// Requests a snapshot of one shard, so that a full store can delete that shard's old entries.
     ///
-    /// Shards with entries after their latest snapshot are chosen round-robin, at most one per
-    /// `reclaim_interval`.
+    /// Makes at most one request per `reclaim_interval`. Shards are chosen round-robin, skipping those
+    /// without new entries since their last snapshot.
     fn reclaim_space(&mut self, now: Duration) {
         if self.last_reclaim_at.is_some_and(|at| now < at + self.options.reclaim_interval) {
             return;
@@ -443,10 +446,10 @@ impl SharedLog {
         self.options.snapshot_writers.includes(&lock_status(&self.status).leadership)
     }
 
-    /// Requests a snapshot of every shard that has grown by at least the snapshot threshold.
+    /// Requests a snapshot of every shard that has grown by at least `snapshot_threshold_bytes`.
     ///
-    /// Does nothing on a node that does not write snapshots, because the store would already have a newer
-    /// snapshot from the leader.
+    /// Does nothing if only the leader writes snapshots and this node is not the leader. The store would
+    /// already have a newer snapshot from the leader.
     fn request_due_snapshots(&mut self) {
         if !self.writes_snapshots() {
             return;
@@ -461,8 +464,8 @@ impl SharedLog {
 
     /// Handles an append that was rejected or got no response, and schedules a retry for its shard.
     ///
-    /// The failure may affect only this shard. If the outcome of the append stays unknown, the shard becomes
-    /// read-only and subscribers are told which of their requests are in doubt.
+    /// The failure may affect only this shard. If it remains unknown whether the append was stored, the shard
+    /// becomes read-only. Subscribers are then told which of their requests have an unknown outcome.
     fn on_append_failed(&mut self, shard: ShardId, error: &StoreError, now: Duration) {
         self.append_retries[usize::from(shard.0)].record_failure(now, &self.options);
         // A rejection by a shared store applies to all shards. A full disk affects only the node that leads
@@ -494,10 +497,10 @@ impl SharedLog {
         self.publish_read_only();
     }
 
-    /// Handles a failed heartbeat or read, and schedules an extra heartbeat.
+    /// Handles a failed heartbeat or read, and schedules a heartbeat retry.
     ///
-    /// The log becomes read-only immediately after a rejection, or once the store has been unreachable for
-    /// `unreachable_timeout`.
+    /// The log becomes read-only immediately if the store rejected the request, or once the store has been
+    /// unreachable for `unreachable_timeout`.
     fn on_store_error(&mut self, error: &StoreError, now: Duration) {
         self.heartbeat_retry.record_failure(now, &self.options);
         match error {

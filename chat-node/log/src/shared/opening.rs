@@ -123,11 +123,12 @@ impl<E> ReloadableEndpoint<E> {
         Self { files, parse, state: Mutex::default() }
     }
 
-    /// Reads the credential files, and returns the settings for a new connection together with the current
-    /// epoch.
+    /// Reads the credential files. Returns the settings for a new connection, and the current epoch for use
+    /// with [`Self::is_current`].
     ///
-    /// Invalid files are a permanent error only at startup. Afterwards the error is transient and the node
-    /// waits for a fix, because all nodes of a room read the same files and would exit together.
+    /// Invalid files are a permanent error at startup. Later they are a transient error, so that the node
+    /// waits for a fix. All nodes of a room read the same files, so a permanent error would stop them all at
+    /// once.
     pub fn read(&self) -> Result<(E, u64), OpenError> {
         let read = self.read_and_parse();
         let mut state = self.state();
@@ -177,8 +178,8 @@ impl<E> ReloadableEndpoint<E> {
         }
     }
 
-    /// Returns whether a connection opened in `epoch` is still up to date. The epoch advances when the
-    /// credentials change or connections are invalidated.
+    /// Returns whether a connection opened in `epoch` may still be used. The epoch is a counter that
+    /// increases when the credentials change or connections are invalidated.
     pub fn is_current(&self, epoch: u64) -> bool {
         self.state().epoch == epoch
     }

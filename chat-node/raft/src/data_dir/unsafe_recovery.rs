@@ -23,19 +23,21 @@ use crate::{
     types::{Batch, Entry, LogId, Membership, Payload, PeerNode},
 };
 
-/// A function that finds a consistent cut: the last entry to keep in each shard.
+/// A function that returns the last entry to keep in each shard, so that the logs are consistent with each
+/// other.
 ///
-/// The shards' logs may have lost their tails independently, so a remaining entry may refer to a lost entry
-/// of another shard. The arguments are the latest snapshots and, in order, the entries that follow them. The
-/// error says why no consistent cut exists.
+/// Each shard's log may have lost a different number of its newest entries, so a remaining entry may depend
+/// on a lost entry of another shard. The arguments are the latest snapshots and the entries that follow them,
+/// in order. The error explains why no consistent cut exists.
 pub type FindConsistentCut = dyn Fn(Snapshots, &[StoredEntry]) -> Result<Vec<Index>, String> + Send + Sync;
 
 impl DataDir {
-    /// Performs the unsafe recovery that is recorded in the data directory, if there is one.
+    /// Performs a pending unsafe recovery (a forced restart after losing the quorum). Does nothing if none
+    /// was requested.
     ///
     /// Makes this member the only voter of every Raft group, and marks all remaining entries as committed.
-    /// Also starts a new lineage (log generation), so that new entries are not mistaken for lost entries with
-    /// the same index.
+    /// Also starts a new log generation, so that new entries are not mistaken for lost entries with the same
+    /// index.
     pub fn apply_unsafe_recovery(
         &mut self,
         me: &PeerNode,
@@ -94,9 +96,9 @@ impl DataDir {
         Ok(())
     }
 
-    /// Truncates the shards' logs so that no entry refers to a lost entry.
+    /// Truncates the shards' logs so that no remaining entry depends on an entry that another shard has lost.
     ///
-    /// The outer error is a storage failure. The inner error says why no consistent cut exists.
+    /// The outer error is a storage failure. The inner error explains why the logs cannot be made consistent.
     fn truncate_to_consistent_cut(
         &mut self,
         consistent_cut: &FindConsistentCut,
@@ -134,7 +136,8 @@ impl DataDir {
         Ok(Ok(()))
     }
 
-    /// Returns the data entries that follow the shard's latest snapshot, with their Raft log IDs.
+    /// Returns the entries that follow the group's latest snapshot, with their Raft log IDs. Skips Raft's own
+    /// entries, such as membership changes.
     fn entries_after_snapshot(&self, group: u16) -> impl Iterator<Item = (LogId, StoredEntry)> + '_ {
         let snapshot = self.snapshots[usize::from(group)].as_ref();
         let covered = snapshot.map(|(_, place)| place.last.index);
@@ -153,7 +156,7 @@ impl DataDir {
     }
 }
 
-/// Returns how many of `recovery_entries` are already at the end of `log`.
+/// Returns how many of `recovery_entries` an earlier, interrupted recovery has already appended to `log`.
 fn count_written_recovery_entries(log: &InMemoryLog, recovery_entries: &[Payload]) -> usize {
     let ends_with = |count: &usize| {
         let last = log.entries.iter().rev().take(*count).map(|entry| &entry.payload);
@@ -162,7 +165,7 @@ fn count_written_recovery_entries(log: &InMemoryLog, recovery_entries: &[Payload
     (1..=recovery_entries.len()).rev().find(ends_with).unwrap_or(0)
 }
 
-/// Loads the latest snapshot of each shard, with the chunks that are needed at startup.
+/// Loads the latest snapshot of each shard, including the data chunks that a node needs in order to start.
 pub fn load_snapshots(store: &SnapshotStore, shards: u16) -> Result<Snapshots, SnapshotError> {
     let mut snapshots = Snapshots::default();
     for shard in (0..=shards).map(ShardId) {

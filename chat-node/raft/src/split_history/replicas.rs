@@ -18,13 +18,13 @@ use crate::{
     threads,
 };
 
-/// Maximum number of bytes read from a member in one request. Limiting the size lets other messages be sent
-/// between reads.
+/// Maximum number of bytes read from a member in one request. The limit keeps large reads from delaying other
+/// messages to that member.
 const MAX_READ_BYTES: u32 = 256 << 10;
 /// Timeout for reading from a member. It is short enough for a history query to fall back to another member.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Gives the threads that read and write message history access to the history on other Raft members.
+/// Blocking access to the message history stored on other Raft members, for use by the history threads.
 pub struct RaftReplicas {
     pub node: Arc<Node>,
     /// A handle to the tokio runtime on which the Raft node runs.

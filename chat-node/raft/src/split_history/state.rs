@@ -16,14 +16,17 @@ use crate::{
     node::Node,
 };
 
-/// Time for which a member's report or a leader's instruction is considered up to date.
+/// How long a member's report of its stored history, or a leader's instruction to keep or delete history,
+/// remains valid.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(4);
 
-/// The split history settings from the node's configuration file. They can change at runtime.
+/// Settings for split history mode, in which only a shard's voters store its full message history. They come
+/// from the node's configuration file and can change at runtime.
 #[derive(Clone, Debug, Default)]
 pub struct SplitOptions {
     pub is_enabled: bool,
-    /// The ID of the cluster whose missing history an administrator has accepted as lost, if any.
+    /// An administrator's consent to give up on history that no member stores any more. It applies only if it
+    /// equals this cluster's ID.
     pub abandon_history_of: Option<String>,
 }
 
@@ -31,16 +34,17 @@ pub(crate) struct SplitHistoryState {
     pub(super) me: u64,
     /// The current monotonic time, updated whenever the state is locked.
     pub(crate) now: Duration,
-    /// Whether this node may delete history that other members store. After the option is disabled, this
-    /// stays `true` until the full history fits on the disk.
+    /// Whether this node runs in split history mode, in which it may delete history that other members store.
+    /// After the mode is disabled, this stays `true` until the full history fits on the disk.
     pub(super) is_split: bool,
-    /// The time at which another member last reported that it has split history enabled.
+    /// When another member last reported that it runs in split history mode, in which only a shard's voters
+    /// store its full history.
     pub(super) peer_split_seen_at: Option<Duration>,
     pub(super) free_bytes: u64,
-    /// The state of each shard, indexed by shard ID. The entry for the directory shard stays empty, because
-    /// that shard has no history.
+    /// The state of each shard, indexed by shard ID. The element for the directory shard (shard 0) is unused,
+    /// because that shard stores no messages.
     pub(super) shards: Vec<ShardState>,
-    /// The latest report from each other member, by member ID.
+    /// The latest report from each other member about the history that it stores, by member ID.
     pub(super) others: BTreeMap<u64, MemberReport>,
 }
 
@@ -56,19 +60,20 @@ pub(super) struct ShardState {
     pub(super) snapshot_index: Index,
     /// The range and size of the history in the latest snapshot.
     pub(super) stored: ShardInventory,
-    /// The position up to which the snapshot being saved omits history.
+    /// The snapshot currently being saved contains no message history up to this position.
     pub(super) saving_cutoff: Cutoff,
-    /// The position up to which the snapshot being received omits history.
+    /// The snapshot currently being received contains no message history up to this position.
     pub(super) receiving_cutoff: Cutoff,
     pub(super) has_import_file: bool,
     pub(super) import: Option<Arc<Catalog>>,
     pub(super) directive: Option<(Duration, HistoryDirective)>,
-    /// This node's latest decision on which members keep the shard's history. `None` unless this node leads
-    /// the shard.
+    /// The latest choice of which members must keep the shard's history and which may delete it. `None`
+    /// unless this node is the shard's leader.
     pub(super) decision: Option<LeaderDecision>,
-    /// The sequence number of the last decision. It is retained when this node stops leading the shard.
+    /// Sequence number of the last value of `decision`. Unlike `decision`, it is kept when this node stops
+    /// leading the shard.
     pub(super) last_decision_sequence: u64,
-    /// The shard's current and target voters, as of the last computation of the voter placement.
+    /// The shard's voters as `(current, target)`, from the last time that the voter placement was computed.
     pub(super) placement: Option<(BTreeSet<u64>, BTreeSet<u64>)>,
 }
 
@@ -95,9 +100,11 @@ impl SplitHistoryState {
         self.now.saturating_sub(at) < MAX_REPORT_AGE
     }
 
-    /// Returns whether this node or any other member has split history enabled.
+    /// Returns whether any member runs in split history mode, in which only a shard's voters store its full
+    /// history.
     ///
-    /// All leaders must agree on this, or they would move voters back and forth.
+    /// The result covers all members because the shard leaders must agree on it. Otherwise they would move
+    /// voters back and forth.
     pub(crate) fn is_room_split(&self) -> bool {
         self.is_split || self.peer_split_seen_at.is_some_and(|at| self.is_fresh(at))
     }
@@ -106,8 +113,8 @@ impl SplitHistoryState {
         self.shards.iter().any(|shard| !shard.holding().cutoff.is_none())
     }
 
-    /// Returns whether any node may be missing history: split history is enabled in the room, or this node's
-    /// history is incomplete.
+    /// Returns whether some node may lack part of the message history. This is the case if only voters are
+    /// required to store the full history, or if this node's own history is incomplete.
     pub(crate) fn may_have_partial_history(&self) -> bool {
         self.is_room_split() || self.is_missing_any_history()
     }
@@ -119,8 +126,8 @@ impl SplitHistoryState {
         }
     }
 
-    /// Returns the history of `shard` that each member last reported storing, by member ID. Includes this
-    /// node.
+    /// Returns which history of `shard` each member stores according to its last report, by member ID.
+    /// Includes this node.
     pub(super) fn known_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
         let others = self
             .others
@@ -129,16 +136,16 @@ impl SplitHistoryState {
         others.chain([(self.me, self.shard(shard).holding())]).collect()
     }
 
-    /// Returns the history of `shard` that each member stores, omitting members that have not reported
-    /// recently. Includes this node.
+    /// Returns which history of `shard` each member stores, by member ID. Includes this node, and omits
+    /// members that have not reported recently.
     pub(super) fn fresh_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
         let mut known = self.known_holdings(shard);
         known.retain(|id, _| self.others.get(id).is_none_or(|report| self.is_fresh(report.received_at)));
         known
     }
 
-    /// Returns whether the full history of `shard` is available, either locally or with the help of a
-    /// responsive member.
+    /// Returns whether the full history of `shard` can be read, either from this node alone or together with
+    /// a member that has reported recently.
     pub(super) fn is_full_history_available(&self, shard: ShardId) -> bool {
         let cutoff = self.shard(shard).holding().cutoff;
         self.fresh_holdings(shard)
@@ -146,13 +153,14 @@ impl SplitHistoryState {
             .any(|other| other.cutoff.is_none() && other.end.position >= cutoff.position)
     }
 
-    /// Returns the shard's ID and the size of its history in bytes, which is the largest size that any member
+    /// Returns the shard's ID and the size of its history in bytes. The size is the maximum that any member
     /// has reported.
     pub(super) fn shard_id_and_size(&self, shard: ShardId) -> (u16, u64) {
         (shard.0, self.known_holdings(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
     }
 
-    /// Stores a leader's instruction about which history to keep, unless the instruction is outdated.
+    /// Stores a leader's instruction to keep or delete a shard's history. Ignores it if it comes from an
+    /// earlier term or is older than the stored instruction.
     ///
     /// `term` is this member's current Raft term in the shard.
     pub(super) fn accept_directive(&mut self, directive: HistoryDirective, term: u64) {
@@ -201,10 +209,10 @@ impl Node {
         self.group(shard).is_some_and(|group| group.joint_config().iter().any(|set| set.contains(&self.me.0)))
     }
 
-    /// Returns whether this node should permanently give up on the missing history of `shard`.
+    /// Returns whether this node should declare the missing history of `shard` permanently lost.
     ///
-    /// This requires an administrator's consent, and reports from all members that they do not have that
-    /// history. Only the leader gives up history. The other members copy the result.
+    /// An administrator must have consented, and every member must have reported that it lacks that history.
+    /// Only the leader does this. The other members copy the result.
     fn should_abandon_history(&self, state: &SplitHistoryState, shard: ShardId) -> bool {
         let local = state.shard(shard);
         let cutoff = local.holding().cutoff;

@@ -16,7 +16,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Proposes the configured modes, key and flood limit for each configured channel where they are missing.
+/// Proposes to restore any modes, key or flood limit that the configuration declares for a channel but that
+/// the channel does not currently have.
 pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requests: &mut JobRequests<'_>) {
     if !worker.offers_accounts() {
         return;
@@ -36,8 +37,10 @@ pub(crate) fn set_declared_modes(worker: &Worker, shard: &ChannelShard, job_requ
     }
 }
 
-/// Proposes to drop the node incarnations (process runs) that `shard` still tracks but the directory shard
-/// has removed.
+/// Proposes to remove departed chat nodes from `shard`.
+///
+/// A node is identified by its incarnation (one run of its process). It has departed once the directory
+/// shard, which tracks the room's nodes, no longer lists it.
 pub(crate) fn drop_ended_incarnations(
     worker: &Worker,
     shard: &ChannelShard,

@@ -15,9 +15,9 @@ use crate::background_jobs::requests::{Job, JobRequests};
 /// Time within which every node is expected to see a changed Secret: twice the kubelet's default delay.
 const SECRET_PROPAGATION_MS: u64 = 180_000;
 
-/// The credentials that administrators have configured, by account name.
+/// The credentials of the accounts that administrators have configured, by account name.
 ///
-/// `None` marks an unreadable entry, which leaves its account unchanged.
+/// A value is `None` if the account's entry could not be read. Such an account is left unchanged.
 pub type ManagedEntries = BTreeMap<String, Option<Credentials>>;
 
 #[derive(Default)]
@@ -25,12 +25,14 @@ pub(super) struct ManagedAccounts {
     /// The name and credentials of each configured account, by case-folded name. `None` while the account
     /// files are unreadable.
     entries: Option<BTreeMap<String, (String, Option<Credentials>)>>,
-    /// The rules that applied when the log first matched `entries`, or `None` if it has not matched yet.
+    /// The settings in effect when the log was last brought in sync with `entries`, or `None` if it has not
+    /// been synced yet.
     ///
-    /// The log is not corrected again under the same rules, because another node may have read newer entries.
+    /// The sync is repeated only if these settings change. Otherwise it could undo the changes of a node that
+    /// has read newer account files.
     synced_under: Option<SyncRules>,
-    /// The monotonic time since which accounts have been locked in the log although this node has credentials
-    /// for them.
+    /// When this node first saw accounts that are locked in the log although they are still configured, in
+    /// monotonic milliseconds.
     stale_locks_since_ms: Option<u64>,
 }
 
@@ -105,10 +107,11 @@ impl ManagedAccounts {
             .collect()
     }
 
-    /// Returns the locked accounts that are still configured on this node, and should therefore be unlocked.
+    /// Returns the accounts that are locked in the log although this node's configuration still lists them.
     ///
-    /// This happens if another node locked an account and stopped before it could unlock it. Only the leader
-    /// returns accounts, and only after [`SECRET_PROPAGATION_MS`].
+    /// Such a lock remains if another node locked the account and stopped before it could unlock it. The
+    /// result is empty unless this node is the leader and such locks have persisted for
+    /// [`SECRET_PROPAGATION_MS`].
     fn accounts_to_unlock(
         &mut self,
         directory: &Directory,

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// Reference tag of history batches. A fixed tag suffices because each batch is written in one piece.
+/// The IRCv3 batch reference tag used for history replies. It can be constant because these batches never
+/// overlap: each is written to the output all at once.
 const BATCH_REFERENCE: &str = "history";
 
 /// Message tag that marks a history batch as incomplete, meaning that more messages are available.
@@ -192,11 +193,12 @@ impl<Who> Request<'_, Who> {
         }
     }
 
-    /// Encodes as many history records as fit into the connection's output. Returns `None` if not even one
-    /// fits.
+    /// Encodes as many history records as fit into the connection's output buffer. Returns `None` if not even
+    /// one fits.
     ///
-    /// Each record is paired with the name of its conversation. If `tag_conversation` is set, direct messages
-    /// carry that name in a message tag.
+    /// `records` pairs each record with the name of its conversation. `keep` selects which records to prefer
+    /// if not all of them fit. If `tag_conversation` is set, direct messages carry the conversation name in a
+    /// message tag.
     pub(super) fn encode_history(
         &self,
         records: &[(&str, &Record)],
@@ -256,10 +258,11 @@ impl<Who> Request<'_, Who> {
         line
     }
 
-    /// Sends history lines wrapped in a BATCH, or unwrapped if the client does not support batches.
+    /// Sends history lines in a BATCH of type `kind`, or without a batch if the client does not support
+    /// batches.
     ///
-    /// The lines must already carry the `batch` tag if it is needed. `more` is the value of [`MORE_TAG`], if
-    /// any.
+    /// The caller must already have added the `batch` tag to `lines` where needed. If set, `more` is sent in
+    /// the [`MORE_TAG`] tag to signal that more messages are available.
     pub(super) fn send_history_batch(
         &mut self,
         kind: &str,

@@ -23,8 +23,8 @@ use crate::{
     worker::Worker,
 };
 
-/// A list with one element per message target. It stores one inline, since nearly all messages have one
-/// target.
+/// A list with one element per message target. The first element is stored inline, since nearly all messages
+/// have a single target.
 type PerTarget<T> = SmallVec<[T; 1]>;
 
 /// The channel or user that a message is addressed to, resolved from this chat node's current state.
@@ -232,7 +232,7 @@ impl Request<'_> {
 
     /// Sends a NOTICE from this user to `recipient`.
     ///
-    /// The user must already be allowed to propose to the recipient's shard.
+    /// The user must already have write access to the recipient's shard; see [`Self::ensure_shard_access`].
     pub(super) fn send_notice_as_user(&mut self, recipient: UserId, text: &str, tags: &str) {
         let replicas = &self.worker.replicas;
         if let Some(recipient) = replicas.resolve_recipient(&replicas.nick_or(recipient, ""), true) {

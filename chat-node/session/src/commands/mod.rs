@@ -78,10 +78,10 @@ impl Request<'_> {
         LineOutcome::Done
     }
 
-    /// Ensures that the user is allowed to propose to each of `shards`.
+    /// Returns whether the user has been granted write access to all of `shards`.
     ///
-    /// Returns `false` if access is missing, after requesting it from the directory shard. The caller must
-    /// then retry the command later.
+    /// If not, requests the missing access from the directory shard, which stores users and accounts. The
+    /// caller must then retry the command later.
     pub(crate) fn ensure_shard_access(&mut self, shards: &[ShardId]) -> bool {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else { return false };
         let mut missing: Vec<ShardId> =
@@ -177,9 +177,10 @@ impl Worker {
             || (is_message && pending.len() < MAX_MESSAGES_IN_FLIGHT && only_messages_pending())
     }
 
-    /// Sends the reply lines that were buffered while a labeled command ran.
+    /// Sends the buffered reply to a command that has an IRCv3 `label` tag, after the command has run.
     ///
-    /// `pending_before` is the number of proposals that the connection had pending before the command ran.
+    /// `pending_before` is the number of log proposals that the connection had pending before the command
+    /// ran.
     pub(crate) fn finish_labeled_command(
         &mut self,
         id: ConnectionId,
@@ -219,7 +220,8 @@ impl PendingKind {
         }
     }
 
-    /// Returns whether the reply is always a single line, so that a labeled response needs no batch.
+    /// Returns whether the reply is always a single line. If so, an IRCv3 labeled response does not need to
+    /// wrap it in a batch.
     fn has_single_line_reply(&self) -> bool {
         match self {
             Self::Message { away, .. } => away.is_none(),

@@ -37,8 +37,8 @@ pub(crate) struct CredentialCheck {
     /// The account name as sent by the client.
     pub(crate) account: String,
     pub(crate) label: Option<u32>,
-    /// Number of the connection's pending proposals when the result arrived. Used to detect whether handling
-    /// the result added any.
+    /// Number of pending log proposals on the connection when the check finished. It is compared afterwards
+    /// to detect whether handling the result made new proposals.
     pub(crate) pending_count: usize,
 }
 
@@ -55,7 +55,8 @@ pub(crate) enum SaslStep {
     External,
     Device,
     Bearer,
-    /// The client's acknowledgement that its token was rejected. Contains the error message.
+    /// The client's acknowledgement of an error challenge, after its token was rejected. Contains the error
+    /// message.
     TokenRejected(String),
     Plain,
     ScramFirst,
@@ -67,13 +68,13 @@ pub(crate) enum SaslStep {
 #[derive(Debug)]
 pub(crate) struct Scram {
     pub(crate) account: String,
-    /// The Base64-encoded GS2 header of the client's first message. The client's final message must repeat
-    /// it.
+    /// The Base64-encoded GS2 header of the client's first message. The client must repeat it in its final
+    /// message.
     pub(crate) binding: String,
     /// The start of the SCRAM `AuthMessage`: `client-first-message-bare` followed by `server-first-message`.
     pub(crate) messages: String,
     pub(crate) nonce: String,
-    /// The account's keys and sign-in data, or `None` if the account does not exist. This is not revealed
-    /// before the client sends its proof.
+    /// The account's password keys and sign-in data, or `None` if the account does not exist. The server does
+    /// not reveal whether the account exists before the client has sent its proof.
     pub(crate) credentials: Option<(PasswordKeys, SignedIn)>,
 }

@@ -42,25 +42,28 @@ pub(crate) enum Phase {
         request: u64,
         token: Option<Token>,
     },
-    /// The client asked to resume a session, and the request to attach it is waiting to be committed.
+    /// The client has asked to resume a session. The proposal that moves the session to this connection is
+    /// waiting to be committed.
     Attaching {
         registration: Registration,
         request: u64,
         token: Token,
         seen: Vec<ResumeCursor>,
     },
-    /// The session is attached, but this worker has not yet applied all events that the client saw on other
-    /// nodes.
+    /// The client has resumed its session on this node. The worker has yet to apply some events that the
+    /// client already received from other nodes.
     CatchingUp {
         identity: Identity,
         token: Token,
         seen: Vec<ResumeCursor>,
         since: Now,
-        /// The directory shard's position at which the session was attached.
+        /// Position of the directory shard (which stores sessions) when the session was resumed.
         ///
-        /// Any entry that this node proposes later is ordered after all events that the client has seen.
+        /// An entry that this node proposes after this position follows all events that the client has seen.
+        /// Once such an entry is applied, the worker has caught up.
         attached_at: Position,
-        /// Whether the client may have missed some of the lines sent during its previous resume.
+        /// Whether the client never acknowledged its previous resume, and so may have missed some of the
+        /// lines replayed then.
         unconfirmed: bool,
     },
     Ready(Identity),
@@ -76,14 +79,15 @@ pub(crate) struct Connection {
     /// The capabilities that are in effect.
     pub(crate) capabilities: Capabilities,
     pub(crate) cap_version: CapVersion,
-    /// How event lines are encoded for this connection.
+    /// The format in which IRC lines are encoded for this connection, which depends on its framing and
+    /// capabilities.
     pub(crate) variant: LineFormat,
 
     pub(crate) output: Output,
     /// Replies that are waiting for history to be read from storage, ordered by their offset in `output`.
     pub(crate) history_reads: Vec<PendingHistoryRead>,
-    /// Number of output bytes that are temporarily removed from `output` while a history reply is inserted
-    /// before them.
+    /// Number of unsent bytes that are temporarily split off from `output`, so that a history reply can be
+    /// inserted before them.
     pub(crate) held_bytes: usize,
     pub(crate) dirty: bool,
     /// Whether the final ERROR line was written. No output may follow it.
@@ -98,20 +102,20 @@ pub(crate) struct Connection {
     pub(crate) input_bytes: usize,
     /// Whether the I/O layer was told to stop reading from the socket.
     pub(crate) paused: bool,
-    /// Whether the rate limit postponed the last line.
+    /// Whether processing of the client's input is paused by the rate limit.
     pub(crate) throttled: bool,
     pub(crate) bucket: TokenBucket,
     pub(crate) join_burst: JoinBurst,
 
     /// The first nick that was denied during registration because it belongs to an account.
     pub(crate) rejected_nick: Option<Box<str>>,
-    /// The SASL exchange in progress. Boxed, like `credential_check`, because few connections have one.
+    /// The SASL exchange in progress, if any. Boxed to save memory, because few connections have one.
     pub(crate) sasl: Option<Box<SaslExchange>>,
     pub(crate) credential_check: Option<Box<CredentialCheck>>,
     pub(crate) batch: Option<Box<OpenBatch>>,
     pub(crate) search: Option<Box<RunningSearch>>,
-    /// The result of looking up the message that a REDACT command refers to. The command uses it when it is
-    /// retried.
+    /// The stored message that a pending REDACT command refers to. The command waits for this history lookup,
+    /// and is then run again.
     pub(crate) redact_lookup: Option<Box<QueryResult>>,
 
     pub(crate) pending: VecDeque<Pending>,
@@ -120,18 +124,18 @@ pub(crate) struct Connection {
 
     pub(crate) connected_ms: u64,
     pub(crate) last_heard_ms: u64,
-    /// Whether the session was opened on this connection and the client has sent nothing since.
+    /// Whether this connection opened a new session, and the client has not sent anything since then.
     pub(crate) is_new_session: bool,
-    /// Whether the client closed the connection before reading all output.
+    /// Whether the client closed the connection without reading all of its output.
     pub(crate) has_unread_output: bool,
     /// The monotonic time at which output was last queued.
     pub(crate) last_output_ms: u64,
     pub(crate) ping_sent_ms: Option<u64>,
     pub(crate) token_confirmation: Option<TokenConfirmation>,
-    /// Whether the client resumed a detached session and has not yet confirmed that it received the missed
-    /// events.
+    /// Whether the client has yet to acknowledge the events that were replayed when it resumed a disconnected
+    /// session.
     pub(crate) is_resume_unconfirmed: bool,
-    /// Whether the client was told to reconnect to another node.
+    /// Whether the client has been asked to reconnect to another node.
     pub(crate) is_drained: bool,
     /// The ID of the last broadcast sent to this connection. Prevents duplicate delivery of a broadcast.
     pub(crate) last_broadcast: u64,
@@ -195,7 +199,8 @@ impl Connection {
         self.has(Capability::EchoMessage) || kind == MessageKind::Redact
     }
 
-    /// Returns the connection's user and session, or `None` until it is registered and has caught up.
+    /// Returns the connection's user and session. Returns `None` during registration, and while a resumed
+    /// session is catching up.
     pub(crate) fn identity(&self) -> Option<Identity> {
         match self.phase {
             Phase::Ready(identity) => Some(identity),
@@ -216,10 +221,11 @@ impl Connection {
         self.has(Capability::Resume) && self.identity().is_some() && self.can_be_drained()
     }
 
-    /// Returns whether the client may be told to reconnect to another node.
+    /// Returns whether the client may be asked to reconnect to another node.
     ///
-    /// This excludes a client that has hung up, since it would not resend its commands. It also excludes a
-    /// client that is waiting for history, since another node would not repeat the playback.
+    /// A client that has closed its sending side is excluded, because it would not resend its commands. A
+    /// client that is waiting for a history reply is also excluded, because the other node would not send
+    /// that reply.
     pub(crate) fn can_be_drained(&self) -> bool {
         !self.is_closed() && !self.is_drained && !self.has_hung_up && self.history_reads.is_empty()
     }

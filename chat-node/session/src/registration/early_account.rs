@@ -61,8 +61,8 @@ impl Worker {
 
     /// Replies to a `REGISTER` command that was sent before connection registration completed.
     ///
-    /// `outcome` is the new account's name or the reason for the rejection. `Err(None)` means that the
-    /// request failed without a decision by the directory shard.
+    /// `outcome` is the new account's name, or the reason why the state machine rejected it. `Err(None)`
+    /// means that the proposal was not confirmed as committed.
     pub(crate) fn finish_early_registration(
         &mut self,
         request: u64,

@@ -127,9 +127,9 @@ impl Replicas {
     }
 }
 
-/// Returns the capability whose specification defines standard replies for `command`.
+/// Returns the capability whose specification defines `FAIL` replies for `command`, if any.
 ///
-/// Clients with that capability expect those replies even if they did not request `standard-replies`.
+/// A client with that capability expects these replies even if it did not request `standard-replies`.
 fn capability_defining_replies(command: &str) -> Option<Capability> {
     match command {
         "BATCH" => Some(Capability::Multiline),

@@ -16,17 +16,17 @@ use chat_state::{
 use crate::{sign_in::rules::Rule, worker::Worker};
 
 impl Worker {
-    /// Returns whether every node supports attestations, the stored claims from a user's latest identity
-    /// provider token.
+    /// Returns whether all nodes support storing the claims of a user's latest identity provider token in the
+    /// log. Such a record is called an attestation.
     pub(crate) fn supports_attestations(&self) -> bool {
         self.replicas.directory().level() >= Attestation::SINCE
     }
 
-    /// Returns whether access is restricted to users who match an allow rule or have an administrator-managed
-    /// account.
+    /// Returns whether only users who match an `allow` rule, or have an administrator-managed account, may
+    /// connect.
     ///
-    /// Users must not register accounts in that case, because such an account would keep working after the
-    /// rule stopped matching.
+    /// If so, self-service account registration must be disabled. A registered account would keep working
+    /// after its owner stopped matching the rules.
     pub(crate) fn is_restricted_by_rules(&self) -> bool {
         self.config.account_required && !self.config.sign_in_rules.allow.is_empty()
     }
@@ -40,8 +40,8 @@ impl Worker {
         (age_ms < self.config.sign_in_rules.recheck_after_ms).then_some(&attested.attestation.facts)
     }
 
-    /// Returns whether the account's owner may sign in without presenting a new token from the identity
-    /// provider.
+    /// Returns whether the account's owner may sign in without a new token from the identity provider, for
+    /// example with a password.
     pub(crate) fn may_sign_in_without_token(&self, account: &Account) -> bool {
         let rules = &self.config.sign_in_rules;
         rules.allow.is_empty()
@@ -65,7 +65,11 @@ impl Worker {
         }
     }
 
-    /// Returns whether the account is named after an email address that an untrusted user could have chosen.
+    /// Returns whether the account's name was derived from an email address that an untrusted user could have
+    /// chosen.
+    ///
+    /// The owner is trusted if their unexpired claims match an `allow` rule that is limited to specific
+    /// users.
     pub(crate) fn has_untrusted_name(&self, account: &Account) -> bool {
         let attested = self.replicas.directory().attested(&account.name);
         attested.is_some_and(|attested| attested.is_named_by_address)
@@ -107,8 +111,8 @@ impl Worker {
         account.can_have_rights() && is_admitted && (is_named() || meets_rule())
     }
 
-    /// Returns whether the user is a server operator through an account that no longer qualifies for that
-    /// role.
+    /// Returns whether the user still has server operator status although the account that granted it no
+    /// longer qualifies.
     pub(crate) fn has_revoked_operator_rights(&self, user: UserId) -> bool {
         let directory = self.replicas.directory();
         directory.provider_operators().get(&user).is_some_and(|name| {

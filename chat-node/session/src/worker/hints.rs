@@ -13,12 +13,13 @@ use chat_state::{
 
 use crate::{replicas::Replicas, worker::Worker};
 
-/// Maximum number of recipients whose nodes are looked up. More recipients span nearly all nodes, so the
-/// lookup would not pay off.
+/// Maximum number of recipients for which only the recipients' nodes are woken. Above this limit, all nodes
+/// are woken, because the recipients are likely spread across nearly all of them.
 const MAX_HINTED_RECIPIENTS: usize = 16;
 
 impl Worker {
-    /// Returns the nodes to wake for `requests`: this node, and every node known to serve a recipient.
+    /// Returns the chat nodes to wake once `requests` are in the log: this node, and the nodes that the
+    /// recipients are connected to. Falls back to all nodes if the recipients are unknown.
     pub fn hint_for(&self, requests: &[Request]) -> Hint {
         let Some(own) = self.incarnation else { return Hint::All };
         let mut hint = Hint::Nodes(vec![own]);
@@ -37,8 +38,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Adds the nodes that serve the request's recipients to `hint`. Returns `None` if all nodes must be
-    /// woken.
+    /// Adds the chat nodes of the request's recipients to `hint`, the set of nodes to wake. Returns `None` if
+    /// all nodes must be woken.
     fn add_recipient_nodes(&self, request: &Request, hint: &mut Hint) -> Option<()> {
         let sender = request.origin?.user;
         match &request.command {
@@ -55,10 +56,10 @@ impl Replicas {
         }
     }
 
-    /// Adds the nodes that serve `user` or any other user of the same account to `hint`.
+    /// Adds the chat nodes of `user`, and of all other users signed in to the same account, to `hint` (the
+    /// set of nodes to wake). Returns `None` if there are too many users.
     ///
-    /// All users of an account can request its direct messages and read markers. Returns `None` if there are
-    /// too many users.
+    /// The other users are included because they can request the account's direct messages and read markers.
     fn add_account_nodes(&self, user: UserId, hint: &mut Hint) -> Option<()> {
         if let Some(account) = self.directory().account_of(user) {
             self.add_user_nodes(self.directory().users_of_account(&account.name).into_iter(), hint)?;

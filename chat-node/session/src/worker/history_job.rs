@@ -14,7 +14,8 @@ pub struct HistoryJob {
     pub(crate) queries: Vec<Query>,
 }
 
-/// The result of a [`HistoryJob`]. Pass it to [`Worker::history_read`](crate::Worker::history_read).
+/// The result of a [`HistoryJob`]. Pass it to
+/// [`Worker::complete_history_read`](crate::Worker::complete_history_read).
 #[derive(Debug)]
 pub struct HistoryJobResult {
     pub(crate) connection: ConnectionId,
@@ -39,7 +40,7 @@ pub struct SearchJob {
     pub(crate) search: Search,
 }
 
-/// The result of a [`SearchJob`]. Pass it to [`Worker::searched`](crate::Worker::searched).
+/// The result of a [`SearchJob`]. Pass it to [`Worker::complete_search`](crate::Worker::complete_search).
 #[derive(Debug)]
 pub struct SearchJobResult {
     pub(crate) connection: ConnectionId,

@@ -28,8 +28,8 @@ impl ReorderBuffer {
         self.waiting.entry(shard).or_default().push_back(entry);
     }
 
-    /// Removes and returns the next entry whose dependencies have been applied. `position` returns a shard's
-    /// current position.
+    /// Removes and returns the next entry whose dependencies have been applied. The `position` callback
+    /// returns how far a given shard has been applied.
     pub(crate) fn pop(&mut self, position: impl Fn(ShardId) -> Position) -> Option<(ShardId, Arc<Entry>)> {
         let ready = self.waiting.iter().find_map(|(shard, queue)| {
             let entry = queue.front()?;

@@ -11,10 +11,11 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Number of per-user counters in a channel at which expired counters are removed.
+/// Number of per-user counters that a channel may accumulate before its expired counters are removed.
 const COUNTER_CLEANUP_THRESHOLD: usize = 256;
 
-/// The message rate limits of all channels in a shard. Stored from feature level [`FloodLimit::SINCE`] on.
+/// The message rate limits of all channels in a shard. Only persisted once the feature level (log format
+/// version) has reached [`FloodLimit::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct FloodLimits(BTreeMap<ChannelId, ChannelLimiter>);
 

@@ -15,8 +15,8 @@ use crate::{
 /// Maximum number of mode changes in one MODE command.
 const MAX_MODE_CHANGES: usize = 64;
 
-/// The context of a MODE command: the acting user and rank, the time, the limits, and the log's feature
-/// level.
+/// The context in which a MODE command is applied: the acting user and their rank, the time, the room's
+/// limits, and the feature level (log format version).
 struct ModeContext<'a> {
     by: &'a Arc<str>,
     user: UserId,
@@ -122,7 +122,8 @@ impl ChannelShard {
         Ok(EventKind::ModeChanged { channel, name: Arc::clone(&found.name), prefix: Arc::clone(by), changes })
     }
 
-    /// Grants a rank to a member on behalf of the server, without permission checks.
+    /// Grants a channel rank, such as operator or voice, to a member. The server does this itself, so no
+    /// permissions are checked.
     pub(super) fn grant_rank(
         &mut self,
         channel: ChannelId,

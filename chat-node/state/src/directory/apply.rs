@@ -216,8 +216,8 @@ impl Directory {
         self.validated_origin(proposal).map(|origin| origin.user)
     }
 
-    /// Returns the user and session that made `proposal`. Fails if the session is no longer attached to the
-    /// proposing node, or has been resumed since.
+    /// Returns the user and session that made `proposal`. Fails if the session has since been resumed on
+    /// another connection, or is no longer on the proposing node.
     fn validated_origin(&self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         let session = self.session(origin.session).ok_or(Refusal::StaleSession)?;

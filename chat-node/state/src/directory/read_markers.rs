@@ -13,7 +13,7 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum number of read markers per account or guest. The oldest are dropped first.
+/// Maximum number of read markers per account or guest. The oldest markers are dropped first.
 const MAX_MARKERS_PER_READER: usize = 500;
 
 /// The owner of a set of read markers.
@@ -25,7 +25,8 @@ enum Reader {
     User(UserId),
 }
 
-/// The time up to which each conversation has been read, keyed by case-folded channel name or nick.
+/// Maps a case-folded channel name or nick to the time up to which that conversation has been read, in Unix
+/// milliseconds.
 pub(super) type Markers = BTreeMap<String, u64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,8 +53,8 @@ impl Directory {
         account.map_or(Reader::User(user), Reader::Account)
     }
 
-    /// Returns the time up to which `user` has read the conversation with `target`, or `None` if there is no
-    /// read marker.
+    /// Returns the time up to which `user` has read the conversation with `target`, in Unix milliseconds.
+    /// Returns `None` if there is no read marker.
     pub fn read_marker(&self, user: UserId, target: &str) -> Option<u64> {
         self.accounts.read_markers.0.get(&self.reader(user))?.get(&folded(target)).copied()
     }

@@ -7,8 +7,8 @@ use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
 use chat_trust::Trust;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-/// URL query with which an administrator declares that the servers fsync every message before acknowledging
-/// it. NATS servers do not report this setting to clients.
+/// Query string that an administrator adds to the URL to declare that the servers fsync every message before
+/// acknowledging it. NATS servers do not report this setting to clients.
 const SYNC_ALWAYS_QUERY: &str = "sync_interval=always";
 
 /// The addresses of the NATS servers, with the login and TLS settings for connecting to them.

@@ -22,12 +22,14 @@ use crate::{
     snapshots,
 };
 
-/// Maximum time to wait for a new stream leader to catch up with the acknowledged entries. Until it has
-/// caught up, the leader may report those entries as missing.
+/// Maximum time to wait for a newly elected stream leader to catch up. Until it has, the leader may report
+/// acknowledged entries as missing.
 const LEADER_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time without a stream leader after which the chat node reconnects, because its NATS server may be
-/// partitioned from the cluster. A leader election takes less time than this.
+/// How long the stream may have no leader before the chat node reconnects.
+///
+/// A leader election takes less time than this, so a longer gap suggests that the connected NATS server is
+/// partitioned from its cluster.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of entries that the reader returns in one batch.
@@ -45,17 +47,18 @@ pub struct JetStreamReader {
     /// Stream sequence number of the next message to read.
     next_sequence: u64,
     consumer: Option<(VerifiedConnection, Consumer)>,
-    /// A delivered message that is held back until the stream has been checked for lost entries again.
+    /// A received message whose processing is postponed until the stream has been checked for lost entries.
     deferred_message: Option<DeliveredMessage>,
-    /// The log's lineage as of the last successful verification. The lineage changes when entries may have
-    /// been lost.
+    /// The log's lineage when the stream was last checked for lost entries. A lineage is a generation number
+    /// that changes whenever entries may have been lost.
     verified_lineage: Option<Lineage>,
-    /// Whether the consumer has been lost since the stream was last verified. If so, the servers may have
-    /// restarted.
+    /// Whether the reader lost its JetStream consumer since the stream was last checked for lost entries. If
+    /// so, the servers may have restarted.
     was_interrupted: bool,
-    /// Time of the first of the consecutive failed attempts to verify the stream. `None` after a success.
+    /// When verification of the stream started failing, or `None` if the last attempt succeeded.
     failing_since: Option<Instant>,
-    /// Time when the stream was first seen to end before an entry that this chat node has already read.
+    /// When the reader first noticed that the stream ends before an entry that it has already read. `None` if
+    /// the stream is not behind.
     stream_behind_since: Option<Instant>,
 }
 
@@ -153,9 +156,10 @@ impl JetStreamReader {
         Ok((verified, consumer))
     }
 
-    /// Checks that the stream still contains the last entry read from each shard.
+    /// Checks that the stream still contains the last entry that was read from each shard.
     ///
-    /// Returns the latest such entry that is missing or has been replaced, or `None` if all are intact.
+    /// Returns `None` if all of these entries are intact. Otherwise returns the newest one that is missing or
+    /// has been replaced.
     async fn find_missing_entry(&self, connection: &Connection) -> Result<Option<KnownEntry>, StoreError> {
         let connections = &self.connections;
         let known = connections.options.all_shards().filter_map(|shard| {
@@ -182,8 +186,8 @@ impl JetStreamReader {
 
     /// Waits for messages and returns the log entries among them. The result may be empty.
     ///
-    /// Verifies the stream again if the last verification was invalidated. The existing consumer is kept in
-    /// that case, because creating a consumer can be slow.
+    /// If entries may have been lost since the last check, verifies the stream instead. The JetStream
+    /// consumer is reused afterwards if possible, because creating one can be slow.
     async fn read_batch(&mut self) -> Result<Vec<StoredEntry>, StoreError> {
         let (verified, mut consumer) = match self.consumer.take() {
             Some(reading) => reading,
@@ -258,8 +262,10 @@ impl JetStreamReader {
         }
     }
 
-    /// Updates the shard's index with a delivered message. Returns the log entry in the message, unless it
-    /// has been returned before or must be skipped.
+    /// Handles a message from the stream, and records the location of a log entry in the shard's index.
+    ///
+    /// Returns the log entry, or `None` if the message is not a valid entry or the entry was already
+    /// returned.
     fn process_message(&mut self, delivered: DeliveredMessage) -> Option<StoredEntry> {
         let DeliveredMessage { message, sequence, time_ns, .. } = delivered;
         let payload = &message.payload;
@@ -302,10 +308,10 @@ impl Reader for JetStreamReader {
     }
 }
 
-/// Fills `indexes` with the stream locations of all log entries, without fetching their payloads.
+/// Scans the stream and records the location of every log entry in `indexes`, without fetching payloads.
 ///
-/// Returns the sequence number of the last message scanned. If the consumer runs on a lagging server, the
-/// scan ends early and the reader fetches the remaining entries later.
+/// Returns the sequence number of the last message scanned. The scan ends early if it is served by a lagging
+/// NATS server. The reader then fetches the remaining entries later.
 pub(crate) async fn build_indexes(
     connections: &Connections,
     connection: &Connection,

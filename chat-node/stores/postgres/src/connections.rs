@@ -61,8 +61,8 @@ impl Options {
 /// Wakes the reader task when new entries may be available.
 pub(crate) struct ReaderWaker {
     pub(crate) wake: Notify,
-    /// A random ID that this node sends as the payload of its `NOTIFY` messages. The node ignores
-    /// notifications with its own ID, because it has already woken its reader directly.
+    /// A random ID that this node sends as the payload of its `NOTIFY` messages. It lets the node ignore its
+    /// own notifications, for which it has already woken the reader directly.
     pub(crate) sender_id: String,
 }
 
@@ -85,11 +85,11 @@ pub struct Connections {
 
 #[derive(Default)]
 struct State {
-    /// The open connections, each with the configuration epoch in which it was opened. Slot 0 is the
-    /// general-purpose connection, and the other slots are for appends.
+    /// The open connections, each with the epoch (version of the connection settings) in which it was opened.
+    /// Slot 0 is the general-purpose connection, and the other slots are for appends.
     open: [Option<(Arc<Connection>, u64)>; 1 + APPEND_CONNECTIONS],
-    /// The known lineage of each shard, indexed by shard ID. A lineage changes when entries may have been
-    /// lost. Empty while the log is being verified.
+    /// The lineage of each shard, indexed by shard ID. A lineage is a generation number that changes whenever
+    /// entries may have been lost. Empty while the log is being checked for lost entries.
     lineages: Vec<i64>,
     guarantee: Option<DurabilityGuarantee>,
     /// The database's hosts and ports, for use in log and error messages.
@@ -135,8 +135,8 @@ impl Connections {
         (0..=self.options.shards).map(ShardId)
     }
 
-    /// Opens a new dedicated connection. Also returns the configuration epoch, which `is_current` uses to
-    /// detect outdated connections.
+    /// Opens a new connection that is not shared. Also returns the current epoch (a version number of the
+    /// connection settings), for use with [`Self::is_current`].
     pub(crate) async fn connect(&self) -> Result<(Connection, u64), OpenError> {
         let (endpoint, epoch) = self.endpoint.read()?;
         self.state().address.clone_from(&endpoint.address);
@@ -171,8 +171,8 @@ impl Connections {
 
     /// Converts a query failure into a [`StoreError`].
     ///
-    /// Also drops all connections if the server did not respond or has become read-only, because they may
-    /// lead to a server that is gone.
+    /// Also drops all connections if the server did not respond or has become read-only, because the server
+    /// may have failed or been replaced.
     pub(crate) fn handle_failure(&self, failure: &QueryError) -> StoreError {
         let error = classify(failure, &self.address());
         let is_read_only = matches!(error, StoreError::Refused(RejectReason::StoreReadOnly, _));
@@ -186,8 +186,8 @@ impl Connections {
         self.state().open = Default::default();
     }
 
-    /// Returns the shard's lineage, which changes when entries may have been lost. Returns `None` while the
-    /// log is being verified after a reconnect.
+    /// Returns the shard's lineage: a generation number that changes whenever entries may have been lost.
+    /// Returns `None` while the log is being checked for lost entries after a reconnect.
     pub(crate) fn lineage(&self, shard: ShardId) -> Option<i64> {
         self.state().lineages.get(usize::from(shard.0)).copied()
     }
@@ -210,8 +210,8 @@ impl Connections {
         self.reader_waker.wake.notify_one();
     }
 
-    /// Returns whether a connection opened in `epoch` is still up to date. Connections become outdated when
-    /// the credentials change or the log must be verified.
+    /// Returns whether a connection opened in `epoch` may still be used. The epoch is a counter that
+    /// increases when the credentials change or the log must be checked for lost entries.
     pub(crate) fn is_current(&self, epoch: u64) -> bool {
         self.endpoint.is_current(epoch)
     }

@@ -10,7 +10,8 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, error::classify, format::Format};
 
-/// SQL expression for the index of the last entry of the shard aliased as `s`. Works with both table formats.
+/// SQL expression for the index of a shard's last entry. The enclosing query must alias the shard's row as
+/// `s`. Works with every table format version.
 const LAST_INDEX: &str =
     "greatest(s.last, (SELECT index FROM ROOM.entries WHERE shard = s.shard ORDER BY index DESC LIMIT 1))";
 
@@ -48,8 +49,8 @@ impl Schema {
         if self.is_format_v2.load(Ordering::Relaxed) { Format::V2 } else { Format::V1 }
     }
 
-    /// Records the table format version reported by the database. The recorded version never decreases,
-    /// because responses may arrive late.
+    /// Records the table format version that the database reported. A lower version than the recorded one is
+    /// ignored, because it comes from a delayed response.
     pub(crate) fn observe_format(&self, number: i32) {
         self.is_format_v2.fetch_or(number == Format::V2 as i32, Ordering::Relaxed);
     }

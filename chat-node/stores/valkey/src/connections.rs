@@ -41,7 +41,8 @@ pub struct Options {
     pub connect_timeout: Duration,
     /// Timeout for each command. A command that times out may still have been executed.
     pub request_timeout: Duration,
-    /// Interval between background checks of the server's settings and of the primary's address in Sentinel.
+    /// Interval between background checks, which read the server's settings and ask Sentinel for the current
+    /// primary.
     pub check_interval: Duration,
 }
 
@@ -73,10 +74,10 @@ pub struct Connections {
 struct State {
     /// The shared connection for all commands except the reader's.
     writer: Option<ServerConnection>,
-    /// Identity of the server that was last verified to contain all entries that this chat node has read.
+    /// The last server that was verified not to have lost any entry that this chat node has read.
     verified_identity: Option<ServerIdentity>,
-    /// The last known lineage of each shard, indexed by shard ID. The lineage changes when entries may have
-    /// been lost.
+    /// The last known lineage of each shard, indexed by shard ID. A lineage is a generation number that
+    /// changes whenever entries may have been lost.
     lineages: Vec<u64>,
     /// The server's durability settings, as last read.
     settings: Option<DurabilitySettings>,
@@ -96,7 +97,7 @@ enum BackgroundCheck {
     FinishedAt(Instant),
 }
 
-/// An open connection, together with the identity of its server.
+/// An open connection, together with the identity of the server process that it is connected to.
 pub(crate) struct ServerConnection {
     pub(crate) connection: Connection,
     pub(crate) identity: ServerIdentity,
@@ -187,8 +188,8 @@ impl Connections {
         Some((writer.connection.clone(), writer.identity.clone()))
     }
 
-    /// Returns the writer connection. Fails if the reader has not yet checked that connection's server for
-    /// lost entries.
+    /// Returns the connection for writes. Fails until the reader has verified that the connected server has
+    /// not lost any entries.
     pub(crate) async fn verified_writer(&self) -> Result<Connection, OpenError> {
         let (connection, identity) = self.writer().await?;
         let verified = self.state().verified_identity.clone();
@@ -239,8 +240,8 @@ impl Connections {
         self.state().verified_identity = Some(identity);
     }
 
-    /// Returns whether a connection that was opened in `epoch` is still usable. The epoch advances when the
-    /// URL or CA file changes or a reconnect is requested.
+    /// Returns whether a connection opened in `epoch` may still be used. The epoch is a counter that
+    /// increases when the URL or CA file changes or a reconnect is requested.
     pub(crate) fn is_current_epoch(&self, epoch: u64) -> bool {
         self.endpoint.is_current(epoch)
     }
@@ -287,8 +288,8 @@ impl Connections {
         Ok(ServerConnection { connection, identity, epoch })
     }
 
-    /// Starts a background check, if due, that refreshes the server's settings and confirms that it is still
-    /// the primary.
+    /// Starts a background check of the server if one is due. The check refreshes the server's settings and
+    /// confirms that it is still the primary.
     ///
     /// A primary that is partitioned from its sentinels still accepts writes, but loses them when it rejoins
     /// as a replica.
@@ -340,8 +341,8 @@ impl Connections {
         }
     }
 
-    /// Stores the server's durability settings. Logs a warning if they allow data loss and the warning has
-    /// changed.
+    /// Stores the server's durability settings. Logs a warning if they allow data loss, unless the previous
+    /// settings caused the same warning.
     fn record_settings(&self, address: &str, settings: DurabilitySettings) {
         let caveat = settings.caveat();
         let before = self.state().settings.replace(settings);

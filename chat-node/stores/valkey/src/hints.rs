@@ -13,7 +13,7 @@ use redis::{Cmd, Value};
 
 use crate::{keys::Keys, reader::unexpected_reply};
 
-/// Returns the keys of the streams that an append writes to in order to wake the chat nodes in `hint`.
+/// Returns the keys of the notification streams to write to in order to wake the chat nodes listed in `hint`.
 pub(crate) fn stream_keys(keys: &Keys, hint: &Hint) -> Vec<String> {
     match hint {
         Hint::Nodes(nodes) => nodes.iter().map(|node| keys.hints_for(*node)).collect(),
@@ -21,7 +21,8 @@ pub(crate) fn stream_keys(keys: &Keys, hint: &Hint) -> Vec<String> {
     }
 }
 
-/// A connection's read position in the two streams that notify a chat node of new log entries.
+/// A connection's read position in the two Valkey streams that announce new log entries: this chat node's own
+/// stream, and the stream for all nodes.
 ///
 /// Each element is a stream key and the ID of the last notification read from that stream.
 pub(crate) struct HintCursor([(String, Vec<u8>); 2]);

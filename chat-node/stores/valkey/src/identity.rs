@@ -18,18 +18,18 @@ pub(crate) struct ServerIdentity {
     pub(crate) run_id: Arc<str>,
     /// The server's replication ID, or an empty string if the server does not report it.
     ///
-    /// The ID changes on every promotion to primary. This reveals a process that was demoted, lost entries
-    /// and was promoted again.
+    /// The ID changes on every promotion to primary. It therefore detects a server that was demoted, lost
+    /// entries and was promoted again, all without restarting.
     pub(crate) replication_id: Arc<str>,
 }
 
-/// Prefix of the run IDs that chat nodes generate for servers that do not report their own.
+/// Prefix of the IDs that chat nodes generate for Valkey servers that do not report a `run_id`.
 const GENERATED_RUN_ID_PREFIX: &str = "named-";
 
-/// Returns a substitute run ID for a server that does not report its own.
+/// Returns a generated ID for the server process, for servers that do not report a `run_id`.
 ///
-/// The ID is stored in the server's script cache, as a script that returns it. The cache is not replicated
-/// and is cleared on restart, so it identifies one server process.
+/// The ID is stored in the server's script cache, as a script that returns the ID. That cache is not
+/// replicated and is cleared on restart, so a restart or failover results in a new ID.
 pub(crate) async fn get_or_create_run_id(
     connection: &mut Connection,
     keys: &Keys,

@@ -21,7 +21,8 @@ impl ChannelShard {
         }
     }
 
-    /// Erases all messages sent by `users`. Used for deleted accounts that predate account numbers.
+    /// Erases all messages sent by `users`. Used for deleted accounts from an older log format, in which
+    /// messages do not record their account.
     pub(crate) fn erase_messages_of(&mut self, users: &BTreeSet<UserId>) -> Result<EventKind, Refusal> {
         if !self.has_messages_of(users) {
             return Err(Refusal::NoChange);
@@ -37,8 +38,8 @@ impl ChannelShard {
 
     /// Erases all messages of an account, and returns the event that notifies the affected clients.
     ///
-    /// `users` identifies additional messages that do not carry the account number. These were sent before
-    /// signing in, or at an earlier feature level.
+    /// Messages from `users` are erased too. This covers messages that do not record an account, because they
+    /// were sent before signing in or in an older log format. `nicks` are the nicks of those users.
     pub(crate) fn erase_account(
         &mut self,
         account: AccountNumber,

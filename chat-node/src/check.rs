@@ -65,8 +65,10 @@ pub(crate) enum CheckError {
     Report(#[source] io::Error),
 }
 
-/// IRCv3 capabilities that the check requests. Message IDs and echoes confirm that the test message was
-/// stored.
+/// IRCv3 capabilities that the check requires.
+///
+/// The check relies on the echo of its test message, and on that message's ID, to confirm that the message
+/// was stored.
 const REQUIRED_CAPABILITIES: [&str; 4] = [
     Capability::MessageTags.name(),
     Capability::EchoMessage.name(),

@@ -9,17 +9,23 @@ use serde::{Deserialize, Serialize};
 /// It is served on the control port, and on the admin port only if `listeners.backupsOnAdmin` is set.
 /// Responds with 503 and a reason if the node may be lagging or is already sending a backup.
 pub const BACKUP_PATH: &str = "/v1/backup";
-/// HTTP header that carries the [`data_id`](crate::status::NodeStatus::data_id) of a backup. It is omitted if
-/// the room has no data ID.
+/// HTTP header that carries a backup's [`data_id`](crate::status::NodeStatus::data_id), which identifies the
+/// data set that the backup was taken from.
+///
+/// The header is omitted if the room has no such ID.
 pub const DATA_ID_HEADER: &str = "chatroom-data-id";
 /// Admin API path prefix for uploading the message history that `restore --without-history` skipped.
 ///
 /// It is served on the same ports as [`BACKUP_PATH`]. Requests carry the backup's [`DATA_ID_HEADER`].
 ///
-/// - `POST /v1/history/SHARD` sends the shard's catalog. Responds with 202 and the names of the chunks to
-///   upload, one per line, or with 200 once the room has the history. 409 means that this is not the missing
-///   history, and 503 that the request should go to another node.
-/// - `PUT /v1/history/SHARD/NAME` uploads one chunk. Responds with 200.
+/// `POST /v1/history/SHARD` sends the shard's catalog (its list of history segments). The responses are:
+///
+/// - 200: the room has the history.
+/// - 202: the body lists the chunks to upload, one name per line.
+/// - 409: this is not the history that the room is missing.
+/// - 503: send the request to another node.
+///
+/// `PUT /v1/history/SHARD/NAME` uploads one chunk, and responds with 200.
 pub const HISTORY_PATH_PREFIX: &str = "/v1/history/";
 /// Prefix of the data ID in a backup's file name, as in `20261225T030000Z-id_1a2b3c4d.tar.gz`.
 pub const DATA_ID_PREFIX: &str = "id_";
@@ -52,14 +58,14 @@ pub enum Report {
         /// The reason why expired backups could not be deleted, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_deleted: Option<String>,
-        /// The newest backup of every other room or data set in the same directory, newest first.
+        /// The latest backup of each other room or data set that shares the backup directory, newest first.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         others: Vec<ListedBackup>,
     },
     Restored {
         name: String,
-        /// The newest backup of every other room or data set in the same directory. Empty if the backup was
-        /// selected by name.
+        /// The latest backup of each other room or data set that shares the backup directory. Empty if the
+        /// backup to restore was selected by name.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         others: Vec<ListedBackup>,
     },

@@ -25,8 +25,10 @@ pub(crate) fn deny_unknown_in_each<'de, D: Deserializer<'de>, T: Deserialize<'de
     Ok(Vec::<Item<T>>::deserialize(deserializer)?.into_iter().map(|item| item.0).collect())
 }
 
-/// A serde adapter that rejects unknown keys. It wraps each stage of deserialization, and carries the
-/// struct's field names to the stage that reads the keys.
+/// A serde adapter that rejects unknown keys, like `#[serde(deny_unknown_fields)]`.
+///
+/// The first field is the wrapped deserializer, visitor or other serde helper. The second lists the allowed
+/// keys.
 struct DenyUnknownFields<T>(T, &'static [&'static str]);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for DenyUnknownFields<D> {

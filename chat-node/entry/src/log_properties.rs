@@ -12,8 +12,9 @@ use crate::{
 const REQUEST_OVERHEAD_BYTES: usize = 128;
 
 impl Command {
-    /// Returns whether the command may shrink the history. A full disk or store must accept these commands,
-    /// or it would stay full.
+    /// Returns whether the command may free space by shrinking the message history.
+    ///
+    /// Such commands must be accepted even if the disk or store is full, or it would stay full.
     pub fn may_free_space(&self) -> bool {
         matches!(
             self,
@@ -34,8 +35,9 @@ impl Command {
 
     /// Returns whether the command must be committed even if the disk is full.
     ///
-    /// This applies to commands that close something, free space, or are needed to start a chat node. Their
-    /// number is bounded by the number of things that can be closed.
+    /// These are the commands that free space, register or drop a node, or clean up sessions and users. They
+    /// cannot fill the disk further without bound, because there is only a limited number of things to clean
+    /// up.
     pub fn is_essential(&self) -> bool {
         match self {
             _ if self.may_free_space() => true,

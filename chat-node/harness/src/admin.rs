@@ -76,10 +76,10 @@ impl Admin {
         self.request_ok(Method::POST, MOVE_CLIENTS_PATH, &serde_json::to_string(&request)?).map(drop)
     }
 
-    /// Asks the node to exit immediately. Returns `true` if no response arrives, which means that the process
-    /// is gone.
+    /// Asks the node to exit immediately, and returns whether it did.
     ///
-    /// A node on which the crash route is disabled responds with an error status, so the result is `false`.
+    /// The node is assumed to have exited if no response arrives. A node that has the crash endpoint disabled
+    /// responds with an error status instead.
     pub fn crash(self) -> bool {
         self.send(Method::POST, CRASH_PATH, "").is_err()
     }
@@ -95,7 +95,8 @@ impl Admin {
         Ok((response.status(), response.text().map_err(|error| self.no_response_error(&error))?))
     }
 
-    /// Sends a request and returns the response without reading its body, which for a watch never ends.
+    /// Sends a request and returns the response without reading its body. Use this for streaming responses,
+    /// which never end.
     pub fn send(self, method: Method, path: &str, body: &str) -> Result<Response, AdminError> {
         let client = CLIENT.as_ref().map_err(|error| self.no_response_error(error))?;
         let request = client.request(method, self.url(path)).body(body.to_owned()).timeout(self.timeout);

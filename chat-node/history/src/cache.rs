@@ -23,7 +23,7 @@ struct Entries<K, V> {
 struct CachedValue<V> {
     value: Arc<V>,
     bytes: usize,
-    /// The value of the access counter `Entries::uses` when this value was last used.
+    /// The logical time of the last access to this value, taken from the counter `Entries::uses`.
     last_use: u64,
 }
 

@@ -12,37 +12,43 @@ use crate::segment::has_removed_one_in;
 
 /// Maximum number of segments that one compaction merges.
 const MAX_FAN_IN: usize = 8;
-/// Divides a shard's history size limit to give the maximum segment size. Compaction needs enough free space
-/// for one such segment.
+/// Maximum segment size as a fraction of the shard's history size limit: 32 means 1/32.
+///
+/// Compaction needs enough free space to write one segment of this size.
 const SEGMENT_SIZE_DIVISOR: u64 = 32;
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 
-/// Minimum output size of a merge of `MAX_FAN_IN` segments, as a percentage of the largest input.
-/// Limits write amplification, because each rewrite moves a message into a much larger segment.
+/// Minimum size of a merged segment, as a percentage of the largest of its `MAX_FAN_IN` inputs.
+///
+/// This limits write amplification: a message is rewritten only when its segment grows substantially.
 const MIN_TIER_GROWTH_PERCENT: u64 = 300;
-/// The size from which a segment is in the top size tier, as a percentage of the maximum segment size.
+/// Minimum size of a segment in the top tier of size-tiered compaction, as a percentage of the maximum
+/// segment size.
 const TOP_TIER_PERCENT: u64 = 50;
-/// Minimum output size of a merge into the top size tier, as a percentage of the largest input.
+/// Minimum size of a merged segment in the top size tier, as a percentage of the largest input segment.
 const MIN_TOP_TIER_GROWTH_PERCENT: u64 = 150;
 
-/// A segment is rewritten once one in this many of its messages has been removed.
+/// Fraction of deleted or expired messages at which a segment is rewritten: 2 means one half.
 const REWRITE_AT_ONE_IN: usize = 2;
-/// After messages were deleted to free space, a segment is rewritten urgently once one in this many of its
-/// messages has been removed.
+/// Fraction of deleted or expired messages at which a segment is rewritten urgently: 8 means one eighth.
+///
+/// Applies only after messages were deleted to free storage space.
 const URGENT_REWRITE_AT_ONE_IN: usize = 8;
 
-/// Tuning options for writing and compacting segments.
+/// Tuning options for writing and compacting segments, the immutable units that store message history.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentOptions {
-    /// Target size of a block, before compression.
+    /// Target size of a block (a group of messages that are compressed together), in bytes before
+    /// compression.
     pub block_bytes: usize,
-    /// Target size of a chunk, after compression.
+    /// Target size of a chunk (a stored part of a segment, made up of blocks), in bytes after compression.
     pub chunk_bytes: usize,
-    /// Maximum compressed size of a small segment. Small segments are cheap to rewrite, so they are merged
-    /// and purged without delay.
+    /// Compressed size up to which a segment counts as small, in bytes.
+    ///
+    /// Small segments are cheap to rewrite, so they are merged and cleared of deleted messages without delay.
     pub small_segment_bytes: u64,
-    /// Maximum compressed input size of a compaction that runs inline with a snapshot. Larger compactions run
-    /// in the background.
+    /// Maximum compressed input size, in bytes, of a compaction that runs while a snapshot is being saved.
+    /// Larger compactions run in the background.
     pub inline_compaction_bytes: u64,
     /// Maximum time until the text of a deleted or expired message is physically removed from storage.
     pub purge_within: Duration,
@@ -112,9 +118,10 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
     (retention.max_bytes / SEGMENT_SIZE_DIVISOR).clamp(options.inline_compaction_bytes, MAX_SEGMENT_BYTES)
 }
 
-/// Returns whether a segment should be rewritten to purge deleted or expired text.
+/// Returns whether a segment should be rewritten to physically remove deleted or expired messages.
 ///
-/// A large segment waits for half of `purge_within`, so that one rewrite covers many deletions.
+/// For a large segment, the rewrite is delayed by half of `options.purge_within`, so that it covers many
+/// deletions at once.
 fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions) -> bool {
     #[cfg(feature = "mutations")]
     if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ErasedTextStays) {
@@ -132,15 +139,16 @@ fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions
 
 /// Returns the ranges of adjacent segments that size-tiered compaction should merge.
 ///
-/// `sizes` lists the segment sizes in bytes, oldest first. The output of a merge must not exceed `max_bytes`.
-/// A merge is worth its cost in three cases:
+/// `sizes` lists the segment sizes in bytes, oldest first. Segments are merged if the output fits in
+/// `max_bytes` and one of these conditions holds:
 ///
 /// - The output is no larger than `small_bytes`.
-/// - The merge has `MAX_FAN_IN` inputs, and the output is much larger than each input.
+/// - There are `MAX_FAN_IN` inputs, and the output is much larger than each input.
 /// - The output reaches the top size tier, and is considerably larger than each input.
 ///
-/// The latest `recent_bytes` of history are not merged into a segment larger than that, unless the segment is
-/// small. A segment is sorted by conversation, so caching its latest messages requires caching all of it.
+/// The newest `recent_bytes` of history must remain cacheable. Segments are sorted by conversation, so they
+/// can only be cached whole. A merge that includes this recent history is therefore limited to `recent_bytes`
+/// or `small_bytes`, whichever is larger.
 fn size_tiered_merges(
     sizes: &[u64],
     max_bytes: u64,

@@ -17,10 +17,10 @@ use crate::{
     store::HistoryError,
 };
 
-/// Checks that the catalog covers the shard's history up to position `seen`.
+/// Checks that `catalog`, the list of a shard's history segments, covers all messages up to position `seen`.
 ///
-/// Replicas drop messages from memory once they are stored, so a catalog that ends earlier means that history
-/// was lost.
+/// `seen` is the position up to which messages were stored and then dropped from memory. If the catalog ends
+/// earlier, history was lost.
 pub fn check_catalog_reaches(catalog: &Catalog, shard: ShardId, seen: Position) -> Result<(), HistoryError> {
     if catalog.through < seen {
         Err(HistoryError::Lost { shard, found: catalog.through, seen })
@@ -39,8 +39,9 @@ pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Ret
     is_single_conversation && segment.covers(at) && retention.is_removed_through(key, &last_message)
 }
 
-/// Returns whether at least one in `n` of the segment's messages has been removed, estimated from sampled
-/// messages.
+/// Returns whether at least `1 / divisor` of the segment's messages have been deleted or have expired.
+///
+/// The fraction is estimated from a sample of the messages.
 pub(crate) fn has_removed_one_in(segment: &Segment, n: usize, retention: &Retention) -> bool {
     let is_removed = |(key, stamp): &&(ConversationKey, MessageStamp)| {
         !segment.covers(stamp.at) || !retention.retains(*key, stamp)
@@ -48,26 +49,28 @@ pub(crate) fn has_removed_one_in(segment: &Segment, n: usize, retention: &Retent
     segment.samples.iter().filter(is_removed).count() * n >= segment.samples.len().max(1)
 }
 
-/// Verifies and decodes the bytes of a block.
+/// Verifies `bytes` against the checksum in `slice`, and decodes them as a block of messages.
 pub(crate) fn decode_block(slice: Slice, shard: ShardId, bytes: &[u8]) -> Result<Vec<Row>, ChunkError> {
     block::decode(shard, slice.verify(bytes)?).ok_or_else(|| slice.decode_error())
 }
 
-/// Returns the bytes in `range` of a chunk, given a buffer `bytes` that starts at `offset` in the chunk. The
-/// range is clamped to the buffer.
+/// Returns the part of `bytes` that lies within `range`.
+///
+/// `bytes` was read from a chunk starting at `offset`, and `range` is relative to the start of that chunk.
 pub(crate) fn slice_chunk_range(bytes: &[u8], offset: u64, range: Range<u64>) -> &[u8] {
     let at = |n: u64| usize::try_from(n.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes.len());
     &bytes[at(range.start)..at(range.end)]
 }
 
-/// Returns the extent (the range of sort keys and timestamps) that covers a single message.
+/// Returns the range of sort keys and timestamps that contains only the given message.
 pub(crate) fn extent_of((key, record): &Row) -> Extent {
     let only = SortKey { key: *key, at: record.at, position: record.event.position, number: record.number };
     Extent { first: only, last: only, oldest_ms: record.event.time_ms, newest_ms: record.event.time_ms }
 }
 
-/// Returns whether a block or chunk may contain messages for `scan`, based on its range of sort keys and
-/// timestamps.
+/// Returns whether the range of sort keys and timestamps in `extent` overlaps the query `scan`.
+///
+/// If it does not, the scan can skip the block or chunk that `extent` describes.
 pub(crate) fn may_match(extent: &Extent, scan: &Scan) -> bool {
     let Extent { first, last, oldest_ms, newest_ms } = extent;
     let Scan { key, window, spans, .. } = scan;

@@ -63,8 +63,9 @@ pub(crate) struct Sender {
 #[derive(Debug)]
 pub(crate) struct Closed;
 
-/// Creates a subscription channel. `on_drained` is called when a subscriber whose buffer was full has emptied
-/// it.
+/// Creates the channel for a log subscription.
+///
+/// `on_drained` is called when the subscriber has emptied a full buffer, so that sending can resume.
 pub(crate) fn channel(
     id: SubscriberId,
     on_drained: impl Fn() + Send + Sync + 'static,
@@ -134,8 +135,9 @@ impl Sender {
         self.backlog.bytes.load(Ordering::SeqCst)
     }
 
-    /// Requests a call of `on_drained` once the subscriber's buffer is empty. Returns `false`, and cancels
-    /// the request, if the buffer is already empty.
+    /// Arranges for the `on_drained` callback to be called once the subscriber's buffer is empty.
+    ///
+    /// Returns `false` and arranges nothing if the buffer is already empty.
     pub(crate) fn notify_when_drained(&self) -> bool {
         self.backlog.notify_drained.store(true, Ordering::SeqCst);
         if self.backlog_bytes() == 0 {

@@ -234,7 +234,8 @@ mod tests {
 
     use super::*;
 
-    /// Matches with both algorithms, asserts that they agree, and returns the result.
+    /// Matches `text` with both the backtracking matcher and the automaton, asserts that they agree, and
+    /// returns the result.
     fn match_with_both_algorithms(pattern: &str, text: &str) -> bool {
         let walked = match_by_backtracking(pattern, text, usize::MAX).expect("the steps are not limited");
         assert_eq!(Automaton::new(pattern).matches(text), walked, "{pattern} {text}");

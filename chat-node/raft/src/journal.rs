@@ -34,7 +34,7 @@ use crate::{
     types::LogId,
 };
 
-/// Batch size at which the writer stops adding queued requests to the batch.
+/// Target size of a write batch, in bytes. No more requests are added once a batch reaches this size.
 const TARGET_BATCH_BYTES: usize = 4 << 20;
 
 /// Interval between checks for free space while the disk is full.
@@ -43,7 +43,8 @@ const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum interval between checks for low disk space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Idle time after which the writer flushes pending commit positions and writes an end-of-log marker.
+/// Idle time after which the writer flushes the pending Raft commit indexes, and marks the end of the log for
+/// crash recovery.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// A request to write records of one Raft group to the write-ahead log.
@@ -71,13 +72,16 @@ pub trait Journal: Send + Sync {
 /// The state of the disk, which the writer thread shares with the rest of the node.
 #[derive(Debug)]
 pub struct DiskHealth {
-    /// Start time of the write in progress, in monotonic milliseconds plus 1. Zero if no write is in
-    /// progress.
+    /// Start time of the write in progress, in milliseconds on the monotonic clock.
+    ///
+    /// Stored as the time plus 1, so that 0 can mean "no write in progress".
     busy_since_ms: AtomicU64,
     full: AtomicBool,
     short_of_space: AtomicBool,
     bytes: AtomicU64,
-    /// ID of the group that prevents deleting the oldest log file, plus 1. Zero if there is no such group.
+    /// ID of the Raft group that still needs the oldest log file, which therefore cannot be deleted.
+    ///
+    /// Stored as the ID plus 1, so that 0 can mean "none".
     compaction_blocked_by: AtomicU64,
 }
 
@@ -123,7 +127,7 @@ impl DiskHealth {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the group that must take a snapshot before old log files can be deleted, if any.
+    /// Returns the Raft group that must take a snapshot before old log files can be deleted, if any.
     pub fn compaction_blocked_by(&self) -> Option<u16> {
         self.compaction_blocked_by
             .load(Ordering::Relaxed)
@@ -254,10 +258,12 @@ struct Writer {
     clock: Arc<dyn Clock>,
     disk_health: Arc<DiskHealth>,
     batch: Batch,
-    /// Each group's commit position that has not been written yet. Commit positions only speed up restarts,
-    /// so writing them can wait.
+    /// The latest committed log ID of each Raft group that has not been written to disk yet.
+    ///
+    /// These IDs only speed up restarts, so writing them can wait.
     pending_commits: BTreeMap<u16, LogId>,
-    /// Whether records have been written since the last end-of-log marker.
+    /// Whether records have been written since the last end marker, which tells crash recovery that all
+    /// earlier records were fsynced.
     needs_end_marker: bool,
     /// When free disk space is checked next, on the monotonic clock.
     next_space_check: Duration,
@@ -360,7 +366,8 @@ impl Writer {
 
     /// Appends the current batch to the write-ahead log, retrying for as long as the disk is full.
     ///
-    /// `truncated` and `purged` list the groups whose logs the batch truncates or purges.
+    /// `truncated` and `purged` list the Raft groups whose logs the batch truncates or purges. They determine
+    /// which entries can be purged to free space between retries.
     async fn append_batch(
         &mut self,
         space: SpacePolicy,
@@ -398,10 +405,11 @@ impl Writer {
         written
     }
 
-    /// Writes queued purges out of order to free space on a full disk.
+    /// Frees space on a full disk by running queued log purges ahead of the other queued writes.
     ///
-    /// If the log itself filled the disk, nothing else frees space. Only entries that are already on disk are
-    /// purged. Groups with a pending truncation are skipped, because their entries may still change.
+    /// This is the only way to recover if the log itself filled the disk. Only entries that are already on
+    /// disk are purged. Raft groups with a pending truncation are skipped, because their entries may still
+    /// change.
     fn purge_out_of_order(
         &mut self,
         mut truncated: BTreeSet<u16>,
@@ -445,8 +453,10 @@ impl Writer {
         purged.iter().try_for_each(|(group, upto)| self.wal.compact(*group, wal_index(upto.index)))
     }
 
-    /// Writes the pending commit positions and an end-of-log marker. Called when the writer has been idle for
-    /// a while.
+    /// Writes the pending Raft commit indexes, and an end marker that tells crash recovery that all earlier
+    /// records were fsynced.
+    ///
+    /// Called when the writer has been idle for [`IDLE_FLUSH_DELAY`].
     fn flush_idle(&mut self) -> Result<(), String> {
         self.batch.clear();
         for (group, log_id) in std::mem::take(&mut self.pending_commits) {

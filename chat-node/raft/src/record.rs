@@ -10,10 +10,10 @@ use openraft::{EntryPayload, entry::RaftEntry};
 
 use crate::types::{Batch, CommittedLeaderId, Entry, LogId, Membership, Payload, Vote};
 
-/// The tag byte of a blank Raft entry.
+/// The first byte of an encoded blank (no-op) Raft entry.
 ///
-/// All tags are at least 0x80, which distinguishes them from the format number at the start of a standalone
-/// node's entries.
+/// All tags are at least 0x80. This distinguishes them from the format version that starts the entries
+/// written by a node without Raft.
 const TAG_BLANK: u8 = 0x80;
 const TAG_NORMAL: u8 = 0x81;
 const TAG_MEMBERSHIP: u8 = 0x82;

@@ -26,7 +26,9 @@ impl From<CloseCode> for u16 {
     }
 }
 
-/// The reason why the server closes a connection. Add new variants to this module's test.
+/// The reason why the server closes a connection.
+///
+/// When adding a variant, also add it to the test in this module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CloseReason {
     Quit,
@@ -61,13 +63,15 @@ pub enum CloseReason {
     ResumedElsewhere,
     SignedOut,
     PasswordChanged,
-    /// The session's credentials were revoked: a certificate was removed, or the identity provider took over
-    /// a password account.
+    /// The credentials that the session signed in with are no longer valid.
+    ///
+    /// Either its certificate was removed, or its password account was taken over by the identity provider.
     CredentialsRemoved,
-    /// The session's account no longer satisfies the sign-in rules for users of the identity provider.
+    /// The session is no longer allowed by the rules that determine which users of the identity provider may
+    /// sign in.
     SignInExpired,
-    /// The client signed in without an identity provider token, and its account does not satisfy the
-    /// provider's sign-in rules.
+    /// The client must sign in through the identity provider, because the sign-in rules do not admit its
+    /// account without a token.
     ProviderRequired,
     AccountLocked,
 }

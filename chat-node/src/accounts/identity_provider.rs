@@ -115,7 +115,7 @@ impl IdentityProvider {
         Arc::clone(&self.policy.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Verifies an ID token and returns the authenticated user. An error is a message for the client.
+    /// Verifies an ID token and returns the authenticated user, or an error message for the client.
     ///
     /// `tokens` is the ID token, optionally followed by an access token.
     fn authenticate(&self, tokens: &str) -> Result<ProviderUser, String> {

@@ -33,8 +33,8 @@ const VERSIONED_BUCKET_WARNING: &str = "the bucket has versioning, so deleting a
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Address of a node's admin port, or of its control port with --certificates. Every IP address of the
-    /// host is tried.
+    /// Address of a node's admin port. With --certificates, use the node's control port instead. All IP
+    /// addresses that the host resolves to are tried.
     #[arg(value_name = "HOST:PORT")]
     node: String,
     /// Where to store the backup: a path, or s3://BUCKET/FOLDER. S3 is configured by the environment
@@ -44,12 +44,12 @@ pub(crate) struct Arguments {
     /// Number of backups to keep; older ones are deleted [default: delete none].
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Delete backups older than this, such as 30d. With --keep, a backup is retained if either flag retains
-    /// it.
+    /// Delete backups older than this duration, such as 30d. If --keep is also set, a backup is deleted only
+    /// if both flags allow it.
     #[arg(long, value_name = "DURATION")]
     keep_for: Option<Span>,
-    /// Label to include in the backup's name. Retention only deletes backups with the same label and the same
-    /// data ID.
+    /// Label to include in the backup's name. --keep and --keep-for delete only backups that have the same
+    /// label and the same data ID (which identifies the room's data set).
     #[arg(long)]
     label: Option<Label>,
     /// Encrypt the backup to this age public key (age1…). May be repeated; any one of the private keys can

@@ -36,8 +36,9 @@ use crate::{
 
 const MAX_FRAME_BYTES: usize = 64 << 10;
 const MAX_QUEUED_FRAMES: usize = 4;
-/// Time after which a backup is aborted if the client stops reading. A backup in progress keeps old messages
-/// in memory.
+/// Time after which a backup is aborted if the client stops reading.
+///
+/// A stalled backup would otherwise keep old messages in memory indefinitely.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,10 +119,11 @@ pub(super) fn forbidden_port_response(routes: Routes, config: &NodeConfig) -> Op
     })
 }
 
-/// Waits until the first worker has applied all acknowledged entries, as far as this node can determine.
+/// Waits until the worker that the backup is taken from has applied all committed log entries that this node
+/// knows of.
 ///
-/// A room that is read-only because its storage is full is not an error. It is up to date, and needs a backup
-/// most.
+/// Full storage is not an error here. The room is then read-only but up to date, and a backup is especially
+/// important.
 async fn wait_until_caught_up(shared_state: &SharedState) -> Result<(), String> {
     if shared_state.phase() != Phase::Serving {
         return Err(shared_state.readiness_failure().unwrap_or_default());

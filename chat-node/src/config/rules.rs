@@ -222,7 +222,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), (String, String)> {
     sts.map_or(Ok(()), |sts| check_duration("listeners.ircs.stsDuration", sts))
 }
 
-/// Describes the conflict between two listen addresses, or returns `None` if both can be bound.
+/// Returns an error message if the two listen addresses conflict, or `None` if both can be bound.
 fn describe_address_conflict(one: SocketAddr, other: SocketAddr) -> Option<String> {
     let includes =
         |all: SocketAddr, one: SocketAddr| all.ip().is_unspecified() && (all.is_ipv6() || one.is_ipv4());

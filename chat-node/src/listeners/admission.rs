@@ -22,14 +22,16 @@ use chat_session::MemoryPressure;
 /// Most clients time out after ten seconds or more, so a longer wait would be wasted.
 const MAX_LOGIN_WAIT: Duration = Duration::from_secs(10);
 
-/// How long the node counts as overloaded after a connection found it full. Rejected clients retry within
-/// this time.
+/// How long the node counts as overloaded after it had no free slot for a new connection.
+///
+/// Rejected clients are expected to retry within this time.
 const OVERLOAD_WINDOW: Duration = Duration::from_secs(3);
 
-/// Number of regular connection slots per extra slot reserved for clients that resume a session.
+/// Ratio of regular connection slots to the extra slots that are reserved for clients resuming a session.
 const SLOTS_PER_RESUME_SLOT: u32 = 10;
 
-/// Lower bound of the connection limit under high memory pressure. This many connections use little memory.
+/// Minimum number of connections that are allowed even under high memory pressure. So few connections use
+/// little memory.
 const MIN_LOW_MEMORY_CONNECTIONS: u32 = 200;
 
 /// Returns the number of extra connection slots that a full node reserves for clients that resume a session.
@@ -49,10 +51,10 @@ struct AdmissionState {
     max: u32,
     max_per_address: u32,
     total: u32,
-    /// The connection limit under high memory pressure.
+    /// The connection limit that applies under high memory pressure.
     ///
-    /// It is set from the number of open connections when the pressure rose, so a new connection only reuses
-    /// the memory of a closed one.
+    /// It is the number of connections that were open when the pressure rose, subject to a minimum. A new
+    /// connection is then admitted only after another has closed and freed its memory.
     low_memory_limit: u32,
     pressure: MemoryPressure,
     /// Number of open connections per client network (see [`network_of`]). Loopback addresses are not
@@ -207,8 +209,8 @@ impl Admission {
 
     /// Returns whether more clients are trying to connect than the node can accept.
     ///
-    /// A recent rejection no longer counts once a tenth of the slots are free, because the rejected clients
-    /// would have filled them.
+    /// This is the case if the node was full recently, and at least 90 % of its slots are still in use. If
+    /// more slots are free, the rejected clients are evidently no longer retrying.
     pub(crate) fn is_overloaded(&self) -> bool {
         let open = self.lock();
         let limit = open.effective_limit();

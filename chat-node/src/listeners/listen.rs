@@ -24,7 +24,7 @@ pub(crate) struct ListenError {
     source: io::Error,
 }
 
-/// Creates a non-blocking TCP listener.
+/// Creates a non-blocking TCP listener. `key` is the configuration key of `address`, for error messages.
 ///
 /// On `[::]` it accepts both IPv4 and IPv6, or only IPv4 if the kernel does not support IPv6.
 pub(crate) fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
@@ -33,8 +33,9 @@ pub(crate) fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListen
     Ok(listener)
 }
 
-/// Binds `address` without listening on it. Clients get "connection refused" until [`start_listening`] is
-/// called.
+/// Binds `address` without listening on it. `key` is the configuration key of `address`, for error messages.
+///
+/// Clients get "connection refused" until [`start_listening`] is called.
 pub(crate) fn reserve(key: &'static str, address: SocketAddr) -> Result<TcpListener, ListenError> {
     bind(address).map_err(|source| ListenError { key, address, source })
 }
@@ -87,8 +88,10 @@ impl AcceptBackoff {
         Self { failures: 0 }
     }
 
-    /// Handles the result of an `accept` call. Returns the connection, or `None` on failure, after any
-    /// backoff delay.
+    /// Returns the connection if `accept` succeeded. Otherwise waits for the backoff delay and returns
+    /// `None`.
+    ///
+    /// There is no delay if the client merely closed the connection before it was accepted.
     pub(crate) async fn handle_accept(
         &mut self,
         accepted: io::Result<(TcpStream, SocketAddr)>,

@@ -9,20 +9,19 @@ use crate::{
     worker::pool::WorkerCommand,
 };
 
-/// The drain deadline divided by this value is the time reserved for the final snapshots.
+/// Fraction of the total shutdown time that is reserved for writing the final snapshots: 5 means one fifth.
 const SNAPSHOT_TIME_DIVISOR: u32 = 5;
 /// Minimum number of clients that each worker disconnects per second, so that a node with few clients drains
 /// quickly.
 const MIN_DISCONNECTS_PER_SECOND: u32 = 50;
-/// Maximum number of clients that each worker disconnects per second. In effect, this disconnects all clients
-/// at once.
+/// Upper bound on a worker's disconnect rate. It is high enough to disconnect all clients at once.
 const MAX_DISCONNECTS_PER_SECOND: u32 = 1_000_000;
 /// Delay before disconnecting clients, so that load balancers can notice that the node is shutting down.
 ///
 /// Clients disconnected earlier would be routed back to this node, which rejects them. Clients can keep
 /// chatting during the delay.
 const DEREGISTRATION_DELAY: Duration = Duration::from_secs(1);
-/// The deregistration delay is capped at the drain deadline divided by this value.
+/// Caps `DEREGISTRATION_DELAY` at a fraction of the total shutdown time: 10 means one tenth.
 const DEREGISTRATION_DELAY_DIVISOR: u32 = 10;
 /// Maximum time that draining continues after a second shutdown signal.
 const FORCED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,12 +79,14 @@ pub(crate) async fn drain(
     }
 }
 
-/// Returns the part of the drain deadline that is reserved for the final snapshots.
+/// Returns how much of the total shutdown time, `deadline`, is reserved for writing the final snapshots.
 pub(crate) fn snapshot_time(deadline: Duration) -> Duration {
     deadline / SNAPSHOT_TIME_DIVISOR
 }
 
-/// Returns how many clients a worker must disconnect per second to close `connections` in half of `time`.
+/// Returns the number of clients to disconnect per second so that `connections` are closed in half of `time`.
+///
+/// The result is clamped to the minimum and maximum rate.
 fn disconnect_rate(connections: u32, time: Duration) -> u32 {
     let half = (time.as_millis() / 2).max(1);
     let rate = (u128::from(connections) * 1000).div_ceil(half);

@@ -49,8 +49,8 @@ impl WorkerThread {
         }
     }
 
-    /// Applies the per-address connection limit to clients whose real address a gateway has reported. Rejects
-    /// the clients that exceed the limit.
+    /// Enforces the per-address connection limit for clients that connect through a WEBIRC gateway, using the
+    /// address that the gateway reported.
     pub(super) fn limit_gateway_clients(&mut self, now: Now) {
         for (id, address) in self.core.take_webirc_clients() {
             let Some(socket) = self.socket(id) else { continue };
@@ -88,8 +88,8 @@ impl WorkerThread {
         }
     }
 
-    /// Reads from a connection immediately. If the client is still registering, queues the read at a lower
-    /// priority instead.
+    /// Reads from a connection, or queues the read at a lower priority if the client has not completed IRC
+    /// registration.
     pub(super) fn read_or_queue(&mut self, id: ConnectionId, now: Now) {
         if self.socket(id).is_some() && self.core.is_registering(id) {
             self.newcomers.mark_readable(id);
@@ -186,8 +186,10 @@ impl WorkerThread {
         }
     }
 
-    /// Notifies the session layer of clients that disconnected while their session was being opened. This can
-    /// happen during a connection surge.
+    /// Detects clients that disconnected while their session was being opened, and notifies the session
+    /// layer.
+    ///
+    /// Such disconnects occur when many clients connect at once.
     fn detect_early_disconnects(&mut self) {
         let opened = self.core.take_opened();
         let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));

@@ -13,15 +13,17 @@ use chat_state::{
 
 use crate::memory::budget::MemoryBudget;
 
-/// Delay before requesting another snapshot of a shard if the previous request stored no messages.
+/// Delay before requesting another snapshot of a shard if the previous request has not persisted any
+/// messages.
 const SNAPSHOT_RETRY_MS: u64 = 1_000;
 
-/// Limits the memory that a worker uses for messages that are not yet stored in segments.
+/// Limits the memory that a worker uses for each shard's tail: the recent messages that have not been
+/// persisted yet.
 pub(crate) struct TailLimiter {
     store: Arc<SegmentStore>,
-    /// The size of a shard's unstored messages at which the worker stops accepting new messages.
+    /// Size of a shard's unpersisted messages, in bytes, at which the worker stops accepting new messages.
     pub(crate) limit_bytes: u64,
-    /// The size of a shard's unstored messages at which a snapshot is triggered.
+    /// Size of a shard's unpersisted messages, in bytes, at which a snapshot is requested to persist them.
     snapshot_threshold_bytes: u64,
     /// The latest snapshot request for each shard.
     last_requests: BTreeMap<ShardId, LastRequest>,
@@ -29,7 +31,7 @@ pub(crate) struct TailLimiter {
 
 struct LastRequest {
     at_ms: u64,
-    /// The position up to which the shard's messages were stored at the time of the request.
+    /// How far the shard's messages had been persisted when the snapshot was requested.
     stored_through: Position,
 }
 
@@ -43,8 +45,9 @@ impl TailLimiter {
         }
     }
 
-    /// Drops the messages that are stored in segments from the worker's memory. Fails if stored history has
-    /// been lost.
+    /// Frees the worker's in-memory copies of the messages that have been persisted.
+    ///
+    /// Fails if previously persisted messages are missing from storage.
     pub(crate) fn trim(&self, worker: &mut Worker) -> Result<(), HistoryError> {
         for (at, shard) in self.store.shards().enumerate() {
             let catalog = self.store.catalog(shard);
@@ -54,11 +57,11 @@ impl TailLimiter {
         Ok(())
     }
 
-    /// Returns the worker's shard with the most unstored messages in memory, if they exceed the snapshot
-    /// threshold.
+    /// Returns the shard to snapshot next: the one with the most unpersisted messages, if their size has
+    /// reached the threshold.
     ///
-    /// The threshold is 50 % higher on a node that does not normally write snapshots. Usually the leader
-    /// saves a snapshot before that threshold is reached.
+    /// Only shards for which `is_own` returns `true` are considered. If this node does not normally write
+    /// snapshots, the threshold is 50 % higher, so that the leader usually acts first.
     pub(crate) fn next_shard_to_snapshot(
         &mut self,
         worker: &Worker,

@@ -14,11 +14,12 @@ use crate::{
     replay_buffer::{Audience, FoundEvent},
 };
 
-/// Member count above which a channel is considered large. Every join, part or quit in a channel costs one
-/// line per member.
+/// Member count above which a channel is considered large.
+///
+/// Joins, parts and quits are expensive in a large channel, because each is sent to every member.
 pub const LARGE_CHANNEL_THRESHOLD: usize = 1_000;
-/// Approximate limit on the joins and parts that are replayed for a large channel. Above the limit, they are
-/// all omitted.
+/// Approximate maximum number of joins and parts to replay for a large channel. If there are more, none are
+/// replayed.
 const MAX_REPLAYED_MEMBERSHIP_CHANGES: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -26,8 +27,9 @@ pub struct Replay {
     pub gaps: Vec<Gap>,
     /// The missed events, in the order in which they must be sent to the client.
     pub events: Vec<ReplayedEvent>,
-    /// Users who shared a channel with the client and have disconnected, but whose QUIT has not been sent
-    /// yet. The QUIT follows when their nick is released.
+    /// Users who shared a channel with the client and have disconnected, but whose QUIT is still to be sent.
+    ///
+    /// The server sends a QUIT only once the user's nick has been released.
     pub pending_quits: BTreeSet<UserId>,
     /// Number of events that were read from the replay buffers, including those that are not shown to the
     /// client.
@@ -38,8 +40,9 @@ pub struct Replay {
 pub struct ReplayedEvent {
     pub shard: ShardId,
     pub event: Arc<Event>,
-    /// Position in the directory shard that the client has reached at this event. The event is rendered with
-    /// the nicks as of that position.
+    /// The position that the replay has reached in the directory shard (which stores users and their nicks).
+    ///
+    /// The event is rendered with the nicks that users had at that position.
     pub directory_at: Position,
 }
 
@@ -52,40 +55,53 @@ pub enum Gap {
     /// `oldest` is the position of the oldest event in the shard's replay buffer.
     Channel { channel: ChannelId, name: Arc<str>, oldest: Position },
     /// Events addressed to the user are missing: direct messages, invitations, or the user's own departure
-    /// from a channel. In the directory shard, the user's own nick change is missing.
+    /// from a channel.
+    ///
+    /// If `shard` is the directory shard (which stores users), the missing event is the user's own nick
+    /// change.
     Direct { shard: ShardId, oldest: Position },
 }
 
-/// Returns the events that `user` missed after the positions in `seen`.
+/// Returns the events that `user` missed while disconnected.
 ///
-/// A shard that is missing from `seen` is replayed from its start. Every state machine must have been applied
-/// up to its position in `seen`.
+/// `seen` holds the position of the last event that the client received from each shard. A shard without an
+/// entry is replayed from its start. `directory` (the shard that stores users) and `shards` must have applied
+/// at least the events in `seen`.
 ///
-/// Events that are still in the replay buffers are replayed exactly:
+/// # Events that are still in the replay buffers
+///
 /// - Channel events, direct messages with their echoes, TAGMSG and STATUSMSG are shown if the user was a
-///   member (of the required rank) at that position. Past membership is derived by undoing changes to the
+///   member at the time and had the required rank. Past membership is derived by undoing changes to the
 ///   current membership.
-/// - Changes of nick, away status, real name and account are shown if the two users shared a channel at that
-///   point of the merged order. A QUIT (`NickReleased`) is shown if they shared a channel when a shard
-///   removed the departed user (`Forgotten`).
-/// - A gap in a channel is reported only if an event of *that channel* was evicted. An idle client gets no
-///   gap just because the buffer has moved on. An evicted QUIT of a member counts as such an event if the
-///   client had only passed the preceding `Forgotten` event, which clients do not see.
+/// - Changes of nick, away status, real name and account are shown if the two users shared a channel at the
+///   time.
+/// - A disconnect takes two steps. Each shard removes the user from its channels (`Forgotten`, which clients
+///   do not see), and then the nick is released (`NickReleased`, shown as QUIT). The QUIT is shown if the two
+///   users shared a channel at the first step.
 /// - Joins and parts in a large channel are omitted if there are too many.
 ///
-/// Where the exact information is no longer available, these rules apply:
-/// - A node may deliver a nick change before a JOIN whose proposer had not seen the change yet. The change is
-///   ordered after the JOIN, unless the client reports the change's directory position or a later one. The
-///   client receives the position to report together with such a JOIN ([`may_have_user_changes`]).
+/// # Events that were evicted
+///
+/// - A gap in a channel is reported only if an event of *that channel* was evicted, so an idle client gets no
+///   gap just because the buffer has moved on. A member's evicted QUIT counts as such an event if the client
+///   had only reached the preceding `Forgotten` event.
 /// - A QUIT whose `Forgotten` event was evicted is shown. An evicted QUIT is detected only for the last 1,024
 ///   users who left.
-/// - A gap in a channel that no longer exists is reported as long as the user's departure from the channel is
-///   in the replay buffer. After that, the departure itself is reported as missing.
-/// - A gap is not reported if it contained only an invitation in a shard where the user never acted, or only
-///   the user's own messages to a channel that it was not in.
+/// - A gap in a deleted channel is reported as long as the user's departure from the channel is in the replay
+///   buffer. After that, the departure itself is reported as missing.
+/// - Two kinds of gap are not reported: one that contained only an invitation in a shard where the user never
+///   acted, and one that contained only the user's own messages to a channel that the user was not in.
+///
+/// # Order
 ///
 /// Events of different shards are merged by time, subject to causal order. An event comes after the directory
-/// events that its proposer had seen. A `NickReleased` comes after the `Forgotten` events that it lists.
+/// events that the node which proposed it had seen. A `NickReleased` comes after the `Forgotten` events that
+/// it lists.
+///
+/// The original order is not always known: a node may have delivered a nick change before a JOIN whose
+/// proposer had not seen the change yet. The replay puts the change after the JOIN, unless `seen` already
+/// covers the change. The client receives the directory position to report together with such a JOIN (see
+/// [`may_have_user_changes`]).
 pub fn replay<'a>(
     user: UserId,
     directory: &'a Directory,
@@ -113,7 +129,7 @@ pub fn replay<'a>(
     Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read: read }
 }
 
-/// Returns only the gaps that [`replay`] would report.
+/// Returns the missed events that can no longer be replayed. This is the `gaps` field of [`replay`]'s result.
 pub fn gaps<'a>(
     user: UserId,
     directory: &'a Directory,
@@ -127,16 +143,18 @@ pub fn gaps<'a>(
     gaps.into_iter().collect()
 }
 
-/// Returns whether any user changed visibly (nick, away status, QUIT, …) between the directory positions
-/// `after` and `up_to`.
+/// Returns whether any user changed visibly (nick, away status, QUIT, …) between the event positions `after`
+/// and `up_to`.
 ///
-/// Also returns `true` if events after `after` were evicted, since they may have included such a change.
+/// Also returns `true` if this is unknown because events were evicted from the replay buffer.
 pub fn may_have_user_changes(directory: &Directory, after: Position, up_to: Position) -> bool {
     let replay_buffer = directory.replay_buffer();
     after.0 + 1 < replay_buffer.oldest().0 || replay_buffer.has_user_change(after, up_to)
 }
 
-/// Returns whether `channel` is large and had too many joins and parts after `after` to replay them.
+/// Returns whether `channel` has too many joins and parts after position `after` to replay them.
+///
+/// Only channels with more than [`LARGE_CHANNEL_THRESHOLD`] members have such a limit.
 fn has_too_many_membership_changes(shard: &ChannelShard, channel: ChannelId, after: Position) -> bool {
     let is_large =
         shard.channel(channel).is_some_and(|channel| channel.members.len() > LARGE_CHANNEL_THRESHOLD);
@@ -148,8 +166,9 @@ fn has_too_many_membership_changes(shard: &ChannelShard, channel: ChannelId, aft
         )
 }
 
-/// Returns whether a nick change or the QUIT of `user`, a former channel member, may have been evicted after
-/// the directory position `seen`.
+/// Returns whether a nick change or QUIT of the former channel member `user` may be missing from the replay.
+///
+/// That is the case if such an event may have been evicted, and came after position `seen`.
 fn is_former_member_change_evicted(directory: &Directory, user: UserId, seen: Position) -> bool {
     last_evicted_change_of(directory, user).is_none_or(|last_evicted_change| last_evicted_change > seen)
 }
@@ -181,21 +200,24 @@ struct MembershipChange {
 struct ShardReplayState<'a> {
     shard: &'a ChannelShard,
     after: Position,
-    /// The events after position `after` that affect the resuming user or one of its channels.
+    /// The missed events that affect the resuming user or one of the user's channels.
     events: Vec<FoundEvent<'a>>,
-    /// Current position of the replay in this shard: the position just before the next event to replay.
+    /// The replay's progress in this shard: the position just before the next event to replay.
     cursor: Position,
-    /// Joins and parts of other users by user and channel, oldest first. Only covers users who appear in the
-    /// missed directory events.
+    /// The joins and parts of other users, oldest first, keyed by user and channel.
+    ///
+    /// Covers only the users with a missed change, such as a new nick.
     membership_changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>>,
 }
 
 /// The state of a replay in progress for one resuming user.
 struct ReplayState<'a> {
     user: UserId,
-    /// Position in the directory shard after which the replay starts.
+    /// The last event that the client has seen in the directory shard (which stores users and accounts). The
+    /// replay starts after it.
     directory_seen: Position,
-    /// The missed events of the directory shard that may have to be shown to the user.
+    /// The missed events that may be relevant to the user, from the directory shard (which stores users and
+    /// accounts).
     directory_events: Vec<FoundEvent<'a>>,
     shards: BTreeMap<ShardId, ShardReplayState<'a>>,
     membership: BTreeMap<ChannelId, ReplayMember>,
@@ -254,17 +276,17 @@ impl<'a> ReplayState<'a> {
         (view, gaps)
     }
 
-    /// Returns whether the client missed a change to its own user, such as a nick change, that has since been
-    /// evicted.
+    /// Returns whether the client missed a change to its own user (such as a new nick) that is no longer in
+    /// the replay buffer.
     fn is_own_change_evicted(&self, directory: &Directory) -> bool {
         last_evicted_change_of(directory, self.user).is_some_and(|last| last > self.directory_seen)
     }
 
-    /// Reconstructs the user's channel memberships in `shard` as of position `after`, by undoing later
+    /// Reconstructs which channels of `shard` the user was in at position `after`, by undoing all later
     /// events.
     ///
-    /// Also records the joins and parts of `changed_users`, the users who appear in the missed directory
-    /// events.
+    /// Also records when each of `changed_users` joined and left those channels. These are the users with a
+    /// missed change, such as a new nick.
     fn rewind(&mut self, shard: &'a ChannelShard, after: Position, changed_users: &BTreeSet<UserId>) {
         for id in shard.channels_of(self.user) {
             if let Some(member) = shard.channel(id).and_then(|channel| channel.member(self.user)) {
@@ -311,8 +333,9 @@ impl<'a> ReplayState<'a> {
         );
     }
 
-    /// Adds a gap to `gaps` for each of the user's channels in this shard that has evicted events. Adds
-    /// another if events addressed to the user were evicted.
+    /// Finds the events of one shard that the user missed and that are no longer in the replay buffer.
+    ///
+    /// Adds one entry to `gaps` for each affected channel, and one for events addressed directly to the user.
     fn find_gaps(&self, directory: &Directory, view: &ShardReplayState<'_>, gaps: &mut BTreeSet<Gap>) {
         let ShardReplayState { shard, after, .. } = *view;
         let directory_seen = self.directory_seen;
@@ -354,8 +377,8 @@ impl<'a> ReplayState<'a> {
         }
     }
 
-    /// Applies the rank changes in a `ModeChanged` event to the resuming user's membership, or reverts them
-    /// if `undo` is set.
+    /// Applies the user's own rank changes (such as `+o`) from a `ModeChanged` event, or reverts them if
+    /// `undo` is set.
     fn apply_mode_change(&mut self, event: &Event, undo: bool) {
         let EventKind::ModeChanged { channel, changes, .. } = &event.kind else { return };
         let Some(membership) = self.membership.get_mut(channel) else { return };
@@ -376,8 +399,10 @@ impl<'a> ReplayState<'a> {
         }
     }
 
-    /// Adds to `pending_quits` the users who left a shared channel before the replay starts and whose nick is
-    /// not released yet.
+    /// Adds to `pending_quits` the users who disconnected before the start of the replay, but whose QUIT is
+    /// still to be sent.
+    ///
+    /// Only users who shared a channel with the resuming user are added.
     fn add_earlier_pending_quits(&mut self, directory: &Directory) {
         for (user, closing) in directory.closing() {
             let forgotten =
@@ -523,11 +548,12 @@ impl<'a> ReplayState<'a> {
         })
     }
 
-    /// Returns whether `other` shared a channel with the resuming user when it was removed from `shard` at
-    /// position `at`.
+    /// Returns whether the disconnected user `other` shared a channel with the resuming user before the
+    /// replay.
     ///
-    /// Returns `false` if the removal is part of the replay itself, and `true` if the removal event was
-    /// evicted.
+    /// `at` is the position of the event that removed `other` from the channels of `shard`. If that event is
+    /// part of the replay, it is handled there and the result is `false`. If it was evicted, the result is
+    /// `true`.
     fn shared_channel_before_replay(&self, other: UserId, shard: ShardId, at: Position) -> bool {
         let Some(view) = self.shards.get(&shard) else { return false };
         if at > view.after && at >= view.shard.replay_buffer().oldest() {
@@ -544,7 +570,8 @@ impl<'a> ReplayState<'a> {
         }
     }
 
-    /// Returns whether the resuming user was in `channel` at position `at`, which precedes the replay.
+    /// Returns whether the resuming user was in `channel` at position `at`, which must be before the start of
+    /// the replay.
     fn was_in_channel(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
         let own = shard.replay_buffer().events_for(at, &BTreeSet::from([Audience::User(self.user)]));
         let next_change = own

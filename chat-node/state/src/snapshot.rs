@@ -50,17 +50,19 @@ pub(crate) fn encode(content: ContentType, value: &impl Serialize, expected_byte
     postcard::to_extend(value, start).expect("writing to memory does not fail")
 }
 
-/// Appends state that a later feature level introduced to an encoded snapshot.
+/// Appends `value` to an encoded snapshot. Used for state that was added after the snapshot format was
+/// defined.
 ///
-/// This needs no new format version, because binaries that do not support the level never read the snapshot.
+/// No new format version is needed. The value is tied to a feature level (a version of the log format), and
+/// binaries that do not support that level never read the snapshot.
 pub(crate) fn encode_extension(bytes: &mut Vec<u8>, value: &impl Serialize) {
     *bytes = postcard::to_extend(value, std::mem::take(bytes)).expect("writing to memory does not fail");
 }
 
-/// Decodes the next value that [`encode_extension`] appended, and advances `remaining` past it.
+/// Decodes the next value that [`encode_extension`] appended to a snapshot, and advances `remaining` past it.
 ///
-/// Returns the default value if `is_present` is false, which means that the snapshot's feature level predates
-/// the value.
+/// Pass `false` for `is_present` if the snapshot's format is too old to contain the value. The default value
+/// is then returned.
 pub(crate) fn decode_extension<T: DeserializeOwned + Default>(
     is_present: bool,
     remaining: &mut &[u8],
@@ -73,8 +75,9 @@ pub(crate) fn decode_extension<T: DeserializeOwned + Default>(
     Ok(taken)
 }
 
-/// Decodes a snapshot that starts with a shard's [`CommonState`]. Also returns the trailing bytes that
-/// [`encode_extension`] appended.
+/// Decodes a shard's snapshot, which must start with [`CommonState`].
+///
+/// Returns the state and the remaining bytes, which hold the values appended by [`encode_extension`].
 pub(crate) fn decode_state<T: DeserializeOwned>(
     wanted: ContentType,
     bytes: &[u8],

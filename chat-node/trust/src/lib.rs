@@ -75,8 +75,9 @@ impl<'a> Trust<'a> {
     }
 }
 
-/// Returns whether all of the system's CA files are readable. Some libraries fail on an unreadable file even
-/// if they do not need the system's CAs.
+/// Returns whether all of the system's CA files are readable.
+///
+/// Some libraries fail on an unreadable file, even if they do not need the system's CAs.
 pub fn can_read_system_cas() -> bool {
     rustls_native_certs::load_native_certs().errors.is_empty()
 }

@@ -8,7 +8,7 @@ use crate::ids::{FeatureLevel, UserId};
 pub enum Preference {
     /// Blocks direct messages from guests (user mode `R`).
     AccountsOnly,
-    /// Allows direct messages from the given guest, despite `AccountsOnly`.
+    /// Allows direct messages from the given guest, even if `AccountsOnly` blocks other guests.
     Accept(UserId),
     /// Blocks direct messages from users that match the given case-folded mask.
     Silence(String),
@@ -17,7 +17,7 @@ pub enum Preference {
 }
 
 impl Preference {
-    /// Lowest feature level that supports preferences.
+    /// The first feature level (log format version) that supports preferences.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 
     pub const MAX_ACCEPTED: usize = 100;

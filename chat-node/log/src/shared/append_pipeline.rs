@@ -23,10 +23,11 @@ use crate::{
     producer_sequence::{NO_STAMP, NotRegistered, Producer},
 };
 
-/// Maximum number of bytes appended to a shard before an append wakes all nodes, regardless of its hint.
+/// Maximum number of bytes appended to a shard before all nodes are notified of the new entries.
 ///
-/// A store retains entries for only two snapshots. Under heavy load, two snapshots can be taken before a
-/// sleeping node wakes up on its own, and the node would miss entries.
+/// Normally, only some nodes are notified, and the rest read the log periodically. The store keeps entries
+/// for only two snapshot intervals. Under heavy load, it could delete entries before those nodes have read
+/// them.
 const MAX_UNHINTED_BYTES: usize = 128 << 10;
 
 /// Batches this node's requests into appends to a shared log, with at most one append in flight per shard.
@@ -37,17 +38,18 @@ pub struct AppendPipeline {
     pipelines: Vec<ShardPipeline>,
     max_append_bytes: usize,
     next_append_number: u64,
-    /// The reason why the whole log is read-only, or `None` if it is writable. A read-only log still accepts
-    /// essential requests, such as those that free space.
+    /// The reason why the whole log is read-only, or `None` if it is writable.
+    ///
+    /// A read-only log still accepts a few essential requests, such as those that free space.
     read_only_reason: Option<RejectReason>,
 }
 
 #[derive(Debug, Default)]
 struct ShardPipeline {
     waiting: VecDeque<PendingRequest>,
-    /// The nodes to wake when the queued requests are appended. `None` wakes all nodes.
+    /// The nodes to notify of the new entry when the queued requests are appended. `None` means all nodes.
     hint: Option<Hint>,
-    /// Number of bytes appended since the last append that woke all nodes.
+    /// Number of bytes appended since all nodes were last notified of new entries.
     unhinted_bytes: usize,
     in_flight: Option<InFlightAppend>,
     /// The reason why this shard is read-only, or `None` if it is writable. Cleared when the in-flight append
@@ -66,7 +68,8 @@ struct ShardPipeline {
 #[derive(Clone, Copy, Debug)]
 struct CommittedAppend {
     index: Index,
-    /// The producer stamp (incarnation and sequence number) of the append's last stamped proposal.
+    /// The ID (sending process and sequence number) of the last proposal in the append. Node registrations
+    /// have no such ID and are ignored.
     last_stamp: ProducerStamp,
 }
 
@@ -75,17 +78,19 @@ struct CommittedAppend {
 struct InFlightAppend {
     number: u64,
     payload: Arc<[u8]>,
-    /// The first sequence number and the last producer stamp among the append's proposals. `None` if the
-    /// append contains only node registrations, which are not stamped.
+    /// The range of proposals in the append: the sequence number of the first, and the full ID of the last.
+    ///
+    /// `None` if the append contains only node registrations, which have no sequence numbers.
     stamp_range: Option<(u64, ProducerStamp)>,
     registrations: Vec<PendingRequest>,
     /// Whether the append is awaiting a response. If `false`, the append must be resent.
     is_awaiting_response: bool,
-    /// When an attempt first ended with an unknown outcome, or `None` if that has not happened.
+    /// The time when an attempt to send this append first ended with an unknown outcome, if ever.
     ///
-    /// Once this is set, a rejected retry is not final, because the earlier attempt may have been committed.
+    /// That attempt may have been committed, so the rejection of a later retry does not prove that the append
+    /// failed.
     in_doubt_since: Option<Duration>,
-    /// Whether the subscribers have been notified that the outcome of this append is unknown.
+    /// Whether the senders of the requests have been told that the outcome of this append is unknown.
     reported_in_doubt: bool,
 }
 
@@ -141,7 +146,7 @@ impl AppendPipeline {
         }
     }
 
-    /// Sets the incarnation (the ID of this run of the process) that the node received when it registered.
+    /// Sets the ID that this process was assigned when it registered as a node (its incarnation).
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         let open = self.producer.set_incarnation(incarnation);
         assert!(open.is_empty(), "a process has one incarnation in a shared log");
@@ -165,8 +170,10 @@ impl AppendPipeline {
         self.read_only_reason
     }
 
-    /// Makes `shard` read-only until its in-flight append is committed. Removes and returns the shard's
-    /// queued requests, except for essential requests.
+    /// Makes `shard` read-only until its in-flight append is committed.
+    ///
+    /// Removes and returns the shard's queued requests. Essential requests, such as those that free space,
+    /// stay queued.
     pub fn set_shard_read_only(
         &mut self,
         shard: ShardId,
@@ -177,21 +184,24 @@ impl AppendPipeline {
         pipeline.reject_queued(reason)
     }
 
-    /// Returns the reason why the first read-only shard is read-only, or `None` if no individual shard is.
-    /// Other shards may still accept requests.
+    /// Returns the reason why an individual shard is read-only, or `None` if no shard is.
+    ///
+    /// If several shards are read-only, returns the reason of the first. Other shards may still accept
+    /// requests.
     pub fn shard_read_only_reason(&self) -> Option<RejectReason> {
         self.pipelines.iter().find_map(|pipeline| pipeline.read_only_reason)
     }
 
-    /// Returns the time since which the outcome of the shard's in-flight append has been unknown, or `None`
-    /// if no append is in doubt.
+    /// Returns the time when the shard's in-flight append first ended with an unknown outcome, or `None` if
+    /// there is no such append.
     pub fn in_doubt_since(&self, shard: ShardId) -> Option<Duration> {
         self.pipelines[usize::from(shard.0)].in_flight.as_ref()?.in_doubt_since
     }
 
-    /// Returns the requests of the shard's in-flight append if its outcome is unknown.
+    /// Returns the requests of the shard's in-flight append if it is unknown whether the append was
+    /// committed.
     ///
-    /// Each request is returned only once, so that its subscriber is notified only once.
+    /// Each request is returned only once, so that its sender is notified only once.
     pub fn take_newly_in_doubt(&mut self, shard: ShardId) -> Vec<PendingRequest> {
         let in_flight = self.pipelines[usize::from(shard.0)].in_flight.as_mut();
         let Some(in_flight) =
@@ -209,8 +219,9 @@ impl AppendPipeline {
         .collect()
     }
 
-    /// Adds the nodes in `hint` to the set of nodes that the shard's next append will wake. Call this before
-    /// queueing the requests that the hint belongs to.
+    /// Adds the nodes in `hint` to those that are notified of the shard's next append.
+    ///
+    /// Call this before queueing the requests that these nodes should be notified of.
     pub fn add_hint(&mut self, shard: ShardId, hint: Hint) {
         match self.pipelines.get_mut(usize::from(shard.0)) {
             Some(ShardPipeline { hint: Some(earlier), .. }) => earlier.merge(&hint),
@@ -237,11 +248,10 @@ impl AppendPipeline {
         None
     }
 
-    /// Returns the next append to send for `shard`, which is either a retry or a new batch of queued
-    /// requests.
+    /// Returns the next append to send for `shard`: either a retry, or a new batch of queued requests.
     ///
-    /// Returns `None` if an append is awaiting a response or there is nothing to send. Requests that cannot
-    /// be sent because the node has not registered are added to `rejected`.
+    /// Returns `None` if there is nothing to send, or if the previous append is still awaiting a response.
+    /// Requests that cannot be sent because this node has not registered yet are moved to `rejected`.
     pub fn next_append(
         &mut self,
         shard: ShardId,
@@ -448,8 +458,9 @@ impl AppendPipeline {
 }
 
 impl ShardPipeline {
-    /// Returns the hint (the nodes to wake) for an append of `bytes` bytes. The hint is retained if requests
-    /// that did not fit into the append are still queued.
+    /// Returns the nodes to notify of the next append, whose size is `bytes`.
+    ///
+    /// The stored set of nodes is cleared, unless more requests are queued for a later append.
     fn take_hint(&mut self, bytes: usize) -> Hint {
         let hint = if self.waiting.is_empty() { self.hint.take() } else { self.hint.clone() };
         self.unhinted_bytes += bytes;

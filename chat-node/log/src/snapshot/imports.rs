@@ -11,10 +11,11 @@ use chat_entry::ids::ShardId;
 use super::{ChunkRef, SnapshotError, SnapshotMeta, SnapshotStore, format, io_error};
 
 impl SnapshotStore {
-    /// Starts a history import by writing a file that protects `chunks` from removal. Replaces any previous
-    /// import of the shard.
+    /// Starts importing a shard's message history, for example from a backup. Replaces any previous import of
+    /// the shard.
     ///
-    /// The first chunk must be the catalog. The chunks themselves may be written afterwards.
+    /// Writes a file that lists `chunks`, which protects them from garbage collection. The chunks themselves
+    /// may be written afterwards. The first chunk must be the catalog (the list of history segments).
     pub fn start_import(&self, meta: &SnapshotMeta, chunks: &[ChunkRef]) -> Result<(), SnapshotError> {
         let expected = self.incoming_snapshot(meta.shard);
         let _saving = self.lock(&expected);
@@ -25,8 +26,8 @@ impl SnapshotStore {
         )
     }
 
-    /// Returns the chunks listed in the shard's history import file, or an empty list if no import is in
-    /// progress.
+    /// Returns the chunks of the message history that is being imported into the shard, or an empty list if
+    /// no import is in progress.
     pub fn imported_chunks(&self, shard: ShardId) -> Result<Vec<ChunkRef>, SnapshotError> {
         let file = format::import_name(shard);
         match self.disk.read(&file) {
@@ -38,13 +39,15 @@ impl SnapshotStore {
         }
     }
 
-    /// Removes the shard's history import file. The next snapshot then removes the imported chunks that it
-    /// does not reference.
+    /// Ends the import of a shard's message history, by deleting the file that protects the imported chunks.
+    ///
+    /// The next snapshot deletes the imported chunks that it does not reference.
     pub fn finish_import(&self, shard: ShardId) -> Result<(), SnapshotError> {
         self.remove(&format::import_name(shard))
     }
 
-    /// Returns the names of all history import files and of the chunk files that they list.
+    /// Returns the names of the files that belong to unfinished history imports: each import's list of
+    /// chunks, and the chunks themselves.
     pub fn imported_files(&self) -> Result<BTreeSet<String>, SnapshotError> {
         let mut names = BTreeSet::new();
         for shard in self.files()?.keys().filter_map(|name| format::parse_import_name(name)) {

@@ -22,7 +22,7 @@ pub(super) struct Hello {
     pub(super) member: MemberId,
     pub(super) name: String,
     pub(super) advertised_address: String,
-    /// The member that the dialing node expects to reach, or `None` if any member is acceptable.
+    /// The cluster member that the sender expects to reach, or `None` if any member is acceptable.
     pub(super) expected_member: Option<MemberId>,
 }
 
@@ -57,14 +57,18 @@ impl Hello {
         postcard::from_bytes(rest).map_err(|error| format!("cannot decode the hello: {error}"))
     }
 
-    /// Returns whether the cluster of `other` has replaced the cluster of `self` through an unsafe recovery.
+    /// Returns whether the sender of `self` belongs to an old Raft cluster that the cluster of `other` has
+    /// replaced.
+    ///
+    /// A cluster is replaced by an unsafe recovery, which restarts it after a loss of quorum.
     pub(super) fn is_superseded_by(&self, other: &Self) -> bool {
         let lineage = |hello: &Self| hello.cluster.map(|cluster| ClusterId(cluster).lineage());
         self.cluster.is_some() && lineage(self) < lineage(other)
     }
 
-    /// Returns the reason why the two nodes must not connect, or `None` if they are compatible. The message
-    /// is meaningful on both nodes.
+    /// Returns the reason why the two nodes must not connect, or `None` if they are compatible.
+    ///
+    /// The message is worded so that either node can log it.
     pub(super) fn rejection_reason(&self, other: &Self) -> Option<String> {
         if self.room != other.room {
             return Some(format!("{self} belongs to room {:?}, {other} to room {:?}", self.room, other.room));

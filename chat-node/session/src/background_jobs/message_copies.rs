@@ -30,9 +30,9 @@ impl BackgroundJobs {
         requests
     }
 
-    /// Requests copies of the new direct messages from `source` to `dest`.
+    /// Adds to `requests` the commands that copy new direct messages from shard `source` to shard `dest`.
     ///
-    /// Returns `false` if messages remain because [`MAX_COPIES_PER_RUN`] was reached.
+    /// Returns `true` if all new messages are covered, and `false` if it stopped at [`MAX_COPIES_PER_RUN`].
     fn request_copies(
         &mut self,
         worker: &Worker,
@@ -66,5 +66,5 @@ impl BackgroundJobs {
     }
 }
 
-/// Maximum number of direct messages to copy in one run for each pair of shards.
+/// Maximum number of direct messages that one run of the background job copies from one shard to another.
 const MAX_COPIES_PER_RUN: usize = 256;

@@ -18,9 +18,9 @@ use crate::{
 };
 
 impl BackgroundJobs {
-    /// Returns requests to expire the sessions that have been disconnected for longer than the resume window.
+    /// Returns requests to expire the sessions whose clients have not reconnected within the resume timeout.
     ///
-    /// The time is measured by this node's monotonic clock.
+    /// The timeout is measured with this node's monotonic clock.
     pub(crate) fn expire_sessions(&mut self, worker: &Worker, now: Now) -> Vec<(ShardId, Request)> {
         let window_ms = worker.replicas.directory().settings().resume_window_ms;
         let mut since = BTreeMap::new();

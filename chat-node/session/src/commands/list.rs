@@ -68,8 +68,10 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Returns the channels that could match a LIST request: those it names exactly, or otherwise all
-    /// channels.
+    /// Returns the channels to search for a LIST request.
+    ///
+    /// If the request lists channel names without wildcards, these are the listed channels. Otherwise they
+    /// are all channels.
     fn list_candidates<'a>(
         &'a self,
         request: &ListRequest<'a>,

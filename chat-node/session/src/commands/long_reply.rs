@@ -14,18 +14,20 @@ pub(crate) struct LongReply {
     truncated: bool,
 }
 
-/// Maximum work for one command, measured in characters processed or the equivalent.
+/// Maximum number of work units that one command may use. A unit is about the cost of processing one
+/// character.
 ///
 /// This much work takes a few milliseconds, during which the worker thread serves no other client.
 const MAX_WORK_PER_COMMAND: usize = 1 << 20;
 
-/// The amount of work that a command may still do, starting at [`MAX_WORK_PER_COMMAND`].
+/// The number of work units that a command has left. It starts at [`MAX_WORK_PER_COMMAND`], and keeps a
+/// search from blocking the worker thread.
 pub(super) struct WorkBudget(Cell<usize>);
 
 impl WorkBudget {
-    /// Cost of examining one user or channel.
+    /// Work units charged for examining one user or channel.
     pub(super) const SCAN_COST: usize = 32;
-    /// Cost of writing one reply line.
+    /// Work units charged for writing one reply line.
     pub(super) const LINE_COST: usize = 192;
 
     pub(super) fn new() -> Self {
@@ -48,7 +50,7 @@ impl LongReply {
         !self.truncated && self.add(write)
     }
 
-    /// Marks the reply as truncated if `budget` is exhausted, since there may be more matches.
+    /// Marks the reply as truncated if the search used up its work `budget` and may have missed matches.
     pub(super) fn mark_truncated_if_exhausted(mut self, budget: &WorkBudget) -> Self {
         self.truncated |= budget.0.get() == 0;
         self
@@ -79,7 +81,7 @@ impl<Who> Request<'_, Who> {
 
     /// Creates a buffer for a NAMES reply.
     ///
-    /// It is 50 % larger than for other replies, because a client cannot request a member list in parts.
+    /// The buffer is 50 % larger than for other replies, because NAMES has no pagination.
     pub(super) fn new_names_reply(&self) -> LongReply {
         let capacity = self.reply_capacity();
         LongReply { capacity: capacity + capacity / 2, ..self.new_long_reply() }

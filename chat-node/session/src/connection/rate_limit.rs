@@ -71,8 +71,9 @@ impl TokenBucket {
         enough
     }
 
-    /// Deducts the cost of `commands` extra commands after an expensive command has run. Later commands wait
-    /// for the refill.
+    /// Charges an expensive command for the cost of `commands` additional commands, after it has run.
+    ///
+    /// The balance may become negative, which delays later commands until the bucket has refilled.
     pub(crate) fn charge(&mut self, commands: usize) {
         self.millitokens = self.millitokens.saturating_sub_unsigned(commands as u64 * 1000);
     }

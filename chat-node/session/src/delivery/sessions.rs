@@ -12,8 +12,9 @@ use chat_state::{
 use crate::{close::CloseReason, lines::Body, worker::Worker};
 
 impl Worker {
-    /// Updates this worker's connections after a session event. `is_from_this_node` is whether this node
-    /// submitted the proposal.
+    /// Updates this worker's connections after a session was opened, moved to another connection, or closed.
+    ///
+    /// `is_from_this_node` is `true` if this node submitted the request that caused the event.
     pub(super) fn handle_session_event(
         &mut self,
         shard: ShardId,
@@ -63,7 +64,7 @@ impl Worker {
         }
     }
 
-    /// Closes the connection of a session that has been closed in the log, if this worker serves it.
+    /// Handles the end of a session by closing its connection, if the connection is on this worker.
     fn on_session_closed(&mut self, session: SessionId, reason: &str) {
         let Some(id) = self.connections.of_session(session) else { return };
         self.unbind(id);

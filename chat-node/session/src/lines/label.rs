@@ -18,7 +18,7 @@ struct PendingResponse {
     id: u32,
     label: String,
     style: ResponseMode,
-    /// Number of proposal results that the command is still waiting for.
+    /// Number of log writes that the command has submitted and whose results have not arrived yet.
     outstanding_results: usize,
     replied: bool,
     /// Whether the reply is already a batch, such as `chathistory`, and needs no `labeled-response` batch
@@ -61,17 +61,19 @@ impl LabeledResponses {
         self.open.retain(|label| label.id != id);
     }
 
-    /// Stops tracking a response that will be sent later, and returns the client's label.
+    /// Stops tracking response `id` because the reply will be sent later, and returns the client's label.
     ///
-    /// Nothing must have been written yet. Pass the label to [`Self::begin`] when the reply is ready.
+    /// Must be called before any part of the reply is written. Pass the label to [`Self::begin`] when the
+    /// reply is ready.
     pub(crate) fn postpone(&mut self, id: u32) -> Option<String> {
         let at = self.open.iter().position(|label| label.id == id)?;
         Some(self.open.swap_remove(at).label)
     }
 
-    /// Marks the response as already being one complete batch.
+    /// Marks response `id` as already being a complete batch.
     ///
-    /// The label is then put on that batch's opening line, instead of wrapping it in another batch.
+    /// The label is then added to that batch's opening line, and no `labeled-response` batch is wrapped
+    /// around it.
     pub(crate) fn set_own_batch(&mut self, id: u32) {
         if let Some(label) = self.find(id) {
             label.has_own_batch = true;
@@ -89,8 +91,8 @@ impl LabeledResponses {
 
     /// Writes the buffered reply lines to `out` after a command's handler has returned.
     ///
-    /// `remaining` is the number of proposal results that are still outstanding. `single` is whether those
-    /// results will produce just one line in total.
+    /// `outstanding_results` is the number of log writes that the command is still waiting for.
+    /// `is_single_line` is `true` if their results will add only one reply line in total.
     pub(crate) fn finish_command(
         &mut self,
         id: u32,
@@ -125,8 +127,9 @@ impl LabeledResponses {
         self.close_if_complete(id, server, out);
     }
 
-    /// Returns the tag to put on a reply line, and marks the command as replied to. The caller must send that
-    /// line.
+    /// Returns the `label` or `batch` tag for the next line of response `id`.
+    ///
+    /// The command then counts as answered, so the caller must send that line.
     pub(crate) fn tag_for_reply(&mut self, id: u32) -> Option<LabelTag> {
         let label = self.find(id)?;
         label.replied = true;
@@ -138,7 +141,8 @@ impl LabeledResponses {
         })
     }
 
-    /// Records that one of the command's proposals has completed, and closes the response after the last one.
+    /// Records that one of the command's log writes has completed. After the last one, ends the labeled
+    /// response.
     pub(crate) fn complete_request(&mut self, id: u32, server: &str, out: &mut Vec<u8>) {
         if let Some(label) = self.find(id) {
             label.outstanding_results = label.outstanding_results.saturating_sub(1);

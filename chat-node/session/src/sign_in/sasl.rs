@@ -16,8 +16,9 @@ use crate::{
 const MAX_CHUNK_BYTES: usize = 400;
 /// Maximum size of a Base64-encoded SASL message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4 * MAX_CHUNK_BYTES;
-/// Maximum size of a Base64-encoded OAUTHBEARER message, in bytes. The limit is higher because a token may
-/// list all of a user's groups.
+/// Maximum size of a Base64-encoded OAUTHBEARER message, in bytes.
+///
+/// It is higher than for other SASL mechanisms, because a token may list all of a user's groups.
 const MAX_BEARER_MESSAGE_BYTES: usize = 40 * MAX_CHUNK_BYTES;
 
 impl<Who> Request<'_, Who> {
@@ -136,10 +137,10 @@ impl<Who> Request<'_, Who> {
         Some(())
     }
 
-    /// Checks that the SASL authorization identity is empty, the account name or the client's nick, which
-    /// some clients send.
+    /// Checks that the SASL authorization identity (`authzid`) does not refer to another user.
     ///
-    /// Otherwise sends `ERR_SASLFAIL` and returns `false`.
+    /// It may be empty, the account name, or the client's nick, which some clients send. For any other value,
+    /// sends `ERR_SASLFAIL` and returns `false`.
     fn check_authzid(&mut self, authzid: &str, account: &str) -> bool {
         let is_own = authzid.is_empty()
             || casemap::eq_ignore_case(authzid, account)

@@ -59,11 +59,11 @@ impl Claims {
         Ok(())
     }
 
-    /// Returns the facts (hashed claim values) that sign-in rules are matched against.
+    /// Hashes the user's claims into [`Fact`]s, which the sign-in rules are matched against.
     ///
-    /// Facts about the email address are always included, so that adding an email rule later does not force
-    /// users to sign in again. Other facts are included only if they are in `wanted`. `names` lists the
-    /// claims that the rules refer to.
+    /// `names` lists the claims that the rules refer to, and `wanted` lists the facts that the rules test
+    /// for. Other facts are omitted. The exception is the email address, which is always included so that a
+    /// new email rule does not force users to sign in again.
     pub(super) fn facts(&self, names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
         let (mut facts, mut others) = (BTreeSet::new(), Vec::new());
         if let Some((email, domain)) =

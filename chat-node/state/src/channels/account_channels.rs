@@ -19,23 +19,27 @@ use crate::{
     small_map::SmallMap,
 };
 
-/// The channel list of each account, keyed by account and then by case-folded channel name. Stored from
-/// feature level [`AccountNumber::SINCE`] on.
+/// The channels that each account has joined, keyed by account and then by case-folded channel name.
+///
+/// Only stored once the feature level (the log format version) has reached [`AccountNumber::SINCE`].
 pub(super) type AccountChannels = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
 
-/// An entry in an account's channel list.
+/// A channel that an account has joined, with the account's permission to rejoin it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct AccountChannel {
-    /// The ID of the joined channel. The exemptions do not apply to a later channel with the same name.
+    /// The ID of the joined channel. A channel that is recreated under the same name has a new ID, so
+    /// permissions do not carry over.
     channel: ChannelId,
     #[serde(deserialize_with = "crate::shared_text::deserialize")]
     name: Arc<str>,
     joined: Position,
-    /// The position at which the account was last exempted from `+i`. The exemption is void if `+i` was set
-    /// again later.
+    /// The event position at which the account was last allowed to bypass invite-only mode (`+i`).
+    ///
+    /// Setting `+i` again after this position revokes the permission.
     invite_exempt_at: Option<Position>,
-    /// The position at which the account was last exempted from `+k`. The exemption is void if a key was set
-    /// later.
+    /// The event position at which the account was last allowed to bypass the channel key (`+k`).
+    ///
+    /// Setting a key after this position revokes the permission.
     key_exempt_at: Option<Position>,
 }
 
@@ -82,8 +86,10 @@ impl ChannelShard {
         }
     }
 
-    /// Adds a channel to the account's channel list, or refreshes its entry. The given `+i` and `+k`
-    /// exemptions are added to the account's existing ones.
+    /// Adds `channel` to the account's list of joined channels, or updates the existing entry.
+    ///
+    /// `exemptions` says whether the account may rejoin without an invitation (`+i`) or key (`+k`).
+    /// Exemptions that the account already has are kept.
     pub(super) fn add_account_channel(
         &mut self,
         account: AccountNumber,
@@ -114,8 +120,10 @@ impl ChannelShard {
         }
     }
 
-    /// Records the exemptions of a new member who joined without satisfying `+i` or `+k`. This is rare: such
-    /// a member was admitted by a mask list or a rank.
+    /// Records that `user` joined `channel` without the invitation (`+i`) or key (`+k`) that it requires.
+    ///
+    /// Does nothing if the user met both requirements. Joining without them is rare: it takes a matching mask
+    /// or a channel rank.
     pub(super) fn record_exemptions_at_join(
         &mut self,
         user: UserId,
@@ -132,8 +140,10 @@ impl ChannelShard {
         }
     }
 
-    /// Adds a channel that `user` is a member of to the account's channel list, with the user's `+i` and `+k`
-    /// exemptions.
+    /// Adds `channel`, which `user` is a member of, to the account's list of joined channels.
+    ///
+    /// If the user may bypass the channel's invite-only mode (`+i`) or key (`+k`), the account gets the same
+    /// permission.
     pub(super) fn copy_membership_to_account(
         &mut self,
         account: AccountNumber,

@@ -149,8 +149,9 @@ impl ChannelShard {
 
     /// Applies an INVITE command.
     ///
-    /// Any member may invite, unless `+i` restricts it to half-operators and higher ranks. Only invitations
-    /// from those ranks are stored and override `+i` and bans.
+    /// In an invite-only (`+i`) channel, the sender must be at least a half-operator. In other channels, any
+    /// member may invite. An invitation overrides `+i` and bans only if the sender is at least a
+    /// half-operator; other invitations are not stored.
     pub(super) fn invite(
         &mut self,
         (user, directory_position): (UserId, Position),
@@ -188,8 +189,10 @@ impl ChannelShard {
         })
     }
 
-    /// Removes a member because of a PART or KICK. Saves the membership state for event replay, and removes
-    /// the channel from the channel list of the member's account.
+    /// Removes a member because of a PART or KICK.
+    ///
+    /// Also removes the channel from the account's list of joined channels. The member's state is saved, so
+    /// that missed events can be replayed later.
     fn remove_parted_or_kicked_member(&mut self, channel: ChannelId, user: UserId) {
         let member = self.channel(channel).and_then(|channel| channel.member(user)).copied();
         let at = self.state.common.next_position();
@@ -209,8 +212,10 @@ impl ChannelShard {
         self.remove_channel_if_unused(channel);
     }
 
-    /// Creates a channel and returns its ID. The ID contains the position of the next event, and `nth`
-    /// distinguishes channels that the same event creates.
+    /// Creates a channel and returns its ID. `folded` is the case-folded `name`.
+    ///
+    /// The ID is derived from the position of the event that creates the channel. If one event creates
+    /// several channels, `ordinal` tells them apart.
     pub(super) fn create_channel(&mut self, name: &str, folded: String, nth: u16) -> ChannelId {
         let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), ordinal: nth };
         let channel = Channel::new(id, name, self.state.common.time_ms);
@@ -221,8 +226,11 @@ impl ChannelShard {
 
     /// Removes a channel and its history if the channel has no members.
     ///
-    /// The channel stays if it is declared in the settings, registered, awaiting a deletion deadline, or
-    /// retained for a disconnected member.
+    /// An empty channel is kept in these cases:
+    ///
+    /// - It is declared in the room's settings, or was removed from them and is awaiting deletion.
+    /// - It is registered.
+    /// - Its last member lost the connection and may return.
     pub(super) fn remove_channel_if_unused(&mut self, channel: ChannelId) {
         let is_kept = self.is_retained_for_absent_member(channel)
             || self.registration(channel).is_some()

@@ -55,8 +55,9 @@ pub struct Snapshot {
 #[derive(Serialize, Deserialize)]
 enum ReplayEvent<E> {
     Whole(E),
-    /// A placeholder for a message that is stored in a history chunk at the same position. Used only below
-    /// feature level 5.
+    /// A placeholder for a message that the snapshot already contains as part of the message history.
+    ///
+    /// Used only in the legacy history format (below feature level 5).
     InHistory,
 }
 
@@ -123,37 +124,43 @@ impl Snapshot {
         bytes
     }
 
-    /// Returns the filter that decides which stored messages are still part of history. Returns `None` below
-    /// feature level 5, which has no segments.
+    /// Returns the filter that tells which stored messages have neither expired nor been deleted.
+    ///
+    /// Returns `None` if the shard uses the legacy history format (below feature level 5), which has no
+    /// segments.
     pub fn retention(&self) -> Option<Retention> {
         let History::Summarized(summaries) = &self.history else { return None };
         let common = &self.state.common;
         Some(Retention::new(summaries, common.position, common.time_ms, common.history_limits().max_bytes))
     }
 
-    /// Returns the position up to which messages are stored only in segments and no longer in memory.
+    /// Returns the position up to which messages have been persisted and dropped from memory.
     pub fn stored_through(&self) -> Position {
         self.tail.after
     }
 
-    /// Returns the messages that are not yet in a segment, ordered by conversation and then position. May
-    /// include messages that have since expired or been deleted.
+    /// Returns the recent messages that have not been persisted yet, ordered by conversation and then by
+    /// position.
+    ///
+    /// May include messages that have since expired or been deleted.
     pub fn tail(&self) -> impl Iterator<Item = (ConversationKey, &Record)> {
         let conversations = self.tail.conversations.iter();
         conversations.flat_map(|(key, records)| records.iter().map(|record| (*key, record)))
     }
 
-    /// Encodes the messages after position `after` into chunks of about `chunk_bytes`, in the format used
-    /// below feature level 5.
+    /// Encodes the messages after position `after` in the legacy history format (below feature level 5).
     ///
-    /// Returns each chunk with the position of its last message. Returns no chunks from feature level 5 on.
+    /// Returns chunks of about `chunk_bytes`, each with the position of its last message. The result is empty
+    /// if the shard no longer uses the legacy format.
     pub fn encode_legacy_history(&self, after: Position, chunk_bytes: usize) -> Vec<(Position, Vec<u8>)> {
         let History::Legacy(legacy) = &self.history else { return Vec::new() };
         legacy.encode_chunks(after, chunk_bytes)
     }
 
-    /// Returns the position of the oldest message and the total size of the history in bytes. Returns `None`
-    /// if the history is empty, and from feature level 5 on.
+    /// Returns the position of the oldest message and the total size in bytes of the legacy history (below
+    /// feature level 5).
+    ///
+    /// Returns `None` if the history is empty or no longer uses the legacy format.
     pub fn legacy_history_extent(&self) -> Option<(Position, u64)> {
         let History::Legacy(legacy) = &self.history else { return None };
         Some((legacy.oldest()?, legacy.records().map(Record::bytes).sum()))
@@ -189,8 +196,9 @@ impl ChannelShard {
 
     /// Restores a shard from an encoded snapshot.
     ///
-    /// Below feature level 5, `chunks` must contain every message in history, in any order. From level 5 on,
-    /// `chunks` is ignored and all messages are read from segments.
+    /// If the snapshot uses the legacy history format (below feature level 5), `chunks` must contain all of
+    /// its messages, in any order. Otherwise `chunks` is ignored, because the messages are read from history
+    /// segments.
     pub fn restore<'a>(state: &[u8], chunks: impl Iterator<Item = &'a [u8]>) -> Result<Self, RestoreError> {
         type Stored = (State, Position, Vec<ReplayEvent<Arc<Event>>>, Vec<ConversationIndex>);
         let ((mut state, oldest, events, index), mut added): (Stored, _) =

@@ -16,20 +16,22 @@ use crate::{
 /// The special away message of a client that is connected but unattended, such as a phone app in the
 /// background.
 ///
-/// Such a session neither makes its user away nor prevents the user from being away.
+/// Such a session is ignored when deciding whether its user is away.
 pub const BACKGROUND_AWAY_MESSAGE: &str = "*";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct AwaySessions {
     messages: BTreeMap<SessionId, String>,
-    /// Users who became away when their last active session closed, each with that session. The change still
-    /// has to be announced in a separate event.
+    /// Users who became away when their last active session closed, and for whom this has not been announced
+    /// yet. The value is the closed session.
     unannounced: BTreeMap<UserId, SessionId>,
 }
 
 impl Directory {
-    /// Copies each user's away message to all of its sessions. Called once, when the feature level reaches
-    /// [`AccountNumber::SINCE`].
+    /// Migrates from per-user to per-session away status, by copying each user's away message to all of the
+    /// user's sessions.
+    ///
+    /// Called once, when the feature level (the log format version) reaches [`AccountNumber::SINCE`].
     pub(super) fn copy_away_to_sessions(&mut self) {
         for user in self.state.users.values() {
             let Some(message) = &user.away else { continue };
@@ -61,8 +63,8 @@ impl Directory {
         self.set_user_away(user, effective)
     }
 
-    /// Returns the away message that results from the user's sessions, or `None` if the user should not be
-    /// away.
+    /// Derives the user's away message from the away status of all of the user's sessions. Returns `None` if
+    /// the user is not away.
     fn effective_away_message(&self, user: UserId) -> Option<String> {
         let found = self.user(user)?;
         let messages = found.sessions.iter().map(|session| self.away.messages.get(session));
@@ -82,8 +84,9 @@ impl Directory {
         Ok((Some(user), EventKind::AwayChanged { user, prefix, message }))
     }
 
-    /// Removes the away status of a closed session. If that leaves the user away, queues the change to be
-    /// announced.
+    /// Removes the away status of a closed session.
+    ///
+    /// If the remaining sessions now make the user away, queues an announcement of that change.
     pub(super) fn remove_session_away(&mut self, user: UserId, session: SessionId) {
         self.away.messages.remove(&session);
         if self.user(user).is_some_and(|found| found.away.is_none())
@@ -95,8 +98,10 @@ impl Directory {
         }
     }
 
-    /// Returns the users whose change to away has not been announced yet, each with the session whose closing
-    /// caused the change.
+    /// Returns the users who became away because a session closed, and for whom this has not been announced
+    /// yet.
+    ///
+    /// Each user is paired with the closed session.
     pub fn unannounced_away(&self) -> impl Iterator<Item = (UserId, SessionId)> + '_ {
         self.away.unannounced.iter().map(|(user, session)| (*user, *session))
     }

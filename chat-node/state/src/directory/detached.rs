@@ -10,20 +10,22 @@ use crate::{
     settings::ResourceBounds,
 };
 
-/// The feature level from which all addresses in an IPv6 /64 count as one address, as they do for the
-/// connection limit.
+/// The first feature level (log format version) at which all addresses of an IPv6 /64 count as one client
+/// address, as they do for the connection limit.
 const IPV6_GROUPING_SINCE: FeatureLevel = FeatureLevel(3);
 
-/// One address may use at most 1/64 of the free slots for detached sessions.
+/// Share of the free slots for detached (disconnected but resumable) sessions that one client address may
+/// use: 64 means 1/64.
 ///
-/// The per-address limit thus shrinks as the slots fill up, which leaves slots for other addresses.
+/// The limit per address shrinks as the slots fill up, which leaves slots for other addresses.
 const FREE_SLOTS_DIVISOR: usize = 64;
 
-/// The sessions that have lost their connection, with a count per client address.
+/// Tracks detached sessions (disconnected, but still resumable), and limits their number in total and per
+/// client address.
 ///
-/// If the limits are reached, a session is closed when it loses its connection. An already detached session
-/// is never evicted to make room: its client was promised the resume window, and one address could otherwise
-/// evict the sessions of others.
+/// If a limit is reached, a session that loses its connection is closed instead. Sessions that are already
+/// detached are never evicted. Their clients were promised time to resume, and eviction would let one address
+/// push out the sessions of others.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DetachedSessions {
     level: FeatureLevel,
@@ -32,7 +34,8 @@ pub(super) struct DetachedSessions {
     by_address: BTreeMap<AddressKey, usize>,
 }
 
-/// The key for the per-address limit: an IP address or IPv6 network, or else the user's host string.
+/// Identifies a client for the limit on sessions per address: an IP address, an IPv6 network, or a host
+/// string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum AddressKey {
     Address(IpAddr),
@@ -40,8 +43,10 @@ enum AddressKey {
 }
 
 impl DetachedSessions {
-    /// Builds the index of detached sessions from the directory's state. The feature level determines how
-    /// addresses are grouped.
+    /// Builds the index of detached (disconnected but resumable) sessions from the replicated `state`.
+    ///
+    /// The state's feature level (log format version) determines whether IPv6 addresses are grouped by
+    /// network.
     pub(super) fn from_state(state: &State, hosts: &HiddenHosts) -> Self {
         let mut detached = Self { level: state.common.level, ..Self::default() };
         for (id, session) in state.sessions.iter().filter(|(_, session)| session.is_detached()) {
@@ -134,7 +139,7 @@ mod tests {
         assert!(detached.has_capacity("2001:db8:0:1:ffff::2", &bounds));
     }
 
-    /// However many sessions a few addresses detach, another address still gets a slot.
+    /// Checks that a few client addresses cannot use up all slots for detached sessions.
     #[test]
     fn a_few_addresses_cannot_take_all_detached_sessions() {
         let bounds = bounds(128, 1_000);

@@ -10,15 +10,17 @@ use crate::{
     outcome::{Outcome, Refusal},
 };
 
-/// Maximum number of ended node registrations that are remembered, so that a delayed duplicate is not
-/// mistaken for a new registration.
+/// Maximum number of past node registrations to remember.
+///
+/// They are used to recognize a delayed duplicate of a registration request, which would otherwise look like
+/// a new registration.
 const MAX_ENDED_INCARNATIONS: usize = 256;
 
 impl Directory {
-    /// Registers a chat node, and ends any earlier registration of the same member.
+    /// Registers a chat node, replacing any earlier registration of the same `member`.
     ///
-    /// A duplicate registration returns `Repeated`. The node can then look up the original result with
-    /// [`Directory::incarnation_of`].
+    /// A retry with the same `nonce` returns `Repeated`. The node can then look up the ID that it was
+    /// assigned with [`Directory::incarnation_of`].
     pub(super) fn register_node(
         &mut self,
         member: MemberId,
@@ -50,10 +52,11 @@ impl Directory {
         Ok((None, EventKind::NodeRegistered { incarnation, detached }))
     }
 
-    /// Prepares a restored state to continue in the log of a new room, after `index`.
+    /// Prepares a state that was restored from a backup for use in a new room.
     ///
-    /// Unregisters all nodes of the old room and clears their failure tolerance setting. Their sessions are
-    /// detached and can be resumed.
+    /// The new room's log continues after `index`, and `lineage` is its generation number. All nodes of the
+    /// old room are unregistered, and the setting for tolerated node failures is cleared. The sessions of
+    /// those nodes are marked as disconnected and can be resumed.
     pub fn move_to_new_log(&mut self, index: Index, lineage: Lineage) {
         for incarnation in self.state.nodes.keys().copied().collect::<Vec<_>>() {
             self.end_incarnation(incarnation);
@@ -69,11 +72,11 @@ impl Directory {
         Ok(self.end_incarnation(incarnation))
     }
 
-    /// Unregisters a node incarnation and detaches all of its sessions. Returns the detached sessions.
+    /// Unregisters a node process (an incarnation), so that its further proposals are rejected.
     ///
-    /// The directory rejects further proposals from the incarnation. Even sessions that cannot resume are
-    /// detached, so that their users do not vanish when a node dies. The limits on detached sessions are
-    /// ignored, because the clients are not at fault.
+    /// Marks all of the node's sessions as disconnected, and returns them. This includes sessions that cannot
+    /// be resumed, so that their users do not vanish when a node dies. The limits on disconnected sessions do
+    /// not apply, because the clients are not at fault.
     fn end_incarnation(&mut self, incarnation: Incarnation) -> Vec<SessionId> {
         let Some(node) = self.state.nodes.remove(&incarnation) else { return Vec::new() };
         self.state.common.producers.drop_node(incarnation);

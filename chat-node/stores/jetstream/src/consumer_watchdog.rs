@@ -10,11 +10,12 @@ use crate::{connection::Connection, connections::Connections, error::ApiError};
 #[derive(Default)]
 pub(crate) struct ConsumerWatchdog(Mutex<StallState>);
 
-/// What the watchdog has observed since the reader last made progress.
+/// The state that the watchdog uses to detect a stalled consumer. It is reset whenever the log reader makes
+/// progress.
 #[derive(Clone, Copy, Default)]
 struct StallState {
     processed_sequence: u64,
-    /// The stream's last sequence number at the time the watchdog last queried the stream's leader.
+    /// The stream's last sequence number when the watchdog last checked for undelivered messages.
     checked_sequence: u64,
     /// Sequence number of a message that the consumer has not delivered yet, and the time when the watchdog
     /// noticed it.
@@ -22,10 +23,10 @@ struct StallState {
 }
 
 impl ConsumerWatchdog {
-    /// Checks whether the consumer is stuck, and if so tells the reader to replace it.
+    /// Checks whether the JetStream consumer is stuck, and if so tells the log reader to recreate it.
     ///
-    /// Called on every heartbeat with the stream's last sequence number. Sends no request while the reader
-    /// makes progress or the stream is unchanged.
+    /// Called on every heartbeat with the stream's last sequence number. The server is queried only if the
+    /// stream has changed and the reader has made no progress.
     pub(crate) async fn check(
         &self,
         connections: &Connections,

@@ -29,7 +29,7 @@ use crate::{
 /// node dead much earlier.
 const COUNTER_RETENTION: Duration = Duration::from_secs(120);
 
-/// Marker that a chat node sends instead of its heartbeat counter when it shuts down.
+/// The text that a chat node sends in place of its heartbeat counter to announce that it is shutting down.
 const LEAVE_MARKER: &str = "leaves";
 
 pub(crate) struct Heartbeats {
@@ -47,8 +47,8 @@ struct State {
     own_counter: u64,
     /// Number of times that this chat node has subscribed to heartbeats.
     ///
-    /// This number is added to every peer's counter. Peers therefore appear alive after a reconnect, when
-    /// this node may have missed their heartbeats.
+    /// It is added to every peer's heartbeat counter, so a new subscription counts as a heartbeat from each
+    /// peer. Otherwise, heartbeats missed during a reconnect would make the peers appear dead.
     subscription_count: u64,
 }
 
@@ -151,7 +151,7 @@ impl State {
 
 /// The stream message that records which chat node is the room's leader.
 struct LeaderRecord {
-    /// The leader's incarnation (the ID of its process) as text. Empty if there is no leader.
+    /// The ID of the leader's process (its incarnation), as text. Empty if there is no leader.
     incarnation: String,
     /// Stream sequence number of the record, or 0 if the stream contains no leader record.
     sequence: u64,

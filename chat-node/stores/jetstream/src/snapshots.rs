@@ -52,16 +52,18 @@ struct SnapshotManifest {
     index: Index,
     /// Stream sequence number of the last entry that the snapshot covers.
     sequence: u64,
-    /// Stream sequence number of the last entry that the previous snapshot covers, or 0 if there was no
-    /// previous snapshot. Earlier entries are purged.
+    /// Stream sequence number of the oldest log entry to keep. Earlier entries are purged.
+    ///
+    /// It is the last entry that the previous snapshot covers, or 0 if there was no previous snapshot.
     oldest_retained_sequence: u64,
     /// Name of the stored object that contains the encoded snapshot.
     object_name: String,
     /// Length of the encoded snapshot in bytes.
     size_bytes: u64,
     chunks: Vec<ChunkRef>,
-    /// Names of the objects that only the previous snapshot uses. They are deleted when the next snapshot is
-    /// activated.
+    /// Names of the stored objects that the previous snapshot uses and this snapshot does not.
+    ///
+    /// They are deleted when the next snapshot is activated.
     obsolete_objects: BTreeSet<String>,
 }
 
@@ -84,7 +86,7 @@ pub(crate) fn oldest_retained_sequence(manifest: &[u8]) -> Option<u64> {
 /// Tracks uploaded objects that no snapshot references yet.
 #[derive(Default)]
 pub(crate) struct UploadTracker {
-    /// The history chunks that this process has uploaded for its upcoming snapshots.
+    /// The chunks of message history that this process has uploaded for snapshots that are not active yet.
     pending_chunks: Mutex<BTreeSet<(ShardId, ChunkRef)>>,
     /// Time when this process last deleted abandoned uploads, for each shard.
     last_cleanup: Mutex<BTreeMap<ShardId, Instant>>,
@@ -95,8 +97,8 @@ impl UploadTracker {
         self.pending_chunks.lock().expect("no thread panics while it holds the set")
     }
 
-    /// Returns whether the shard's abandoned uploads are due for deletion. If so, records the current time as
-    /// the last cleanup.
+    /// Returns whether it is time to delete the shard's abandoned uploads, and restarts the cleanup interval
+    /// if so.
     fn start_cleanup_if_due(&self, shard: ShardId) -> bool {
         let mut last_cleanup = self.last_cleanup.lock().expect("no thread panics while it holds the times");
         last_cleanup.retain(|_, at| at.elapsed() < ABANDONED_UPLOAD_AGE);
@@ -279,10 +281,10 @@ impl ShardSnapshots<'_> {
         ))
     }
 
-    /// Uploads a history chunk and removes older copies of its parts.
+    /// Uploads a chunk of message history, and deletes any older copies of it.
     ///
-    /// An interrupted restore may have uploaded the same chunk before, and the stream keeps every message of
-    /// a subject.
+    /// An interrupted restore may have uploaded the same chunk before. The stream would keep both copies,
+    /// because it does not overwrite messages.
     pub(crate) async fn upload_chunk(&self, object: &str, bytes: &[u8]) -> Result<(), ApiError> {
         self.upload_object(object, bytes).await?;
         let names = &self.connections.names;
@@ -308,7 +310,9 @@ impl ShardSnapshots<'_> {
         stream::iter(parts).buffered(MAX_PARTS_IN_FLIGHT).try_collect().await
     }
 
-    /// Purges the entries and objects that neither the new nor the previous snapshot needs.
+    /// Deletes the log entries and stored objects that neither the new nor the previous snapshot needs.
+    ///
+    /// If `include_abandoned` is set, also deletes the remains of interrupted uploads.
     async fn remove_obsolete(&self, activated: &Activation, include_abandoned: bool) -> Result<(), ApiError> {
         let Activation { new, previous } = activated;
         let (connection, names) = (self.connection, &self.connections.names);
@@ -333,7 +337,7 @@ impl ShardSnapshots<'_> {
         connection.purge(&names.stream, &names.snapshot_subject(self.shard), PurgeScope::AllButLast(2)).await
     }
 
-    /// Purges the log entries that the active snapshot covers, except for the last covered entry.
+    /// Deletes the log entries that are included in the `active` snapshot. The last of these entries is kept.
     async fn purge_covered_entries(&self, active: &SnapshotManifest) -> Result<(), ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
         let removed = PurgeScope::Before(active.sequence);
@@ -361,7 +365,7 @@ impl ShardSnapshots<'_> {
     }
 }
 
-/// Returns the numbers of the parts that contain the given byte range of an object.
+/// Returns the indexes of the fixed-size parts that hold the given byte range of a stored object.
 fn part_range(bytes: &Range<u64>) -> Range<usize> {
     saturating_usize(bytes.start) / PART_BYTES..saturating_usize(bytes.end).div_ceil(PART_BYTES)
 }
@@ -370,7 +374,7 @@ fn saturating_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// A snapshot loaded from the stream, with the history chunks that are needed at startup.
+/// A snapshot loaded from the stream, together with the chunks of message history that a node needs to start.
 pub(crate) struct LoadedSnapshot {
     pub(crate) snapshot: Snapshot,
     pub(crate) chunks: Vec<Vec<u8>>,
@@ -378,10 +382,11 @@ pub(crate) struct LoadedSnapshot {
     pub(crate) sequence: u64,
 }
 
-/// Frees space in a full stream by purging the entries that each shard's active snapshot covers.
+/// Frees space in a full stream by deleting the log entries that are included in each shard's active
+/// snapshot.
 ///
-/// Normally, entries are purged only up to the previous snapshot. After this purge, a lagging chat node may
-/// find entries missing and restart from the snapshots. That is preferable to a room that accepts no writes.
+/// Normally, the entries since the previous snapshot are kept for lagging chat nodes. Without them, such a
+/// node may have to restart from the snapshots, but that is better than rejecting all writes.
 pub(crate) async fn purge_covered_entries(
     connections: &Connections,
     connection: &Connection,

@@ -90,25 +90,27 @@ fn heartbeat_statement(format: Format) -> String {
 /// Tracks the nodes' heartbeat counters across database restarts, which can erase the counters.
 #[derive(Debug, Default)]
 pub(crate) struct HeartbeatCounters {
-    /// The ID in the `run` table, which changes whenever the database server restarts.
+    /// An ID that changes whenever the database server restarts. It is read from the `run` table.
     run_id: i64,
-    /// When this node first saw the current `run_id`.
+    /// The time when this node first saw the current `run_id`, which is when it noticed the last database
+    /// restart.
     run_first_seen_at: Duration,
     counts: BTreeMap<Incarnation, u64>,
     /// The nodes that were known before the last database restart.
     nodes_before_restart: Vec<Incarnation>,
-    /// Offset added to the heartbeat counters, which can start from zero again after a database restart.
+    /// Offset added to all heartbeat counters, to keep them increasing when a database restart resets them to
+    /// zero.
     ///
-    /// The offset exceeds all earlier values. Otherwise a reset counter that happens to reach its old value
-    /// would look stalled.
+    /// Without it, a reset counter could happen to reach its old value, and its node would appear stalled.
     offset: u64,
 }
 
 impl HeartbeatCounters {
-    /// Adjusts the heartbeat counters read from the database to compensate for a database restart.
+    /// Adjusts the heartbeat counters read from the database, so that a database restart does not make nodes
+    /// appear dead.
     ///
-    /// Nodes that have not sent a heartbeat since the restart are included for a while, so that they get the
-    /// full failure timeout before they count as dead.
+    /// A restart can erase the counters. Nodes that were known before are therefore added back for a while,
+    /// which gives them the full failure timeout to send a heartbeat.
     fn adjust_for_restart(
         &mut self,
         run_id: i64,

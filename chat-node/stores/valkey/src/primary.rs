@@ -73,8 +73,10 @@ impl PrimaryLocator {
         ))
     }
 
-    /// Probes the servers in the URL and `nodes` concurrently, and returns the first successful result. A
-    /// node that is partitioned from its cluster returns an error.
+    /// Probes the servers from the connection URL and `nodes` concurrently, and returns the first successful
+    /// result.
+    ///
+    /// The probe of a node that is partitioned from its cluster fails, so another node's result is used.
     async fn probe_any(&self, mut nodes: Vec<Address>) -> Result<ProbeResult, OpenError> {
         nodes.extend(self.endpoint.additional_nodes.iter().cloned());
         let mut probes = JoinSet::new();
@@ -165,8 +167,8 @@ impl PrimaryLocator {
 
 /// Returns whether the server is part of a cluster, by testing whether it rejects a cross-slot command.
 ///
-/// Clusters behind a proxy do not report cluster mode. The test uses `XREAD`, because some proxies split
-/// `EXISTS` across shards but none splits `XREAD`.
+/// Asking the server is not enough, because a cluster behind a proxy does not report cluster mode. The test
+/// uses `XREAD`, which no proxy splits across shards, unlike `EXISTS`.
 async fn is_in_cluster(connection: &mut Connection) -> Result<bool, RedisError> {
     let mut command = redis::cmd("XREAD");
     command.arg("COUNT").arg(1).arg("STREAMS").arg(&Keys::cross_slot_keys()).arg(0).arg(0);

@@ -28,14 +28,14 @@ const SNAPSHOT_TIMEOUT_FACTOR: u32 = 10;
 /// Size in bytes of the pieces into which a large snapshot is split. Some hosted services limit requests to
 /// 10 MB.
 ///
-/// The size is part of the storage format, because an upload assumes that an existing key holds the same
-/// piece.
+/// Do not change the size: an upload skips keys that already exist, assuming that they hold the same piece.
 ///
-/// It is slightly below 4 MiB, because the server adds a header and its allocator rounds anything above 4 MiB
-/// up to 5 MiB.
+/// The size is slightly below 4 MiB to leave room for the server's header. The server's allocator rounds
+/// anything above 4 MiB up to 5 MiB.
 const PIECE_BYTES: usize = (4 << 20) - 1024;
 
-/// The lowest feature level at which all chat nodes can read a snapshot that is split into pieces.
+/// The lowest feature level (log format version) at which all chat nodes can read a snapshot that is split
+/// into pieces.
 const MIN_LEVEL_FOR_PIECES: FeatureLevel = FeatureLevel(4);
 
 /// Maximum number of attempts to load a snapshot when other chat nodes replace it concurrently.
@@ -118,8 +118,9 @@ pub(crate) async fn active_snapshot_key(
     Ok(key.await.map_err(|error| connections.handle_writer_error(&error))?.filter(|key| !key.is_empty()))
 }
 
-/// Splits an encoded snapshot into key-value pairs. The first pair is the snapshot's main key, whose value is
-/// the number of pieces.
+/// Splits an encoded snapshot into the key-value pairs to store.
+///
+/// The first pair holds the number of pieces. Each following pair holds one piece.
 fn split_into_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
     let (key, pieces) = (Keys::piece_count_key(key), bytes.chunks(PIECE_BYTES));
     let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
@@ -127,11 +128,12 @@ fn split_into_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8
     values
 }
 
-/// Uploads a snapshot or history chunk under an expiring key. Returns whether the server has reached its
-/// memory limit.
+/// Uploads a snapshot or a chunk of message history to `key`, with a TTL.
 ///
-/// The key contains the value's checksum. If the key already exists, it therefore has the same value, and
-/// only its expiry is extended.
+/// If the key already exists, only its TTL is extended. The key contains the value's checksum, so the stored
+/// value is the same.
+///
+/// Returns `true` if the server has reached its memory limit. The value is stored in that case too.
 pub(crate) async fn upload(
     connection: &mut Connection,
     keys: &Keys,

@@ -20,21 +20,22 @@ pub(crate) struct LegacyHistory {
     by_age: BTreeSet<(u64, ConversationKey)>,
     by_size: BTreeSet<(u64, ConversationKey)>,
     pub(super) bytes: u64,
-    /// Conversations that were removed and have yet to be dropped from the shard's indexes.
+    /// Keys of removed conversations that the shard still has to delete from its own indexes.
     pub(super) removed_keys: Vec<ConversationKey>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conversation {
     pub(crate) last_number: u64,
-    /// The users who still read this direct conversation from this shard. Empty for a channel.
+    /// For a direct conversation, the users who can still read it from this shard. Empty for a channel.
     pub(crate) owners: BTreeSet<UserId>,
     /// The messages in chronological order. A direct conversation may include copies from another shard.
     pub(crate) records: Arc<VecDeque<Record>>,
     bytes: u64,
 }
 
-/// The history limits below feature level 5, which include a size limit per conversation.
+/// Limits of the legacy message history (below feature level 5), which also caps the size of each
+/// conversation.
 #[derive(Clone, Copy)]
 pub(crate) struct LegacyLimits {
     pub(crate) history: HistoryLimits,
@@ -50,7 +51,9 @@ impl Conversation {
         Self { last_number, owners, bytes: records.iter().map(Record::bytes).sum(), records: records.into() }
     }
 
-    /// Inserts a record in timestamp order, but always after the existing records from the same source shard.
+    /// Inserts a message in timestamp order.
+    ///
+    /// Messages from the same shard always keep their insertion order, even if their timestamps go backwards.
     fn insert(&mut self, record: Record) {
         // A shard's timestamps can go backwards after a clock error, but its positions cannot.
         let is_newer =
@@ -91,8 +94,10 @@ impl LegacyHistory {
         self.update(key, |empty| *empty = conversation);
     }
 
-    /// Adds a message to a conversation and enforces the limits. `owners` is used only if the conversation
-    /// has no owners yet.
+    /// Adds a message to a conversation and enforces the history limits.
+    ///
+    /// `owners` are the users who can read a direct conversation. The argument is ignored if the conversation
+    /// already has owners.
     pub(crate) fn add(
         &mut self,
         key: ConversationKey,
@@ -163,8 +168,9 @@ impl LegacyHistory {
         }
     }
 
-    /// Removes a direct conversation if it has no messages. If the same users talk again, sequence numbers
-    /// restart at 1.
+    /// Removes a direct conversation if it has no messages left.
+    ///
+    /// If the same users talk again, their messages are numbered from 1.
     fn remove_if_empty(&mut self, key: ConversationKey) {
         if key.participants().is_some()
             && self.conversations.get(&key).is_some_and(|found| found.records.is_empty())

@@ -23,25 +23,25 @@ use crate::{
 pub(crate) struct Summaries {
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
     pub(super) tombstones: Tombstones,
-    /// The position of the latest event that explicitly deleted messages.
+    /// Position of the latest event that deleted messages explicitly, including to free storage space.
     pub(crate) deleted_at: Position,
     /// The position of the latest event that deleted messages to free storage space.
     pub(crate) freed_at: Position,
     pub(super) redactions: Redactions,
-    /// Index of the conversations, ordered by when their oldest run of messages expires.
+    /// Index of the conversations, ordered by how soon their oldest messages expire.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
     pub(super) by_size: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
     pub(super) bytes: u64,
-    /// Conversations that were removed and have yet to be dropped from the shard's indexes.
+    /// Keys of removed conversations that the shard still has to delete from its own indexes.
     #[serde(skip)]
     pub(super) removed_keys: Vec<ConversationKey>,
 }
 
 impl Summaries {
-    /// Returns a copy without the indexes, which a snapshot does not need.
+    /// Returns a copy for use in a snapshot. It omits the lookup indexes, which are rebuilt on restore.
     pub(crate) fn without_indexes(&self) -> Self {
         let Self { deleted_at, freed_at, .. } = *self;
         let (conversations, removed) = (self.conversations.clone(), self.tombstones.clone());
@@ -69,8 +69,10 @@ impl Summaries {
         Ok(self)
     }
 
-    /// Adds a message to a conversation and enforces the limits. `owners` is used only if the conversation
-    /// has no owners yet.
+    /// Adds a message to a conversation and enforces the history limits.
+    ///
+    /// `owners` are the guests who can read a direct conversation. The argument is ignored if the
+    /// conversation already has owners.
     pub(super) fn add(
         &mut self,
         key: ConversationKey,
@@ -99,8 +101,8 @@ impl Summaries {
     /// The oldest messages of the largest conversation are removed first, so that flooding one channel does
     /// not evict the history of another.
     fn enforce_size(&mut self, max_bytes: u64) {
-        /// Divisor for the bytes removed per iteration, so that a much lower limit does not take one
-        /// iteration per message.
+        /// Fraction of the excess bytes that one iteration removes at most: 64 means 1/64. Removing messages
+        /// in batches keeps the loop short when the limit was lowered a lot.
         const STEP_SIZE_DIVISOR: u64 = 64;
         while self.bytes > max_bytes
             && let Some((bytes, largest)) = self.by_size.last().copied()
@@ -123,8 +125,10 @@ impl Summaries {
         }
     }
 
-    /// Removes the oldest `count(summary)` messages from each conversation. Returns whether any messages were
-    /// removed.
+    /// Removes the oldest messages from every conversation. `count` returns how many to remove from a given
+    /// conversation.
+    ///
+    /// Returns whether any messages were removed.
     pub(super) fn remove_oldest_from_each(&mut self, count: impl Fn(&Summary) -> u64) -> bool {
         let counts = self.conversations.iter().map(|(key, summary)| (*key, count(summary)));
         let counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
@@ -134,8 +138,9 @@ impl Summaries {
         !counts.is_empty()
     }
 
-    /// Returns whether the history may contain messages from `person`. Returns `false` if that author's
-    /// messages were already erased.
+    /// Returns whether the history may contain messages written by `person`. False positives are possible.
+    ///
+    /// Returns `false` if that author's messages were already erased.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
         !self.tombstones.erased.contains_key(&person)
             && self.conversations.values().any(|summary| summary.may_have_messages_of(person))
@@ -183,11 +188,11 @@ impl Summaries {
         }
     }
 
-    /// Applies `change` to a conversation's summary and updates the indexes. Creates the summary if it does
-    /// not exist.
+    /// Applies `change` to a conversation's summary, creating the summary if necessary, and updates the
+    /// indexes.
     ///
-    /// A direct conversation is removed once it has no messages. If the same users talk again, sequence
-    /// numbers restart at 1.
+    /// A direct conversation is removed once it has no messages left. If the same users talk again, their
+    /// messages are numbered from 1.
     pub(super) fn update(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) {
         let summary = Arc::make_mut(self.conversations.entry(key).or_default());
         let measure = |summary: &Summary| (summary.runs.front().map(|run| run.newest_ms), summary.bytes());

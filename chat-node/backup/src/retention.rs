@@ -6,10 +6,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::name::BackupName;
 
-/// Longest gap between two backups that is not treated as a possible clock jump. It covers a daily schedule,
-/// including the day on which daylight saving time ends.
+/// Longest expected interval between two backups. A longer gap suggests that the clock jumped forward.
+///
+/// 25 hours allow for a daily schedule, even on the day when daylight saving time ends.
 const MAX_TRUSTED_GAP: SignedDuration = SignedDuration::from_hours(25);
-/// Time after a suspected forward jump of the clock until the new time is trusted for expiring backups.
+/// How long after a suspected forward jump of the clock the new time is trusted for expiring backups.
 const CLOCK_JUMP_CONFIRMATION_DELAY: SignedDuration = SignedDuration::from_hours(1);
 
 /// A retention policy for backups. A backup is kept if either `keep` or `keep_for` applies to it.
@@ -22,10 +23,10 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the backups in `names` that have expired by the time of the backup `newest`.
+    /// Returns the backups in `names` that have expired at the time when the backup `newest` was taken.
     ///
-    /// Backups with another label or data ID never expire. Otherwise an empty room that replaced a lost room
-    /// would delete the lost room's backups.
+    /// Backups that name a different room or data set than `newest` never expire. This prevents an empty room
+    /// that replaced a lost room from deleting the lost room's backups.
     pub fn expired(&self, mut names: Vec<BackupName>, newest: &BackupName) -> Vec<BackupName> {
         let (room, data) = newest.label_and_data_id();
         // Ignore backups from the future. They were named by a clock that was ahead, and would displace the
@@ -51,9 +52,10 @@ impl Retention {
     }
 }
 
-/// Returns the time against which the age of backups is measured. `names` must be sorted.
+/// Returns the current time for calculating the age of backups. `names` must be sorted.
 ///
-/// This is the time of `newest`, capped if the gap before that backup suggests that the clock jumped forward.
+/// This is normally the time of `newest`. It is capped if a long gap before that backup suggests that the
+/// clock jumped forward.
 fn trusted_time(names: &[BackupName], newest: &BackupName) -> Timestamp {
     let earlier = names
         .iter()

@@ -8,34 +8,37 @@ use chat_log::chunks::Chunks;
 
 use crate::catalog::{Catalog, Cutoff};
 
-/// What a chat node must do with its local copy of a shard's history.
+/// Whether a chat node must keep or delete its local copy of a shard's message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryDuty {
-    /// Store the whole history, and copy any missing part from other nodes.
+    /// Store the complete history, and copy any missing part from other nodes.
     ///
-    /// The local segments must reach the given position, because other nodes may drop their segments up to
-    /// it.
+    /// The local history segments must cover all messages up to the given position, because other nodes may
+    /// delete their copies up to there.
     Keep(Position),
     /// Leave the local history as it is: copy nothing and drop nothing.
     Hold,
-    /// Drop the local segments up to the given cutoff.
+    /// Delete the local history segments up to the given log position.
     Release(Cutoff),
-    /// Give up on the missing history. No node has it, and an administrator has accepted the loss.
+    /// Stop trying to copy the missing history, because no node has it and an administrator has accepted the
+    /// loss.
     Abandon,
 }
 
-/// Tells a chat node where other copies of a shard's history are, and which history to store locally. None of
-/// the methods block.
+/// Locates the copies of a shard's history on other chat nodes, and decides which history this node must
+/// store.
+///
+/// None of the methods block.
 pub trait Replicas: Send + Sync {
-    /// Returns the chunk stores of the other chat nodes that may have the message at `position`, best
-    /// candidate first.
+    /// Returns handles for reading history from the other chat nodes that may store the message at
+    /// `position`. The best candidate comes first.
     fn candidates_for(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>>;
 
-    /// Returns what this chat node must do with its copy of the shard's history.
+    /// Returns whether this chat node must keep or delete its copy of the shard's history.
     fn duty(&self, shard: ShardId) -> HistoryDuty;
 
-    /// Returns a catalog of imported segments that are complete on the local disk, but not yet listed in a
-    /// snapshot.
+    /// Returns the list of history segments that have been completely copied from other nodes, but are not
+    /// part of a local snapshot yet.
     fn completed_import(&self, shard: ShardId) -> Option<Arc<Catalog>>;
 }
 

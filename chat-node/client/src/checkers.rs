@@ -9,7 +9,8 @@ use crate::{
     sequence::SequenceTracker,
 };
 
-/// Checks all invariants; returns a description of each violation.
+/// Checks the clients' `records` against the final channel `history` for all consistency invariants. Returns
+/// a description of each violation.
 pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
     let mut violations = Vec::new();
     check_positions(history, &mut violations);
@@ -23,9 +24,10 @@ pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
     violations
 }
 
-/// Removes from `records` the messages that were evicted from the channel history because it was full.
+/// Returns `records` without the messages that the server evicted from a full channel history.
 ///
-/// A history with fewer than `capacity` messages is not full, so the records are then returned unchanged.
+/// The history is full if it holds at least `capacity` messages. Otherwise the records are returned
+/// unchanged.
 pub fn without_evicted_messages(
     mut records: Vec<Record>,
     history: &[SeenMessage],
@@ -41,9 +43,11 @@ pub fn without_evicted_messages(
     records
 }
 
-/// Checks that the history is ordered by position within a single shard, without duplicates (invariant C2).
+/// Checks that all messages in the history come from one shard and have strictly increasing log positions
+/// (invariant C2).
 ///
-/// The lineage in the msgids must never decrease. A store starts a higher lineage when it has lost its state.
+/// Also checks that the log generation (lineage) in the msgids never decreases. A store starts a higher
+/// generation after it has lost data.
 fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
     let mut last: Option<MsgidPosition<'_>> = None;
     for seen in history {
@@ -62,8 +66,8 @@ fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
     }
 }
 
-/// Checks that a message acknowledged before another message was sent also comes first in the history
-/// (invariant C4).
+/// Checks real-time order (invariant C4): if message A was acknowledged before message B was sent, A must
+/// precede B in the history.
 fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
     let mut sent = Vec::new();
     let mut acknowledged = Vec::new();
@@ -128,8 +132,8 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
 
 /// Checks that each session of a client received a contiguous range of the history, in order (invariant C3).
 ///
-/// Each session must start after the previous session's last message, and the last session must reach the end
-/// of the history. `history` maps each message to its index.
+/// Each session must start after the previous session's last message. The last session, unless it is empty,
+/// must reach the end of the history. `history` maps each message to its index.
 fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
     let name = &record.name;
     let mut sequence = SequenceTracker::default();
@@ -181,7 +185,8 @@ fn check_sessions(record: &Record, violations: &mut Vec<String>) {
     );
 }
 
-/// The parts of a msgid, `<shard>.<lineage>-<position>`.
+/// A parsed IRCv3 `msgid` of the form `<shard>.<lineage>-<position>`. The lineage is the generation number of
+/// the shard's log.
 #[derive(Clone, Copy, Debug)]
 struct MsgidPosition<'a> {
     shard: &'a str,

@@ -62,8 +62,8 @@ pub enum LineOutcome {
 }
 
 impl LoadClient {
-    /// Creates a client. `index` determines its nick and channel, and must be unique among the clients of a
-    /// server.
+    /// Creates a client. `index` determines its nick and channel, and must be unique among all clients that
+    /// connect to the same server.
     pub fn new(index: usize, behavior: LoadClientConfig, now: Duration) -> Self {
         let index_in_channel = index % behavior.channel_size;
         let phase = index as f64 * 0.618;
@@ -100,8 +100,8 @@ impl LoadClient {
 
     /// Returns how many messages to this client were lost, duplicated or reordered.
     ///
-    /// `sent_count` is a lower bound on the number of messages sent to the channel. A session that has
-    /// received nothing reports no loss, because it may have joined after the last message.
+    /// `sent_count` is a lower bound on the number of messages sent to the channel. No loss is counted for a
+    /// session that has received nothing, because it may have joined after the last message was sent.
     pub fn faults(&self, sent_count: u64) -> DeliveryFaults {
         self.received.iter().map(|seen| seen.faults(sent_count)).chain([self.earlier_faults]).sum()
     }
@@ -139,8 +139,10 @@ impl LoadClient {
         self.last_sent -= u64::from(self.sent_at.take().is_some());
     }
 
-    /// Appends any message that is due to `out`. This is a retry of a rejected message, or a new message if
-    /// `may_send_new` is set.
+    /// Appends the messages that are due to `out`.
+    ///
+    /// A rejected message is resent once its retry delay has passed. A new message is sent only if
+    /// `may_send_new` is `true`.
     pub fn send_if_due(&mut self, now: Duration, may_send_new: bool, out: &mut String) {
         if self.retry_at.take_if(|at| now >= *at).is_some() && self.is_joined {
             self.send(out);

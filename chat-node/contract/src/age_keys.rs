@@ -19,10 +19,10 @@ pub fn key_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(lines).filter(|(_, line)| !line.is_empty())
 }
 
-/// Parses the age public keys that a backup is encrypted to.
+/// Parses the public keys of the age recipients for backup encryption.
 ///
-/// Each input is a pair of a name for error messages and a text with one or more keys. `decode` receives each
-/// key in lowercase, and returns `None` if it is invalid.
+/// Each input is a `(name, text)` pair. `text` contains one or more keys, and `name` identifies the input in
+/// error messages. `decode` parses one lowercased key, and returns `None` if the key is invalid.
 pub fn parse_recipients<R>(
     inputs: &[(String, String)],
     decode: impl Fn(&str) -> Option<R>,

@@ -1,24 +1,27 @@
 //! The feature levels (versions of a room's log format) that the operator needs to know about. The chat
 //! node's source documents what each level adds.
 
-/// The highest feature level that nodes of this version can read.
+/// The highest feature level (log format version) that this release of the chat node supports.
 pub const MAX_SUPPORTED: u16 = 5;
 
-/// First feature level at which a room's nodes agree on the number of failures to tolerate.
+/// First feature level (log format version) at which a room's nodes agree on the number of node failures to
+/// tolerate.
 ///
-/// Below this level, each Raft leader uses the value from its own configuration file, so the value must not
-/// change.
+/// Below this level, the number must not be changed, because each Raft leader reads it from its own
+/// configuration file.
 pub const AGREED_TOLERANCE: u16 = 3;
 
-/// First feature level that supports accounts, and the operators, modes, keys and flood limits of declared
-/// channels.
+/// First feature level (log format version) that supports accounts. It also supports configuring the
+/// operators, modes, keys and flood limits of channels in the room's settings.
 pub const ACCOUNTS: u16 = 3;
 
-/// First feature level that stores the identity provider's claims about users in the log.
+/// First feature level (log format version) at which the log stores the identity provider's claims about
+/// users.
 ///
-/// Rules based on those claims then apply to every sign-in method, and can grant operator status.
+/// From this level on, rules based on those claims apply to every sign-in method, and can grant operator
+/// status.
 pub const SIGN_IN_RULES: u16 = 5;
 
-/// First feature level at which data that is removed from the settings is kept for a grace period before it
-/// is deleted.
+/// First feature level (log format version) that delays deletions. Data that a change of the settings would
+/// delete is kept for a grace period first.
 pub const GRACE_PERIOD: u16 = 5;

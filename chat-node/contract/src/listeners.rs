@@ -17,7 +17,7 @@ use serde::{
 use crate::{duration::Span, ports};
 
 /// Addresses that the node listens on. `[::]` means all IPv4 and IPv6 addresses. `0.0.0.0` means all IPv4
-/// addresses, unless `--wildcard_address-address` overrides it.
+/// addresses, unless `--any-address` overrides it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
@@ -49,13 +49,14 @@ pub struct Listeners {
     /// reloaded when their files change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub control: Option<ControlListener>,
-    /// Listener for Raft traffic from the room's other nodes, disabled by default. It is used with a `raft`
-    /// log.
+    /// Listener for Raft traffic from the room's other nodes, disabled by default. Required if the room uses
+    /// a `raft` log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerListener>,
-    /// Networks of the proxies and load balancers that are trusted to forward client addresses. They can use
-    /// the PROXY protocol, or on `web` and `webs` the `Forwarded` and `X-Forwarded-` headers. These headers
-    /// are ignored from any other address.
+    /// Networks of the proxies and load balancers that are trusted to report client addresses.
+    ///
+    /// These proxies can use the PROXY protocol. On the `web` and `webs` listeners, they can also use the
+    /// `Forwarded` and `X-Forwarded-*` headers. These headers are ignored in requests from any other address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>", extend("format" = "network")))]
     pub trusted_proxies: Vec<IpNet>,
@@ -212,8 +213,8 @@ pub struct PeerListener {
     #[serde(default = "default_peer_address")]
     #[cfg_attr(feature = "schema", schemars(extend("format" = "address")))]
     pub address: SocketAddr,
-    /// Mutual TLS between the nodes. The PEM files are reloaded when they change. If omitted, the node
-    /// accepts connections from anyone who can reach the port.
+    /// Mutual TLS between the nodes. The PEM files are reloaded when they change. If omitted, traffic is
+    /// unencrypted and the node accepts connections from anyone who can reach the port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<PeerTls>,
 }

@@ -4,12 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::history_size::round_up;
 
-/// The message history on one node's disk, in a room where only a shard's voters keep its full history.
+/// A report of the message history on one node's disk. Used for `splitHistory`, where only the Raft voters of
+/// a shard store its full history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredHistory {
-    /// Whether the node discards the history of shards in which it is not a voter. After `splitHistory` is
-    /// turned off, this stays true until the full history fits on the node's disk.
+    /// Whether the node stores the full history only for the shards in which it is a Raft voter.
+    ///
+    /// After `splitHistory` is turned off, this remains `true` until the history of all shards fits on the
+    /// node's disk.
     pub is_split: bool,
     /// Free space on the node's disk, in bytes.
     pub free_bytes: u64,
@@ -30,8 +33,8 @@ pub struct StoredShard {
 pub enum HistoryExtent {
     #[default]
     Whole,
-    /// The node should have the shard's full history, and is copying the missing part where another node has
-    /// it.
+    /// The node must store the shard's full history, and is still copying the missing messages that other
+    /// nodes have.
     Copying,
     /// The node stores only recent messages, and reads older messages from the shard's voters.
     Newest,
@@ -68,11 +71,11 @@ impl StoredHistory {
         shards.into_iter().map(missing_bytes).sum()
     }
 
-    /// Returns how many more bytes of free disk space the node needs to store the full history of `shards`,
-    /// or 0 if it fits.
+    /// Returns how many bytes of free disk space the node lacks to store the full history of `shards`, or 0
+    /// if it has enough.
     ///
-    /// A quarter of the resulting history size must remain free for compactions and the log. Shards that the
-    /// node would drop are not subtracted, because their space may be freed last.
+    /// The node needs 25% of the resulting history size as headroom for compactions and the log. Shards that
+    /// the node would delete do not count as free space, because they may be deleted only after the copy.
     pub fn missing_disk_bytes(&self, shards: impl IntoIterator<Item = (u16, u64)>) -> u64 {
         match self.bytes_to_copy(shards) {
             0 => 0,

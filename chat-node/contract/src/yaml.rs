@@ -7,8 +7,8 @@ const MAPPING: &str = "keys with values, such as `key: value`";
 /// A user-facing description of an error in a YAML file.
 #[derive(Debug)]
 pub struct YamlError {
-    /// Path of the offending key, such as `chat.channels[0].name`. It is the text `the file` if the error
-    /// concerns no particular key.
+    /// Path of the offending key, such as `chat.channels[0].name`. If the error does not concern a particular
+    /// key, this is the literal text `the file`.
     pub key: String,
     /// Describes the error and how to fix it.
     pub reason: String,
@@ -70,9 +70,10 @@ pub fn explain_error(text: &str, path: &str, error: &Error) -> YamlError {
     YamlError { key: if key.is_empty() { "the file".to_owned() } else { key }, reason, line }
 }
 
-/// Rewords a serde error `message` about a missing field or a value of the wrong type.
+/// Rewrites a serde error `message` in plain language if it reports a missing field or an invalid value.
+/// Other messages are returned unchanged.
 ///
-/// If the key expects a string, `expected_string` describes that string to the user.
+/// `expected_string` replaces serde's "a string" as the description of the expected value.
 pub fn explain_value_error(message: &str, expected_string: &str) -> String {
     if let Some(field) = message.strip_prefix("missing field ") {
         return format!("{} is missing", field.trim_matches('`'));

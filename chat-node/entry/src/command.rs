@@ -36,24 +36,24 @@ use crate::{
 
 /// A state machine command, grouped by the kind of shard that accepts it.
 ///
-/// Every proposal has exactly one outcome (see `chat_state::outcome`): one event or one rejection. The
-/// session layer therefore splits IRC commands that have several targets.
+/// Each command results in exactly one event or one rejection (see `chat_state::outcome`). An IRC command
+/// with several targets is therefore split into one command per target.
 ///
 /// Add variants only at the end, because their indexes are part of the log format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     /// A command that every shard accepts.
     Common(CommonCommand),
-    /// A command for the directory shard (shard 0).
+    /// A command for the directory shard (shard 0), which stores users, sessions and accounts.
     Directory(DirectoryCommand),
     /// A command for a channel shard (any shard except shard 0).
     Channel(ChannelCommand),
 }
 
 impl Command {
-    /// Returns the lowest feature level at which a shard accepts this command.
+    /// Returns the lowest feature level (log format version) at which a shard accepts this command.
     ///
-    /// The data that the command changes is part of the shard's state from that level on.
+    /// Below that level, the shard's state does not include the data that the command changes.
     pub fn min_feature_level(&self) -> FeatureLevel {
         let is_in_first_level = match self {
             Self::Common(
@@ -126,33 +126,37 @@ impl Command {
 pub enum CommonCommand {
     /// Replaces the settings if the new revision is higher than the current revision.
     Settings(Arc<Settings>),
-    /// Raises the shard's feature level. Has no effect unless the given level is higher than the current
-    /// level.
+    /// Raises the shard's feature level (log format version). Has no effect unless the given level is higher
+    /// than the current level.
     RaiseLevel(FeatureLevel),
-    /// Ends an incarnation (one process run) of a chat node, so that the shard rejects its further proposals.
-    /// The directory shard also detaches its sessions.
-    DropNode(Incarnation),
-    /// Starts a new lineage (generation) of the log, because the store was restarted or replaced and may have
-    /// lost its latest entries.
+    /// Marks one run of a chat node's process as ended, so that the shard rejects further proposals from that
+    /// run.
     ///
-    /// The chat node that opens the lineage in the store appends this command in the same step. The proposal
-    /// has incarnation 0 and sequence number 0.
+    /// The directory shard (which stores users and sessions) also marks the node's sessions as disconnected.
+    DropNode(Incarnation),
+    /// Starts a new lineage (generation) of the log. This happens when the store was restarted or replaced,
+    /// and may have lost its latest entries.
+    ///
+    /// The chat node that records the new lineage in the store appends this command in the same step. The
+    /// proposal's node ID and sequence number are both 0.
     BeginLineage(Lineage),
     SetGracePeriod(GracePeriod),
-    /// Carries out a deletion that was delayed by a grace period.
+    /// Carries out a pending deletion, once its grace period has ended or an administrator has confirmed it.
     Delete(Deletion),
-    /// Makes the chat nodes write a snapshot, so that deleted text is purged from logs and segments even in
-    /// an idle room. Produces no event.
+    /// Forces the chat nodes to write a snapshot, which purges deleted text from the log and the history
+    /// segments even if the room is idle.
+    ///
+    /// This command produces no event.
     ForceSnapshot,
     SetReplayBudget(ReplayBudget),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum DirectoryCommand {
-    /// Registers a chat node and starts a new incarnation (process run) of it.
+    /// Registers a newly started chat node process, and assigns it a new ID (its incarnation).
     ///
-    /// Earlier incarnations of the same member end, and their sessions are detached. The proposal has
-    /// incarnation 0 and sequence number 0, so `nonce` makes it idempotent.
+    /// Earlier processes of the same member are marked as ended, and their sessions are detached. `nonce`
+    /// makes the command idempotent, since the node has no ID or sequence number yet.
     RegisterNode {
         member: MemberId,
         nonce: u64,
@@ -160,13 +164,15 @@ pub enum DirectoryCommand {
     },
     /// Registers a new client by creating a user and its first session.
     ///
-    /// The proposal has no origin yet, so the chat node matches the outcome by `request`.
+    /// The client has no session yet, so the proposing node uses the ID `request` to route the result to it.
     ///
-    /// The nick's current owner is displaced if all its sessions are detached and none can resume. In that
-    /// case, the outcome is that user's `Closing` event. The proposer then waits for the matching
-    /// `NickReleased` and proposes again.
+    /// If another user has the nick, but is disconnected and cannot resume, that user is closed instead. The
+    /// result is then a `Closing` event for that user. The proposing node waits for the `NickReleased` event,
+    /// and proposes the command again.
     Open(Box<OpenSession>),
-    /// Changes the requesting user's nick. If another user has the nick, that user may be displaced, as
+    /// Changes the requesting user's nick.
+    ///
+    /// If another user has the nick, but is disconnected and cannot resume, that user is closed first, as
     /// described for `Open`.
     Nick {
         nick: String,
@@ -184,14 +190,16 @@ pub enum DirectoryCommand {
         set: UserModes,
         clear: UserModes,
     },
-    /// Allows the requesting user to propose commands to the given shards.
+    /// Grants the requesting user access to the given channel shards, so that it can propose commands to
+    /// them.
     AllowShards {
         shards: Vec<ShardId>,
     },
-    /// Reports that a session has lost its connection, which starts its resume window.
+    /// Reports that a session has lost its connection. This starts the time window in which the client can
+    /// resume.
     ///
-    /// A session that cannot resume is closed immediately. The command is rejected as stale unless
-    /// `generation` is the session's current generation.
+    /// A session that cannot be resumed is closed immediately. `generation` identifies the lost connection.
+    /// The command is rejected as stale if the session has been resumed since.
     Detach {
         session: SessionId,
         generation: Generation,
@@ -204,8 +212,8 @@ pub enum DirectoryCommand {
         session: SessionId,
         generation: Generation,
     },
-    /// Closes a session after a QUIT or a disconnect by the server. Closing a user's last session also closes
-    /// the user.
+    /// Closes a session after a QUIT, or after the server disconnected the client. If this was the user's
+    /// last session, the user quits.
     Close {
         session: SessionId,
         generation: Generation,
@@ -217,24 +225,26 @@ pub enum DirectoryCommand {
         session: SessionId,
         generation: Generation,
     },
-    /// Releases the nick of a closing user, after every shard that the user had access to has removed the
-    /// user.
+    /// Releases the nick of a user that has quit. Proposed once every shard that the user had access to has
+    /// removed the user.
     ///
-    /// `forgotten` lists the position of the removal in each shard.
+    /// `forgotten` lists the log position at which each of those shards removed the user.
     ReleaseNick {
         user: UserId,
         forgotten: Vec<(ShardId, Position)>,
     },
-    /// Sets how many chat nodes may fail at the same time. See `chat_state::directory::Tolerance`.
+    /// Sets the number of simultaneous node failures that the room must tolerate. See
+    /// `chat_state::directory::Tolerance`.
     ///
-    /// `revision` is the settings revision in the proposing node's configuration file, or 0 if it has none.
+    /// `revision` is the settings revision in the proposing node's configuration file, or 0 if the file has
+    /// none. The value with the highest revision wins.
     SetFaultTolerance {
         revision: u64,
         node_failures: u16,
     },
-    /// Detaches a session whose connection the chat node closed so that the client resumes on another node.
+    /// Detaches a session after the chat node closed its connection to move the client to another node.
     ///
-    /// Unlike with `Detach`, a resumable session is exempt from the limits on detached sessions, because the
+    /// Unlike `Detach`, this exempts a resumable session from the limits on detached sessions, because the
     /// client did not cause the disconnect.
     DetachForRelocation {
         session: SessionId,
@@ -250,11 +260,14 @@ pub enum DirectoryCommand {
     SignIn(SignedIn),
     /// Like `Open`, but for a client that has signed in or whose IP address is hidden from other users.
     ///
-    /// If the nick belongs to a user of the same account, the client gets an additional session of that user.
+    /// If the requested nick belongs to a user of the same account, this adds a session to that user instead
+    /// of creating a new user.
     OpenWithIdentity {
         signed_in: Option<SignedIn>,
-        /// Key for deriving hidden hosts (cloaks), adopted only if the room has no key yet. `None` if the
-        /// client's address is not to be hidden.
+        /// The key from which to derive the client's hidden host (IRC cloak), or `None` if its address stays
+        /// visible.
+        ///
+        /// If the room already has a key, that key is used instead.
         host_key: Option<HostKey>,
         open: Box<OpenSession>,
     },
@@ -267,16 +280,17 @@ pub enum DirectoryCommand {
     DeleteAccount {
         with_messages: bool,
     },
-    /// Creates or updates an administrator-managed account, which its users cannot change themselves.
+    /// Creates or updates an account that is managed by the administrator. Users cannot change such an
+    /// account themselves.
     ///
-    /// If `credentials` is `None`, the account is locked for the deletion grace period. Below feature level
-    /// [`deletions::SINCE`], it is deleted immediately instead.
+    /// If `credentials` is `None`, the account is locked and deleted after a grace period. Log format
+    /// versions before [`deletions::SINCE`] have no grace period, and delete the account immediately.
     ManageAccount {
         account: String,
         credentials: Option<Credentials>,
     },
     /// Grants or revokes the requesting user's server operator status. The proposing chat node has already
-    /// checked the authorization.
+    /// checked that the user is authorized.
     SetServerOperator {
         is_operator: bool,
     },
@@ -285,8 +299,9 @@ pub enum DirectoryCommand {
         user: UserId,
         reason: String,
     },
-    /// Rejects new users that match `mask`. The ban lasts for `seconds`, or until it is removed if that is
-    /// `None`. Requires server operator status.
+    /// Bans new users that match `mask` from the server. Requires server operator status.
+    ///
+    /// The ban expires after `seconds`. If `seconds` is `None`, it lasts until it is removed.
     BanFromServer {
         mask: String,
         seconds: Option<u64>,
@@ -295,11 +310,12 @@ pub enum DirectoryCommand {
     UnbanFromServer {
         mask: String,
     },
-    /// Sets whether the requesting account's user stays in its channels while no client is connected.
+    /// Turns always-on mode on or off for the requesting account. An always-on user stays in its channels
+    /// while no client is connected.
     SetAlwaysOn {
         is_on: bool,
     },
-    /// Closes a user that has had no client for 30 days, or whose account has been deleted.
+    /// Removes a user that has had no connected client for 30 days, or whose account has been deleted.
     CloseAbsentUser {
         user: UserId,
     },
@@ -329,8 +345,8 @@ pub enum DirectoryCommand {
         certificate: Fingerprint,
         signs_in: bool,
     },
-    /// Adds a device token that can sign in to the account. If the account then has more than `max_devices`
-    /// tokens, the oldest are removed.
+    /// Adds a token with which a device can sign in to the account. If the account then has more than
+    /// `max_devices` tokens, the oldest are removed.
     RememberDevice {
         signed_in: SignedIn,
         token: TokenHash,
@@ -342,31 +358,33 @@ pub enum DirectoryCommand {
     },
     /// Closes all sessions of the requesting user's account, and revokes its device tokens.
     SignOutEverywhere,
-    /// Creates a user that receives direct messages for an offline account, whose nick is not in use.
+    /// Creates a placeholder user that receives the direct messages of an offline account. The account's nick
+    /// must not be in use.
     ///
-    /// If the nick's previous user is still closing, the proposer waits and retries as for `Open`.
+    /// If the nick's previous user is still being removed, the proposing node waits and retries, as for
+    /// `Open`.
     OpenMailbox {
         account: String,
         /// Number of channel shards in the room.
         shards: u16,
     },
-    /// Registers an account for a client that has no session yet. The chat node matches the outcome by
-    /// `request`.
+    /// Registers an account for a client that has no session yet. The proposing node uses the ID `request` to
+    /// route the result to the client.
     RegisterBeforeOpen {
         request: u64,
         account: String,
         password: PasswordKeys,
     },
     Provider(ProviderCommand),
-    /// Discards the record of a deleted account, once every channel shard has processed the deletion.
+    /// Discards the tombstone of a deleted account, once every channel shard has processed the deletion.
     ForgetAccount {
         account: AccountNumber,
     },
-    /// Marks a user as away because all its remaining sessions are away.
+    /// Marks a user as away after its last active session has disconnected and only away sessions remain.
     AnnounceAway {
         user: UserId,
     },
-    /// Adds or removes a preference of the requesting account or guest.
+    /// Adds or removes a preference, such as a muted conversation, for the requesting account or guest.
     SetPreference {
         preference: Preference,
         is_set: bool,
@@ -374,11 +392,12 @@ pub enum DirectoryCommand {
 }
 
 impl DirectoryCommand {
-    /// Lowest feature level that supports `DetachForRelocation`, as well as accounts and server operators.
+    /// Lowest feature level (log format version) that supports [`Self::DetachForRelocation`]. The same level
+    /// adds accounts and server operators.
     pub const RELOCATION_SINCE: FeatureLevel = FeatureLevel(3);
 
-    /// Lowest feature level that supports device tokens, mailboxes, and registering an account without a
-    /// session.
+    /// Lowest feature level (log format version) that supports device tokens, direct messages to offline
+    /// accounts, and registering an account without a session.
     pub const DEVICES_SINCE: FeatureLevel = FeatureLevel(4);
 
     /// Returns the session to open if this is an `Open` or `OpenWithIdentity` command.
@@ -392,7 +411,7 @@ impl DirectoryCommand {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OpenSession {
-    /// Node-local ID of the connection that is waiting for the outcome.
+    /// Request ID that the proposing node uses to find the connection that is waiting for the result.
     pub request: u64,
     pub nick: String,
     pub username: String,
@@ -402,14 +421,14 @@ pub struct OpenSession {
     pub secure: bool,
     /// Hash of the session's resume token, or `None` if the client has not enabled the resume capability.
     pub token: Option<TokenHash>,
-    /// Number of channel shards in the room. Used to give the new user immediate access to the shard that
-    /// stores its direct messages.
+    /// Number of channel shards in the room. It determines which shard stores the user's direct messages, so
+    /// that the user gets access to that shard immediately.
     pub shards: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AttachSession {
-    /// Node-local ID of the connection that is waiting for the outcome.
+    /// Request ID that the proposing node uses to find the connection that is waiting for the result.
     pub request: u64,
     /// Hash of the resume token that the client presented.
     pub presented_token: TokenHash,

@@ -11,9 +11,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub index: Index,
-    /// Unix time in milliseconds, set by the chat node or store that orders the entry.
+    /// Unix time in milliseconds, set by the chat node or store that assigns the entry's index.
     ///
-    /// Used only for `server-time` and retention. It may decrease between entries, which `apply` corrects.
+    /// Used only for the IRCv3 `server-time` tag and for retention. The value may be lower than the previous
+    /// entry's. The state machine corrects this when it applies the entry.
     pub time_ms: u64,
     pub proposals: Vec<Proposal>,
 }
@@ -24,28 +25,32 @@ pub struct Proposal {
     pub producer: ProducerStamp,
     /// The session that made the request, or `None` for a chat node's background jobs.
     pub origin: Option<Origin>,
-    /// Latest position of the directory shard that the proposer had seen. A chat node delivers the result
-    /// only after it has reached this position itself.
+    /// Latest position in the directory shard (which stores users and accounts) that the proposer had seen.
+    ///
+    /// A chat node delivers the resulting event only after it has applied the directory shard up to this
+    /// position.
     pub directory_position: Position,
     pub command: Command,
 }
 
 /// A command that this chat node wants to append to a shard's log.
 ///
-/// It becomes a [`Proposal`] when it is assigned a sequence number, at the point where all of the node's
-/// requests are merged.
+/// The node merges the requests of all its workers and assigns each a sequence number, which turns it into a
+/// [`Proposal`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
     /// The session that made the request. `None` for background jobs and for clients without a session.
     pub origin: Option<Origin>,
-    /// Latest position of the directory shard that the requester had seen.
+    /// Latest log position of the directory shard (which stores users and accounts) that the requester had
+    /// seen.
     pub directory_position: Position,
     pub command: Command,
 }
 
 impl Proposal {
-    /// Creates the proposal that starts a new lineage (generation) of the log. It has incarnation 0 and
-    /// sequence number 0, because it is not part of any node's stream.
+    /// Creates the proposal that starts a new lineage (generation) of the log.
+    ///
+    /// Its node ID and sequence number are both 0, because it is not one of a node's numbered proposals.
     pub fn begin_lineage(lineage: Lineage) -> Self {
         Self {
             producer: ProducerStamp { incarnation: Incarnation(0), sequence: 0 },
@@ -56,10 +61,12 @@ impl Proposal {
     }
 }
 
-/// Maximum encoded size of an entry, or batch of proposals, that contains only a `BeginLineage` command.
+/// Maximum encoded size of an entry that only starts a new generation of the log (a `BeginLineage` command).
+/// The limit also applies to a batch of proposals with only that command.
 pub const MAX_LINEAGE_ENTRY_BYTES: usize = 64;
 
-/// Returns the lineage of the first `BeginLineage` command in `proposals`, if there is one.
+/// Returns the log generation that the first `BeginLineage` command in `proposals` starts, or `None` if there
+/// is no such command.
 pub fn find_new_lineage(proposals: &[Proposal]) -> Option<Lineage> {
     proposals.iter().find_map(|proposal| match proposal.command {
         Command::Common(CommonCommand::BeginLineage(lineage)) => Some(lineage),
@@ -67,8 +74,9 @@ pub fn find_new_lineage(proposals: &[Proposal]) -> Option<Lineage> {
     })
 }
 
-/// Identifies a proposal within the ordered stream from one chat node to one shard. Sequence numbers start at
-/// 1 and have no gaps.
+/// Identifies a proposal by the node that made it and a sequence number.
+///
+/// Each run of a chat node numbers its proposals separately for each shard, starting at 1 and without gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerStamp {
     pub incarnation: Incarnation,
@@ -81,7 +89,8 @@ pub struct Origin {
     pub user: UserId,
     pub session: SessionId,
     pub generation: Generation,
-    /// Request ID with which the session's chat node finds the pending command. Nothing else reads it.
+    /// ID that the session's chat node uses to match the result to the pending command. It is opaque to other
+    /// nodes.
     pub request: u32,
 }
 

@@ -45,17 +45,19 @@ impl PendingSnapshot {
         Self { meta, state: PendingState::Channels(Box::new(channels.snapshot())) }
     }
 
-    /// Returns the position up to which the shard's messages were already stored in segments when the state
-    /// was captured. Returns 0 for the directory shard.
+    /// Returns the log position up to which the shard's messages had been written to history segments when
+    /// the state was captured.
+    ///
+    /// Returns 0 for the directory shard, which has no messages.
     pub fn stored_through(&self) -> Position {
         let PendingState::Channels(channels) = &self.state else { return Position(0) };
         channels.stored_through()
     }
 
-    /// Builds the initial snapshot of a log that is restored from a backup.
+    /// Builds the initial snapshot for a log that is being restored from a backup.
     ///
-    /// `catalog` lists the backup's segments. If it is `None`, a channel shard is written in the legacy
-    /// format.
+    /// `catalog` lists the history segments in the backup. If it is `None`, the snapshot of a channel shard
+    /// uses the legacy format.
     pub fn to_restored_snapshot(&self, catalog: Option<Catalog>) -> NewSnapshot {
         match (&self.state, catalog) {
             (PendingState::Directory(directory), _) => NewSnapshot::new(self.meta, directory.encode_state()),

@@ -34,20 +34,22 @@ impl Default for Stream {
     }
 }
 
-/// A proposal whose outcome is unknown, and the subscriber that appended it.
+/// A proposal that has not been committed or rejected yet, with the ID of the log subscriber that submitted
+/// it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InFlight {
     pub from: SubscriberId,
     pub proposal: Proposal,
 }
 
-/// Error for a request that was appended before the node registered. Contains the request.
+/// The error returned when a request is submitted before this node has registered with the room. Contains the
+/// rejected request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("this node is not registered yet")]
 pub struct NotRegistered(pub Box<Request>);
 
-/// Placeholder producer ID and sequence number for a node's registration, which is proposed before the node
-/// has an ID. The registration is identified by its nonce instead.
+/// Placeholder node ID and sequence number for the `RegisterNode` proposal, which a node makes before it has
+/// an ID. That proposal is identified by its nonce instead.
 pub const NO_STAMP: ProducerStamp = ProducerStamp { incarnation: Incarnation(0), sequence: 0 };
 
 impl Producer {
@@ -59,11 +61,12 @@ impl Producer {
         self.incarnation
     }
 
-    /// Sets the incarnation (the ID of this run of the node) and restarts all sequence numbers at 1. Does
+    /// Sets the incarnation (the ID of this run of the node), and restarts all sequence numbers at 1. Does
     /// nothing if the incarnation is unchanged.
     ///
-    /// Returns the proposals that were in flight under the previous incarnation. They must not simply be
-    /// resubmitted: their outcome is unknown until the entry that ended that incarnation has been read.
+    /// Returns the proposals that were in flight under the previous incarnation. Do not resubmit them right
+    /// away. They may still have been committed, which is known only after reading the log entry that ends
+    /// the previous incarnation.
     pub fn set_incarnation(&mut self, incarnation: Incarnation) -> Vec<(ShardId, InFlight)> {
         if self.incarnation == Some(incarnation) {
             return Vec::new();
@@ -75,11 +78,10 @@ impl Producer {
             .collect()
     }
 
-    /// Converts a request to a proposal with the shard's next sequence number, and tracks the proposal as in
-    /// flight.
+    /// Assigns the shard's next sequence number to `request`, and tracks the resulting proposal as in flight.
     ///
-    /// A node registration gets no sequence number, because the node has no producer ID yet. It is not
-    /// tracked either: the caller retries it with the same nonce.
+    /// A `RegisterNode` command is neither numbered nor tracked, because the node has no ID until it is
+    /// registered. The caller must retry that command itself, with the same nonce.
     pub fn stamp(
         &mut self,
         shard: ShardId,
@@ -101,10 +103,10 @@ impl Producer {
         Ok(proposal)
     }
 
-    /// Marks the proposal identified by `stamp`, and all earlier proposals to the shard, as committed.
+    /// Marks the proposal identified by `stamp` as committed.
     ///
-    /// The earlier proposals are committed because the log accepts sequence numbers only in order. Proposals
-    /// of other nodes and of earlier runs of this node are ignored.
+    /// All earlier proposals to the shard are marked too, because the log commits proposals in sequence
+    /// order. Does nothing if `stamp` belongs to another node, or to an earlier run of this node.
     pub fn mark_committed(&mut self, shard: ShardId, stamp: ProducerStamp) {
         if Some(stamp.incarnation) != self.incarnation {
             return;
@@ -118,8 +120,9 @@ impl Producer {
     /// Removes and returns the shard's in-flight proposals from `sequence` onward. Their sequence numbers
     /// will be reused.
     ///
-    /// Call this only if **none** of these proposals can still be committed. One rejection is not enough
-    /// while later proposals are in flight, because they could still arrive with reused sequence numbers.
+    /// Call this only if **none** of these proposals can still be committed. The rejection of one proposal
+    /// does not guarantee that. Later proposals could still reach the log, and would conflict with the reused
+    /// sequence numbers.
     pub fn roll_back(&mut self, shard: ShardId, sequence: u64) -> Vec<InFlight> {
         let Some(stream) = self.streams.get_mut(&shard) else { return Vec::new() };
         let keep = stream.in_flight.partition_point(|open| open.proposal.producer.sequence < sequence);

@@ -30,7 +30,8 @@ pub const RESTORED_INDEX: Index = Index(1);
 /// Name of the marker file that exists while a data directory is being restored.
 const RESTORE_MARKER_FILE: &str = "restoring";
 
-/// Number of bytes of entries to read per request when checking whether a store contains a room.
+/// Maximum number of bytes of log entries to read per request when checking whether a store already contains
+/// a room.
 const PROBE_BYTES: usize = 64 << 10;
 /// How long operations on an unavailable store are retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,7 +67,7 @@ pub enum RestoreError {
 
 /// The snapshots and history chunks from which a log is restored.
 pub struct RestoreData<'a> {
-    /// The snapshot of each shard, starting with the directory shard.
+    /// The snapshot of each shard, starting with the directory shard (shard 0).
     pub snapshots: &'a [NewSnapshot],
     /// The history chunks that the snapshots reference. They are streamed, because they may not all fit in
     /// memory.
@@ -151,10 +152,10 @@ fn io_error(disk: &dyn Disk) -> impl FnOnce(io::Error) -> RestoreError {
     |source| RestoreError::Io { location, source }
 }
 
-/// Returns whether the snapshots may come from an incomplete restore. This is rarely true for a room that is
-/// in use.
+/// Returns whether the snapshots may have been left by an interrupted restore. False positives are possible
+/// for a room that is in use, but rare.
 ///
-/// If so, the caller must check the store with [`inspect_store`] before a node uses it.
+/// If this returns `true`, the caller must check the store with [`inspect_store`] before a node uses it.
 pub fn may_be_partial_restore(snapshots: &Snapshots) -> bool {
     let is_restored = |(shard, (snapshot, _)): (&ShardId, &(Snapshot, _))| {
         !shard.is_directory() && snapshot.meta.index == RESTORED_INDEX
@@ -164,7 +165,7 @@ pub fn may_be_partial_restore(snapshots: &Snapshots) -> bool {
 
 /// Returns what kind of data a shared store contains.
 ///
-/// This runs the store's reader, so the store must be reopened before any other use.
+/// This uses the store's log reader, so the store must be reopened before it is used for anything else.
 pub async fn inspect_store<S: Store>(opened: &OpenedStore<S>) -> Result<StorageContent, StoreError> {
     let OpenedStore { store, extents, snapshots } = opened;
     if snapshots.by_shard.values().any(|(snapshot, _)| snapshot.meta.index != RESTORED_INDEX) {
@@ -191,9 +192,10 @@ fn only_begins_lineage(entry: &StoredEntry) -> bool {
     decoded.is_ok_and(|entry| entry.proposals.len() == 1 && find_new_lineage(&entry.proposals).is_some())
 }
 
-/// Restores a backup into a shared store that contains no room.
+/// Restores a backup into a shared store that does not contain a room yet.
 ///
-/// Shards that already have a snapshot are skipped. The snapshot of the directory shard is written last.
+/// Shards that already have a snapshot are skipped, so an interrupted restore can be repeated. The snapshot
+/// of the directory shard (shard 0) is written last.
 pub async fn restore_to_store<S: Store + ChunkStore>(
     opened: &OpenedStore<S>,
     RestoreData { snapshots, mut chunks }: RestoreData<'_>,
@@ -239,9 +241,9 @@ async fn save_snapshot(store: &impl Store, snapshot: &NewSnapshot) -> Result<(),
     }
 }
 
-/// Runs `work` while polling the store's reader concurrently.
+/// Runs `work` while concurrently polling the store's log reader.
 ///
-/// Some stores respond only after their reader has verified the log and read each new entry.
+/// Some stores complete a request only after their reader has verified the log and read each new entry.
 async fn run_with_reader<S: Store, T, E: From<StoreError>>(
     opened: &OpenedStore<S>,
     work: impl Future<Output = Result<T, E>>,

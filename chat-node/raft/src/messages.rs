@@ -24,16 +24,17 @@ pub enum Request {
     Vote(u16, VoteRequest),
     PreVote(u16, VoteRequest),
     TransferLeader(u16, TransferLeaderRequest),
-    /// Asks the shard's leader to append a batch of proposals to the log.
+    /// Asks the shard's leader to append an encoded batch of proposals to the log.
     Propose(u16, Bytes),
-    /// A liveness heartbeat, sent to the leader of the directory shard about once a second.
+    /// A liveness heartbeat, sent about once a second to the leader of the directory shard (shard 0).
     Heartbeat(Heartbeat),
-    /// Notifies the leader of the directory shard that the sender's process is shutting down cleanly.
+    /// Notifies the leader of the directory shard (shard 0) that the sender is shutting down cleanly.
+    /// Contains the ID of the sender's process run.
     Leave(Incarnation),
-    /// Registers the sender and its address with the leader of the directory shard. Sent at startup, and
-    /// periodically afterwards.
+    /// Registers the sender and its address with the leader of the directory shard (shard 0). Sent at
+    /// startup, and periodically afterwards.
     Announce(Announcement),
-    /// Asks the leader of the directory shard to remove the member with this ID from the room.
+    /// Asks the leader of the directory shard (shard 0) to remove the member with this ID from the room.
     RemoveMember(u64),
     /// Asks the shard's leader for its commit index.
     GetCommitIndex(u16),
@@ -44,10 +45,10 @@ pub enum Request {
     SnapshotOffer(u16, SnapshotOffer),
     SnapshotPiece(u16, SnapshotPiece),
     InstallSnapshot(u16, Vote),
-    /// Asks whether the receiver would accept the leadership of the shard.
+    /// Asks whether the receiver would accept a leadership transfer for the shard.
     ///
-    /// A leader asks this first, because it stops accepting proposals once a transfer has started, even if
-    /// the target declines.
+    /// A leader checks this before it starts a transfer. It rejects proposals during a transfer, so a
+    /// declined transfer would interrupt writes needlessly.
     CanLead(u16),
     /// Asks for the last term and the length of each of the receiver's Raft logs.
     GetLogEnds,
@@ -55,24 +56,28 @@ pub enum Request {
     MakeSoleVoter(u16),
     /// Asks for the receiver's wall-clock time.
     GetTime,
-    /// Asks how much of each shard's log the sender has acknowledged to the receiver.
+    /// Asks how far the sender had acknowledged each shard's log, according to the receiver.
+    ///
+    /// A node sends this at startup, to detect whether its disk has lost acknowledged entries.
     GetAcknowledged,
     /// Asks for the catalog (the list of history segments) of the receiver's latest snapshot of the shard.
     GetCatalog(u16),
     /// Reads a byte range of a snapshot chunk. The fields are the shard, the chunk, the start offset and the
     /// exclusive end offset.
     ReadChunk(u16, ChunkRef, u64, u64),
-    /// Asks which message history the receiver stores.
+    /// Asks the receiver to report which message history it stores.
     ///
-    /// The receiver first applies `directives`, which tell it what history to keep for the shards that the
-    /// sender leads.
+    /// `directives` tell the receiver which history to keep for the shards that the sender leads. The
+    /// receiver applies them before it responds.
     GetHistoryInventory {
         is_split: bool,
         directives: Vec<HistoryDirective>,
     },
-    /// Like [`Self::Propose`], but also lists the members whose clients are waiting for the batch.
+    /// Like [`Self::Propose`], but also lists the IDs of the members that need the entry immediately, because
+    /// their clients are waiting for it.
     ProposeWithHint(u16, Bytes, Vec<u64>),
-    /// Like [`Self::Append`], but the receiver may delay the flush and the response until a later append.
+    /// Like [`Self::Append`], but the receiver may postpone its fsync and its response until a later append
+    /// arrives.
     LazyAppend(u16, AppendRequest),
 }
 
@@ -87,7 +92,7 @@ pub enum Response {
     Heartbeat(LiveMembers),
     Done,
     Welcome(JoinResponse),
-    /// The Raft index of the last committed entry plus one, or 0 if nothing is committed.
+    /// The number of committed Raft entries, which is the index of the last committed entry plus one.
     CommitIndex(u64),
     /// The chunks of an offered snapshot that the responding node still needs.
     MissingChunks(Vec<ChunkRef>),
@@ -104,14 +109,18 @@ pub enum Response {
     LogEnds(Vec<LogEnd>),
     /// The request had already been carried out.
     AlreadyDone,
-    /// Like [`Self::Heartbeat`], but the leader rejects proposals because its disk is full.
+    /// Like [`Self::Heartbeat`], but also reports that the leader is rejecting proposals because its disk is
+    /// full.
     ///
-    /// Sent once the disk has been full for a while and no member with a healthy disk has taken over.
+    /// It is sent only if the disk stays full for a while and no member with a healthy disk takes over the
+    /// leadership.
     HeartbeatDiskFull(LiveMembers),
     /// The responding node's wall-clock time, in Unix milliseconds.
     Time(u64),
-    /// The responding node's view of each shard: the log end that the requester has acknowledged, the
-    /// committed log end, and the current term.
+    /// The response to [`Request::GetAcknowledged`]. Each field is indexed by shard ID.
+    ///
+    /// `by_member` is how far the requester has acknowledged the log, and `committed` is how far the log is
+    /// committed. `terms` holds the responding node's current Raft terms.
     Acknowledged {
         by_member: Vec<LogEnd>,
         committed: Vec<LogEnd>,
@@ -129,17 +138,17 @@ pub struct HistoryDirective {
     pub shard: u16,
     pub version: DirectiveVersion,
     pub action: HistoryAction,
-    /// The position up to which the voters have stored the history on disk. A learner may delete its own copy
-    /// up to this position.
+    /// The log position up to which the voters have stored the history on disk. A learner may delete its own
+    /// copy up to this position.
     pub replicated_up_to: Cutoff,
 }
 
-/// The version of a [`HistoryDirective`]. A member ignores directives that are older than its current one.
+/// Orders the [`HistoryDirective`]s for a shard, so that a member can ignore outdated directives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DirectiveVersion {
     /// The Raft term of the leader that sent the directive.
     pub term: u64,
-    /// A counter that increases whenever a different set of members must keep the history.
+    /// A counter that the leader increments whenever the set of members that must keep the history changes.
     pub sequence: u64,
 }
 
@@ -150,7 +159,7 @@ pub enum HistoryAction {
     Keep,
     /// Do not delete any stored history yet, because the room may still need this copy.
     Hold,
-    /// Delete the history that the voters have stored.
+    /// Delete the part of the local history that the voters have already stored.
     Release,
 }
 
@@ -166,21 +175,21 @@ pub struct HistoryInventory {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardInventory {
     pub cutoff: Cutoff,
-    /// The position at which the stored history ends. Other members may rely on this copy only up to this
-    /// position.
+    /// The log position at which the member's stored history ends. Other members must not rely on it to have
+    /// later messages.
     pub end: Cutoff,
     pub bytes: u64,
-    /// The version of the latest history directive that the member has accepted from the shard's leader.
+    /// The version of the latest [`HistoryDirective`] that the member has accepted from the shard's leader.
     pub directive_version: DirectiveVersion,
-    /// Whether older history has been imported to the member's disk and will be included in its next
-    /// snapshot.
+    /// Whether the member has copied older history from other nodes that no snapshot lists yet. Its next
+    /// snapshot will include that history.
     pub has_import: bool,
 }
 
 /// The last term and the length of a Raft log.
 ///
-/// The ordering is Raft's "more up-to-date" comparison: a greater log may have acknowledged entries that a
-/// lesser log is missing.
+/// Values are ordered by Raft's "more up-to-date" rule. A log that compares as greater may contain
+/// acknowledged entries that the other log lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogEnd {
     pub term: u64,
@@ -205,10 +214,11 @@ pub struct Heartbeat {
     pub incarnation: Incarnation,
 }
 
-/// The members that the leader of the directory shard considers alive.
+/// The members that are considered alive by the leader of the directory shard (shard 0), which receives all
+/// heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveMembers {
-    /// The incarnation (process run) of each member that serves clients, by member ID.
+    /// Maps the ID of each member that serves clients to the ID of its current process run.
     pub incarnations: BTreeMap<u64, Incarnation>,
     /// The IDs of all members that were heard from recently, whether or not they serve clients.
     pub members: BTreeSet<u64>,

@@ -15,9 +15,9 @@ use openraft::{LogIdOptionExt, async_runtime::WatchReceiver};
 
 use crate::{group::Group, messages::LogEnd, node::Node, types::LogId};
 
-/// How long a purge waits for a lagging member that makes no progress.
+/// How long a log purge waits for a lagging member that makes no progress.
 ///
-/// The wait is limited because one retained entry prevents the deletion of all later write-ahead log files.
+/// The wait is limited because retaining a single entry also keeps all later write-ahead log files on disk.
 const STALLED_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The log purges that have been requested but not completed, by shard.
@@ -32,8 +32,9 @@ struct Purge {
 }
 
 impl Purge {
-    /// Advances the purge and returns the total number of entries that may be purged. `received` is the log
-    /// length of the slowest member.
+    /// Updates the progress of the purge, and returns the total number of entries that may be purged.
+    ///
+    /// `slowest_log_length` is the log length of the member that lags most.
     fn advance(&mut self, received: u64, now: Duration) -> u64 {
         if received > self.purged_count {
             self.purged_count = received;
@@ -55,16 +56,18 @@ impl PendingPurges {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Requests that [`Node::run_pending_purges`] purges the shard's log up to `upto`. Raft must already know
-    /// of a snapshot that covers these entries.
+    /// Schedules a purge of the shard's log up to and including `upto`. [`Node::run_pending_purges`] carries
+    /// it out.
+    ///
+    /// Raft must already have a snapshot that covers these entries.
     pub(crate) fn request(&self, shard: ShardId, upto: LogId, now: Duration) {
         let mut pending = self.pending();
         let purge = pending.entry(shard).or_insert(Purge { upto, purged_count: 0, advanced_at: now });
         purge.upto = purge.upto.max(upto);
     }
 
-    /// Returns whether the shard has a purge that is waiting for a lagging member. If so, another snapshot
-    /// would not shorten the log.
+    /// Returns whether a purge of the shard's log is still waiting for a lagging member. While it waits,
+    /// taking another snapshot does not shorten the log.
     pub(crate) fn is_pending(&self, shard: ShardId) -> bool {
         self.pending().contains_key(&shard)
     }
@@ -101,8 +104,9 @@ impl Node {
         due
     }
 
-    /// Returns the per-shard log lengths of each member that purges must wait for. These are the reachable
-    /// members within the lag limit.
+    /// Returns the log lengths, indexed by shard, of each member that purges must wait for.
+    ///
+    /// Purges wait only for members that are reachable and lag by at most `lag_limit_bytes`.
     fn member_log_lengths(&self) -> Vec<Vec<u64>> {
         let lengths = |(member, ends): (u64, Vec<LogEnd>)| -> Vec<u64> {
             let of_group =

@@ -20,15 +20,18 @@ const MAX_CLOCK_SKEW_MS: u64 = 30_000;
 const MIN_CLOCK_COUNT: usize = 3;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
-/// Initial retry interval while too few peers have reported their time. It doubles with each retry, since the
-/// room may simply have too few members.
+/// Initial delay before the clock comparison is retried if too few peers responded.
+///
+/// The delay doubles with each retry, because a room with too few members never gets enough responses.
 const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a proposal waits for the first clock comparison. After that, the peers are assumed to be
-/// unreachable or to run an older version.
+/// Maximum time that a proposal is delayed while the first clock comparison is still running.
+///
+/// After this timeout the node uses its own clock, assuming that its peers are unreachable or run an older
+/// version.
 const FIRST_COMPARISON_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The offset in milliseconds that is added to this node's clock to match its peers. Holds `None` until the
-/// clocks have been compared.
+/// The offset in milliseconds that is added to this node's clock to match the clocks of its peers. The offset
+/// is `None` until the clocks have been compared.
 pub(crate) struct ClockCorrection(watch::Sender<Option<i64>>);
 
 impl Default for ClockCorrection {
@@ -83,8 +86,8 @@ impl Node {
     }
 }
 
-/// Periodically compares this node's clock with its peers' clocks and updates the correction. Runs until it
-/// is dropped.
+/// Periodically compares this node's clock with its peers' clocks, and updates the node's
+/// [`ClockCorrection`]. Runs until the future is dropped.
 pub(crate) async fn compare_clocks(node: Arc<Node>) {
     let mut interval = INITIAL_RETRY_INTERVAL;
     loop {
@@ -105,9 +108,10 @@ pub(crate) async fn compare_clocks(node: Arc<Node>) {
     }
 }
 
-/// Returns the median of the clock offsets in milliseconds, or 0 if the median is within the tolerated skew.
+/// Returns the correction for this node's clock in milliseconds: the median of `offsets_ms`, or 0 if the
+/// median is within [`MAX_CLOCK_SKEW_MS`].
 ///
-/// With an even number of offsets, the value closest to 0 between the two middle offsets is used.
+/// For an even number of offsets, the median is 0 clamped to the range of the two middle offsets.
 fn compute_correction(mut offsets_ms: Vec<i64>) -> i64 {
     offsets_ms.sort_unstable();
     let (low, high) = (offsets_ms[(offsets_ms.len() - 1) / 2], offsets_ms[offsets_ms.len() / 2]);

@@ -11,15 +11,17 @@ use crate::{
     worker::Worker,
 };
 
-/// The context of one client command: the connection, its identity, and the IRCv3 label for the replies.
+/// The context for handling one client command: the connection, the client's identity, and the command's
+/// IRCv3 label.
 ///
-/// Lines for other connections are sent through `worker`, and therefore have no label.
+/// Replies sent through this context carry the label. Lines for other connections are sent directly through
+/// `worker`, without a label.
 pub(crate) struct Request<'w, Who = Identity> {
     pub(crate) worker: &'w mut Worker,
     pub(crate) id: ConnectionId,
     pub(crate) identity: Who,
-    /// The ID of the command's label in the connection's [`Labels`](crate::lines::label::Labels), if it has a
-    /// label.
+    /// The ID of the command's IRCv3 `labeled-response` label, or `None` if the command has no label. It
+    /// refers to an entry in the connection's [`Labels`](crate::lines::label::Labels).
     pub(crate) label: Option<u32>,
 }
 
@@ -27,12 +29,13 @@ pub(crate) struct Request<'w, Who = Identity> {
 pub(crate) struct Unidentified;
 
 impl Worker {
-    /// Returns a context for sending unlabelled lines, which are not replies to a command.
+    /// Returns a context for sending lines to a connection that are not replies to a command. The lines have
+    /// no IRCv3 label.
     pub(crate) fn for_connection(&mut self, id: ConnectionId) -> Request<'_, Unidentified> {
         self.reply_to(ReplyTarget { id, label: None })
     }
 
-    /// Returns a context for replying to a command, with the command's label.
+    /// Returns a context for replying to a command. Replies carry the command's IRCv3 label, if it has one.
     pub(crate) fn reply_to(&mut self, ReplyTarget { id, label }: ReplyTarget) -> Request<'_, Unidentified> {
         Request { worker: self, id, identity: Unidentified, label }
     }
@@ -59,12 +62,15 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Request<'_> {
-    /// Returns this request without its label, for side effects that are not part of the command's reply.
+    /// Returns a copy of this context without the IRCv3 label. Use it for output that is not part of the
+    /// reply to the command.
     pub(crate) fn unlabelled(&mut self) -> Request<'_> {
         Request { worker: self.worker, id: self.id, identity: self.identity, label: None }
     }
 
-    /// Proposes a command to the log on behalf of the session, and records it as pending.
+    /// Proposes `command` to the shard's log on behalf of the session.
+    ///
+    /// The command is tracked as pending. `kind` holds the details needed to reply to the client later.
     pub(crate) fn propose(&mut self, shard: ShardId, command: Command, kind: PendingKind) {
         let (origin, label) = (self.next_origin(), self.label);
         self.connection_mut().pending.push_back(Pending { shard, request: origin.request, kind, label });

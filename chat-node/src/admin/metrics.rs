@@ -98,7 +98,8 @@ impl NodeCollector {
         )
     }
 
-    /// Encodes the counters for acknowledged and delivered messages, and for clients that saw lost messages.
+    /// Encodes the counters for acknowledged and delivered messages, and for resuming clients that had
+    /// received messages which the log later lost.
     fn encode_messages(&self, encoder: &mut DescriptorEncoder<'_>, totals: &Totals) -> fmt::Result {
         let shared_state = &self.0;
         let counters = &totals.counters;

@@ -10,7 +10,8 @@ use chat_state::{
 };
 use contract::{deletion::PendingDeletions, history_size::HistorySize, status::ManagedAccountsStatus};
 
-/// Warnings for the node's status. They can be large, so they are recomputed only once per second.
+/// Warnings that are reported in the node's status. They are recomputed only once per second, because they
+/// can be large.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Warnings {
     pub(crate) pending_deletions: Option<PendingDeletions>,
@@ -23,7 +24,8 @@ pub(crate) struct StateSummary {
     pub(crate) detached: u32,
     pub(crate) users: u32,
     pub(crate) channels: u32,
-    /// The lowest settings revision that any shard has applied.
+    /// The revision of the room's settings that all shards have applied. If the shards differ, this is the
+    /// lowest revision.
     pub(crate) settings_revision: u64,
     pub(crate) feature_level: u16,
     pub(crate) history: HistorySize,
@@ -67,7 +69,7 @@ impl StateSummary {
         }
     }
 
-    /// Returns whether the summaries differ enough to notify status watchers immediately.
+    /// Returns whether the two summaries differ enough that status watchers should be notified immediately.
     ///
     /// Log positions are ignored, since they change with every message.
     pub(crate) fn differs_significantly(&self, other: &Self) -> bool {

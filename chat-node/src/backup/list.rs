@@ -8,7 +8,8 @@ use super::BackupError;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Directory of backups, or a single backup: a path, or s3://BUCKET/… as for `chat-node backup`.
+    /// Location of the backups: a local path, or an s3://BUCKET/… URL as for `chat-node backup`. It can be a
+    /// directory of backups or a single backup.
     #[arg(long, value_name = "LOCATION")]
     from: String,
     /// Output format. Backups are listed oldest first.

@@ -63,7 +63,8 @@ impl NodeClient {
 
     /// Sends a request to each node in turn until one succeeds, and returns that node's address and response.
     ///
-    /// `action` describes the request in the error message, such as "could send a backup".
+    /// If all nodes fail, `action` completes the error message "no node at ADDRESSES …". An example is "could
+    /// send a backup".
     pub(super) fn try_each_node(
         &self,
         action: &str,
@@ -132,7 +133,7 @@ impl NodeClient {
     }
 }
 
-/// Returns the value of the response header that identifies the room's data, if present.
+/// Returns the ID of the room's data set from the response headers, or `None` if the header is missing.
 pub(super) fn data_id(response: &Response) -> Option<&str> {
     response.headers().get(DATA_ID_HEADER)?.to_str().ok()
 }

@@ -66,8 +66,9 @@ fn load_private_keys(
     }
 }
 
-/// Explains why rustls rejected `certificate` with `error`. Returns `None` if the certificate just belongs to
-/// a different key.
+/// Returns a user-facing explanation of why rustls rejected `certificate` with `error`.
+///
+/// Returns `None` if the certificate was not issued for `key`.
 fn explain_rejection(
     certificate: &CertificateDer<'_>,
     position: usize,
@@ -110,7 +111,8 @@ fn explain_rejection(
 
 /// Returns whether two encoded public keys are the same key.
 ///
-/// `certificate_key` may be a compressed elliptic curve point: the parity of y, followed by x.
+/// `certificate_key` may be an elliptic curve point in compressed form, which consists of the parity of y
+/// followed by x.
 fn is_same_key(public_key: &[u8], certificate_key: &[u8]) -> bool {
     match (public_key, certificate_key) {
         ([4, point @ .., last], [parity @ (2 | 3), x @ ..]) => {

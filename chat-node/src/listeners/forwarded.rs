@@ -33,8 +33,9 @@ struct Hop {
     secure: Option<bool>,
 }
 
-/// Returns the client of a request that a trusted proxy forwarded. Returns the proxy's address if the headers
-/// contain no client address.
+/// Identifies the original client of a request that a trusted proxy forwarded.
+///
+/// Falls back to the proxy's own address if the headers contain no client address.
 pub(crate) fn identify_client(
     headers: &HeaderMap,
     proxy: Client,

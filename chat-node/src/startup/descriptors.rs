@@ -4,8 +4,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::listeners::admission::resume_slots;
 
-/// Number of file descriptors reserved for everything except admitted clients: listeners, the log, epoll,
-/// admin connections and connections being rejected.
+/// Number of file descriptors reserved for purposes other than accepted client connections: listeners, the
+/// log, epoll, admin connections, and connections that are being rejected.
 const RESERVED_DESCRIPTORS: u64 = 256;
 
 /// Raises the process's file descriptor limit to fit `max_connections`. Logs a warning if the system does not

@@ -12,17 +12,19 @@ use crate::{
     replay_buffer::{Audience, FoundEvent},
 };
 
-/// The former `nick!user@host` prefixes of users who changed their nick or quit, taken from the directory's
-/// replay buffer.
+/// The former `nick!user@host` prefixes of users who recently changed their nick or quit.
 ///
-/// An event stores the prefix that was known when it was proposed. If it is replayed after a nick change, it
-/// must show the new nick, even though it was proposed before the change. This also applies if the nick
-/// change was evicted from the buffer.
+/// An event stores the sender's prefix from the time when it was proposed. If the event is replayed to a
+/// client after a nick change, it must show the new nick instead. This holds even if the nick change has been
+/// evicted from the replay buffer.
+///
+/// The prefixes are collected from the replay buffer of the directory shard, which stores the users.
 #[derive(Clone, Debug, Default)]
 pub struct NickHistory(BTreeMap<UserId, Vec<(Position, Arc<str>)>>);
 
 impl NickHistory {
-    /// Collects the prefixes that were replaced or released after the directory event at `position`.
+    /// Collects the former prefixes of all users who changed their nick or quit after `position` in the
+    /// directory shard's log.
     pub fn since(directory: &Directory, position: Position) -> Self {
         let mut nick_history = Self::default();
         let changes = BTreeSet::from([Audience::ChannelPeers]);
@@ -36,8 +38,8 @@ impl NickHistory {
         nick_history
     }
 
-    /// Returns the user's `nick!user@host` as of the directory event at position `at`. Returns `None` if the
-    /// user had already quit.
+    /// Returns the user's `nick!user@host` as it was at position `at` of the directory shard's log. Returns
+    /// `None` if the user had already quit by then.
     pub fn prefix(&self, directory: &Directory, user: UserId, at: Position) -> Option<Arc<str>> {
         let ends = self.0.get(&user).map_or(&[][..], Vec::as_slice);
         let next = ends.partition_point(|(position, _)| *position <= at);

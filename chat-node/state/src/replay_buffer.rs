@@ -20,8 +20,10 @@ use crate::{
 
 /// Maximum number of events in a shard's replay buffer, regardless of the resume window.
 pub const MAX_REPLAY_EVENTS: usize = 65_536;
-/// Average number of bytes allowed per event. A buffer's byte limit is this value times its event limit, so
-/// it holds fewer events if they are large.
+/// Average number of bytes allowed per event. A buffer's byte limit is this value times its maximum number of
+/// events.
+///
+/// A buffer therefore holds fewer events if they are large.
 const BYTE_BUDGET_PER_EVENT: usize = 512;
 
 /// Returns the maximum number of events in the replay buffer of `shard`, in a room with `shard_count` channel
@@ -36,8 +38,8 @@ fn max_events_for_shard(budget: ReplayBudget, shard: ShardId, shard_count: u16) 
 pub(crate) struct ReplayLimits {
     now_ms: u64,
     pub(crate) window_ms: u64,
-    /// How far an event's timestamp may be ahead of the log time, in milliseconds, before it is attributed to
-    /// a wrong clock.
+    /// Number of milliseconds by which an event's timestamp may legitimately be ahead of the shard's current
+    /// time. Events much further ahead come from a wrong clock, and are evicted.
     pub(crate) max_lead_ms: u64,
     max_events: usize,
 }
@@ -53,25 +55,26 @@ impl ReplayLimits {
     }
 }
 
-/// Number of events per block. Cloning the buffer copies one pointer per block, and the next push copies at
-/// most one block.
+/// Number of events per block. Blocks are copy-on-write, so cloning the buffer copies one pointer per block,
+/// and the next push copies at most one block.
 const EVENTS_PER_BLOCK: usize = 256;
 /// Maximum number of events that one index covers.
 const MAX_EVENTS_PER_INDEX: usize = 64 * EVENTS_PER_BLOCK;
 
-/// A group of clients that an event is relevant to. It is the key of the replay buffer's index.
+/// A group of clients that an event is relevant to. The replay buffer indexes its events by audience.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Audience {
     /// The members of this channel, for all channel events except joins, parts and quits.
     Channel(ChannelId),
     /// The members of this channel, for joins, parts and quits.
     ChannelMembership(ChannelId),
-    /// This user, as the actor or the target of the event.
+    /// A single user, who either caused the event or is its target.
     User(UserId),
     /// Everyone who shares a channel with the affected user. Used for QUITs and for changes of nick, away
     /// status, real name or account.
     ChannelPeers,
-    /// Everyone who may have seen messages that have since been erased.
+    /// All clients that may have received messages which were later erased. Used for the events that report
+    /// an erasure.
     Erasures,
 }
 
@@ -79,16 +82,17 @@ pub enum Audience {
 #[derive(Clone, Copy, Debug)]
 pub struct FoundEvent<'a> {
     pub event: &'a Arc<Event>,
-    /// The highest position of the directory shard that this event or any earlier event depends on.
+    /// The highest log position of the directory shard (which stores users and accounts) that this event or
+    /// any earlier event depends on.
     pub directory_position: Position,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Block {
     events: Vec<Arc<Event>>,
-    /// For each event, the running maximum of `Event::directory_position` up to and including that event.
+    /// For each event, the highest `Event::directory_position` of that event and all earlier events.
     directory_positions: Vec<Position>,
-    /// Whether the block contains a QUIT or a change of nick, away status, real name or account.
+    /// Whether the block contains a QUIT, or a change of a user's nick, away status, real name or account.
     has_user_changes: bool,
 }
 
@@ -110,7 +114,7 @@ impl Block {
         self.events.push(event);
     }
 
-    /// Returns the highest directory position that any event up to the end of this block depends on.
+    /// Returns the highest `Event::directory_position` of the events in this block and all earlier blocks.
     fn directory_position(&self) -> Option<Position> {
         self.directory_positions.last().copied()
     }
@@ -163,7 +167,7 @@ impl AudienceIndex {
         Self { first, len, audiences: Vec::new(), offsets: Vec::with_capacity(entries) }
     }
 
-    /// Appends event offsets for an audience. Audiences must be added in ascending order.
+    /// Appends the event `offsets` for `audience`. Audiences must be added in ascending order.
     fn add(&mut self, audience: Audience, events: impl IntoIterator<Item = u16>) {
         self.offsets.extend(events);
         self.audiences.pop_if(|(last, _)| *last == audience);
@@ -196,7 +200,7 @@ impl AudienceIndex {
     }
 }
 
-/// Calls `call` for each audience that `event` is relevant to.
+/// Calls `visit` for each audience that `event` is relevant to.
 fn for_each_audience(event: &Event, mut call: impl FnMut(Audience)) {
     if let Some(actor) = event.actor {
         call(Audience::User(actor));
@@ -233,8 +237,8 @@ fn for_each_audience(event: &Event, mut call: impl FnMut(Audience)) {
 pub struct ReplayBuffer {
     /// The events, in blocks. Every block except the last holds [`EVENTS_PER_BLOCK`] events.
     blocks: VecDeque<Arc<Block>>,
-    /// Indexes that cover all blocks except the last. Indexes of equal size are merged, so that a lookup
-    /// searches only a few.
+    /// Audience indexes for all blocks except the last. Adjacent indexes of equal size are merged, which
+    /// keeps the number of indexes that a lookup must search small.
     indexes: VecDeque<Arc<AudienceIndex>>,
     /// Number of evicted events at the start of the first block.
     evicted_slots: usize,
@@ -365,8 +369,8 @@ impl ReplayBuffer {
         self.len
     }
 
-    /// Returns the estimated total size of the buffered events, in bytes. The estimate exceeds their encoded
-    /// size.
+    /// Returns the estimated total size of the buffered events, in bytes. The estimate is an upper bound on
+    /// their encoded size.
     pub(crate) fn estimated_bytes(&self) -> usize {
         self.bytes
     }
@@ -384,10 +388,11 @@ impl ReplayBuffer {
         self.blocks.get(slot / EVENTS_PER_BLOCK)?.events.get(slot % EVENTS_PER_BLOCK)
     }
 
-    /// Returns the highest position of the directory shard that any event up to `position` depends on.
-    ///
-    /// A client that has seen those events has also reached that directory position. Returns `None` if
+    /// Returns the highest `Event::directory_position` of all events up to `position`, or `None` if
     /// `position` is not in the buffer.
+    ///
+    /// A client that has received those events has also seen the directory shard (which stores users and
+    /// accounts) up to the returned position.
     pub fn directory_position(&self, position: Position) -> Option<Position> {
         self.get(position)?;
         let slot = self.slot_after(position) - 1;
@@ -465,8 +470,9 @@ impl ReplayBuffer {
         self.indexes.iter().rev().take_while(move |index| index.end().0 > position.0 + 1)
     }
 
-    /// Returns all events after `position`, oldest first. If some of them were evicted, returns the oldest
-    /// buffered position as the error.
+    /// Returns all events after `position`, oldest first.
+    ///
+    /// Fails with the position of the oldest buffered event if any of these events have been evicted.
     pub fn since(
         &self,
         position: Position,

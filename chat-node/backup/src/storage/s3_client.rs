@@ -20,8 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// the response body.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_RETRIES: usize = 5;
-/// Settings whose values are trimmed of whitespace, because a Secret that was created from a file ends with a
-/// newline.
+/// S3 settings whose values are trimmed of whitespace. Values from a Kubernetes Secret often end with a
+/// newline if the Secret was created from a file.
 const TRIMMED_CONFIG_KEYS: [Key; 9] = [
     Key::AccessKeyId,
     Key::SecretAccessKey,
@@ -36,8 +36,9 @@ const TRIMMED_CONFIG_KEYS: [Key; 9] = [
 
 pub(super) struct Client {
     pub(super) store: AmazonS3,
-    /// A client that sends a checksum with each upload, for servers that require one. Other servers reject
-    /// checksums, so `store` sends them by default only to AWS.
+    /// A client that sends a checksum with each upload, for S3 servers that require one.
+    ///
+    /// The default client, `store`, sends checksums only to AWS, because some other servers reject them.
     pub(super) with_checksums: AmazonS3,
     pub(super) http: InspectingHttpClient,
 }

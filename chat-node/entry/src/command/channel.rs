@@ -54,19 +54,20 @@ pub enum ChannelCommand {
         target_nick: String,
         prefix: Arc<str>,
     },
-    /// Removes a closing user from the shard, which then rejects all further proposals from that user.
+    /// Removes a quitting user from the shard, which then rejects all further proposals from that user.
     ///
-    /// `closing` is the position at which the directory shard marked the user as closing.
+    /// `closing` is the log position at which the directory shard (which stores users) recorded that the user
+    /// is quitting.
     ForgetUser {
         user: UserId,
         closing: Position,
         prefix: Arc<str>,
         reason: String,
     },
-    /// Copies a direct message into its sender's own history. Used only for messages without an
-    /// `Attribution`.
+    /// Copies a direct message into the history of its sender. Used only for messages that do not record the
+    /// accounts of their sender and recipient (`Attribution`).
     ///
-    /// `source`, `lineage` and `position` form the msgid of the original message.
+    /// `source`, `lineage` and `position` are the three parts of the original message's msgid.
     CopyDirectMessage {
         source: ShardId,
         lineage: Lineage,
@@ -78,10 +79,11 @@ pub enum ChannelCommand {
     },
     /// Runs the wrapped command as a server operator, who has channel operator privileges in every channel.
     AsServerOperator(#[serde(deserialize_with = "nested::deserialize")] Box<ChannelCommand>),
-    /// Grants a rank to a channel member on behalf of the server.
+    /// Grants a rank, such as operator or voice, to a channel member on behalf of the server.
     ///
-    /// The proposing chat node has checked that the member is entitled to the rank. Either the settings list
-    /// the member's account, or the member had the rank before losing its connection.
+    /// The proposing chat node has already checked that the member is entitled to the rank. This is the case
+    /// if the settings list the member's account, or if the member had the rank before it lost its
+    /// connection.
     GrantRank {
         channel: ChannelId,
         user: UserId,
@@ -90,8 +92,8 @@ pub enum ChannelCommand {
         /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
-    /// Applies the configured modes to a channel that is declared in the settings. Also sets the key and the
-    /// flood limit, if they are given.
+    /// Applies the modes from the room's settings to a channel. Also sets the channel's key and flood limit,
+    /// if they are given.
     SetModes {
         channel: ChannelId,
         flags: Vec<ChannelFlag>,
@@ -123,8 +125,8 @@ pub enum ChannelCommand {
     UnregisterOrphaned {
         channel: ChannelId,
     },
-    /// Removes a closing, signed-in user from the shard. Unlike `ForgetUser`, this retains the user's direct
-    /// conversations for the account's next user.
+    /// Removes a quitting, signed-in user from the shard. Unlike `ForgetUser`, this retains the user's direct
+    /// conversations, so that they are available when the account signs in again.
     ForgetSignedInUser {
         user: UserId,
         closing: Position,
@@ -135,15 +137,16 @@ pub enum ChannelCommand {
     Erase {
         users: BTreeSet<UserId>,
     },
-    /// Wraps a `Join` with the user's real address and account name, so that bans on those apply too.
+    /// A `Join` that also carries the user's real address and account name, so that bans on either can be
+    /// enforced.
     JoinWithIdentity {
         identity: Identity,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
-    /// Grants or revokes channel operator status that is based on the identity provider's claims.
+    /// Grants or revokes channel operator status according to the identity provider's claims about the user.
     ///
-    /// The member keeps the status only while its account is entitled to it.
+    /// The member loses the status when its account is no longer entitled to it.
     SetProviderRank {
         channel: ChannelId,
         user: UserId,
@@ -152,40 +155,45 @@ pub enum ChannelCommand {
         /// Name of the server, shown as the source of the mode change.
         by: Arc<str>,
     },
-    /// Frees space by removing messages early that lowered history limits would remove anyway.
+    /// Frees space on a full disk or store by deleting old messages ahead of time.
     ///
-    /// Only messages up to position `through` are removed. The command is rejected after `until_ms`, because
-    /// by then it has waited for free space and is no longer needed.
+    /// When the history limits are lowered, the excess messages are normally deleted after a grace period.
+    /// This command deletes those up to position `through` immediately.
+    ///
+    /// The command expires at the Unix time `until_ms`. If it is delayed that long, it was waiting for free
+    /// space, and is no longer needed once it commits.
     ShedHistory {
         through: Position,
         until_ms: u64,
     },
-    /// Wraps a `JoinWithIdentity` with the account of the joining user.
+    /// A `JoinWithIdentity` that also carries the ID and rank of the joining user's account.
     JoinAsAccount {
         entrant: JoiningAccount,
         #[serde(deserialize_with = "nested::deserialize")]
         join: Box<ChannelCommand>,
     },
-    /// Wraps an `Invite` with the invited user's `nick!user@host` and account.
+    /// An `Invite` that also carries the invited user's `nick!user@host` and account.
     InviteWithIdentity {
         invitee: Invitee,
         #[serde(deserialize_with = "nested::deserialize")]
         invite: Box<ChannelCommand>,
     },
-    /// Tells the shard the account of a user who signed in after joining a channel. It is proposed before any
-    /// command that depends on the account.
+    /// Associates a user with its account in this shard, if the user signed in after joining a channel.
+    ///
+    /// This command is proposed before any command that depends on the account.
     LinkAccount {
         user: UserId,
         account: AccountNumber,
     },
-    /// Kicks an account that is not currently in the channel. This revokes its invitation and its right to
-    /// rejoin despite `+i` or `+k`.
+    /// Kicks an account that has no user in the channel at the moment. The account loses its invitation, and
+    /// can no longer bypass `+i` or `+k` when it rejoins.
     KickAccount {
         channel: ChannelId,
         account: AccountNumber,
     },
-    /// Removes a closing user from the shard, like `ForgetSignedInUser`. The account keeps the user's
-    /// channels, and the messages that the user sent before signing in.
+    /// Removes a quitting user from the shard, like `ForgetSignedInUser`.
+    ///
+    /// The user's account retains the user's channels, and the messages that the user sent before signing in.
     ForgetUserOfAccount {
         account: AccountNumber,
         user: UserId,
@@ -198,16 +206,16 @@ pub enum ChannelCommand {
         account: AccountNumber,
         ended: DeletedAccount,
     },
-    /// Removes a channel from an account's channel list. This is the equivalent of `Part` for an account that
-    /// is not currently in the channel.
+    /// Removes a channel from the channels that an account has joined. This is the equivalent of `Part` for
+    /// an account that has no user in the channel at the moment.
     PartAccount {
         account: AccountNumber,
         name: String,
     },
     /// Deletes the message `original`, and sends `message` to announce the deletion.
     ///
-    /// The state machine cannot read messages. The proposing chat node therefore looks up the original, and
-    /// sets `is_own` if the requester wrote it.
+    /// `is_own` is `true` if the requester wrote the original. The proposing chat node determines this,
+    /// because the state machine cannot read stored messages.
     Redact {
         original: Box<(ConversationKey, MessageStamp)>,
         is_own: bool,
@@ -217,8 +225,8 @@ pub enum ChannelCommand {
 }
 
 impl ChannelCommand {
-    /// Returns whether the command refers to account numbers, and therefore requires feature level
-    /// [`AccountNumber::SINCE`].
+    /// Returns whether the command identifies accounts by their numeric ID. Such commands require at least
+    /// the log format version [`AccountNumber::SINCE`].
     pub(super) fn uses_account_numbers(&self) -> bool {
         match self {
             Self::Message { message, .. } => message.attribution.is_some(),

@@ -14,11 +14,13 @@ use chat_entry::ids::Incarnation;
 /// How long a node's heartbeat counter may stay unchanged before the node is considered dead.
 pub const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum number of times a heartbeat counter must be seen unchanged before its node is considered dead.
-/// Elapsed time alone is not enough, because the observing node may have been paused.
+/// Minimum number of times that a heartbeat counter must be observed unchanged before its node is considered
+/// dead.
+///
+/// Elapsed time alone is not enough, because the observing node may itself have been paused.
 const MIN_OBSERVATIONS: u32 = 4;
 
-/// How long after its last change a dead node's heartbeat counter is removed from the store.
+/// Time after a node's last heartbeat at which the dead node's counter is removed from the store.
 const DEAD_PEER_RETENTION: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]

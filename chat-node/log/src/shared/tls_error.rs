@@ -20,10 +20,11 @@ pub fn find_in_chain<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -
     None
 }
 
-/// Describes a TLS error as a sentence fragment whose subject is the store, such as "has an invalid
+/// Describes a TLS error as a phrase that completes the sentence "the store …", such as "has an invalid
 /// certificate".
 ///
-/// `client_cert_advice` is appended if the store requires client certificates, which chat nodes do not have.
+/// Chat nodes have no client certificate for the store. If the store requires one, `client_cert_advice` is
+/// appended.
 pub fn describe(error: &TlsError, client_cert_advice: &str) -> String {
     use CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
     match error {

@@ -54,7 +54,7 @@ impl Wal {
         Cursor { sequence: oldest.sequence, offset: SEGMENT_HEADER_BYTES as u64 }
     }
 
-    /// Returns a position from which a reader sees all entries of `group` from `index` onward.
+    /// Returns a cursor from which a reader sees all entries of the Raft group `group`, starting at `index`.
     pub fn cursor_for_entry(&self, group: u16, index: u64) -> Cursor {
         let holding = self
             .segments
@@ -89,8 +89,8 @@ impl Wal {
 }
 
 impl Reader {
-    /// Returns the position of the next record, or `None` if the reader has no segment left, as after a read
-    /// error.
+    /// Returns the position of the next record. Returns `None` if no segment is left to read, for example
+    /// after a read error.
     pub fn cursor(&self) -> Option<Cursor> {
         self.segments.front().map(|(sequence, _)| Cursor { sequence: *sequence, offset: self.offset })
     }
@@ -130,15 +130,19 @@ impl Reader {
         }))
     }
 
-    /// Returns the size of the record at the current position, according to its header.
+    /// Reads the header of the record at the current position, and returns the record's size in bytes.
+    ///
+    /// `sequence` is the segment's sequence number, and `end` is its end offset.
     fn next_record_size(&mut self, sequence: u64, end: u64) -> Result<usize, WalError> {
         self.fill_window(sequence, end, RECORD_HEADER_BYTES)?;
         let at = usize::try_from(self.offset - self.window_start).expect("within the window");
         Ok(self.window.get(at..).and_then(declared_length).unwrap_or(RECORD_HEADER_BYTES))
     }
 
-    /// Ensures that the read buffer holds `needed_bytes` from the current position, or the rest of the
-    /// segment if that is less.
+    /// Ensures that the read buffer holds the next `needed_bytes` bytes, or the rest of the segment if that
+    /// is shorter.
+    ///
+    /// `sequence` is the segment's sequence number, and `end` is its end offset.
     fn fill_window(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
         let window_end = self.window_start + self.window.len() as u64;
         let held = if self.window.is_empty() || self.offset < self.window_start {

@@ -81,13 +81,14 @@ pub struct PeerOptions {
     ///
     /// The client counts calls that are queued or await a response. The server counts requests in progress.
     pub max_pending_calls: usize,
-    /// Maximum number of bytes queued for sending on one connection. The same limit applies to the total size
-    /// of the connection's requests in progress.
+    /// Maximum number of bytes queued for sending on one connection. The same limit applies separately to the
+    /// total size of the connection's requests that are being processed.
     pub max_pending_bytes: usize,
     /// Timeout for connecting to one address, including the TLS and protocol handshakes. Also used as the
     /// timeout for DNS lookups.
     pub dial_timeout: Duration,
-    /// Delay before the next address is dialed concurrently with a connection attempt that is still pending.
+    /// How long to wait for a pending connection attempt before also trying the next address, as in Happy
+    /// Eyeballs.
     pub connection_attempt_delay: Duration,
     /// Time without a write after which a keepalive ping is sent.
     pub ping_interval: Duration,
@@ -202,14 +203,16 @@ impl Peers {
         self.shared.cluster.send_if_modified(|known| std::mem::replace(known, id) != id);
     }
 
-    /// Returns an error message if a peer has reported that a newer cluster replaced this node's cluster.
+    /// Returns an error message if a peer has reported that a newer Raft cluster replaced this node's
+    /// cluster.
     ///
-    /// The room then continues without this node and its data.
+    /// In that case the room keeps running without this node, and does not use this node's data.
     pub fn superseded_reason(&self) -> Option<&str> {
         self.shared.dialer.superseded_reason.get().map(String::as_str)
     }
 
-    /// Returns whether `member` has reported that its cluster replaced this node's cluster.
+    /// Returns whether `member` has reported that it belongs to a newer Raft cluster, which replaces this
+    /// node's cluster.
     pub(crate) fn is_superseded_by(&self, member: MemberId) -> bool {
         self.shared.dialer.superseded_by.lock().is_ok_and(|members| members.contains(&member))
     }
@@ -259,11 +262,11 @@ impl Peers {
         call_queue::wait_for_response(call, timeout)
     }
 
-    /// Sends a request to the node at `address` over a temporary connection. Returns the node's member ID and
-    /// its response.
+    /// Sends a request to the node at `address` over a temporary connection. Returns that node's member ID
+    /// and its response.
     ///
-    /// This is for a node that does not know any members yet. All addresses of a host name are tried, except
-    /// this node's own.
+    /// This is used while this node does not know any members yet. If `address` resolves to several IP
+    /// addresses, all except this node's own are tried.
     pub async fn call_address(
         &self,
         address: &str,

@@ -11,10 +11,10 @@ use chat_state::{
 
 use crate::types::Now;
 
-/// Time after which a job is requested again if its request has not been committed.
+/// Time in milliseconds after which a background job repeats a request that has not been committed.
 pub(crate) const RETRY_AFTER_MS: u64 = 2_000;
 
-/// Identifies a background request, so that duplicates can be suppressed.
+/// Identifies a request of a background job, so that duplicate requests can be suppressed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Job {
     Register,
@@ -42,7 +42,8 @@ pub(crate) enum Job {
     ReplayBudget(ShardId),
 }
 
-/// Collects requests for background jobs, each at most once within [`RETRY_AFTER_MS`].
+/// Collects the log requests of background jobs, and drops a request if the same job made one within
+/// [`RETRY_AFTER_MS`].
 pub(crate) struct JobRequests<'a> {
     pub(crate) requested_at: &'a mut BTreeMap<Job, u64>,
     pub(crate) now: Now,

@@ -60,9 +60,9 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Sends an updated read marker to the user's clients that support read markers.
+    /// Sends an updated read marker to those of the user's clients that support read markers.
     ///
-    /// `requester`, the client that sent MARKREAD, always gets a reply.
+    /// `requester` is the client that sent `MARKREAD`. It always gets a reply.
     pub(crate) fn broadcast_read_marker(
         &mut self,
         user: UserId,

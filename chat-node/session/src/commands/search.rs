@@ -24,10 +24,12 @@ use crate::{
     },
 };
 
-/// Rate limit cost of a search, in commands. It is charged again for each full second that the search takes.
+/// Cost of a search for rate limiting, as an equivalent number of commands. The cost is charged once at the
+/// start, and again for each full second that the search takes.
 const SEARCH_COST_IN_COMMANDS: usize = 5;
 
-/// A search in progress on a connection. Later commands, except messages, wait until it completes.
+/// A search in progress on a connection. Until it completes, the client can still send messages, but its
+/// other commands are delayed.
 #[derive(Debug)]
 pub(crate) struct RunningSearch {
     job_id: u64,
@@ -134,7 +136,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Returns the name and history of each conversation to search: only `target` if given, otherwise all.
+    /// Returns the name and history of each of the user's conversations. If `target` is given, returns only
+    /// the conversation with that name.
     ///
     /// Returns `None` if the user has no conversation named `target`.
     fn searchable_conversations(

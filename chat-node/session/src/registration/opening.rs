@@ -104,8 +104,9 @@ impl Worker {
         self.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
-    /// Returns the key used to cloak client addresses, or `None` if cloaking is disabled. Generates a random
-    /// key if none is stored yet.
+    /// Returns the key for cloaking client addresses, or `None` if cloaking is disabled.
+    ///
+    /// If the room has no key yet, returns a new random key without storing it.
     fn host_key(&mut self) -> Option<HostKey> {
         let directory = self.replicas.directory();
         let is_hidden = self.config.hide_addresses && directory.level() >= HiddenHosts::SINCE;
@@ -153,13 +154,16 @@ impl Worker {
         self.close(id, CloseReason::ResumeDeferred);
     }
 
-    /// Returns whether this worker allocated the given ID of a request to open or resume a session.
+    /// Returns whether `request`, the ID of a request to open or resume a session, was allocated by this
+    /// worker.
     pub(crate) fn is_own_request(&self, request: u64) -> bool {
         request >> 48 == u64::from(self.config.worker)
     }
 
-    /// Removes a pending request to open or resume a session. Returns the connection that made the request,
-    /// if it is still waiting.
+    /// Removes a pending request to open or resume a session.
+    ///
+    /// Returns the connection that made the request, or `None` if that connection is no longer waiting for
+    /// the result.
     pub(crate) fn take_waiting_connection(&mut self, request: u64) -> Option<ConnectionId> {
         let id = self.registrations.opening.remove(&request)?;
         match &self.connections.find(id)?.phase {
@@ -217,8 +221,8 @@ impl Worker {
         Some(id)
     }
 
-    /// Completes the registration of an additional session for an existing user, and sends the user's
-    /// channels to the client.
+    /// Completes the registration of a client that has opened an additional session for an existing user.
+    /// Sends the user's channels to the client.
     pub(crate) fn on_session_added(
         &mut self,
         request: u64,
@@ -241,7 +245,8 @@ impl Worker {
 
     /// Sends the client a `JOIN` for a channel that its user has already joined in another session.
     ///
-    /// The line carries the current log position, from which the client can later resume.
+    /// The `JOIN` includes the current log position, so that the client can resume from there after a
+    /// disconnect.
     fn send_own_join(&mut self, id: ConnectionId, user: UserId, channel: &ChannelRef) {
         let Some(found) = self.replicas.directory().user(user) else { return };
         let (shard, directory) = (channel.id.shard, ShardId::DIRECTORY);

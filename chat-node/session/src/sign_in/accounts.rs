@@ -33,8 +33,8 @@ pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =
 /// Allowed length of a password, in bytes.
 pub(crate) const PASSWORD_LENGTH: std::ops::RangeInclusive<usize> = 8..=300;
 
-/// Returns the sign-in record for a client that has authenticated as `account`. The record is tied to the
-/// account's current password.
+/// Returns the [`SignedIn`] record for a client that has authenticated as `account`. The record is valid only
+/// for the account's current password.
 pub(crate) fn password_sign_in(account: &Account) -> SignedIn {
     SignedIn { account: account.name.to_string(), proof: SignInProof::PasswordSetAt(account.password_set_at) }
 }
@@ -100,8 +100,8 @@ impl<Who> Request<'_, Who> {
 
     /// Signs the client in after its credentials have been verified.
     ///
-    /// During connection registration, the sign-in is only stored until the session is opened. Otherwise it
-    /// is proposed to the log.
+    /// If the client is still registering, the sign-in takes effect when its session is opened. Otherwise the
+    /// sign-in is proposed to the log.
     pub(crate) fn complete_sign_in(&mut self, signed_in: SignedIn, via: AuthMethod) {
         // Users who shared an account would also share its direct messages.
         if self.worker.is_guest_account(&signed_in.account) {
@@ -272,7 +272,8 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Returns whether accounts are available, which requires every node to support them.
+    /// Returns whether accounts are available. They are available only once every node of the room supports
+    /// them.
     pub(crate) fn offers_accounts(&self) -> bool {
         self.replicas.directory().level() >= Accounts::SINCE
     }
@@ -293,15 +294,16 @@ impl Worker {
         Some(check)
     }
 
-    /// Completes a credential check, and immediately processes the input that was paused for it. Also
-    /// continues a pending registration.
+    /// Completes a credential check, and immediately processes the connection's paused input. If the client
+    /// is still registering, its registration continues.
     pub(crate) fn finish_check_and_run_input(&mut self, id: ConnectionId, check: &CredentialCheck) {
         self.finish_credential_check(id, check);
         self.run_ready_connections();
     }
 
-    /// Completes a credential check, and schedules the paused input to be processed later. This is safe to
-    /// call while a log entry is being applied.
+    /// Completes a credential check, and schedules the connection's paused input for later processing.
+    ///
+    /// Because no input is processed immediately, this can be called while a log entry is being applied.
     pub(crate) fn finish_credential_check(&mut self, id: ConnectionId, check: &CredentialCheck) {
         if let Some(label) = check.label
             && self.connections.get(id).pending.len() == check.pending_count

@@ -11,26 +11,27 @@ use crate::{
     ids::{FeatureLevel, UserId},
 };
 
-/// The last label of every hidden host. No IP address or DNS name ends with it.
+/// The last DNS label of every hidden host. It cannot clash with a real IP address or host name.
 const SUFFIX: &str = "hidden";
 /// Length of each hashed label in a hidden host. Six characters encode 30 bits, so collisions between
 /// networks within a room are rare.
 const LABEL_LENGTH: usize = 6;
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
-/// The key for hidden hosts (IRC cloaks), and the real addresses behind them. Stored from feature level
-/// [`HiddenHosts::SINCE`] on.
+/// The key for deriving hidden hosts (IRC cloaks), and the real address of each user with a hidden host.
+///
+/// This state is stored from log format version [`HiddenHosts::SINCE`] on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HiddenHosts {
-    /// The key for hashing addresses, taken from the first node that offered one. It never changes, so that
-    /// bans on hidden hosts remain valid.
+    /// The key for hashing addresses. The first key that a node proposes is kept forever, so that bans on
+    /// hidden hosts remain valid.
     key: Option<HostKey>,
     /// The real address of each user whose host is hidden.
     addresses: BTreeMap<UserId, Arc<str>>,
 }
 
 impl HiddenHosts {
-    /// The lowest feature level at which hosts can be hidden.
+    /// The lowest feature level (log format version) that supports hidden hosts.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
     /// Returns the hidden host (IRC cloak) for `address`. Uses the room's key, or `offered_key` if the room

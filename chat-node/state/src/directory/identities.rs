@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::IdentityHash;
 
-/// Maps each identity of the identity provider to its case-folded account name. An identity keeps its account
-/// even if its user name at the provider changes.
+/// Maps each identity from the external identity provider to the case-folded name of its account.
+///
+/// An identity keeps its account even if its user name at the provider changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Identities(BTreeMap<IdentityHash, String>);
 

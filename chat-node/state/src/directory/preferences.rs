@@ -15,7 +15,9 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The preferences of each guest and account. Stored from feature level [`Preference::SINCE`] on.
+/// The preferences of each guest and account, such as muted conversations and silenced users.
+///
+/// They are stored from log format version [`Preference::SINCE`] on.
 pub(super) type Preferences = BTreeMap<PersonId, Arc<BTreeSet<Preference>>>;
 
 impl Directory {
@@ -23,8 +25,10 @@ impl Directory {
         PersonId::new(user, self.named_account_of(user).map(|account| account.number))
     }
 
-    /// Returns the user's preferences, if any. A guest who signs in keeps the guest preferences, unless the
-    /// account already has its own.
+    /// Returns the user's preferences, if any.
+    ///
+    /// For a signed-in user, these are the account's preferences. If the account has none, the preferences
+    /// that the user set as a guest still apply.
     pub fn preferences(&self, user: UserId) -> Option<&BTreeSet<Preference>> {
         if self.preferences.is_empty() {
             return None;
@@ -72,8 +76,8 @@ impl Directory {
         Ok((Some(user), EventKind::PreferencesChanged))
     }
 
-    /// Removes the guest preferences of a user that is about to close. If the user is signed in to an account
-    /// without preferences, the account inherits them.
+    /// Removes the preferences that a quitting user set as a guest. If the user is signed in to an account
+    /// that has no preferences, they are moved to that account.
     pub(super) fn move_guest_preferences_to_account(&mut self, user: UserId) {
         if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
             && let account @ PersonId::Account(_) = self.person_of(user)

@@ -30,7 +30,7 @@ impl ApiError {
     pub(crate) const STREAM_NOT_FOUND: u64 = 10_059;
     pub(crate) const MESSAGE_NOT_FOUND: u64 = 10_037;
     pub(crate) const WRONG_LAST_SEQUENCE: u64 = 10_071;
-    /// JetStream error code for a conditional publish that the cluster cannot decide yet, because an earlier
+    /// JetStream error code for a conditional publish whose condition cannot be checked yet. An earlier
     /// message with the same subject is still being replicated.
     pub(crate) const SUBJECT_IN_FLIGHT: u64 = 10_164;
     /// JetStream error code for a failure to store a message, for example because the stream reached

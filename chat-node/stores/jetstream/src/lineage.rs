@@ -28,24 +28,28 @@ struct RoomMetadata {
     format: u32,
     shards: u16,
     lineage: Lineage,
-    /// Identifies the server process that led the stream when the current lineage started.
+    /// Identifies the NATS server process that was the stream's leader when the current lineage (log
+    /// generation) started.
     term: String,
 }
 
-/// Evidence that the stream may have lost entries. It determines whether the log starts a new lineage.
+/// Evidence that the stream may have lost entries. It determines whether a new lineage (generation of the
+/// log) must be started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DataLossEvidence {
-    /// There is no sign of data loss. A new lineage starts only if the stream's leader has changed.
+    /// There is no sign of data loss. A new lineage (log generation) is started only if the stream's leader
+    /// has changed.
     NoneObserved,
     /// Entries that this chat node has read are missing from the stream.
     EntriesMissing,
-    /// The server may have restarted without a visible leader change.
+    /// The NATS server may have restarted, even though the stream's leader appears unchanged.
     ///
-    /// A new lineage starts, unless another chat node has already started a lineage later than `known`.
+    /// `known` is the last lineage (log generation) that this node knew. A new lineage is started, unless
+    /// another chat node has already started a later one.
     PossibleRestart { known: Option<Lineage> },
 }
 
-/// Checks that the stream's format version and shard count match the configuration. Writes the room's
+/// Checks the format version and shard count in the room's metadata against this node's values. Writes the
 /// metadata if the stream has none yet.
 pub(crate) async fn check_room_metadata(
     connections: &Connections,
@@ -55,7 +59,8 @@ pub(crate) async fn check_room_metadata(
     read_or_create_metadata(connections, connection, term).await.map(|_| ())
 }
 
-/// Returns the log's current lineage, after starting a new lineage if the stream may have lost entries.
+/// Returns the log's current lineage (generation number). Starts a new lineage first if the stream may have
+/// lost entries.
 pub(crate) async fn resolve_lineage(
     connections: &Connections,
     connection: &Connection,
@@ -102,8 +107,8 @@ pub(crate) async fn resolve_lineage(
     )))
 }
 
-/// Appends the entry that marks the start of `lineage` to a shard's log, unless the shard already has that
-/// entry.
+/// Appends the entry that starts the log generation `lineage` to a shard's log. Does nothing if the shard has
+/// already reached that generation.
 async fn append_lineage_marker(
     connections: &Connections,
     connection: &Connection,

@@ -28,11 +28,11 @@ use crate::{
 /// The oldest supported PostgreSQL version (13), in the format of `server_version_num`.
 const MIN_SERVER_VERSION: i32 = 130_000;
 
-/// Session settings applied to direct (non-pooled) connections.
+/// PostgreSQL session settings for direct (non-pooled) connections.
 ///
-/// Statements are planned once and always use indexes, whatever the statistics of a new table suggest. The
-/// isolation level is `read committed`, because stricter levels fail when writers to a shard wait for each
-/// other.
+/// They make the server plan each statement once and always use indexes, because the statistics of a new
+/// table can be misleading. The isolation level is `read committed`, because at stricter levels a write fails
+/// if it has to wait for another write to the same shard.
 const SESSION_SETTINGS: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; \
      SET jit = off; SET default_transaction_isolation = 'read committed'; \
      SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 2";
@@ -53,8 +53,9 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to the first of the endpoint's addresses that is a writable PostgreSQL server. Notifications
-    /// on the connection wake the reader through `reader_waker`.
+    /// Tries the endpoint's addresses in order, and connects to the first writable PostgreSQL server.
+    ///
+    /// `reader_waker` wakes the log reader when a `NOTIFY` message arrives on the connection.
     pub(crate) async fn open(
         endpoint: &Endpoint,
         options: &Options,

@@ -9,7 +9,7 @@ use chat_entry::ids::FeatureLevel;
 
 use crate::{connection::Connection, connections::Connections};
 
-/// The lowest feature level at which every node supports [`Format::V2`].
+/// The lowest feature level (log format version) that guarantees that every node supports [`Format::V2`].
 const V2_MIN_FEATURE_LEVEL: FeatureLevel = FeatureLevel(4);
 
 /// Delay before a failed format upgrade is retried.
@@ -19,15 +19,15 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// The initial format of every room. Each append updates its shard's row, and each heartbeat updates its
-    /// node's row.
+    /// The format that every room starts with. Each append updates its shard's row, and each heartbeat
+    /// updates its node's row.
     V1 = 1,
-    /// The format that stays fast during long-running transactions. Appends and heartbeats scan only a few
-    /// dead row versions.
+    /// A format that stays fast while long-running transactions prevent vacuuming. Appends and heartbeats
+    /// scan only a few dead row versions.
     V2 = 2,
 }
 
-/// Upgrades the tables to format 2 once the room's feature level allows it.
+/// Upgrades the tables to format 2 once all nodes of the room support it.
 #[derive(Default)]
 pub(crate) struct FormatUpgrade(Mutex<State>);
 
@@ -42,8 +42,8 @@ impl FormatUpgrade {
         self.state().level = level;
     }
 
-    /// Upgrades the tables to format 2 if the feature level allows it. If the upgrade fails, the room stays
-    /// on format 1 and a later call retries.
+    /// Upgrades the tables to format 2 if all nodes support it. If the upgrade fails, the room stays on
+    /// format 1 and a later call retries.
     pub(crate) async fn run_if_due(&self, connections: &Connections, connection: &Connection) {
         let schema = &connections.schema;
         if schema.format() == Format::V2 || !self.is_due() {

@@ -17,8 +17,8 @@ use crate::{connections::Connections, schema::Schema};
 /// The `NOTIFY` messages that this node has yet to send.
 #[derive(Default)]
 pub(crate) struct PendingNotifications {
-    /// This node's incarnation. No notification is addressed to it, because the local reader is woken
-    /// directly.
+    /// The ID of this run of the node. The node does not send `NOTIFY` to itself, because it wakes its own
+    /// log reader directly.
     pub(crate) own_incarnation: OnceLock<Incarnation>,
     state: Mutex<State>,
 }
@@ -34,9 +34,10 @@ impl PendingNotifications {
         self.state.lock().expect("no thread panics while it holds the announcements")
     }
 
-    /// Takes the set of nodes that are waiting to be notified.
+    /// Takes the set of nodes that still need to be notified.
     ///
-    /// If this returns `None`, the sending task must exit. The next append spawns a new task.
+    /// Returns `None` if no notification is pending. The sending task must then exit, because the next append
+    /// will spawn a new task.
     fn take_pending(&self) -> Option<Hint> {
         let mut state = self.state();
         state.is_sending = state.pending.is_some();
@@ -44,10 +45,11 @@ impl PendingNotifications {
     }
 }
 
-/// Wakes the local reader, and notifies the readers of other nodes in the background.
+/// Wakes this node's log reader, and sends `NOTIFY` to the other nodes in a background task. `hint` lists the
+/// nodes that need the new entry immediately.
 ///
-/// `NOTIFY` delays the commits of other transactions that also notify. It is therefore sent separately from
-/// the append, and one notification can cover many appends.
+/// `NOTIFY` is not part of the append's transaction, because transactions that notify delay each other's
+/// commits. This also lets one notification cover many appends.
 pub(crate) fn notify_readers(connections: &Arc<Connections>, hint: &Hint) {
     connections.reader_waker.wake.notify_one();
     let mut state = connections.notifications.state();
@@ -57,10 +59,10 @@ pub(crate) fn notify_readers(connections: &Arc<Connections>, hint: &Hint) {
     }
 }
 
-/// Returns the `LISTEN` statements for a reader's connection.
+/// Returns the `LISTEN` statements for the connection that reads the log.
 ///
-/// If `hint_recipient` is set, the connection receives only the notifications addressed to that node or to
-/// all nodes. Otherwise it is notified of every append.
+/// If `hint_recipient` is `None`, the connection is notified of every append. Otherwise it receives only
+/// notifications that are addressed to that node or to all nodes.
 pub(crate) fn listen_statements(schema: &Schema, hint_recipient: Option<Incarnation>) -> String {
     match hint_recipient {
         Some(node) => {
@@ -96,10 +98,10 @@ async fn send_pending(connections: Arc<Connections>) {
 
 const ALL_NODES: &str = "all";
 
-/// Returns the name of the notification channel for `receiver`, which is a node or "all".
+/// Returns the name of the `NOTIFY` channel for `receiver`, which is a node ID or "all".
 ///
-/// The name contains a checksum of the schema name, because the schema name may already have the maximum
-/// length. A checksum collision between rooms only causes spurious wake-ups.
+/// The name includes a checksum of the schema name, because the full schema name could exceed PostgreSQL's
+/// identifier length limit. A checksum collision between rooms only causes spurious wake-ups.
 fn hint_channel_name(schema: &Schema, receiver: impl std::fmt::Display) -> String {
     format!("chatroom_{:08x}_hints_{receiver}", crc32c::crc32c(schema.name().as_bytes()))
 }

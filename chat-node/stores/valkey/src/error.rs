@@ -68,8 +68,8 @@ fn authentication_error(address: &str) -> StoreError {
 
 /// Converts a connection failure into an [`OpenError`].
 ///
-/// Adds a hint about TLS to timeouts and connection resets, which are the only symptoms when just one side
-/// uses TLS.
+/// For timeouts and connection resets, the message suggests checking the TLS setting. These errors are the
+/// only symptoms when just one side uses TLS.
 pub(crate) fn explain_connect_error(error: &RedisError, address: &str, tls: bool) -> OpenError {
     match classify_error(error, address) {
         StoreError::Unavailable(server_message) if tls && error.is_timeout() => OpenError::Unavailable(
@@ -86,7 +86,7 @@ pub(crate) fn explain_connect_error(error: &RedisError, address: &str, tls: bool
     }
 }
 
-/// Converts a failed request to a sentinel into an [`OpenError`] that describes the cause.
+/// Converts the error of a failed Valkey Sentinel request into an [`OpenError`] that describes the cause.
 pub(crate) fn explain_sentinel_error(error: &RedisError, address: &Address) -> OpenError {
     OpenError::Unavailable(match find_tls_error(error) {
         Some(error) => format!("the sentinel at {address} {}", describe_tls_error(error)),

@@ -21,7 +21,10 @@ const CONFIRMATION_TIMEOUT_MS: u64 = 2_000;
 /// Response timeout for the pipeline that runs `WAIT` and `WAITAOF`, both of which may block.
 const WAIT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Time to live, in seconds, of the marker key that is touched before each `WAIT` (ten years).
+/// Time to live of the marker key, in seconds (ten years).
+///
+/// `WAIT` covers only a connection's own writes, so the connection resets this key's expiry before each
+/// `WAIT`.
 const MARKER_TTL_SECONDS: u64 = 315_360_000;
 
 /// The server settings that `WAITAOF` requires, as text for error messages.
@@ -47,8 +50,8 @@ impl RequiredReplicas {
     }
 }
 
-/// Tracks which log entries the store's replicas have confirmed. The reader updates it, and appends wait on
-/// it.
+/// Tracks which log entries the store's replicas have confirmed. The task that reads the log updates this
+/// state, and appends wait for their entry to be confirmed.
 pub(crate) struct Confirmations(watch::Sender<ConfirmationState>);
 
 #[derive(Default)]
@@ -57,7 +60,7 @@ struct ConfirmationState {
     last_confirmed: Vec<Index>,
     /// The reason why the replicas have not confirmed the latest entries, or `None` if they have.
     failure: Option<String>,
-    /// Number of times that the reader has lost its connection.
+    /// Number of times that the log reader has lost its connection to the store.
     disconnect_count: u64,
 }
 
@@ -77,10 +80,10 @@ impl Confirmations {
         });
     }
 
-    /// Records that the reader lost its connection, which fails all appends that are waiting for
-    /// confirmation.
+    /// Records that the log reader lost its connection to the store. All appends that are waiting for
+    /// confirmation then fail.
     ///
-    /// A failover may be in progress, so it is unknown whether the unconfirmed entries will survive.
+    /// They fail because a failover may be in progress, which can lose unconfirmed entries.
     pub(crate) fn record_disconnect(&self) {
         self.0.send_modify(|confirmed| confirmed.disconnect_count += 1);
     }
@@ -89,8 +92,8 @@ impl Confirmations {
         self.0.borrow().failure.clone()
     }
 
-    /// Waits until the replicas have confirmed the entry at `index`. Fails if too few replicas confirm it or
-    /// the reader loses its connection.
+    /// Waits until the replicas have confirmed the shard's entry at `index`. Fails if too few replicas
+    /// confirm it, or if the connection to the store is lost.
     pub(crate) async fn wait_for(&self, shard: ShardId, index: Index) -> Result<(), StoreError> {
         let is_confirmed = |confirmed: &ConfirmationState| {
             confirmed.last_confirmed.get(usize::from(shard.0)).is_some_and(|to| *to >= index)

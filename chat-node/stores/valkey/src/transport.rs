@@ -21,8 +21,9 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 #[derive(Clone)]
 pub(crate) struct Connection {
     multiplexed: MultiplexedConnection,
-    /// The task that drives the socket, or `None` if the `redis` crate runs that task. Dropping the last
-    /// clone aborts the task, even if replies are outstanding.
+    /// Handle to the task that drives the socket, or `None` if the `redis` crate manages that task.
+    ///
+    /// Dropping the last clone of the connection aborts the task, even if replies are outstanding.
     _driver: Option<Arc<JoinSet<()>>>,
 }
 

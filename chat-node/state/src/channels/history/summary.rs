@@ -15,32 +15,37 @@ use crate::{
     ids::{PersonId, Position, UserId},
 };
 
-/// A run of messages grows until it holds `1 / RUN_SIZE_DIVISOR` of its conversation's bytes. Sizes are exact
-/// only for whole runs.
+/// Limits the size of a run, a group of consecutive messages whose sizes are tracked only as a total.
+///
+/// A new run starts once the current run holds `1 / RUN_SIZE_DIVISOR` of the conversation's bytes.
 const RUN_SIZE_DIVISOR: u64 = 8;
 const MAX_RUNS: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) last_number: u64,
-    /// The guests who still read this direct conversation from this shard. A conversation between two guests
-    /// is removed when the last owner leaves the room.
+    /// The guests (users without an account) who can still read this direct conversation in this shard.
+    ///
+    /// A conversation between two guests is deleted when this set becomes empty.
     pub(crate) owners: BTreeSet<UserId>,
-    /// The conversation's messages, grouped into consecutive runs, oldest first. The last run ends at
-    /// `last_number`. Erased messages are still counted.
+    /// Statistics for the conversation's messages, grouped into runs of consecutive messages, oldest first.
+    ///
+    /// The last run ends with the message numbered `last_number`. Erased messages are still counted.
     pub(super) runs: VecDeque<Run>,
-    /// The latest message of each of the two most recent authors, newest first. The second entry takes over
-    /// if the first author's messages are erased.
+    /// The latest message from each of the two most recent authors, newest first.
+    ///
+    /// The second message becomes the conversation's latest message if the first author's messages are
+    /// erased.
     pub(super) newest: Vec<LastMessage>,
-    /// The sequence numbers of redacted messages, in ascending order. These messages are still counted in
-    /// `runs`.
+    /// The sequence numbers of redacted messages, in ascending order. Redacted messages still count toward
+    /// the conversation's message count and size.
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
 
 /// Aggregate statistics for a run of consecutive messages in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Run {
-    /// A lower bound on the positions of the run's messages. `last` is the upper bound.
+    /// Lower bound on the log positions of the messages in this run.
     pub(super) first: Position,
     pub(super) last: Position,
     pub(super) count: u64,
@@ -172,12 +177,12 @@ impl Summary {
         }
     }
 
-    /// Returns how many of the oldest messages are known to be older than `time_ms`.
+    /// Returns a lower bound on the number of messages that were sent before `time_ms`.
     pub(super) fn count_older_than(&self, time_ms: u64) -> u64 {
         self.runs.iter().take_while(|run| run.newest_ms < time_ms).map(|run| run.count).sum()
     }
 
-    /// Estimates how many of the oldest messages fit in `bytes`.
+    /// Estimates how many messages, starting from the oldest, fit in `bytes`.
     pub(super) fn count_oldest_within_bytes(&self, mut bytes: u64) -> u64 {
         let mut count = 0;
         for run in &self.runs {
@@ -196,8 +201,8 @@ impl Summary {
         self.runs.iter().any(|run| run.authors & bits == bits)
     }
 
-    /// Returns whether a summary decoded from a snapshot at `position` is consistent, so that arithmetic on
-    /// it cannot overflow.
+    /// Validates a summary that was decoded from a snapshot taken at `position`. Arithmetic on a valid
+    /// summary cannot overflow.
     pub(super) fn is_valid(&self, position: Position) -> bool {
         const MAX: u64 = 1 << 52;
         let is_valid = |run: &Run| {

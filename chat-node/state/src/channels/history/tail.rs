@@ -1,5 +1,7 @@
-//! The newest messages of a shard, which no segment has yet. They are no part of the replicated state: each replica
-//! drops them when it learns of a segment.
+//! The latest messages of a shard, which have not been written to a segment yet.
+//!
+//! They are not part of the replicated state. Each replica drops them once it learns that a segment contains
+//! them.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,12 +13,15 @@ use crate::ids::Position;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tail {
-    /// Segments have the messages up to this position.
+    /// The log position up to which messages have been written to segments. Only later messages are held
+    /// here.
     pub(crate) after: Position,
-    /// With messages that are gone meanwhile.
+    /// The messages of each conversation that are not in a segment yet, oldest first. May include messages
+    /// that have since been removed from the history.
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<VecDeque<Record>>>,
     pub(super) bytes: u64,
-    /// The part of `bytes` that was in memory when the feature level rose.
+    /// The part of `bytes` that comes from messages sent before the upgrade to log format version (feature
+    /// level) 5.
     pub(super) inherited_bytes: u64,
 }
 

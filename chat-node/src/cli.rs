@@ -157,7 +157,8 @@ struct UnsafeRecoveryArguments {
     /// shows what would be lost.
     #[arg(long, value_name = "ID", requires = "gives_up")]
     member: Option<String>,
-    /// ID of the Raft cluster to abandon. Its data on all other disks is given up.
+    /// ID of the Raft cluster to abandon. The data that this cluster has on all other nodes' disks is given
+    /// up.
     #[arg(long, value_name = "ID", requires = "member")]
     gives_up: Option<String>,
 }

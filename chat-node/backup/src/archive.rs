@@ -23,14 +23,15 @@ use flate2::bufread::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 2;
-/// Format version written for a room without history segments, so that earlier releases can restore the
-/// backup.
+/// Backup format version for a room that does not store its history in segments yet. Writing this older
+/// version lets earlier releases restore the backup.
 const LEGACY_FORMAT: u32 = 1;
 const MANIFEST: &str = "backup.json";
 const MAX_MANIFEST_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Size of one `history-K` file in bytes. It limits how many messages are encoded at a time.
+/// Size of each numbered history file in the archive (`history-0`, `history-1`, ...), in bytes. It limits how
+/// many messages are encoded at a time.
 const HISTORY_FILE_BYTES: usize = 4 << 20;
 
 /// Metadata of a backup, stored in the archive as `backup.json`.
@@ -64,7 +65,8 @@ pub struct RoomSnapshot {
 /// The decoded state of one shard, read from a backup.
 pub enum Shard {
     Directory(Box<Directory>),
-    /// A channel shard and the catalog of its history segments. The catalog is `None` below feature level 5.
+    /// A channel shard and the list of its history segments. The list is `None` for a legacy shard that does
+    /// not use segments (below feature level 5).
     Channels(Box<ChannelShard>, Option<Catalog>),
 }
 
@@ -133,11 +135,13 @@ pub fn write(
     archive.into_inner()?.flush()
 }
 
-/// Reads a whole archive, compressed or not, and returns its manifest.
+/// Reads a backup archive, which may be gzip-compressed, and returns its manifest.
 ///
-/// Passes each shard to `on_shard` and each history chunk to `on_chunk`, so only one shard and one chunk are
-/// in memory at a time. The callbacks may run before damage is detected later in the archive. `on_chunk` may
-/// also receive chunks that no catalog lists.
+/// The contents are streamed: each shard is passed to `on_shard` and each chunk of message history to
+/// `on_chunk`, so only one of each is in memory at a time.
+///
+/// The callbacks may be called even if the archive later turns out to be damaged. `on_chunk` may also receive
+/// chunks that no shard refers to.
 pub fn read(
     input: impl Read,
     on_shard: impl FnMut(Shard),

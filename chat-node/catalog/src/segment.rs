@@ -11,18 +11,18 @@ use chat_entry::{
 use chat_log::{chunks::ChunkError, snapshot::ChunkRef};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// Metadata of the stored messages in one range of a shard's positions.
+/// Metadata of a history segment, which stores the messages from one contiguous range of a shard's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Segment {
-    /// Exclusive start of the segment's range, `(after, through]`. Messages in the chunks that lie outside
-    /// this range are ignored.
+    /// Exclusive lower bound of the log positions that the segment covers, `(after, through]`. The chunks may
+    /// contain messages outside this range, which are ignored.
     pub after: Position,
     pub through: Position,
     pub chunks: Vec<Chunk>,
-    /// Shard position at which the segment was last filtered. Messages that had been deleted or had expired
-    /// by then are not in the segment.
+    /// The shard's log position when deleted and expired messages were last removed from the segment.
     pub filtered_at: Position,
-    /// Shard time at which the segment was last filtered, in Unix milliseconds.
+    /// The shard's clock, in Unix milliseconds, when deleted and expired messages were last removed from the
+    /// segment.
     pub filtered_ms: u64,
     /// Sample of messages, evenly spaced over the segment's bytes. Used to estimate how much of the segment
     /// has been deleted without reading it.
@@ -33,7 +33,8 @@ pub struct Segment {
 pub struct Chunk {
     pub file: ChunkRef,
     pub index: Slice,
-    /// Location of the header of the chunk's word index, or `None` if the chunk has no word index.
+    /// Location of the header of the chunk's full-text search index, or `None` if the chunk has no such
+    /// index.
     pub word_index: Option<Slice>,
     pub extent: Extent,
 }
@@ -66,10 +67,10 @@ pub struct Extent {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SortKey {
     pub key: ConversationKey,
-    /// Position of the message in the shard that stores it.
+    /// Log position of the message in the shard that stores it.
     pub at: Position,
-    /// Position in the message's ID. It differs from `at` for a direct message that was copied from another
-    /// shard.
+    /// The log position that is encoded in the message's ID. It equals `at`, except for a direct message that
+    /// was copied from another shard.
     pub position: Position,
     /// Sequence number of the message within its conversation.
     pub number: u64,

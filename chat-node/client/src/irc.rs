@@ -145,7 +145,7 @@ impl Connection {
 
     /// Reads lines until one matches `predicate`, and replies to PINGs in the meantime.
     ///
-    /// `within` is the timeout for the whole wait. `description` names the expected line in error messages.
+    /// `time_limit` applies to the whole wait. `description` describes the expected line in error messages.
     pub async fn wait_for(
         &mut self,
         description: &str,

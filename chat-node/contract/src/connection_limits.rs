@@ -16,8 +16,10 @@ pub struct ConnectionLimits {
     /// Timeout for completing IRC registration. A client whose nick is taken has a minute to choose another
     /// nick.
     pub registration: Span,
-    /// Idle time after which the server sends PING. It applies when no line was received, and also when no
-    /// line was sent, because many proxies close a connection after 60 seconds without data from the server.
+    /// Idle time after which the server sends a PING.
+    ///
+    /// The PING is sent if either direction has been idle, because many proxies close a connection after 60
+    /// seconds without data from the server.
     pub ping_after: Span,
     /// Timeout for a client's reply to PING.
     pub pong_within: Span,

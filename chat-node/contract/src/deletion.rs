@@ -22,7 +22,8 @@ const ACCOUNT_PREFIX: &str = "account:";
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletions {
     pub count: u32,
-    /// An ID that confirms all pending deletions at once, including any that are not listed in `next`.
+    /// The ID with which an administrator can confirm all pending deletions at once, including those that are
+    /// not listed in `next`.
     pub all: DeletionId,
     /// The deletions that are due first, sorted by deadline. At most [`MAX_LISTED_DELETIONS`] are listed.
     pub next: Vec<PendingDeletion>,
@@ -32,8 +33,8 @@ pub struct PendingDeletions {
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletion {
     pub kind: DeletionKind,
-    /// Name of the account or channel. For [`DeletionKind::History`], a description of the limits that still
-    /// apply.
+    /// Name of the account or channel to be deleted. For [`DeletionKind::History`], a description of the
+    /// history limits that apply until the deletion.
     pub name: String,
     /// When the grace period expires, in milliseconds since the Unix epoch.
     pub due_ms: u64,
@@ -44,18 +45,20 @@ pub struct PendingDeletion {
 pub enum DeletionKind {
     /// Messages that exceed a history limit after that limit was lowered.
     History,
-    /// A channel that was removed from the channels declared in the settings.
+    /// A channel that the room's settings used to declare, but no longer do.
     Channel,
-    /// A managed account whose password file is missing or blank.
+    /// A managed account (an account defined by the administrator) whose password file is missing or blank.
     Account,
-    /// An account that was replaced by a managed account with the same name.
+    /// An account that was replaced by a managed account (an account defined by the administrator) with the
+    /// same name.
     ReplacedAccount,
     /// An unknown kind, reported by a node of a newer version.
     #[serde(other)]
     Other,
 }
 
-/// An ID with which an administrator confirms pending deletions, written as `SUBJECT@TIME`.
+/// An ID that an administrator uses to confirm pending deletions, so that they happen before the grace period
+/// expires. Its format is `SUBJECT@TIME`.
 ///
 /// It matches only deletions that became pending at or before `TIME`. An ID that is left in the configuration
 /// therefore cannot confirm a later, accidental deletion.

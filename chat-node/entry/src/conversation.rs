@@ -13,12 +13,13 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConversationKey {
     Channel(ChannelId),
-    /// Direct messages between two users, stored before feature level 5.
+    /// Direct messages between two users, in the legacy format that logs used before feature level (format
+    /// version) 5.
     Direct(UserId, UserId),
     /// Direct messages between two accounts or guests.
     Between(PersonId, PersonId),
-    /// Copies of direct messages from before feature level 5. The `ShardId` is the shard that stored the
-    /// originals and assigned their IDs.
+    /// Legacy [`Self::Direct`] messages that were copied from another shard. The `ShardId` is that source
+    /// shard, which assigned the message IDs.
     Copied(UserId, UserId, ShardId),
 }
 
@@ -31,7 +32,8 @@ impl ConversationKey {
         Self::Between(one.min(other), one.max(other))
     }
 
-    /// Returns the key of the conversation that a new message belongs to. Applies from feature level 5 on.
+    /// Returns the key of the conversation that a new message belongs to. Not valid for legacy logs below
+    /// feature level (format version) 5.
     pub fn for_message(sender: UserId, target: &Target, message: &Message) -> Self {
         match target {
             Target::Channel { channel, .. } => Self::Channel(*channel),
@@ -53,8 +55,9 @@ impl ConversationKey {
         }
     }
 
-    /// Returns the shard that assigned the IDs of the conversation's messages. `shard` is the shard that
-    /// stores the conversation.
+    /// Returns the shard that assigned the conversation's message IDs.
+    ///
+    /// This is `shard`, which stores the conversation, unless the messages were copied from another shard.
     pub fn source_shard(self, shard: ShardId) -> ShardId {
         if let Self::Copied(.., source) = self { source } else { shard }
     }

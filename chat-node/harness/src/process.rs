@@ -17,8 +17,10 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{Deadline, PROCESS_TIMEOUT, wait_until};
 
-/// A child process that is killed on drop. Unlike a power failure, this does not lose the process's unflushed
-/// writes.
+/// A child process that is killed on drop.
+///
+/// Killing the process does not simulate a power failure, because writes that it has not fsynced survive in
+/// the page cache.
 pub struct Process {
     child: Child,
     program: String,
@@ -125,8 +127,8 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
-/// Reads `file` from `offset` to its end. Does not move the file cursor, which a child process may be writing
-/// at.
+/// Reads `file` from `offset` to its end. Leaves the file cursor unchanged, because a child process may share
+/// the cursor for writing.
 pub(crate) fn read_from(file: &File, offset: u64) -> Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(file.metadata()?.len().saturating_sub(offset))?];
     file.read_exact_at(&mut bytes, offset)?;

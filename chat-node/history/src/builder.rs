@@ -143,8 +143,8 @@ impl SegmentBuilder {
     }
 }
 
-/// Writes the snapshot's in-memory messages after position `after` as a new segment. Skips deleted and
-/// expired messages.
+/// Writes the messages that `snapshot` holds in memory to a new segment, starting after the position `after`.
+/// Skips deleted and expired messages.
 pub(crate) fn write_tail<E>(
     snapshot: &channels::Snapshot,
     retention: &Retention,

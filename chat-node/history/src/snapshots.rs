@@ -32,7 +32,8 @@ use crate::{
 
 mod split;
 
-/// Prepares the snapshots of all shards, and runs compactions, repairs and copies of their history.
+/// Prepares the snapshots of all shards. Also compacts and repairs their message history, and copies it
+/// between nodes.
 pub struct SnapshotWriter {
     store: Arc<SegmentStore>,
     options: SegmentOptions,
@@ -56,26 +57,28 @@ impl From<&Snapshot> for SavedSnapshot {
     }
 }
 
-/// A shard's unsaved catalog, which the shard's next snapshot will store.
+/// Pending changes to a shard's catalog (its list of history segments). They are saved with the shard's next
+/// snapshot.
 struct CatalogDraft {
-    /// The saved catalog that this draft builds on.
+    /// The last saved list of history segments, on which this draft is based.
     base: Arc<Catalog>,
-    /// The `base` catalog, updated with the segments that have been written since it was saved.
+    /// The list of history segments to save: `base`, plus the segments written since `base` was saved.
     catalog: Catalog,
-    /// Provides access to all chunks of the catalog, including small chunks that are still only in memory.
+    /// Storage for the catalog's chunks. Small chunks that have not been written yet are held in memory.
     chunks: Arc<StagedChunks>,
     retention: Arc<Retention>,
-    /// Chunks that the catalog lists but that are missing from storage.
+    /// Chunks of message history that the catalog refers to, but that are missing from storage.
     missing: BTreeSet<ChunkRef>,
-    /// The catalog chunk of the snapshot that is being saved, or `None` if no save is in progress.
+    /// The chunk that holds the encoded catalog while a snapshot is being saved. `None` if no save is in
+    /// progress.
     saving: Option<ChunkRef>,
-    /// Whether the result of a background compaction or copy is waiting for a snapshot.
+    /// Whether a background compaction or copy has finished, but its result has not been saved in a snapshot
+    /// yet.
     ///
-    /// No other background compaction of the shard starts until that snapshot has released the input
-    /// segments.
+    /// The shard's next background compaction waits until that snapshot has released the input segments.
     has_unsaved_result: bool,
-    /// Whether a compaction or a snapshot has failed. Background compaction is paused until the next
-    /// successful snapshot.
+    /// Whether a compaction or a snapshot has failed. If so, background compaction is paused until a snapshot
+    /// succeeds.
     has_failed: bool,
     split_progress: split::SplitProgress,
 }
@@ -153,9 +156,11 @@ impl SnapshotWriter {
         prepared.map(Some)
     }
 
-    /// Removes and returns the shard's draft if it builds on `base`.
+    /// Takes the shard's unsaved catalog (its list of history segments), or starts a new draft from the saved
+    /// catalog `base`.
     ///
-    /// Otherwise, discards the stale draft, cancels the shard's running compaction, and returns a new draft.
+    /// A stale draft, such as one that builds on another catalog, is discarded. Starting a new draft cancels
+    /// the shard's running compaction.
     fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> CatalogDraft {
         #[cfg(feature = "mutations")]
         if let Some(draft) = self.drafts.get_mut(&shard).filter(|_| {
@@ -187,8 +192,8 @@ impl SnapshotWriter {
         }
     }
 
-    /// Adds a segment with the new messages to the draft, drops expired segments, and runs small or urgent
-    /// compactions.
+    /// Writes the shard's new messages as a segment and adds it to `draft`. Also drops expired segments, and
+    /// runs small or urgent compactions.
     fn update_draft(
         &self,
         shard: ShardId,
@@ -213,10 +218,11 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Runs small or urgent compactions to completion, up to a byte budget.
+    /// Runs small or urgent compactions to completion, up to a byte budget. Other compactions run in the
+    /// background.
     ///
-    /// The remaining compactions run in the background. The budget exists because the space of the inputs is
-    /// only freed after this snapshot and the next.
+    /// The budget limits the extra storage that is needed: a compaction's input segments are freed only after
+    /// two more snapshots have been saved.
     fn run_inline_compactions(&self, shard: ShardId, draft: &mut CatalogDraft) {
         let chunks = Arc::clone(&draft.chunks);
         let budget = self.options.inline_compaction_bytes;
@@ -247,10 +253,9 @@ impl SnapshotWriter {
         self.running_compaction.as_ref().is_some_and(|running| running.shard == shard && overlaps(running))
     }
 
-    /// Returns the highest-priority compaction that can run, and its input size in bytes.
+    /// Returns the highest-priority compaction that `may_run` accepts, and its input size in bytes.
     ///
-    /// `may_run` filters the candidates. It receives a compaction's input size and whether the compaction is
-    /// urgent.
+    /// `may_run` is called with each candidate's input size and whether the candidate is urgent.
     fn next_compaction(
         &self,
         shard: ShardId,
@@ -321,8 +326,8 @@ impl SnapshotWriter {
         None
     }
 
-    /// Handles the result of saving the snapshot that [`Self::prepare`] returned. On success, publishes the
-    /// new catalog to readers.
+    /// Handles the result of saving the snapshot that [`Self::prepare`] returned. On success, makes the new
+    /// history segments visible to readers.
     pub fn finish_save(&mut self, shard: ShardId, result: &Result<Snapshot, SnapshotError>) {
         match result {
             Ok(saved) => drop(self.latest.insert(shard, SavedSnapshot::from(saved))),
@@ -395,10 +400,10 @@ impl SnapshotWriter {
         None
     }
 
-    /// Returns the shards that need a snapshot even if they have no new entries.
+    /// Returns the shards that need a snapshot even if they have no new log entries.
     ///
-    /// A snapshot is needed to commit the result of a compaction, to move history between nodes, or to start
-    /// a repair.
+    /// Some history maintenance only happens with a snapshot: committing a compaction, moving history between
+    /// nodes, and starting a repair.
     pub fn shards_needing_snapshot(&mut self) -> Vec<ShardId> {
         // A compaction result is obsolete once another node has saved a snapshot.
         let is_outdated =
@@ -418,8 +423,8 @@ impl SnapshotWriter {
         self.store.shards().filter(needs_snapshot).collect()
     }
 
-    /// Returns whether a finished compaction, or a transfer of history between nodes, is waiting for a
-    /// snapshot of `shard`.
+    /// Returns whether `shard` needs a snapshot to commit a finished compaction or a transfer of history
+    /// between nodes.
     pub fn is_waiting_for_snapshot(&self, shard: ShardId) -> bool {
         self.drafts.get(&shard).is_some_and(|draft| draft.has_unsaved_result)
             || self.split_needs_snapshot(shard)
@@ -472,10 +477,11 @@ fn is_chunk_missing(store: &SegmentStore, shard: ShardId, file: &ChunkRef) -> bo
     end.map_or_else(|error| error == ChunkError::Missing, |byte| byte.is_empty())
 }
 
-/// Returns the chunks that `catalog` lists but that are missing from storage, and marks them as damaged.
+/// Returns the chunks that `catalog` lists but that are missing from storage, and marks them as damaged. A
+/// snapshot that refers to such a chunk would be rejected.
 ///
-/// Snapshots must omit these chunks, or they would all be rejected. Returns `None` unless `catalog` was the
-/// latest catalog throughout the check. The chunks of an older catalog may have been replaced by compaction.
+/// Returns `None` if `catalog` is not the latest catalog, or is replaced during the check. Its chunks may
+/// then be missing only because a compaction has replaced them.
 fn find_missing_chunks(
     store: &SegmentStore,
     shard: ShardId,

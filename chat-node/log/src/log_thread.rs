@@ -48,8 +48,8 @@ pub struct HandleOptions {
     /// Maximum size of the entries buffered for a subscriber, in bytes. A subscriber that lags further
     /// catches up from disk.
     pub subscriber_buffer_bytes: usize,
-    /// Idle time after which a mark record is appended. The record proves to recovery that all earlier
-    /// records were fsynced.
+    /// How long the log must be idle before a marker record is appended. During recovery, the marker proves
+    /// that all earlier records were fsynced.
     pub idle_mark_delay: Duration,
     /// Interval between checks for free space while the disk is full.
     pub space_probe_interval: Duration,

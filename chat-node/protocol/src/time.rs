@@ -30,7 +30,8 @@ impl UnixMillis {
     }
 }
 
-/// Formats the time as a `server-time` timestamp. Later times are clamped to the end of the year 9999.
+/// Formats the time as an IRCv3 `server-time` timestamp. Times after the year 9999 are clamped to the end of
+/// that year.
 impl fmt::Display for UnixMillis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.0.min(MAX_TIME_MS);

@@ -116,15 +116,14 @@ pub struct GroupLog {
     log: Arc<Mutex<InMemoryLog>>,
     journal: Arc<dyn Journal>,
     pub(crate) pacing: AppendPacer,
-    /// The last entries that the leader has sent with each urgency. They determine whether a flush may be
-    /// deferred.
+    /// The last entries received from the leader, which determine whether a flush to disk may be deferred.
     last_received: Arc<Mutex<LastReceived>>,
 }
 
-/// The last entries that a follower has received in lazy and in prompt appends.
+/// The IDs of the last entries that a follower has received, by whether their flush to disk may be deferred.
 #[derive(Clone, Copy, Default)]
 struct LastReceived {
-    /// The last entry of the latest append whose flush may be deferred.
+    /// The last entry of the most recent append RPC that does not require an immediate flush.
     lazy: Option<LogId>,
     /// The last entry that must be flushed without delay.
     prompt: Option<LogId>,
@@ -150,8 +149,10 @@ impl GroupLog {
         f(&self.log())
     }
 
-    /// Records whether an incoming append that ends at `last` must be flushed immediately. Call this before
-    /// passing the append to Raft.
+    /// Records whether the entries of an incoming append RPC must be flushed immediately, or may be flushed
+    /// later. `last` is the ID of the RPC's last entry.
+    ///
+    /// Call this before passing the RPC to Raft.
     pub(crate) fn record_incoming_append(&self, last: Option<LogId>, urgency: Urgency) {
         let LastReceived { lazy, prompt } =
             &mut *self.last_received.lock().unwrap_or_else(PoisonError::into_inner);
@@ -167,10 +168,11 @@ impl GroupLog {
         }
     }
 
-    /// Submits a purge record for entries that a durable snapshot covers, without going through Raft.
+    /// Queues a write-ahead log record that purges the entries up to `up_to`, which a durable snapshot must
+    /// cover.
     ///
-    /// Raft would purge them later, but on a full disk it may be blocked waiting for the space that this
-    /// purge frees.
+    /// This bypasses Raft. Raft would purge the entries eventually, but on a full disk it may be blocked
+    /// until their space is freed.
     pub(crate) fn submit_purge(&self, upto: LogId) {
         self.journal.submit(WriteRequest {
             group: self.group,
@@ -215,7 +217,8 @@ impl RaftLogReader<TypeConfig> for GroupLog {
 
     /// Returns as many entries as fit into one append RPC, and at least one.
     ///
-    /// Returns no entries if `start` has been purged, because Raft would send the later entries in its place.
+    /// If the entry at `start` has been purged, returns no entries. Returning the remaining entries would be
+    /// wrong, because Raft would send them as if they began at `start`.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {

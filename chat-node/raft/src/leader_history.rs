@@ -9,8 +9,8 @@ use contract::status::Failover;
 
 use crate::admin::format_member_id;
 
-/// Maximum time between a leadership transfer request and an election for the election to count as that
-/// transfer.
+/// Maximum delay between a leadership transfer request and this node's election. A later election counts as a
+/// failover rather than a transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks the leader changes of one shard, to report how long the last failover took.
@@ -23,8 +23,8 @@ struct State {
     last_leader: Option<(u64, Duration)>,
     /// The monotonic time at which a leader last asked this node to take over the leadership.
     transfer_requested_at: Option<Duration>,
-    /// The failover that made this node the leader. `None` if the leadership was transferred, or there was no
-    /// previous leader.
+    /// The leader failure after which this node was elected. `None` if leadership was handed over
+    /// deliberately, or if there was no previous leader.
     failover: Option<Failover>,
 }
 

@@ -83,8 +83,8 @@ pub struct Environment {
     pub tls: Option<Tls>,
     /// The random number generator for new member IDs and cluster IDs.
     pub random: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// A function that finds mutually consistent positions in the shards' logs. An unsafe recovery truncates
-    /// the logs to these positions.
+    /// A function that finds a consistent cut across the shards' logs. When the room is forcibly recovered
+    /// after losing its quorum, the logs are truncated to this cut.
     pub consistent_cut: Arc<FindConsistentCut>,
     /// Callback that is invoked at most once, when a fatal error requires the node to stop.
     pub on_fatal: Arc<Mutex<Option<OnFatal>>>,
@@ -111,10 +111,11 @@ pub enum OpenError {
 enum StartupInterruption {
     /// The member was removed from the room.
     Removed,
-    /// An unsafe recovery was recorded on disk, and the next startup attempt carries it out.
+    /// An unsafe recovery (continuing alone after the loss of quorum) was requested and saved to disk. The
+    /// next startup attempt performs it.
     UnsafeRecovery,
-    /// An unsafe recovery on another member has replaced this member's cluster. The new cluster may be
-    /// missing history that this member has.
+    /// Another member has formed a new cluster through an unsafe recovery (continuing alone after the loss of
+    /// quorum). The new cluster may lack history that this member has.
     Superseded,
     Error(OpenError),
 }
@@ -337,8 +338,10 @@ impl Startup<'_> {
         Node::start(data_dir, cluster, settings, peers, on_fatal).await.map_err(OpenError::Failed)
     }
 
-    /// Spawns the task that periodically announces this node to the room, and reports a fatal error when the
-    /// node has to stop. `server_task` keeps running until then.
+    /// Spawns the task that periodically announces this node to the other members.
+    ///
+    /// When the announcer finds that the node must stop, the task reports a fatal error and aborts
+    /// `server_task`.
     fn spawn_announcer(&self, announcer: Announcer, server_task: JoinSet<()>) {
         let on_fatal = Arc::clone(&self.environment.on_fatal);
         tokio::spawn(async move {
@@ -406,9 +409,10 @@ impl Startup<'_> {
         }
     }
 
-    /// Bootstraps a cluster and returns its ID, or returns `None` if the request is for a different member.
+    /// Handles a request to bootstrap a new cluster on this node, and returns the cluster's ID. Returns
+    /// `None` if the request is addressed to a different member.
     ///
-    /// Fails if `request` is `None`, which means that the request channel is closed.
+    /// Fails if `request` is `None`, which means that the channel of requests was closed.
     fn handle_bootstrap_request(
         &self,
         data_dir: &mut DataDir,
@@ -470,8 +474,8 @@ impl Startup<'_> {
         }
     }
 
-    /// Returns the index range and the latest snapshot of each shard's log, from which the workers restore
-    /// their state.
+    /// Returns the range of stored entries and the latest snapshot of each shard. The workers restore their
+    /// state from these.
     async fn load_initial_state(
         &self,
         node: &Arc<Node>,
@@ -486,8 +490,8 @@ impl Startup<'_> {
     }
 }
 
-/// Starts an election in every group if this node is the directory shard's only voter. There is then no
-/// other voter to wait for.
+/// Starts an election in every Raft group immediately if this node is the only voter of the directory shard
+/// (shard 0). In that case, there is no other voter to wait for.
 async fn elect_if_sole_voter(node: &Node) {
     if node.directory().membership().voter_ids().eq([node.me.0]) {
         for group in &node.groups {
@@ -510,10 +514,11 @@ fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
     tasks
 }
 
-/// Returns whether a node whose cluster was replaced by an unsafe recovery should join the new cluster and
-/// keep its message history.
+/// Returns whether this node should keep its message history and join the new cluster, after an unsafe
+/// recovery has replaced its own cluster.
 ///
-/// This requires that the history is split across members, and that a known member reports the replacement.
+/// Two conditions must hold. The history must be split across nodes, so that other nodes may lack this node's
+/// part. And the new cluster must be reported by a known member of the room.
 async fn should_rejoin_with_history(announcer: &Announcer) -> bool {
     let node = &announcer.node;
     if !node.history().may_have_partial_history() {
@@ -524,8 +529,11 @@ async fn should_rejoin_with_history(announcer: &Announcer) -> bool {
     node.members().into_keys().any(|id| node.peers.is_superseded_by(MemberId(id)))
 }
 
-/// Makes one attempt to catch up with the leaders of all shards. The error describes what the node is still
-/// waiting for.
+/// Makes one attempt to catch up with the leaders of all shards. On failure, returns a description of what
+/// the node is waiting for.
+///
+/// `announce_result` is the result of the latest request to join the room, and is only used for that
+/// description.
 async fn try_catch_up(node: &Node, announce_result: Result<(), JoinError>) -> Result<(), String> {
     let is_leaving = node.members().get(&node.me.0).map(|own| own.leaving);
     match is_leaving {

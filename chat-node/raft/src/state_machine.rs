@@ -48,8 +48,8 @@ struct State {
     /// The applied memberships, oldest first. The last one is current, and older ones are retained while a
     /// future snapshot may need them.
     memberships: Vec<StoredMembership>,
-    /// The shard index of the last applied entry. Unlike the Raft index, it does not count blank and
-    /// membership entries.
+    /// Index of the last applied entry in the shard's own numbering, which skips Raft's blank and membership
+    /// entries.
     last_index: Index,
     /// The applied entries that have not been compacted yet, in order and without gaps.
     entries: VecDeque<AppliedEntry>,
@@ -80,10 +80,10 @@ pub struct LastIncluded {
 }
 
 impl LastIncluded {
-    /// Decodes the Raft log position that is stored in a snapshot.
+    /// Decodes the Raft log position from a snapshot's metadata.
     ///
-    /// A snapshot taken by a standalone node stores no position, so the position is derived from the
-    /// snapshot's index.
+    /// A snapshot written without Raft, by a standalone node, has no such metadata. The position is then
+    /// derived from the snapshot's index.
     pub fn from_snapshot(snapshot: &Snapshot) -> Result<Self, postcard::Error> {
         if snapshot.log_metadata.is_empty() {
             let last = log_id(0, snapshot.meta.index.0.saturating_sub(1));
@@ -159,8 +159,8 @@ impl StateMachine {
         Ok(entries.map(stored).collect())
     }
 
-    /// Returns the Raft log position for a snapshot taken at `index`, or `None` if that entry is not applied
-    /// yet or was compacted.
+    /// Returns the Raft log position for a snapshot that ends at the shard's entry `index`. Returns `None` if
+    /// that entry has not been applied yet, or has been compacted.
     pub fn last_included_at(&self, index: Index) -> Option<LastIncluded> {
         let state = self.state();
         let last = state.entries.iter().rfind(|applied| applied.index == index)?.log_id;
@@ -169,24 +169,26 @@ impl StateMachine {
         Some(LastIncluded { last, membership: membership.unwrap_or_default() })
     }
 
-    /// Returns the last applied shard index and the corresponding Raft log position, or `None` if nothing has
-    /// been applied.
+    /// Returns the position that a snapshot taken now would have: the index of the shard's last applied
+    /// entry, and its position in the Raft log. Returns `None` if nothing has been applied.
     pub fn last_included(&self) -> Option<(Index, LastIncluded)> {
         let state = self.state();
         let membership = state.memberships.last().cloned().unwrap_or_default();
         Some((state.last_index, LastIncluded { last: state.applied?, membership }))
     }
 
-    /// Returns whether the last applied entry is a blank or membership entry that no snapshot covers.
+    /// Returns whether the last applied entry is internal to Raft (a blank or membership entry) and is not
+    /// covered by a snapshot.
     pub(crate) fn ends_with_internal_entry(&self) -> bool {
         let state = self.state();
         let covered = state.snapshot.as_ref().map(|newest| newest.last_included.last);
         state.applied > state.entries.back().map(|applied| applied.log_id).max(covered)
     }
 
-    /// Records a new snapshot, and drops the entries that the previous snapshot covers.
+    /// Records a new snapshot, and drops the entries covered by the previous snapshot. Entries between the
+    /// two snapshots are retained.
     ///
-    /// Returns the last log ID of the previous snapshot, up to which the Raft log can be purged.
+    /// Returns the previous snapshot's last log ID, up to which the Raft log can be purged.
     pub fn record_snapshot(&self, index: Index, last_included: LastIncluded) -> Option<LogId> {
         let mut state = self.state();
         let previous = state.snapshot.replace(LatestSnapshot { index, last_included });
@@ -213,7 +215,7 @@ impl State {
         self.snapshot = Some(LatestSnapshot { index, last_included });
     }
 
-    /// Drops the memberships that had already been replaced at the log ID `last`.
+    /// Drops the membership configurations that are older than the configuration in effect at `last`.
     fn prune_memberships(&mut self, last: &LogId) {
         let in_force =
             self.memberships.iter().rposition(|membership| membership.log_id().as_ref() <= Some(last));

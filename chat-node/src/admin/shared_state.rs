@@ -61,13 +61,14 @@ pub(crate) struct SharedState {
     pub(crate) config: watch::Sender<Arc<NodeConfig>>,
 }
 
-/// The mutable part of the node's status, such as its lifecycle phase and state summary.
+/// The parts of the node's status that change at runtime, such as its lifecycle phase and the summary of the
+/// room's state.
 pub(crate) struct PublishedStatus {
     state: Mutex<PhaseAndSummary>,
     /// A counter that is incremented to notify status watchers of a change.
     changes: watch::Sender<u64>,
-    /// Monotonic time in milliseconds until which a shutdown signal is treated as hibernation of the whole
-    /// room.
+    /// Deadline until which a shutdown signal means that the whole room is scaling to zero (hibernating), in
+    /// milliseconds on the monotonic clock.
     hibernation_expected_until_ms: AtomicU64,
 }
 
@@ -209,7 +210,8 @@ impl SharedState {
 
     /// Returns the reason why the node rejects writes, or `None` if it accepts them.
     ///
-    /// After the log becomes writable again, the node counts as read-only until every worker has noticed.
+    /// After the log becomes writable again, the node is still reported as read-only until every worker
+    /// accepts writes.
     fn read_only_reason(&self, log: &LogStatus) -> Option<String> {
         let any_worker_rejects = || {
             self.worker_pool.workers().iter().any(|worker| worker.stats.is_read_only.load(Ordering::Relaxed))
@@ -220,11 +222,11 @@ impl SharedState {
         }
     }
 
-    /// Returns the reason why a worker rejects messages due to overload, or `None` if no worker is
+    /// Returns the reason why a worker is rejecting messages due to overload, or `None` if no worker is
     /// overloaded.
     ///
-    /// Overload does not affect readiness. All nodes may be overloaded at once, and a rollout that gives them
-    /// more memory waits for ready nodes.
+    /// Overload does not fail the readiness probe. If it did, overload on all nodes would block the rollout
+    /// that gives them more memory, because a rollout waits for nodes to be ready.
     pub(crate) fn overload_reason(&self) -> Option<&'static str> {
         self.worker_pool.workers().iter().find_map(|worker| worker.stats.overload())
     }

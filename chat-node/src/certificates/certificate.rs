@@ -364,8 +364,8 @@ mod tests {
         assert_eq!(loaded.not_after, 67_090_118_400);
     }
 
-    /// Generates a key, loads it with the DER certificate that `certify` creates for it, and returns the
-    /// error message.
+    /// Returns the error message from loading an invalid certificate. `certify` creates the DER certificate
+    /// for a newly generated key.
     fn load_error(certify: impl FnOnce(&rcgen::KeyPair) -> Vec<u8>) -> String {
         let (dir, key) = (CertificateDir::new(), rcgen::KeyPair::generate().expect("made"));
         let der = base64::engine::general_purpose::STANDARD.encode(certify(&key));

@@ -36,10 +36,11 @@ pub(crate) enum UnsafeRecoveryError {
     Report(#[from] io::Error),
 }
 
-/// Runs the `rescue` command against the admin API at `node`, and writes the result to `report`.
+/// Runs the `rescue` command, which recovers a room that has lost its quorum. `node` is the address of a
+/// node's admin API, and the output goes to `report`.
 ///
-/// With a `request`, starts the unsafe recovery. Without one, only reports what would be lost and how to
-/// start it.
+/// If `request` is `None`, this is a dry run that only reports what would be lost and how to start the
+/// recovery.
 pub(crate) fn run(
     node: &str,
     request: Option<&UnsafeRecoveryRequest>,

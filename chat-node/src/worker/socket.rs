@@ -24,7 +24,7 @@ const LINGER_TIMEOUT_MS: u64 = 2_000;
 /// Maximum size of the WebSocket pongs buffered for a client that does not read them. Further pongs are
 /// dropped.
 const MAX_BUFFERED_PONG_BYTES: usize = 1024;
-/// Number of initial writes on a connection after which `TCP_QUICKACK` is set again.
+/// Number of writes at the start of a connection that each re-enable `TCP_QUICKACK`.
 ///
 /// This is enough for a handshake, the welcome messages and the replies to a short script.
 const QUICK_ACK_WRITES: u8 = 8;
@@ -69,7 +69,7 @@ pub(crate) struct Socket {
     pub(crate) hung_up: bool,
     /// Whether a write has failed. All further output is discarded, but the remaining input is still read.
     is_broken: bool,
-    /// Number of remaining writes after which `TCP_QUICKACK` is set again. Starts at [`QUICK_ACK_WRITES`].
+    /// How many more writes will re-enable `TCP_QUICKACK`. Counts down from [`QUICK_ACK_WRITES`].
     quick_ack_writes_left: u8,
     /// Whether the client's input has ended. The socket stays open until the session layer has processed the
     /// remaining lines.
@@ -319,8 +319,8 @@ impl Socket {
         }
     }
 
-    /// Returns whether the socket has pending output of its own, such as TLS records or WebSocket control
-    /// frames.
+    /// Returns whether protocol-level output, such as TLS records or WebSocket control frames, is waiting to
+    /// be written.
     pub(crate) fn wants_write(&self) -> bool {
         !self.control_output.is_empty() || self.transport.wants_write()
     }
@@ -347,11 +347,11 @@ impl Socket {
         result
     }
 
-    /// Sets `TCP_QUICKACK` again after each of the connection's first writes.
+    /// Re-enables `TCP_QUICKACK` after a write. Does nothing after the first [`QUICK_ACK_WRITES`] writes.
     ///
-    /// Linux delays ACKs by 40 ms once a socket has replied quickly. A script that writes line by line then
-    /// has its last line held back by Nagle's algorithm. That line is lost if the script closes the socket
-    /// with unread replies.
+    /// Once a socket has replied quickly, Linux delays its ACKs by 40 ms. Nagle's algorithm makes a scripted
+    /// client hold back its last line until the ACK arrives. If the script closes its socket with unread
+    /// replies in the meantime, that line is lost.
     fn renew_quick_ack(&mut self) {
         if let Some(left) = self.quick_ack_writes_left.checked_sub(1) {
             self.quick_ack_writes_left = left;

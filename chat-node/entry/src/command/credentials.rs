@@ -42,16 +42,17 @@ pub struct SignedIn {
 /// The method by which a chat node authenticated a client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SignInProof {
-    /// Authenticated with the account's password or one of its certificates. Contains the directory shard
-    /// position at which the password was set.
+    /// Authenticated with the account's password or one of its certificates.
+    ///
+    /// Contains the log position at which the password was set. The sign-in is rejected if the password has
+    /// changed since.
     PasswordSetAt(Position),
-    /// Authenticated by the identity provider. If the identity has no account yet, it gets the account named
-    /// in `SignedIn`.
+    /// Authenticated by the OpenID Connect provider. An identity that has no account yet is given the account
+    /// [`SignedIn::account`].
     Identity(IdentityHash),
     /// Authenticated with a device token, which was issued after an earlier sign-in by another method.
     Device(TokenHash),
-    /// Authenticated by the identity provider. Unlike `Identity`, this includes the provider's claims about
-    /// the user.
+    /// Like [`Self::Identity`], but also contains the OpenID Connect provider's claims about the user.
     Attested(Box<AttestedUser>),
 }
 

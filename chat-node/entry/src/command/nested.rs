@@ -7,10 +7,9 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use super::ChannelCommand;
 
-/// Maximum nesting depth of decoded commands.
+/// Maximum nesting depth of a decoded command.
 ///
-/// Chat nodes write at most three levels: a `Join` in a `JoinWithIdentity` in a `JoinAsAccount` in an
-/// `AsServerOperator`.
+/// Valid commands have a depth of at most three: `AsServerOperator(JoinAsAccount(JoinWithIdentity(Join)))`.
 const MAX_DEPTH: u8 = 8;
 
 thread_local! {

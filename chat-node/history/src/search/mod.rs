@@ -28,8 +28,8 @@ use crate::{
     store::{HistoryError, SegmentStore},
 };
 
-/// Maximum number of search terms that are looked up in a word index. Each lookup costs one read per chunk,
-/// and further terms rule out few blocks.
+/// Maximum number of search terms that are looked up in the full-text index. Each term costs one read per
+/// chunk, and additional terms barely narrow the search.
 const MAX_INDEX_LOOKUPS: usize = 8;
 
 /// Maximum number of reads that a search runs concurrently. A read spends most of its time waiting for the
@@ -40,7 +40,7 @@ const MAX_CONCURRENT_READS: usize = 8;
 /// must call each closure exactly once.
 pub type ConcurrentRunner = fn(&[&(dyn Fn() + Sync)]);
 
-/// Identifies the part of a conversation that one shard stores.
+/// Identifies the messages of a conversation that are stored in one shard.
 type PartId = (ShardId, ConversationKey);
 
 /// A timestamp as a sort key that increases in the search direction. For a backward search, the bits of the
@@ -48,10 +48,10 @@ type PartId = (ShardId, ConversationKey);
 type TimeRank = u64;
 
 impl SegmentStore {
-    /// Searches the history for matching messages.
+    /// Searches the message history.
     ///
-    /// The search stops early when `should_stop` returns `true`. Its argument is whether a result has been
-    /// found. [`Matches::next_ms`] is the time at which to continue the search.
+    /// The search ends early once `should_stop` returns `true`. The callback's argument tells whether a match
+    /// has been found yet. To continue an incomplete search, start again from [`Matches::next_ms`].
     pub fn search(
         &self,
         search: &Search,
@@ -80,7 +80,8 @@ struct CandidateChunk {
     segment: Arc<Segment>,
     /// The index of the chunk in `segment`.
     chunk_index: usize,
-    /// The other node that stores the chunk, and the last position to search there. `None` for a local chunk.
+    /// For a remote chunk, the node that stores it and the last log position to search on that node. `None`
+    /// for a local chunk.
     remote: Option<(SegmentSource, Position)>,
 }
 
@@ -102,13 +103,15 @@ impl CandidateChunk {
     }
 }
 
-/// A pending read of a search. Reads `block`, or looks up the chunk's candidate blocks if `block` is `None`.
+/// A pending read of a search. It reads the messages of `block`. If `block` is `None`, it instead finds the
+/// chunk's blocks that may contain a match.
 struct SearchStep {
     chunk: Arc<CandidateChunk>,
     block: Option<Slice>,
 }
 
-/// The result of a [`SearchStep`]: the messages of a block, or the candidate blocks of a chunk.
+/// The result of one read of a search: either the messages of a block, or the blocks of a chunk that may
+/// contain a match.
 enum StepOutput {
     Rows(Vec<Row>),
     Blocks(Vec<Block>),
@@ -148,11 +151,12 @@ struct SearchRun<'a> {
     scopes: BTreeMap<PartId, &'a SearchScope<'a>>,
     pattern: Pattern<'a>,
     prefixes: Vec<String>,
-    /// The pending reads, ordered by the first timestamp that each may match and then by insertion order.
+    /// Queue of pending reads, in search order. The key is the first timestamp that a read may match, with
+    /// the insertion order as a tie-breaker.
     steps: BTreeMap<(TimeRank, usize), SearchStep>,
     added_step_count: usize,
-    /// The first in-memory message, in search order, that was skipped because the search ran out of time.
-    /// `None` if none was skipped.
+    /// Timestamp of the first in-memory message that was not searched because the search ran out of time, if
+    /// any.
     first_skipped_in_memory: Option<TimeRank>,
     /// The matches found so far, in search order. Holds at most one match more than the request's limit.
     found: BTreeMap<(TimeRank, ShardId, u64), (PartId, Record)>,
@@ -176,8 +180,8 @@ impl<'a> SearchRun<'a> {
         }
     }
 
-    /// Converts a timestamp or position to a sort key that increases in the search direction. The conversion
-    /// is its own inverse.
+    /// Converts a timestamp or log position to a sort key that increases in the search direction. Applying
+    /// the conversion twice returns the original value.
     fn to_rank(&self, value: u64) -> TimeRank {
         if self.search.direction() == Direction::Forward { value } else { !value }
     }
@@ -294,7 +298,7 @@ impl<'a> SearchRun<'a> {
         }
     }
 
-    /// Returns the rank of the first timestamp that has not been searched yet, or `None` if the search is
+    /// Returns the first timestamp in search order that has not been searched yet, or `None` if the search is
     /// complete.
     fn first_unsearched_rank(&self) -> Option<TimeRank> {
         self.steps

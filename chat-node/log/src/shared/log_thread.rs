@@ -54,11 +54,11 @@ pub struct SharedOptions {
     pub reclaim_interval: Duration,
     /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// Number of reads within [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) at which the room counts as
+    /// Number of reads per [`HINT_TIMEOUT`](super::reading::HINT_TIMEOUT) at which the log is considered
     /// busy.
     ///
-    /// In a busy room, a node stops waking for every entry and waits for hints (notifications addressed to
-    /// it) instead.
+    /// While the log is busy, the node waits for wake-up notifications addressed to it, instead of waking for
+    /// every entry.
     pub busy_read_threshold: usize,
     /// Bounds of the retry delay, which grows in proportion to how long the operation has been failing.
     pub backoff: Backoff,
@@ -136,8 +136,8 @@ pub struct SharedLogHandle<S: Store> {
     store: Arc<S>,
     status: Arc<Mutex<LogStatus>>,
     options: SharedOptions,
-    /// Whether this node may wait for hints (targeted wake-up notifications) instead of waking for every
-    /// entry. Requires that the store supports hints and that every node sends them.
+    /// Whether this node may wait for wake-up notifications addressed to it (hints), instead of waking for
+    /// every entry. The store must support hints, and every node must send them.
     hints_enabled: Arc<AtomicBool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -145,9 +145,10 @@ pub struct SharedLogHandle<S: Store> {
 impl<S: Store> SharedLogHandle<S> {
     /// Spawns the log thread and returns a handle to it.
     ///
-    /// `runtime` must be the runtime on which the store's connections were created. `extents` is the range of
-    /// entries that the store currently holds for each shard. Those entries must either be read through a
-    /// subscription or be covered by the node's initial snapshots.
+    /// `runtime` must be the runtime on which the store's connections were created.
+    ///
+    /// `extents` is the range of entries that the store currently holds for each shard. The caller must catch
+    /// up on these entries, either by subscribing to them or by loading snapshots that cover them.
     pub fn start(
         store: Arc<S>,
         extents: Vec<Extent>,
@@ -307,8 +308,9 @@ impl<S: Store> Log for SharedLogHandle<S> {
         self.options.snapshot_writers.includes(&lock_status(&self.status).leadership)
     }
 
-    /// Returns whether this node should write final snapshots at shutdown. That is unnecessary if only the
-    /// leader writes snapshots, because another node takes over.
+    /// Returns whether this node should write final snapshots at shutdown.
+    ///
+    /// Returns `false` if only the leader writes snapshots, because another node takes over that job.
     fn should_snapshot_on_shutdown(&self) -> bool {
         self.options.snapshot_writers == SnapshotWriters::EveryNode
     }
@@ -339,8 +341,8 @@ struct LogThread<S: Store> {
     saves: FuturesUnordered<BoxFuture<'static, SaveResult>>,
     heartbeat_in_flight: Option<BoxFuture<'static, Result<HeartbeatResponse, StoreError>>>,
     hints_enabled: Arc<AtomicBool>,
-    /// Tells the reader task whether it may wait for hints (targeted wake-up notifications). Holds this
-    /// node's incarnation if so, and `None` otherwise.
+    /// Tells the reader task whether it may wait for wake-up notifications addressed to this node. Holds the
+    /// ID of this node's process (its incarnation) if it may, and `None` otherwise.
     hint_recipient: watch::Sender<Option<Incarnation>>,
 }
 
@@ -485,7 +487,7 @@ impl<S: Store> LogThread<S> {
         }
     }
 
-    /// Starts sending every append that is ready, at most one per shard.
+    /// Starts the append requests that are ready to be sent to the store, at most one per shard.
     fn send_appends(&mut self) {
         for Append { shard, number, payload, hint } in self.log.next_appends(self.now()) {
             let store = Arc::clone(&self.store);

@@ -75,7 +75,7 @@ pub struct Extent {
     /// Index of the oldest retained entry, or `last + 1` if no entries are retained.
     pub first: Index,
     pub last: Index,
-    /// Index of the last entry covered by the latest snapshot.
+    /// Index of the last entry that the shard's latest snapshot covers.
     pub snapshot: Index,
 }
 
@@ -84,7 +84,7 @@ pub struct Extent {
 pub struct HeartbeatResponse {
     /// Whether this node is the leader, which runs the room's background jobs.
     pub is_leader: bool,
-    /// The nodes that sent a heartbeat recently, including this node.
+    /// The nodes that sent a heartbeat recently, including this node. Each ID identifies one run of a node.
     pub alive: BTreeSet<Incarnation>,
     /// Whether the store has no space left for appends. A full store must still accept snapshots, because
     /// they free space.
@@ -101,16 +101,16 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the durability of an acknowledged append under the store's current configuration.
     fn durability(&self) -> Durability;
 
-    /// Returns a warning if the store's current settings can lose acknowledged data, or `None` if there is
-    /// nothing to improve.
+    /// Returns a warning if the store's current settings can lose acknowledged data.
     ///
-    /// The warning is a sentence fragment that says what can be lost and which setting to change.
+    /// The warning is a sentence fragment that says what can be lost and which setting to change. `None`
+    /// means that no setting would improve durability.
     fn durability_caveat(&self) -> Option<String> {
         None
     }
 
-    /// Tells the store the room's feature level, so that it may use the storage formats that all nodes at
-    /// this level can read.
+    /// Tells the store the room's feature level (the format version that all nodes support). The store may
+    /// then use the storage formats of that level.
     fn set_feature_level(&self, _level: FeatureLevel) {}
 
     /// Returns the range of stored entries for each shard, in shard order.
@@ -125,8 +125,10 @@ pub trait Store: Send + Sync + 'static {
         self.append_with_hint(shard, payload, Hint::All)
     }
 
-    /// Like [`Self::append`], but `hint` lists the nodes that need the entry immediately. Other nodes that
-    /// are waiting for a hint need not be woken.
+    /// Appends one entry like [`Self::append`], and wakes the nodes listed in `hint` so that they read it
+    /// immediately.
+    ///
+    /// The store need not wake other nodes that are waiting in [`Reader::next_hinted`].
     fn append_with_hint(
         &self,
         shard: ShardId,
@@ -172,8 +174,9 @@ pub trait Store: Send + Sync + 'static {
         0
     }
 
-    /// Returns whether the disk is nearly full. Only relevant for stores that accept no writes at all once
-    /// the disk is full.
+    /// Returns whether the disk is nearly full.
+    ///
+    /// Only stores that cannot write anything on a full disk need to override the default of `false`.
     fn is_short_of_space(&self) -> bool {
         false
     }
@@ -194,12 +197,13 @@ pub trait Reader: Send + 'static {
     /// Waits for new entries and returns them. Fails if the store cannot be reached.
     fn next(&mut self) -> impl Future<Output = Result<Vec<StoredEntry>, StoreError>> + Send;
 
-    /// Waits up to about `timeout` for a hint (a wake-up notification) addressed to this node, then returns
-    /// the new entries of all shards.
+    /// Waits for a hint (a wake-up notification) addressed to this node, or for about `timeout`. Then returns
+    /// the new entries of all shards, which may be none.
     ///
-    /// The batch may be empty. Does not wait if the previous read could not return all available entries.
-    /// This method is called only from feature level [`Hint::SINCE`] on, and only after a heartbeat has
-    /// reported other live nodes.
+    /// Does not wait if the previous read could not return all available entries.
+    ///
+    /// This method is called only when all nodes support hints (see [`Hint::SINCE`]), and only after a
+    /// heartbeat has reported other live nodes.
     fn next_hinted(
         &mut self,
         _node: Incarnation,
@@ -210,15 +214,17 @@ pub trait Reader: Send + 'static {
 }
 
 /// The latest snapshot of each shard, together with the chunks that a node needs to start from it (see
-/// [`chunks_needed_at_startup`](crate::snapshot::chunks_for_start)).
+/// [`chunks_needed_at_startup`](crate::snapshot::chunks_needed_at_startup)).
 #[derive(Clone, Debug, Default)]
 pub struct Snapshots {
     pub by_shard: BTreeMap<ShardId, (Snapshot, Vec<Vec<u8>>)>,
 }
 
 impl Snapshots {
-    /// Returns whether the store still holds every entry that follows these snapshots. If not, newer
-    /// snapshots have replaced them.
+    /// Returns whether the log can be replayed from these snapshots without a gap, given the range of entries
+    /// (`extents`) that the store holds for each shard.
+    ///
+    /// A gap means that newer snapshots have replaced these snapshots.
     pub fn are_contiguous_with(&self, extents: &[Extent]) -> bool {
         (0..).map(ShardId).zip(extents).all(|(shard, extent)| {
             let covered = self.by_shard.get(&shard).map_or(Index(0), |(snapshot, _)| snapshot.meta.index);

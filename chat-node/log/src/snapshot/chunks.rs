@@ -56,7 +56,8 @@ impl Chunks for SnapshotStore {
     }
 
     fn has_space_for(&self, bytes: u64) -> bool {
-        /// Maximum free space to leave for snapshots. It equals the WAL's default reserve.
+        /// Upper bound on the free space that is reserved for snapshots. It matches the default reserve of
+        /// the write-ahead log.
         const MAX_RESERVE_BYTES: u64 = 32 << 20;
         self.disk.free_bytes().is_ok_and(|free| free >= bytes + MAX_RESERVE_BYTES.min(2 * bytes))
     }

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::disk::{Disk, is_out_of_space};
 
-/// The state recovered from the segment files.
+/// The state of the write-ahead log, as recovered from its segment files.
 #[derive(Debug)]
 pub(super) struct Recovered {
     /// The recovered segments, oldest first. Empty if no log exists yet.
@@ -69,7 +69,7 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
     Ok(recovered)
 }
 
-/// Removes a log whose creation was interrupted. Returns an error if the disk contains a log that has been
+/// Removes a write-ahead log whose creation was interrupted. Fails if the log on the disk has already been
 /// used.
 pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
     for (n, (sequence, _)) in list_segments(disk)?.into_iter().enumerate() {
@@ -214,13 +214,15 @@ impl Recovered {
         Ok(())
     }
 
-    /// Truncates a torn batch at the end of the last segment, or returns an error if the tail is corrupt.
+    /// Truncates a torn write at the end of the last segment, and fsyncs the segment. Fails if the damage is
+    /// corruption rather than a torn write.
     ///
-    /// Then fsyncs the segment. The previous process may have left records only in the page cache, and the
-    /// node is about to act on them.
+    /// The fsync is needed because the previous process may have left records only in the page cache, and
+    /// this process is about to act on them.
     ///
-    /// `last_batch` is rewritten first, because a failed fsync of it may have terminated the previous
-    /// process. The kernel then considers its pages clean: they can be read, but no later fsync writes them.
+    /// The byte range `last_batch` is rewritten before the fsync, in case the previous process exited because
+    /// its own fsync failed. After such a failure, the kernel marks the pages as clean and never writes them
+    /// to disk, although they can still be read.
     fn recover_tail(
         &mut self,
         disk: &Arc<dyn Disk>,

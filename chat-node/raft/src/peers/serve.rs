@@ -39,9 +39,9 @@ const RESPONSE_OVERHEAD_BYTES: usize = 64;
 
 /// Accepts connections from other nodes and serves their requests until the future is dropped.
 ///
-/// `handle_request` is called in the order in which a connection's requests arrive. Each returned future is
-/// polled once before the next call, so the work before its first suspension runs in request order. Responses
-/// may be sent out of order.
+/// The requests of a connection are started in order of arrival: each future returned by `handle_request` is
+/// polled once before the next request is handled. The futures then run concurrently, so responses may be
+/// sent out of order.
 pub async fn serve<A, F>(listener: impl Listener, peers: Peers, handle_request: A)
 where
     A: Fn(MemberId, Bytes) -> F + Clone + Send + Sync + 'static,
@@ -181,7 +181,7 @@ struct ServerHandler<'a, A> {
     options: &'a PeerOptions,
 }
 
-/// The queued responses of one connection, with counters for its requests in progress.
+/// The queue of outgoing responses for one connection, and counters for the connection's in-flight requests.
 struct Outbox {
     state: Mutex<OutboxState>,
     signal: Notify,
@@ -194,8 +194,8 @@ struct Outbox {
 struct OutboxState {
     responses: VecDeque<(u64, FrameKind, Bytes)>,
     response_bytes: usize,
-    /// Number of responses at the front of the queue that are ready to be written. The remaining responses
-    /// are deferred.
+    /// Number of responses at the front of the queue that should be written now. The responses after them are
+    /// not urgent, and wait to be sent with a later write.
     ready_count: usize,
     requests: usize,
     requests_bytes: usize,

@@ -116,10 +116,11 @@ impl Request<'_> {
         }
     }
 
-    /// Handles `IDENTIFY <password>`, where the account name is implied by the nick.
+    /// Handles `IDENTIFY <password>`, which signs in to the account named after the user's nick.
     ///
-    /// A client whose first nick was rejected falls back to another nick, but still sends the password for
-    /// the first. So the rejected nick is used if the current nick has no account.
+    /// If the current nick has no account, the nick that the server rejected earlier is used instead. A
+    /// client whose preferred nick is rejected picks another nick, but still sends the password for the
+    /// preferred nick.
     fn identify_by_nick(&mut self, password: &str) {
         let nick = self.worker.replicas.nick_or(self.identity.user, "");
         let refused = self.connection().rejected_nick.clone();

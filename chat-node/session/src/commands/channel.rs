@@ -68,11 +68,12 @@ impl Request<'_> {
         LineOutcome::Done
     }
 
-    /// Proposes joining the first channel in `targets`. The next channel is joined when that proposal
+    /// Submits a join of the first channel in `targets` to the log. The next channel is joined once that join
     /// completes.
     ///
     /// Channels are joined one at a time because clients open their windows in the order of the replies.
-    /// Returns the number of targets that were rejected immediately, without a proposal.
+    ///
+    /// Returns the number of channels that were rejected immediately, without writing to the log.
     pub(crate) fn join_next_channel(&mut self, mut targets: JoinTargets) -> usize {
         let Some(user) = self.worker.replicas.directory().user(self.identity.user) else {
             return targets.len();
@@ -321,14 +322,15 @@ impl Worker {
 
     /// Returns the channel rank (such as operator or voice) that the user is entitled to.
     ///
-    /// The rank of the user's account takes precedence. Otherwise, it is the rank that the user held before
-    /// losing the connection.
+    /// This is the rank granted to the user's account, if any. Otherwise, a user who has rejoined after
+    /// losing the connection is entitled to their previous rank.
     fn entitled_rank(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberRank> {
         self.rank_of_account(user, channel_ref)
             .or_else(|| self.replicas.shard(channel_ref.id.shard).rank_to_restore(channel_ref.id, user))
     }
 
-    /// Returns the channel rank that the user's account has through ChanServ or the room's configuration.
+    /// Returns the rank (such as operator or voice) that ChanServ or the room's configuration grants to the
+    /// user's account in the channel.
     pub(crate) fn rank_of_account(&self, user: UserId, channel_ref: &ChannelRef) -> Option<MemberRank> {
         let account = self.replicas.directory().account_of(user)?;
         if let Some(registration) = self.replicas.shard(channel_ref.id.shard).registration(channel_ref.id) {

@@ -71,9 +71,9 @@ impl Request<'_> {
         self.worker.stores_offline_messages() && self.worker.replicas.supports_rich_messages()
     }
 
-    /// Notifies `target` of an invitation by direct message if their account is offline.
+    /// Sends the invitation as a direct message if `target` is an account whose owner is offline.
     ///
-    /// Unlike an INVITE, the direct message is stored in history.
+    /// Unlike an INVITE, a direct message is stored in history.
     pub(crate) fn send_offline_invitation(&mut self, target: UserId, channel: &str) {
         let (directory, home) = (self.worker.replicas.directory(), self.worker.replicas.home_shard(target));
         let has_shard_access =

@@ -154,7 +154,8 @@ impl<Who> Request<'_, Who> {
 
     /// Sends the user's preferences to a client that has just registered or signed in.
     ///
-    /// A change of user mode `R` is sent to any client, even without the preferences capability.
+    /// User mode `+R` (only signed-in users may send direct messages) is reported with `MODE`, so that
+    /// clients without the preferences capability see it too.
     pub(crate) fn send_initial_preferences(&mut self) {
         let Some(Identity { user, .. }) = self.connection().attached_identity() else { return };
         let (directory, asker) =
@@ -245,7 +246,8 @@ impl Replicas {
         })
     }
 
-    /// Returns the error numeric for `sender` if `recipient` blocks their direct messages and invitations.
+    /// Returns the numeric error reply for `sender` if `recipient` blocks direct messages and invitations
+    /// from that user.
     pub(super) fn blocked_sender_error(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
         let directory = self.directory();
         let preferences = directory.preferences(recipient).filter(|_| recipient != sender)?;

@@ -60,8 +60,8 @@ impl Request<'_> {
         LineOutcome::Done
     }
 
-    /// Returns the history of `target` in which the user may redact messages, or `None` if they have no
-    /// access.
+    /// Returns the history of the conversation with `target`, in which to look up a message to redact.
+    /// Returns `None` if the user has no access to it.
     fn redactable_history(&self, target: &str) -> Option<Vec<ConversationPart<'_>>> {
         let (replicas, user) = (&self.worker.replicas, self.identity.user);
         match replicas.find_channel(target).filter(|_| self.worker.is_server_operator(user)) {
@@ -123,7 +123,8 @@ impl Request<'_> {
         self.propose(shard, Command::Channel(command), kind);
     }
 
-    /// Returns a current user ID for `person` (an account or guest), preferring the user named `nick`.
+    /// Returns the ID of a user that currently represents `person` (an account or a guest). If there are
+    /// several, prefers the user named `nick`.
     fn current_user_of(&self, person: PersonId, nick: &str) -> Option<UserId> {
         let users = self.worker.replicas.users_of_person(person);
         let named = self.worker.replicas.recipient_by_nick(nick).map(|(user, _)| user);

@@ -23,12 +23,13 @@ pub(super) struct NickRequest {
 }
 
 impl Worker {
-    /// Parks a request for a nick whose current owner is leaving, to retry it once the nick is free. Returns
-    /// whether the request was parked.
+    /// Queues a request for a nick whose owner is quitting, so that it is retried once the nick is free.
+    /// Returns whether the request was queued.
     ///
-    /// This applies to nick changes, and to requests that open a session or a mailbox. The owner may be
-    /// leaving because of this request or for another reason. `is_own_proposal` tells whether this node made
-    /// the proposal.
+    /// The request may be a nick change, a new session, or a new mailbox (a placeholder user for an offline
+    /// account). It does not matter whether this request caused the owner to quit.
+    ///
+    /// `is_own_proposal` is whether this node submitted `proposal` to the log.
     pub(crate) fn park_nick_request(
         &mut self,
         proposal: &Proposal,
@@ -80,8 +81,8 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Returns the user who holds the nick that `command` requests, if that user is leaving and will release
-    /// the nick.
+    /// Returns the current owner of the nick that `command` requests, if the owner is quitting and will
+    /// release the nick.
     fn departing_nick_owner(&self, command: &DirectoryCommand, outcome: &Outcome) -> Option<UserId> {
         let nick = match command {
             DirectoryCommand::Nick { nick } | DirectoryCommand::OpenMailbox { account: nick, .. } => nick,

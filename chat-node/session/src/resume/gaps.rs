@@ -18,8 +18,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Maps each shard that lost events which the client had received to the last position on which client and
-/// server agree.
+/// For each shard that has lost events which a resuming client had already received, the last log position on
+/// which client and server agree.
 pub(crate) type DivergencePoints = BTreeMap<ShardId, Position>;
 
 impl Worker {
@@ -34,8 +34,11 @@ impl Worker {
         })
     }
 
-    /// Returns whether this worker may still have to catch up to `seen`, a log position that the client
+    /// Returns whether this worker may not yet have applied `seen`, a log position that a resuming client
     /// received from another node.
+    ///
+    /// `attached_at` is the position at which the resume was committed in the directory shard, which stores
+    /// the sessions.
     pub(crate) fn is_behind(&self, seen: &ResumeCursor, attached_at: Position) -> bool {
         let missing = match self.replicas.position_status(seen.shard, seen.lineage, seen.position) {
             PositionStatus::Current(position) => self.replicas.position(seen.shard) < position,
@@ -45,11 +48,11 @@ impl Worker {
         missing && !self.resumes.has_local_log && !self.has_applied_since(seen.shard, attached_at)
     }
 
-    /// Returns whether this worker has applied an entry of `shard` that this node proposed after directory
-    /// position `directory_at`.
+    /// Returns whether this worker has applied `shard` up to the point in time identified by `directory_at`.
     ///
-    /// If so, the worker has caught up with that point in time. Any earlier event that is still missing has
-    /// been lost from the log.
+    /// `directory_at` is a position in the directory shard, which stores users and sessions. For another
+    /// shard, the worker must have applied an entry that this node proposed after reaching that position. Any
+    /// earlier event that is still missing then has been lost from the log.
     fn has_applied_since(&self, shard: ShardId, directory_at: Position) -> bool {
         let directory_seen = match shard {
             ShardId::DIRECTORY => Some(self.replicas.directory().position()),
@@ -61,10 +64,11 @@ impl Worker {
         directory_seen.is_some_and(|directory_seen| directory_seen >= directory_at)
     }
 
-    /// Proposes a no-op to each shard in which this worker appears to be behind the resuming client.
+    /// Appends a no-op to each shard in which the resuming client reports a position (`seen`) that this
+    /// worker has not reached.
     ///
-    /// Once the no-op is applied, the worker has caught up and can tell whether the client's position exists
-    /// in the log.
+    /// Once the worker has applied the no-op, it is up to date, and can tell whether the client's position
+    /// exists in the log.
     pub(crate) fn propose_noops(&mut self, seen: &[ResumeCursor], attached_at: Position) {
         let behind: BTreeSet<ShardId> =
             seen.iter().filter(|seen| self.is_behind(seen, attached_at)).map(|seen| seen.shard).collect();
@@ -74,10 +78,10 @@ impl Worker {
         }
     }
 
-    /// Sends the client a `RESUME GAP` line for each range of events that cannot be replayed.
+    /// Sends a resuming client a `RESUME GAP` line for each range of missed events that cannot be replayed.
     ///
-    /// Returns the affected channels that the user is still in, whose current state must be resent. For
-    /// channels that the user has left, the replay includes the departure.
+    /// Returns the affected channels, whose current state the caller must resend. Channels that the user has
+    /// left are omitted, because the replay includes the user's departure.
     pub(crate) fn send_gaps(&mut self, id: ConnectionId, user: UserId, gaps: &[Gap]) -> Vec<ChannelRef> {
         let mut to_resync = Vec::new();
         for gap in gaps {
@@ -125,16 +129,17 @@ impl Replicas {
         lost.map(|seen| seen.shard).collect()
     }
 
-    /// Returns the position from which to replay each shard, and the shards that lost events which the client
-    /// had received.
+    /// Computes where to resume each shard, from the positions that the client reports (`seen`). Also returns
+    /// the shards that have lost events which the client had received.
     ///
-    /// The client may report positions from several lineages of a shard. A new lineage starts whenever
-    /// entries may have been lost.
+    /// A shard's log starts a new epoch, called a lineage, whenever entries may have been lost. The client
+    /// may report a position in each of several lineages:
     ///
-    /// - Of the lineages in the shard's history, the latest is used. The client was told about earlier losses
-    ///   before it received any event of that lineage.
-    /// - A later lineage that is not in the history was lost entirely. It is reported as a loss, unless the
-    ///   client has since received events of the current lineage.
+    /// - Replay starts from the client's latest lineage that is part of the current log. Earlier losses were
+    ///   reported to the client before it received any event of that lineage.
+    /// - If the client reports a later lineage that is not part of the current log, all events of that
+    ///   lineage are lost. This is reported as a loss, unless the client has since received events of the
+    ///   current lineage.
     pub(crate) fn resume_positions(
         &self,
         seen: &[ResumeCursor],
@@ -173,10 +178,11 @@ impl Replicas {
         (resume_positions, lost)
     }
 
-    /// Adds gaps for the shards in which the client has received events that are not in this log.
+    /// Adds to `gaps` the user's channels and direct messages in every shard that has lost events which the
+    /// client had received.
     ///
     /// The client's view of such a shard cannot be trusted. Each gap starts after the last position on which
-    /// client and server agree. If that position is unknown, the gap starts at the shard's next event.
+    /// client and server agree, or at the shard's next event if that position is unknown.
     pub(crate) fn add_diverged_gaps(
         &self,
         user: UserId,
@@ -212,11 +218,12 @@ impl Replicas {
         }
     }
 
-    /// Adds to `to_resync` the channels whose state may be stale because the client's previous resume was
+    /// Adds to `to_resync` the channels whose state must be resent because the client's previous resume was
     /// interrupted.
     ///
-    /// That resume may have reported a gap without getting to send the channel's current state. Its gaps are
-    /// not recorded, so this method assumes the worst case: the gaps of a client that has received nothing.
+    /// The interrupted resume may have reported missed events in a channel, but not yet sent the channel's
+    /// current state. The affected channels are not recorded, so this method assumes the worst case: that the
+    /// client has received no events at all.
     pub(crate) fn add_unconfirmed_channels(
         &self,
         user: UserId,
@@ -240,7 +247,8 @@ impl Replicas {
         self.add_channels(user, with_gaps.chain(lost.flat_map(|shard| shard.channels_of(user))), to_resync);
     }
 
-    /// Adds all of the user's channels to `to_resync`. Used when the client may have missed nick changes.
+    /// Adds all of the user's channels to `to_resync`, the channels whose state is resent to a resuming
+    /// client. Used when the client may have missed nick changes.
     pub(crate) fn add_all_channels(&self, user: UserId, to_resync: &mut Vec<ChannelRef>) {
         self.add_channels(user, self.channels_of(user), to_resync);
     }
@@ -264,9 +272,10 @@ impl Replicas {
     }
 }
 
-/// Returns whether the gaps may hide a change of the user's own nick.
+/// Returns whether the events that cannot be replayed (`gaps`) may include a change of the user's own nick.
 ///
-/// The client would then not recognize its own lines in the replay, so all its channels must be resent.
+/// If so, the client would not recognize its own lines in the replay, so the state of all its channels must
+/// be resent.
 pub(crate) fn may_have_missed_own_rename(gaps: &[Gap]) -> bool {
     gaps.iter().any(|gap| matches!(gap, Gap::Direct { shard: ShardId::DIRECTORY, .. }))
 }

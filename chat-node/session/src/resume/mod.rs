@@ -33,8 +33,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Maximum time that a resume waits for this node to catch up with the events that the client received from
-/// other nodes.
+/// Maximum time that a resuming client waits for this node to apply the events that the client already
+/// received from other nodes.
 const CATCH_UP_TIMEOUT_MS: u64 = 10_000;
 
 /// Maximum expected clock skew between the timestamps of two shards, whose leaders may run on different
@@ -47,13 +47,13 @@ const REPLAY_BATCH_TAG: &str = "resume";
 /// Per-worker state for resuming sessions and for moving clients to other nodes.
 #[derive(Default)]
 pub(crate) struct ResumeState {
-    /// Whether the log is stored only on this node. If so, a resuming client can never be ahead of this
-    /// worker.
+    /// Whether the log is stored only on this node. If so, a resuming client cannot have received events that
+    /// this worker has yet to apply.
     has_local_log: bool,
-    /// State of the most recently resumed session, captured just before its `Attach` command was applied.
+    /// State that the most recently resumed session had just before the resume was applied.
     before_attach: PreAttachState,
-    /// Resuming connections that are waiting for this worker to catch up with the events that their clients
-    /// have already received.
+    /// Connections whose resume is on hold until this worker has applied all events that the client has
+    /// already received.
     catching_up: VecDeque<ConnectionId>,
     relocation: Relocation,
 }
@@ -61,15 +61,16 @@ pub(crate) struct ResumeState {
 /// The state that a session had just before it was resumed on a new connection.
 #[derive(Clone, Copy, Debug, Default)]
 struct PreAttachState {
-    /// Whether the client never confirmed its previous resume, and so may have missed part of that replay.
+    /// Whether the client did not confirm that its previous resume completed. If so, it may have missed some
+    /// of the events replayed then.
     is_unconfirmed: bool,
     /// Whether the session had no connection.
     is_detached: bool,
 }
 
 impl ResumeState {
-    /// Saves the current state of the session that `command` is about to resume. Does nothing for commands
-    /// other than `Attach`.
+    /// If `command` resumes a session (an `Attach` command), saves the session's state before the command is
+    /// applied.
     pub(crate) fn capture_pre_attach_state(&mut self, command: &Command, directory: &Directory) {
         let Command::Directory(DirectoryCommand::Attach(attach)) = command else { return };
         let session =
@@ -86,12 +87,12 @@ impl ResumeState {
 }
 
 impl Worker {
-    /// Declares that the log is stored only on this node, so that resumes never have to wait for the worker
-    /// to catch up.
+    /// Declares that the log is stored only on this node, so that a resuming client never has to wait for
+    /// this worker to catch up.
     ///
-    /// A local log delivers the entries of all shards in a single order. The worker has therefore applied
-    /// everything that a client received before it handles that client's resume. Any other position that the
-    /// client reports is not part of this log.
+    /// A local log delivers the entries of all shards in a single order. By the time the worker handles a
+    /// resume, it has therefore applied every event that the client has received. If the client reports a
+    /// position that the worker does not know, that position is not part of this log.
     pub fn set_local_log(&mut self) {
         self.resumes.has_local_log = true;
     }
@@ -111,8 +112,11 @@ impl Worker {
         self.runnable.push(id);
     }
 
-    /// Closes this worker's connection for `session` if it is older than `generation`, which means that the
-    /// session was resumed elsewhere.
+    /// Closes this worker's connection for `session` if the session has since been resumed on another
+    /// connection.
+    ///
+    /// `generation` counts how often the session has been attached. A connection with a lower count is
+    /// outdated.
     pub(crate) fn close_superseded_connection(&mut self, session: SessionId, generation: Generation) {
         let Some(id) = self.connections.of_session(session) else { return };
         let older = self
@@ -126,8 +130,8 @@ impl Worker {
         }
     }
 
-    /// Handles a committed resume by attaching the session to the waiting connection, and queues the
-    /// connection for the replay of missed events.
+    /// Completes a resume once it is committed to the log: attaches the session to the waiting connection,
+    /// and queues the replay of missed events.
     pub(crate) fn on_session_attached(
         &mut self,
         request: u64,
@@ -154,10 +158,11 @@ impl Worker {
         self.resumes.catching_up.push_back(id);
     }
 
-    /// Replays missed events to resuming clients, once this worker has caught up with them.
+    /// Replays missed events to resuming clients. A client stays queued until this worker has applied all
+    /// events that the client has already received.
     ///
-    /// Serves at least one client that is ready, and continues while `has_time` returns `true`. Returns
-    /// `true` if time ran out while clients were still queued.
+    /// `has_time` is checked after each replay, and the method stops when it returns `false`. Returns `true`
+    /// if it stopped early with clients still queued.
     pub fn replay_missed(&mut self, now: Now, mut has_time: impl FnMut() -> bool) -> bool {
         self.now = now;
         let mut may_continue = true;
@@ -271,9 +276,10 @@ impl Worker {
         self.runnable.push(id);
     }
 
-    /// Returns whether an event may have happened after the session was opened.
+    /// Returns whether the event `missed` may have happened after the session was opened.
     ///
-    /// This keeps a user's additional session from being sent messages that predate it.
+    /// Older events are not replayed, so that a user's second session does not receive messages from before
+    /// it existed.
     fn may_postdate_session(&self, identity: Identity, missed: &ReplayedEvent) -> bool {
         let ReplayedEvent { shard, event, .. } = missed;
         let opened_at_ms =
@@ -344,8 +350,8 @@ impl Worker {
         self.send_replayed(id, shard, event, &body, own_message);
     }
 
-    /// Returns whether the event should be replayed to this client, given its capabilities and its role in
-    /// the event.
+    /// Returns whether a missed event should be replayed to a resuming client. This depends on the client's
+    /// capabilities, and on how the event involves its user.
     fn should_replay_to(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
         let connection = self.connections.get(id);
         match &event.kind {
@@ -360,7 +366,8 @@ impl Worker {
         }
     }
 
-    /// Replays the topic changes that a settings update made in the user's channels.
+    /// Replays the topic changes caused by an update of the room's settings, for the channels that the user
+    /// is in.
     fn replay_topics(
         &mut self,
         id: ConnectionId,
@@ -456,11 +463,13 @@ impl Worker {
         self.connections.get_mut(id).phase = Phase::Closed;
     }
 
-    /// Proposes to detach a session from its connection.
+    /// Submits a command to the log that marks a session as disconnected (detached).
     ///
-    /// If `must_keep` is set, the session is exempt from the limits on detached sessions. This is used when
-    /// the server told the client to reconnect, and when the client of a detached session gave up partway
-    /// through a resume.
+    /// If `must_keep` is set, the session is exempt from the limits on detached sessions. It is set in two
+    /// cases:
+    ///
+    /// - The server told the client to reconnect.
+    /// - The session was already detached, and its client disconnected partway through resuming it.
     fn request_detach(
         &mut self,
         session: SessionId,
@@ -477,14 +486,15 @@ impl Worker {
         self.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
 
-    /// Proposes to close a session that no client can resume.
+    /// Submits a command to the log that closes the session permanently, so that no client can resume it.
     pub(crate) fn request_close(&mut self, identity: Identity, reason: &str) {
         let Identity { session, generation, .. } = identity;
         let close = DirectoryCommand::Close { session, generation, reason: reason.to_owned() };
         self.request(ShardId::DIRECTORY, None, Command::Directory(close));
     }
 
-    /// Detaches a session whose new connection closed before the resume was committed.
+    /// Marks a resumed session as disconnected again, because its new connection closed before the resume was
+    /// committed.
     fn detach_orphan(&mut self, identity: Identity) {
         let Identity { session, generation, .. } = identity;
         self.request_detach(

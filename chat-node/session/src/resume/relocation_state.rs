@@ -33,13 +33,14 @@ pub(super) struct Relocation {
     /// Whether the whole room is scaling to zero, so that clients have no other node to reconnect to.
     pub(super) is_hibernating: bool,
     pub(super) rebalance: Option<RebalanceQueue>,
-    /// Rate limiter for rebalancing. It is shared by successive rebalance requests, which arrive every few
-    /// seconds.
+    /// Limits the rate at which clients are moved for rebalancing. Its state carries over between rebalance
+    /// requests, which arrive every few seconds.
     pub(super) rate_limiter: TokenBucket,
     /// Number of clients that can be moved to another node, as counted in the last complete scan of the
     /// connections.
     pub(super) movable_clients: usize,
-    /// Number of movable clients counted so far in the current scan.
+    /// Number of clients that can be moved to another node, as counted so far by the ongoing scan of the
+    /// connections.
     partial_count: usize,
 }
 
@@ -47,8 +48,8 @@ pub(super) struct Relocation {
 #[derive(Debug)]
 pub(super) struct RebalanceQueue {
     pub(super) per_second: u32,
-    /// The connections still to be moved, each with its connect time in milliseconds. The time detects a
-    /// connection ID that has been reused.
+    /// The connections that have yet to be moved, each with the time at which it connected, in milliseconds.
+    /// The time is used to detect that an ID has been reused for a new connection.
     pub(super) remaining: VecDeque<(ConnectionId, u64)>,
 }
 
@@ -81,8 +82,8 @@ impl TokenBucket {
 }
 
 impl Relocation {
-    /// Dequeues the next connection to move, with its connect time. Returns `None` if the queue is empty or
-    /// the rate limit is reached.
+    /// Dequeues the next connection to move to another node, and returns it with the time at which it
+    /// connected, in milliseconds. Returns `None` if the queue is empty or the rate limit is reached.
     pub(super) fn pop_next_to_move(&mut self) -> Option<(ConnectionId, u64)> {
         let surplus = self.rebalance.as_mut()?;
         if surplus.remaining.is_empty() {
@@ -92,8 +93,9 @@ impl Relocation {
         if self.rate_limiter.try_take() { surplus.remaining.pop_front() } else { None }
     }
 
-    /// Adds `movable` to the running count of movable clients. If `is_scan_complete` is set, publishes the
-    /// total and restarts the count.
+    /// Adds `movable` to the number of clients that the ongoing scan has found can be moved to another node.
+    ///
+    /// If `is_scan_complete` is set, stores the total in `movable_clients` and resets the running count.
     pub(super) fn count_movable(&mut self, movable: usize, is_scan_complete: bool) {
         self.partial_count += movable;
         if is_scan_complete {

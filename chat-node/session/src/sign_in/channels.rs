@@ -47,21 +47,22 @@ impl<Who> Request<'_, Who> {
 }
 
 impl Worker {
-    /// Returns whether the shard's feature level supports storing messages and permissions per account.
+    /// Returns whether `shard` stores messages and permissions per account. This depends on the shard's
+    /// feature level (the log format version that all nodes support).
     pub(crate) fn shard_tracks_accounts(&self, shard: ShardId) -> bool {
         self.replicas.shard(shard).level() >= AccountNumber::SINCE
     }
 
     /// Returns the user's account, for use in a command to `shard`. Returns `None` if the user is not signed
-    /// in or the shard does not track accounts yet.
+    /// in, or if the shard's log format does not support accounts yet.
     pub(crate) fn account_for_shard(&self, shard: ShardId, user: UserId) -> Option<NamedAccount> {
         self.replicas.directory().named_account_of(user).filter(|_| self.shard_tracks_accounts(shard))
     }
 
-    /// Tells `shard` the account of a user who joined its channels before signing in.
+    /// Tells `shard` which account `user` is signed in to. This is needed if the user joined one of the
+    /// shard's channels before signing in.
     ///
-    /// A node's proposals to a shard are applied in order, so the shard knows the account when it applies the
-    /// next command.
+    /// There is no need to wait for the result: the shard applies this node's commands in order.
     pub(crate) fn announce_account_to_shard(&mut self, shard: ShardId, user: UserId) {
         let Some(NamedAccount { number: account, .. }) = self.account_for_shard(shard, user) else { return };
         let found = self.replicas.shard(shard);
@@ -70,8 +71,8 @@ impl Worker {
         }
     }
 
-    /// Removes `channel` from the saved channel list of the user's account. Used when the user is not
-    /// currently in the channel.
+    /// Removes `channel` from the channels that are remembered for the user's account. Used when the user is
+    /// not currently a member of the channel.
     pub(crate) fn remove_from_account_channels(&mut self, user: UserId, channel: &str) {
         let shard = self.replicas.shard_of(channel);
         let Some(NamedAccount { number: account, .. }) = self.account_for_shard(shard, user) else { return };
@@ -89,10 +90,10 @@ impl Worker {
         }
     }
 
-    /// Returns the account details that a `JOIN` of `channel` must carry, or `None` if the user joins without
-    /// an account.
+    /// Returns the account details to include in the user's command to join `channel`, or `None` if the user
+    /// joins without an account.
     ///
-    /// First tells the channel's shard about all users who are signed in to the same account.
+    /// As a side effect, tells the channel's shard about every user who is signed in to the same account.
     pub(crate) fn prepare_account_join(&mut self, user: UserId, channel: &str) -> Option<JoiningAccount> {
         let shard = self.replicas.shard_of(channel);
         let account = self.account_for_shard(shard, user)?;

@@ -14,19 +14,20 @@ use crate::{
     replay_buffer::ReplayLimits,
 };
 
-/// The result of a successful proposal: the acting user, if any, and the event.
+/// The result of applying a proposed command: the user who acted, if any, and the event that it produces.
 pub(super) type Effect = (Option<UserId>, EventKind);
 
-/// Maximum time for which a message stays in the replay buffer after it has expired from history.
+/// Maximum time that a message stays in the replay buffer after it has expired from history.
 ///
-/// Snapshots contain the replay buffer, and expired text must be deleted within a day, regardless of the
-/// resume window.
+/// Expired messages must be deleted within a day, even if sessions can be resumed for longer. This includes
+/// the copy in the replay buffer, because the buffer is stored in snapshots.
 const MAX_REPLAY_AFTER_EXPIRY_MS: u64 = 12 * 3_600_000;
 
 impl ChannelShard {
-    /// Starts applying a log entry, for callers that inspect the state between its proposals.
+    /// Starts applying a log entry one proposal (command) at a time, so that the caller can inspect the state
+    /// in between.
     ///
-    /// Call [`Self::apply_one`] for each proposal in order, and then [`Self::end`].
+    /// Call [`Self::apply_one`] for each of the entry's proposals in order, and then [`Self::end`].
     pub fn begin(&mut self, entry: &Entry) {
         self.state.common.begin_entry(entry);
         self.expire_history();
@@ -38,7 +39,8 @@ impl ChannelShard {
         self.evict_expired();
     }
 
-    /// Applies the next proposal of the current entry.
+    /// Applies the next proposal (client or server command) of the log entry that was passed to
+    /// [`Self::begin`].
     pub fn apply_one(&mut self, proposal: &Proposal) -> Outcome {
         if let Some(begun) = self.state.common.apply_begin_lineage(proposal) {
             return match begun {
@@ -145,8 +147,7 @@ impl ChannelShard {
         }
     }
 
-    /// Executes a channel command on behalf of a user's session. Rejects commands that only the server may
-    /// issue.
+    /// Executes a channel command that a user has sent. Rejects commands that only the server may issue.
     fn execute_user_command(
         &mut self,
         origin: Origin,
@@ -341,14 +342,16 @@ impl ChannelShard {
         }
     }
 
-    /// Returns the position of the channel's latest event that was evicted from the replay buffer. A resuming
-    /// client can no longer receive that event.
+    /// Returns the position of the channel's newest event that can no longer be replayed to a resuming
+    /// client, because it was evicted from the replay buffer.
     pub fn last_evicted_in_channel(&self, channel: ChannelId) -> Option<Position> {
         self.state.last_evicted_in_channel.get(&channel).copied()
     }
 
-    /// Returns the position of the latest event for `user` that was evicted from the replay buffer. This
-    /// covers direct messages, invitations, and the user's own departures from channels.
+    /// Returns the position of the newest event for `user` that was evicted from the replay buffer, and so
+    /// cannot be replayed on resume.
+    ///
+    /// Events for a user are direct messages, invitations, and the user's own departures from channels.
     pub fn last_evicted_for_user(&self, user: UserId) -> Option<Position> {
         self.state.last_evicted_for_user.get(&user).copied()
     }

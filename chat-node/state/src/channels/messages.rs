@@ -19,10 +19,10 @@ use crate::{
     outcome::Refusal,
 };
 
-/// Maximum amount by which a message's timestamp may be ahead of the log's clock.
+/// Maximum time by which a message's timestamp may be ahead of the log's clock.
 ///
-/// Clients paginate by time, so each message in a conversation is stamped at least one millisecond after the
-/// previous message. This limit stops a flood from pushing timestamps far into the future.
+/// Clients paginate by time, so each message in a conversation is timestamped at least 1 ms after the
+/// previous message. Without this limit, a flood could push timestamps far into the future.
 pub const MAX_TIMESTAMP_LEAD_MS: u64 = 60_000;
 
 impl ChannelShard {
@@ -120,8 +120,10 @@ impl ChannelShard {
         1 + self.history.last_number(self.conversation_of(sender, target, message))
     }
 
-    /// Returns the timestamp for the next event, in Unix milliseconds. A message may be stamped ahead of the
-    /// log's clock, by at most [`MAX_TIMESTAMP_LEAD_MS`].
+    /// Returns the timestamp for the next event, in Unix milliseconds.
+    ///
+    /// To keep a conversation's timestamps increasing, a message's timestamp may be up to
+    /// [`MAX_TIMESTAMP_LEAD_MS`] ahead of the log's clock.
     pub(super) fn next_event_time_ms(&self, actor: Option<UserId>, kind: &EventKind) -> u64 {
         let now_ms = self.time_ms();
         let (Some(sender), EventKind::Message { target, message, number: 1.., .. }) = (actor, kind) else {
@@ -199,10 +201,11 @@ impl ChannelShard {
     }
 }
 
-/// Truncates the message text so that the IRC line fits for every recipient and matches the text in history.
+/// Truncates the message text so that the IRC line fits the length limit for every recipient. All recipients
+/// and the history then have the same text.
 ///
-/// Truncation happens only here. Proposals carry the original text, so that a duplicate is recognised even
-/// after the sender or the recipient has changed nick.
+/// Messages are truncated only here, when they are applied. The log holds the original text, so that a
+/// duplicate is recognized even after the sender or the recipient has changed nick.
 fn truncate_message(message: &Arc<Message>, target: &Target, name: &str) -> Arc<Message> {
     // ":" prefix " PRIVMSG " target " :" text
     let status = usize::from(is_statusmsg(target));

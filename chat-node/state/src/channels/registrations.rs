@@ -17,14 +17,18 @@ use crate::{
 /// Maximum number of registered channels per shard.
 const MAX_REGISTERED_CHANNELS: usize = 10_000;
 
-/// The registrations of a shard's channels. Stored from the feature level that introduced accounts.
+/// The ChanServ registrations of a shard's channels. They are stored only if the shard's log format supports
+/// accounts.
 pub(crate) type Registrations = BTreeMap<ChannelId, Arc<Registration>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     pub founder: AccountId,
     pub registered_at_ms: u64,
-    /// A position in the directory shard at which the founder's account was known to exist.
+    /// Log position of the directory shard, which stores accounts, at which the founder's account is known to
+    /// have existed.
+    ///
+    /// A node that has not reached this position must not conclude that the account was deleted.
     founder_seen: Position,
     /// The access list: accounts other than the founder and their ranks, keyed by case-folded account name.
     access: BTreeMap<String, (AccountId, MemberRank)>,

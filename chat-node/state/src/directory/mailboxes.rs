@@ -14,12 +14,14 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The user name and host of a mailbox, the placeholder user of an offline account. It cannot clash with a
-/// client's host, which is an address.
+/// The placeholder used as both username and host of a mailbox (a user that stands in for an offline
+/// account). It cannot collide with a real client's host, which is an address.
 pub(super) const MAILBOX_HOST: &str = "*";
 
-/// Lifetime of a mailbox (an account's placeholder user) whose owner is connected under another nick. It is
-/// just long enough to deliver the message that opened the mailbox.
+/// Lifetime of a mailbox (a placeholder user that receives an account's direct messages) if the account's
+/// owner is connected under another nick.
+///
+/// The lifetime is just long enough to deliver the message for which the mailbox was created.
 const TEMPORARY_MAILBOX_LIFETIME_MS: u64 = 2_000;
 
 impl User {
@@ -77,8 +79,10 @@ impl Directory {
             .any(|found| !found.is_detached())
     }
 
-    /// Schedules the account's mailbox (its offline placeholder user) to be closed, because the owner has
-    /// signed in as another user. `account` is the case-folded name.
+    /// Schedules the removal of the placeholder user (mailbox) that received the account's messages while its
+    /// owner was offline. Called when the owner signs in as another user.
+    ///
+    /// `account` is the case-folded account name.
     pub(super) fn schedule_mailbox_close(&mut self, account: &str) {
         if let Some(mailbox) = self.nick_owner(account).filter(|user| self.mailboxes.contains(user)) {
             self.accounts.schedule_close(mailbox);

@@ -14,7 +14,7 @@ use crate::{
 /// The result of a successful request for a nick.
 pub(super) enum NickAvailability {
     Available,
-    /// The nick's current owner is being closed to free the nick. The requester must retry after the nick is
+    /// The server is making the nick's current owner quit. The requester must retry once the nick has been
     /// released.
     OwnerClosing(Effect),
 }
@@ -40,10 +40,10 @@ impl Directory {
         Ok((Some(user), EventKind::NickChanged { user, prefix, nick: nick.to_owned() }))
     }
 
-    /// Checks whether `requester`, signed in to `account`, may take `nick`.
+    /// Checks whether `requester`, who is signed in to `account`, may take `nick`.
     ///
-    /// Closes the nick's current owner if that user cannot reconnect, or if the nick belongs to the
-    /// requester's account. A user may always change the case of its own nick.
+    /// If another user holds the nick, that user is made to quit in two cases: the user cannot reconnect, or
+    /// the nick belongs to `account`. A user may always change the case of its own nick.
     pub(super) fn request_nick(
         &mut self,
         nick: &str,
@@ -74,8 +74,10 @@ impl Directory {
         }
     }
 
-    /// Returns whether the user may be closed to free its nick. That is the case if none of its sessions is
-    /// connected or resumable, for example after its node died.
+    /// Returns whether the server may make the user quit so that another user can take its nick.
+    ///
+    /// This is the case if none of the user's sessions is connected or resumable, for example after its node
+    /// has crashed.
     fn can_be_displaced(&self, user: UserId) -> bool {
         self.user(user).is_some_and(|user| {
             user.sessions
@@ -129,8 +131,8 @@ impl Directory {
         Ok((Some(user), EventKind::Reached { user, shards: shards.to_vec() }))
     }
 
-    /// Closes the user's remaining sessions and marks the user as closing. The nick stays reserved until
-    /// [`Self::release_nick`].
+    /// Starts a user's QUIT: closes the remaining sessions and marks the user as closing. The nick stays
+    /// reserved until [`Self::release_nick`] is called.
     pub(super) fn close_user(&mut self, user: UserId, reason: &str) -> Result<EventKind, Refusal> {
         let found = self.state.users.remove(&user).ok_or(Refusal::StaleSession)?;
         let sessions: Vec<SessionId> = found.sessions.iter().copied().collect();
@@ -157,10 +159,10 @@ impl Directory {
         Ok(kind)
     }
 
-    /// Releases the nick of a closing user, which completes its QUIT.
+    /// Completes a user's QUIT by releasing the nick.
     ///
-    /// `forgotten` lists the position at which each channel shard removed the user. It must include every
-    /// shard that may hold state for the user.
+    /// `removal_positions` holds the log position at which each channel shard removed the user. It must
+    /// include every shard that may hold state for the user.
     pub(super) fn release_nick(
         &mut self,
         user: UserId,

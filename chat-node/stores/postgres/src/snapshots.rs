@@ -12,8 +12,8 @@ use tokio_postgres::types::Type;
 
 use crate::{connection::Connection, connections::Connections, error::QueryError};
 
-/// Maximum size of one piece (table row) of a stored file. Files are split because the server holds several
-/// copies of a row in memory.
+/// Maximum size of the piece of a file that is stored in one table row. Files are split into pieces because
+/// PostgreSQL holds several copies of a row in memory.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
 /// Maximum number of attempts to load a snapshot, which other nodes may replace concurrently.

@@ -41,10 +41,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of unacknowledged messages per client.
 const MAX_IN_FLIGHT: usize = 8;
-/// Payload of the PING that the client sends to confirm that a resume is complete.
+/// Payload of the PING with which the client checks that a resume is complete.
 ///
-/// The client sends this PING right after its own PONG. A reply proves that the server has processed that
-/// PONG, so the client can discard its older resume tokens.
+/// The client answers the server's PING, and then sends this PING. The reply proves that the server has
+/// processed the answer, so the client can discard its older resume tokens.
 const CONFIRM_PING_PAYLOAD: &str = "confirm";
 
 /// Configuration of a test client: how often it sends messages, and whether it resumes its session after a
@@ -53,7 +53,8 @@ const CONFIRM_PING_PAYLOAD: &str = "confirm";
 pub struct ClientBehavior {
     /// Time between two messages; `None` for a client that only reads.
     pub send_interval: Option<Duration>,
-    /// Whether the client tags its messages with `chatroom.dev/id` and resumes its session.
+    /// Whether the client resumes its session after a disconnect. Such a client also adds a `chatroom.dev/id`
+    /// tag to each message, for deduplication.
     pub resumes: bool,
 }
 
@@ -171,7 +172,7 @@ struct ConnectionState {
     resumed: bool,
     ready: bool,
     last_received: Option<Instant>,
-    /// Retry state while the server rejects messages. `None` in normal operation.
+    /// Set while the client is retrying a rejected message. `None` in normal operation.
     retry: Option<Retry>,
 }
 
@@ -180,8 +181,8 @@ struct ConnectionState {
 #[derive(Clone, Copy)]
 enum Retry {
     At(Instant),
-    /// The retry was sent and awaits a response. No other retry is sent meanwhile, because queued retries
-    /// would delay new messages once the server recovers.
+    /// The retry was sent and awaits a response. Only one retry is in flight at a time, because a backlog of
+    /// retries would delay new messages once the server recovers.
     Sent,
 }
 
@@ -200,8 +201,8 @@ impl ClientTask {
         }
     }
 
-    /// Returns an interval timer whose phase is derived from the client's name, so that clients do not all
-    /// tick at once.
+    /// Returns an interval timer with a start offset derived from the client's name, so that clients do not
+    /// all tick at once.
     fn staggered_interval(&self, period: Duration) -> Interval {
         let mut hasher = DefaultHasher::new();
         self.session.name.hash(&mut hasher);

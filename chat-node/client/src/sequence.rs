@@ -72,9 +72,10 @@ impl SequenceTracker {
 }
 
 impl DeliveryFaults {
-    /// Adjusts the counts for messages that the server rejected.
+    /// Adjusts the counts for `rejected` messages that the server refused to accept.
     ///
-    /// A rejected message does not count as lost. If it was delivered anyway, it counts as a duplicate.
+    /// Rejected messages are subtracted from the lost count. Any remainder was delivered despite the
+    /// rejection, and is counted as duplicated.
     pub fn with_rejected(self, rejected: u64) -> Self {
         let duplicated = self.duplicated + rejected.saturating_sub(self.lost);
         Self { lost: self.lost.saturating_sub(rejected), duplicated, ..self }

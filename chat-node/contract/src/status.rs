@@ -8,8 +8,7 @@ use crate::{
     split_history::{StoredHistory, format_shards},
 };
 
-/// Value of [`NodeStatus::reason`] when a node is read-only because it is out of memory, although its log
-/// would accept writes.
+/// The [`NodeStatus::reason`] of a node that is read-only solely because it is out of memory.
 pub const OUT_OF_MEMORY_REASON: &str =
     "this node is out of memory: an administrator should raise its memory limit";
 
@@ -74,19 +73,19 @@ pub const UNSAFE_RECOVERY_PATH: &str = "/v1/rescue";
 /// body. The node's status shows the progress.
 pub const MOVE_CLIENTS_PATH: &str = "/v1/move-clients";
 
-/// Path that announces that all nodes of the room are about to be stopped (POST with a [`HibernateRequest`]).
-/// Responds with 202.
+/// Path for announcing hibernation, in which all nodes of the room are stopped (POST with a
+/// [`HibernateRequest`]). Responds with 202.
 ///
-/// If the shutdown signal arrives in time, the node tells its clients that the room is hibernating. It does
-/// not move them to other nodes or transfer leadership.
+/// If the node gets the shutdown signal before the announcement expires, it tells its clients that the room
+/// is hibernating. It does not move them to other nodes or transfer leadership.
 pub const HIBERNATE_PATH: &str = "/v1/hibernate";
 
 /// Request body for [`HIBERNATE_PATH`], which announces that all nodes of the room are about to be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HibernateRequest {
-    /// Number of seconds for which the announcement is valid. A later shutdown signal causes a normal
-    /// shutdown, because the hibernation may have been canceled.
+    /// Number of seconds for which the announcement is valid. After that, the node assumes that the
+    /// hibernation was canceled, and handles a shutdown signal normally.
     pub within_seconds: u32,
 }
 
@@ -104,8 +103,8 @@ pub struct MoveClientsRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BootstrapRequest {
-    /// ID of the member to bootstrap, from [`NodeStatus::member`]. The request is rejected if the node's
-    /// disk, and thus its ID, has changed.
+    /// ID of the member to bootstrap, from [`NodeStatus::member`]. The request is rejected if the node now
+    /// has a different ID, which means that its disk was replaced.
     pub member: String,
 }
 
@@ -115,8 +114,10 @@ pub struct BootstrapRequest {
 pub struct UnsafeRecoveryRequest {
     /// ID of the surviving member that forms the new cluster, from [`NodeStatus::member`].
     pub member: String,
-    /// The [`Cluster::id`] of the cluster to abandon, along with all data on the other members' disks.
-    /// Recovery changes the ID, so repeating the request later has no effect.
+    /// The [`Cluster::id`] of the cluster to abandon. All data on the other members' disks is abandoned with
+    /// it.
+    ///
+    /// Recovery assigns a new cluster ID, so repeating the request later has no effect.
     #[serde(rename = "givesUp")]
     pub abandoned_cluster: String,
 }
@@ -141,10 +142,10 @@ pub struct NodeStatus {
     /// close to that limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_overrun: bool,
-    /// Number of connections whose clients can resume on another node without losing anything.
+    /// Number of clients that can be moved to another node without losing messages.
     ///
-    /// `None` during a surge of new connections, when no client should be moved, and on versions without
-    /// [`MOVE_CLIENTS_PATH`].
+    /// `None` during a surge of new connections, because no client should be moved then. Also `None` if the
+    /// node's version does not support [`MOVE_CLIENTS_PATH`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub movable: Option<u32>,
     /// Messages delivered to clients per second, averaged over the last few seconds. `None` if the node does
@@ -155,8 +156,10 @@ pub struct NodeStatus {
     /// node does not measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_millicores: Option<u32>,
-    /// 99th percentile of the time that client input waits because the node is busy or starved of CPU. It is
-    /// 0 during startup, and `None` if the node does not measure it.
+    /// 99th percentile of the time that client input waits because the node is busy or starved of CPU, in
+    /// milliseconds.
+    ///
+    /// It is 0 during startup, and `None` if the node does not measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_milliseconds: Option<u32>,
     /// Number of sessions that are connected or can still be resumed.
@@ -176,13 +179,15 @@ pub struct NodeStatus {
     #[serde(default)]
     pub feature_level: u16,
     /// ID of the room's data set, in hexadecimal. It survives failovers and restores, and changes when the
-    /// room starts from an empty log. `None` below feature level 5.
+    /// room starts from an empty log.
+    ///
+    /// `None` if the log's feature level (format version) is below 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_id: Option<String>,
     /// The durability guarantee for messages that this node acknowledges.
     pub durability: Durability,
-    /// Describes which acknowledged data can still be lost, and how to prevent that. `None` if there is
-    /// nothing to improve, or if the node does not report it.
+    /// A warning that describes how acknowledged data could still be lost, and how to prevent that. `None` if
+    /// there is no such warning, or if the node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability_caveat: Option<String>,
     /// Size and size limit of the room's message history. `None` until the node has read its log, or if the
@@ -212,8 +217,7 @@ pub struct ManagedAccountsStatus {
     pub unusable: u32,
     /// Details for the first few unusable account files.
     pub problems: Vec<EntryProblem>,
-    /// Whether all users are locked out: no account file is usable, and the room has no other account to sign
-    /// in to.
+    /// Whether no user can sign in, because no account file is valid and every existing account is locked.
     pub is_locked_out: bool,
 }
 
@@ -241,18 +245,20 @@ pub struct Cluster {
     /// has read the value from the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<u16>,
-    /// What an unsafe recovery from this node would lose. It is set whenever this node cannot reach a
-    /// majority of some shard's voters, for any length of time.
+    /// The data that an unsafe recovery from this node would lose.
+    ///
+    /// Set as soon as this node cannot reach a majority of any shard's voters, even if the outage is brief.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Box<QuorumLoss>>,
-    /// The message history that this node stores with split history. `None` if this node and, as far as it
-    /// knows, all other nodes keep the full history.
+    /// The message history on this node's disk, if `splitHistory` is in use (only a shard's voters store its
+    /// full history).
+    ///
+    /// `None` if this node keeps the full history and knows of no node that does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<StoredHistory>>,
 }
 
-/// Describes a loss of quorum, and the data that is lost if this member recovers without the unreachable
-/// members.
+/// Describes a loss of quorum, and what data would be lost by forming a new cluster from this member alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QuorumLoss {
@@ -273,7 +279,7 @@ pub struct QuorumLoss {
     pub history_lost: Vec<u16>,
 }
 
-/// How recent this member's copy of a shard is, after the shard has lost its quorum.
+/// Describes how up to date this member's copy is of a shard that has lost its quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardLoss {
@@ -339,8 +345,10 @@ pub struct Member {
     pub host: String,
     pub zone: String,
     pub leaving: bool,
-    /// Whether the leader of the directory shard (shard 0) has recently received a heartbeat from this
-    /// member. Other nodes report the leader's latest result.
+    /// Whether the Raft leader has recently received a heartbeat from this member.
+    ///
+    /// The leader of shard 0 determines this value. Other nodes report the last value that they received from
+    /// it.
     pub alive: bool,
 }
 

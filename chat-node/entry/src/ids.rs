@@ -4,9 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Highest index or position that is accepted from a file, another chat node or a client.
+/// Upper limit for log indexes and event sequence numbers that come from a file, a peer or a client.
 ///
-/// No real log gets this far, and incrementing from this value cannot overflow in practice.
+/// No real log reaches this value, and it leaves enough headroom that incrementing cannot overflow.
 pub const MAX_COUNTER: u64 = 1 << 62;
 
 macro_rules! number {
@@ -35,11 +35,15 @@ number! {
     Position
 }
 number! {
-    /// ID of a user: the position of the directory shard's event that created the user. IDs are never reused.
+    /// Unique ID of a user. IDs are never reused.
+    ///
+    /// The value is the sequence number of the event that created the user.
     UserId
 }
 number! {
-    /// ID of a client's session: the position of the directory shard's event that opened the session.
+    /// Unique ID of a client's session.
+    ///
+    /// The value is the sequence number of the event that opened the session.
     SessionId
 }
 number! {
@@ -47,8 +51,9 @@ number! {
     AccountNumber
 }
 number! {
-    /// ID of one run of a chat node's process: the position of the directory shard's event that registered
-    /// it. 0 means "not registered yet".
+    /// ID of one run of a chat node's process. A node gets a new ID at every start.
+    ///
+    /// The value is the sequence number of the event that registered the process, or 0 before registration.
     Incarnation
 }
 number! {
@@ -57,16 +62,17 @@ number! {
 }
 
 impl AccountNumber {
-    /// Lowest feature level at which accounts have numbers, and at which messages and permissions belong to
-    /// accounts.
+    /// The feature level (log format version) that introduced account numbers. From this level on, messages
+    /// and permissions belong to accounts instead of users.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 }
 
-/// The owner of messages and permissions: an account, or a guest user without one.
+/// Identifies who owns a message or a permission: either an account, or a guest (a user who is not signed
+/// in).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PersonId {
-    /// A user that was not signed in at the time. Below feature level [`AccountNumber::SINCE`], every user
-    /// counts as a guest.
+    /// A user who was not signed in at the time. In logs with a format version below
+    /// [`AccountNumber::SINCE`], every user counts as a guest.
     Guest(UserId),
     Account(AccountNumber),
 }
@@ -103,34 +109,35 @@ impl fmt::Display for ShardId {
     }
 }
 
-/// ID of a channel: its shard and the position at which it was created. A channel that is removed and created
-/// again gets a new ID.
+/// ID of a channel: its shard, and the sequence number of the event that created it. A channel that is
+/// removed and created again gets a new ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ChannelId {
     pub shard: ShardId,
     pub created: Position,
-    /// Distinguishes the channels that one settings entry creates, counting from 1. It is 0 for a channel
-    /// created by a JOIN.
+    /// Distinguishes channels that were created by the same event. This happens when one configuration change
+    /// declares several channels, which are numbered from 1.
+    ///
+    /// It is 0 for a channel created by a JOIN.
     pub ordinal: u16,
 }
 
-/// Generation number of a shard's log, which changes whenever entries may have been lost.
+/// Generation number of a shard's log. It changes whenever entries may have been lost.
 ///
-/// For example, a store continues under a new lineage after a restore from backup, or after a failover with
-/// data loss.
+/// For example, a new lineage starts after a restore from backup, or after a failover with data loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub u32);
 
 impl Lineage {
-    /// Returns a lineage whose number is the given Unix time in seconds.
+    /// Creates a lineage (log generation number) from the current time, in Unix seconds.
     ///
-    /// Using the time makes it differ from all earlier lineages, including any that the log has lost.
+    /// A time-based number differs from all earlier lineages, even those that the log no longer records.
     pub fn beginning_at(now_ms: u64) -> Self {
         Self(u32::try_from(now_ms / 1000).unwrap_or(u32::MAX))
     }
 
-    /// Returns a new lineage based on the current time. The result is greater than `self` even if the clock
-    /// is behind.
+    /// Returns the next lineage (log generation number), based on the current time. The result is greater
+    /// than `self` even if the clock is behind.
     pub fn next(self, now_ms: u64) -> Self {
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::Mutation::LineageFromClock) {
@@ -140,23 +147,24 @@ impl Lineage {
     }
 }
 
-/// Counts how often a session has been attached to a connection. It starts at 1, and every resume increments
-/// it.
+/// Number of times that a session has been attached to a connection. Starts at 1, and increases each time the
+/// client resumes the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Generation(pub u32);
 
-/// Version number that determines which commands a shard's log may contain.
+/// Version of a shard's log format, which determines the commands that the log may contain.
 ///
-/// A log entry raises the level once every chat node supports the new level. Each feature declares the level
-/// that introduced it; see [`ChannelFlag::min_feature_level`](crate::command::ChannelFlag::min_feature_level)
-/// and [`AccountNumber::SINCE`].
+/// The level is raised through a log entry once every chat node supports the new level. Each feature declares
+/// the level that introduced it; see
+/// [`ChannelFlag::min_feature_level`](crate::command::ChannelFlag::min_feature_level) and
+/// [`AccountNumber::SINCE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeatureLevel(pub u16);
 
 impl FeatureLevel {
-    /// The initial feature level of a shard, which every version supports.
+    /// The feature level (log format version) of a new shard, which every release supports.
     pub const FIRST: Self = Self(0);
-    /// The highest level that this build supports.
+    /// The highest feature level (log format version) that this build supports.
     pub const SUPPORTED: Self = Self(5);
 }
 
@@ -174,14 +182,14 @@ pub fn channel_shard(folded_name: &str, shards: u16) -> ShardId {
     shard_for_hash(fnv1a(folded_name.as_bytes()), shards)
 }
 
-/// Returns the shard that stores a user's direct messages.
+/// Returns the shard that stores the direct messages sent to `user`, out of `shards` channel shards.
 pub fn home_shard(user: UserId, shards: u16) -> ShardId {
     shard_for_hash(fnv1a(&user.0.to_le_bytes()), shards)
 }
 
 /// Applies the MurmurHash3 finalizer, which makes every output bit depend on every input bit.
 ///
-/// With FNV-1a alone, the first letters of a name determine the middle bits.
+/// FNV-1a alone mixes poorly: the middle bits of its hash depend mostly on the first letters of a name.
 fn finalize_hash(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
@@ -194,20 +202,23 @@ fn shard_for_hash(hash: u64, shards: u16) -> ShardId {
     ShardId(1 + u16::try_from(slot).expect("a slot is below the number of shards"))
 }
 
-/// Whether a position from a given lineage (generation of the log) is still part of the current log.
+/// Whether an event position from an earlier or later generation of the log (a [`Lineage`]) is valid in the
+/// current log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PositionStatus {
-    /// The position is part of the current log.
+    /// The position is part of the current log, so no events up to it were lost.
     Current(Position),
-    /// The position is in a part of its lineage that was lost. Contains the last position that the lineage
-    /// shares with the current log.
-    Lost(Position),
-    /// The position's entire lineage was lost, including the entry that started it.
+    /// The position was lost when the log was rolled back, for example by a restore from backup.
     ///
-    /// Contains the last position shared with the current log, after which the next known lineage starts.
+    /// Contains the last position that the old log has in common with the current log.
+    Lost(Position),
+    /// The position belongs to a lineage (generation of the log) that was lost entirely.
+    ///
+    /// Contains the last position that the lost lineage has in common with the current log.
     Replaced(Position),
-    /// The position's lineage is newer than any that this replica knows. The entry that started it has not
-    /// arrived yet, or was lost.
+    /// The position belongs to a newer lineage (generation of the log) than this replica has seen.
+    ///
+    /// The log entry that starts that lineage has not arrived yet, or was lost.
     Future,
 }
 

@@ -15,15 +15,15 @@ pub enum Mutation {
     DeduplicationNotInSnapshot,
     /// The replay for a resuming client starts one event too late.
     ResumeOffByOne,
-    /// Events of the channel shards and of the directory shard are delivered without waiting for each other.
+    /// Channel events and user events (such as nick changes) are delivered out of causal order.
     DeliveryBeforeDirectory,
     /// A query does not wait for the earlier commands of the same client.
     ReadWithoutBarrier,
-    /// A shard accepts a user's in-flight proposals after it has removed that user.
+    /// A shard applies a user's in-flight commands after it has removed that user.
     ForgottenRejoins,
-    /// An expiring resume window closes a session that has been resumed in the meantime.
+    /// A stale expiry timer closes a session that the client has already resumed.
     StaleExpiry,
-    /// The result of `apply` depends on the replica that applies the entry.
+    /// Applying a log entry depends on a node-local setting, so the replicas diverge.
     NodeLocalSetting,
     /// A forward jump of the clock is trusted, so timeouts and retention periods expire early.
     JumpBelieved,
@@ -37,19 +37,20 @@ pub enum Mutation {
     LaggingMissesEntries,
     /// A chat node keeps running after the other nodes have dropped it from the room.
     DroppedNodeContinues,
-    /// Appends carry no lineage (log generation), and are sent before the chat node has compared the store
-    /// with its own state.
+    /// A chat node appends to a restarted store without checking its lineage (log generation), so it does not
+    /// detect lost entries first.
     AppendWithoutLineage,
-    /// A restarted store keeps its lineage (log generation), although it may have lost entries.
+    /// A store may have lost entries in a restart, but its lineage (log generation number) does not change.
     LineageReused,
-    /// A chat node waits for a wake-up hint without a fallback timer, so a lost hint stalls it.
+    /// A chat node relies on notifications of new log entries without a fallback timer, so one lost
+    /// notification stalls it.
     NoHintTimer,
-    /// A wake-up hint lists only the chat node of a user's first session, and omits the nodes of its other
-    /// sessions.
+    /// For a user with sessions on several chat nodes, only the node of the first session is notified of new
+    /// log entries.
     SecondSessionUnhinted,
     /// A Raft vote is granted before it has been persisted.
     VoteForgotten,
-    /// A Raft vote is persisted after log entries that should follow it.
+    /// A Raft vote is not persisted until after the next log entries have been written.
     VoteBehindEntries,
     /// A chat node that lost its disk rejoins with its old member ID.
     MemberReused,
@@ -57,16 +58,18 @@ pub enum Mutation {
     SnapshotMiscounted,
     /// A leader without a quorum prevents the voters that it can reach from electing a new leader.
     LeaderBlocksElection,
-    /// Saving a snapshot neither waits for an incoming snapshot nor retains the incoming snapshot's chunks.
+    /// A local snapshot is saved while another snapshot is being received, and deletes the received chunks.
     SnapshotsOverlap,
-    /// A restarted member votes without first asking its peers which entries it had acknowledged.
+    /// A member that restarts with an outdated disk votes without first asking its peers which entries it had
+    /// acknowledged.
     OldDiskVotes,
-    /// A restarted member keeps the term stored on its disk, although its peers have a later term.
+    /// A member that restarts with an outdated disk keeps its stored Raft term, although its peers have a
+    /// later term.
     OldDiskForgetsTerm,
-    /// A new lineage (log generation) is taken from the clock, even if that makes it lower than the previous
-    /// lineage.
+    /// A new lineage (log generation number) is taken from the clock, even if the clock is behind and the
+    /// number decreases.
     LineageFromClock,
-    /// Shards raise their feature level before every node supports it.
+    /// Shards upgrade their feature level (log format version) before every node supports the new level.
     LevelTooEarly,
     /// Connected clients are moved to other chat nodes during a surge of new connections.
     CrowdIsMoved,
@@ -76,16 +79,17 @@ pub enum Mutation {
     GoneAreServed,
     /// A worker serves all resuming clients in one event loop iteration, ignoring its time budget.
     TurnIsEndless,
-    /// Messages are dropped from memory as soon as their segment is written, before a durable snapshot lists
-    /// the segment.
+    /// Messages are dropped from memory as soon as their segment file is written, before that file is part of
+    /// a durable snapshot.
     TailDroppedEarly,
     /// A compaction loses the last message of each segment.
     CompactionLosesLast,
-    /// An unreadable chunk silently truncates a page of history instead of causing an error.
+    /// A history query returns a truncated page instead of an error when a chunk cannot be read.
     ReadErrorEndsPage,
-    /// A chat node extends its own outdated catalog, although another node has replaced chunks listed in it.
+    /// A snapshot is based on an outdated list of history segments, and refers to chunks that another node
+    /// has replaced.
     StaleCatalogSaved,
-    /// Raising `maxAge` makes expired messages visible again.
+    /// Raising the history's `maxAge` setting makes expired messages visible again.
     ExpiredReturn,
     /// Erasing a user's messages discards the tombstones of earlier erasures.
     ErasureForgotten,
@@ -93,9 +97,11 @@ pub enum Mutation {
     ErasedTextStays,
     /// A learner is promoted to voter before it has copied the shard's history.
     PromotionBeforeCopy,
-    /// A voter drops its history as soon as a replacement is chosen, before the replacement is promoted.
+    /// A Raft voter deletes its copy of the message history before the learner that replaces it has been
+    /// promoted.
     ReleaseBeforePromotion,
-    /// A page of history is silently truncated when no voter responds, instead of causing an error.
+    /// A history query returns a truncated page instead of an error when none of the shard's Raft voters
+    /// responds.
     VoterErrorEndsPage,
 }
 
@@ -119,7 +125,7 @@ pub fn is_active(mutation: Mutation) -> bool {
     ACTIVE.get() == Some(mutation)
 }
 
-/// Returns a value that changes with every call, to simulate a setting that differs between replicas.
+/// Returns a different value on every call, to simulate a setting that differs between replicas.
 pub fn local_setting() -> u16 {
     READ_COUNT.set(READ_COUNT.get().wrapping_add(1));
     READ_COUNT.get() % 7

@@ -34,8 +34,8 @@ pub struct Control {
 enum Stage {
     /// The data directory is not open yet.
     Opening,
-    /// The node is waiting to be bootstrapped or admitted. If it already has a cluster ID, it is waiting for
-    /// its Raft groups to start.
+    /// The Raft groups are not running yet. Without a cluster ID, the node is waiting to be bootstrapped or
+    /// admitted. With a cluster ID, it is waiting for the groups to start.
     Waiting(MemberId, Option<ClusterId>),
     Removed,
     Running(Arc<Node>),
@@ -108,7 +108,7 @@ impl Control {
         Ok(AdminOutcome::Accepted)
     }
 
-    /// Removes a member from the room.
+    /// Removes a member from the Raft cluster.
     pub async fn remove_member(&self, member: MemberId) -> Result<AdminOutcome, AdminError> {
         let node =
             self.node().ok_or_else(|| AdminError::Failed("this node is not part of a room".to_owned()))?;
@@ -159,8 +159,8 @@ impl Control {
         }
     }
 
-    /// Returns whether this member is leaving the room and is no longer a voter in any group. Until then, the
-    /// other members may need it for a quorum.
+    /// Returns whether this member is leaving the cluster and is no longer a voter in any Raft group. Until
+    /// this is true, the other members may need it for a quorum.
     pub fn is_drained(&self) -> bool {
         self.node().is_some_and(|node| {
             let needed = node.groups.iter().any(|group| {

@@ -27,13 +27,14 @@ const MAX_SNAPSHOT_PART_BYTES: u64 = 4 << 30;
 
 /// Base timeout of each snapshot request. Time for the receiver's disk I/O is added to it.
 const BASE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lowest disk throughput that request timeouts allow for. A slower receiver may never finish, since each
-/// retry starts from the beginning.
+/// The minimum disk throughput that is assumed when computing request timeouts.
+///
+/// A receiver with a slower disk may never complete a transfer, since each retry starts from the beginning.
 const MIN_DISK_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Sends the latest snapshot of a shard to a peer, and returns the peer's vote.
+/// Sends the latest snapshot of a shard to a peer, and returns the Raft vote from the peer's response.
 ///
-/// Fails if the snapshot does not cover `index`. `call` sends one request with the given timeout.
+/// `call` performs one RPC with the given timeout. Fails if the snapshot is older than log index `index`.
 pub async fn send<F>(
     threads: &dyn Threads,
     store: &SnapshotStore,
@@ -128,11 +129,11 @@ pub struct SnapshotReceiver {
 struct IncomingSnapshot {
     from: MemberId,
     offer: SnapshotOffer,
-    /// The offered list of history segments, merged with this node's own segments. `None` until the list has
-    /// been received.
+    /// The sender's list of history segments, merged with the segments that this node already has. `None`
+    /// until the list has been received.
     catalog: Option<Catalog>,
-    /// The position up to which this node chose not to download the history. The default value if nothing is
-    /// skipped.
+    /// The position up to which this node does not download the message history, or `Cutoff::default()` to
+    /// download all of it.
     skipped_up_to: Cutoff,
     /// The chunk that is being received, and the bytes received so far.
     chunk: Option<(ChunkRef, Vec<u8>)>,
@@ -146,7 +147,8 @@ impl SnapshotReceiver {
 
     /// Starts receiving a snapshot, replacing any unfinished transfer.
     ///
-    /// Returns the chunks that this node needs. History segments up to the position `skip` are left out.
+    /// Returns the chunks to request from the sender. These exclude the message history up to the position
+    /// `skip`.
     pub fn receive_offer(
         &mut self,
         from: MemberId,
@@ -230,16 +232,18 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Returns two history positions of the incoming snapshot: up to where history is missing, and up to
-    /// where this node chose to skip it.
+    /// Returns `(missing, skipped)` for the incoming snapshot, or `None` if its list of history segments has
+    /// not arrived.
     ///
-    /// Returns `None` if no list of history segments has been received.
+    /// The snapshot lacks the message history up to `missing`. This node chose not to download the history up
+    /// to `skipped`.
     pub(crate) fn incoming_cutoffs(&self) -> Option<(Cutoff, Cutoff)> {
         let incoming = self.incoming.as_ref()?;
         Some((incoming.catalog.as_ref()?.cutoff, incoming.skipped_up_to))
     }
 
-    /// Saves a fully received snapshot, and returns its shard index and its position in the Raft log.
+    /// Saves a fully received snapshot. Returns the index of the last shard log entry that it covers, and the
+    /// corresponding position in the Raft log.
     pub fn finish_transfer(&mut self, from: MemberId) -> Result<(Index, LastIncluded), String> {
         let incoming = self.incoming.take().filter(|incoming| incoming.from == from);
         let IncomingSnapshot { mut offer, catalog, state, .. } = incoming.ok_or("no snapshot was offered")?;

@@ -10,9 +10,11 @@ use crate::listeners::rejection_sender::RejectionSender;
 
 /// Timeout for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of TLS handshakes that run concurrently, not counting slow ones.
+/// Maximum number of concurrent TLS handshakes. Handshakes that exceed [`SLOW_HANDSHAKE_THRESHOLD`] no longer
+/// count.
 const MAX_CONCURRENT_HANDSHAKES: usize = 32;
-/// Time after which an unfinished TLS handshake releases its permit, so that the next handshake can start.
+/// Time after which a TLS handshake stops counting toward the concurrency limit, so that slow clients cannot
+/// block other handshakes.
 const SLOW_HANDSHAKE_THRESHOLD: Duration = Duration::from_millis(250);
 /// Content type of a TLS handshake record, which is the first byte of every TLS connection (RFC 8446 section
 /// 5.1).

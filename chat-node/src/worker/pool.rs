@@ -42,7 +42,8 @@ pub(crate) enum WorkerCommand {
     Drain {
         per_second: u32,
     },
-    /// Announces that the room is hibernating, so the next drain stops all nodes rather than only this one.
+    /// Notifies the worker that all nodes are about to stop (hibernation), so the next `Drain` has no other
+    /// node to send clients to.
     Hibernate,
     /// Moves clients that can resume their session to other nodes, until at most `keep` such clients remain.
     /// Moves at most `per_second` clients per second.
@@ -128,8 +129,10 @@ impl WorkerPool {
         snapshot.await.ok()
     }
 
-    /// Tells the workers to move clients to other nodes. Splits `keep` and `per_second` evenly, since the
-    /// workers have similar numbers of clients.
+    /// Tells the workers to move clients to other nodes until at most `keep` movable clients remain.
+    ///
+    /// `keep` and `per_second` are split evenly between the workers, since they have similar numbers of
+    /// clients.
     pub(crate) fn move_clients(&self, keep: u32, per_second: u32) {
         let count = u32::try_from(self.workers.len()).expect("fewer workers than connections");
         for (n, worker) in (0..).zip(&self.workers) {

@@ -41,7 +41,7 @@ impl DurationHistogram {
 /// Measures the per-second rate of a counter as an exponential moving average.
 #[derive(Debug, Default)]
 pub(crate) struct RateMeter {
-    /// The time in milliseconds and the counter value at the last update.
+    /// `(time_ms, counter_value)` at the last update, or `None` before the first update.
     last: Option<(u64, u64)>,
     /// The smoothed rate per second, multiplied by 1000 for precision.
     scaled_rate: u64,
@@ -76,8 +76,9 @@ impl LoopLagMeter {
     /// Number of samples retained. At ten samples per second, they cover ten seconds.
     const MAX_SAMPLES: usize = 100;
 
-    /// Records a lag sample, and returns the 99th percentile of the recent samples in milliseconds. This is
-    /// the second-highest sample.
+    /// Records a lag sample, and returns the 99th percentile of the recent samples in milliseconds.
+    ///
+    /// With a window of 100 samples, the 99th percentile is the second-highest sample.
     pub(crate) fn measure(&mut self, lag_ms: u64) -> u32 {
         if self.recent.len() == Self::MAX_SAMPLES {
             self.recent.pop_front();
@@ -120,8 +121,8 @@ pub(crate) struct WorkerStats {
     pub(crate) cpu_millicores: AtomicU32,
     /// The 99th percentile of the worker's recent event loop lag, in milliseconds. See [`LoopLagMeter`].
     pub(crate) loop_lag_ms: AtomicU32,
-    /// Number of messages delivered late, because a fallback timer discovered their log entry instead of a
-    /// notification.
+    /// Number of messages that were delivered late because this node was not notified of their log entry, and
+    /// only found it by polling.
     pub(crate) late_deliveries: AtomicU64,
     /// Whether the worker rejects client requests because the log is read-only.
     pub(crate) is_read_only: AtomicBool,

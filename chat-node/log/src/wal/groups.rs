@@ -6,14 +6,16 @@ use chat_entry::ids::MAX_COUNTER;
 
 use super::{Record, RecordKind};
 
-/// The state of one group in the write-ahead log. A group is a shard's log or its Raft group.
+/// The state of one group in the write-ahead log.
+///
+/// A group is one shard's sequence of records: its entries and, with Raft, its vote and commit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// Index of the group's oldest entry in the segment files, or `None` if they contain no entry of the
     /// group.
     pub first: Option<u64>,
-    /// Index of the group's last entry. It is never lower than the index up to which the group was purged or
-    /// compacted.
+    /// Index of the group's last entry. Purging or compacting the log past that entry advances this index to
+    /// match.
     pub last: u64,
     /// Raft term of the entry at index `last`.
     pub last_term: u64,
@@ -21,11 +23,12 @@ pub struct Group {
     pub compacted: u64,
     pub vote: Option<LatestRecord>,
     pub committed: Option<LatestRecord>,
-    /// The purge record with the highest index, if any.
+    /// The latest record of a Raft log purge (the removal of old entries), if any.
     pub purged: Option<LatestRecord>,
 }
 
-/// A group's latest vote, commit or purge record. Earlier records of the same kind are obsolete.
+/// A Raft group's latest record of one kind: vote, commit index or log purge. It supersedes earlier records
+/// of that kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LatestRecord {
     pub term: u64,

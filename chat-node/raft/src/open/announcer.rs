@@ -18,7 +18,7 @@ use crate::{
 /// Maximum time that a starting node waits for its new address to appear in the Raft membership.
 const ADDRESS_UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESS_UPDATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval at which a member announces its address to the room.
+/// Interval at which a node announces its address to the Raft cluster.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for one request to another node, such as a join request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,8 +27,8 @@ const MAX_CONCURRENT_JOIN_REQUESTS: usize = 4;
 /// The reason why a request to join the room failed.
 pub(super) enum JoinError {
     Removed,
-    /// No node accepted the request. Contains the rejection reason or the last error, and is empty if no node
-    /// responded.
+    /// No node accepted the join request. The string is the rejection reason or the last error, or empty if
+    /// no node responded.
     NotAdmitted(String),
 }
 
@@ -76,8 +76,8 @@ async fn send_join_request(peers: Peers, mut address: String, request: Bytes) ->
     None
 }
 
-/// Periodically sends this node's details, such as its address, to the leader of the directory shard. This
-/// keeps the Raft membership up to date.
+/// Periodically sends this node's details, such as its address, to the Raft leader of shard 0, which keeps
+/// the cluster membership up to date.
 pub(super) struct Announcer {
     pub(super) node: Arc<Node>,
     pub(super) peers: Vec<String>,
@@ -110,8 +110,8 @@ impl Announcer {
         Ok(())
     }
 
-    /// Sends the announcement to the leader of the directory shard. Returns `None` unless the leader accepts
-    /// it.
+    /// Sends the announcement to the Raft leader of shard 0, and returns the response. Returns `None` unless
+    /// the leader accepts the announcement.
     ///
     /// Reuses the existing connection, which saves a DNS lookup and a handshake.
     async fn announce_to_leader(&self, announcement: &Announcement) -> Option<JoinResponse> {
@@ -128,8 +128,8 @@ impl Announcer {
 
     /// Waits until the Raft membership contains this node's current address, or a timeout expires.
     ///
-    /// In a rollout, the next node stops as soon as this node is ready. If neither node's new address were
-    /// recorded, only the leader could reach them.
+    /// In a rolling update, the next node restarts as soon as this node is ready. Without this wait, both
+    /// nodes could have unrecorded addresses, and only the leader could reach them.
     pub(super) async fn wait_until_address_recorded(&self) {
         let is_recorded = || {
             let metrics = self.node.directory().metrics();

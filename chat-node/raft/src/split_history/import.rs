@@ -14,15 +14,15 @@ use contract::backup::format_size;
 use crate::{admin::AdminError, node::Node};
 
 pub enum ImportProgress {
-    /// The import is in progress, and the listed chunks are still missing. If the list is empty, the node's
-    /// next snapshot completes the import.
+    /// The import still needs the listed chunks. An empty list means that all chunks have arrived, and the
+    /// import completes with the node's next snapshot.
     MissingChunks(Vec<ChunkRef>),
-    /// The import is complete: a member's snapshot contains the history.
+    /// The import is complete, and the imported history is part of a snapshot.
     Done,
 }
 
-/// Returns the catalog of the history being imported for `shard`, or `None` unless all of its chunks are on
-/// disk.
+/// Returns the list of history segments that are being imported for `shard`. Returns `None` if any of their
+/// chunks is not on disk yet.
 pub(super) fn read_complete_import(store: &SnapshotStore, shard: ShardId) -> Option<Arc<Catalog>> {
     let chunks = store.imported_chunks(shard).ok()?;
     let catalog = Catalog::read(store, shard, chunks.first()?).ok()?;

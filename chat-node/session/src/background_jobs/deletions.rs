@@ -24,15 +24,17 @@ use crate::{
     worker::Worker,
 };
 
-/// How long storage must stay full before each early removal of history.
+/// How long storage must stay full before each batch of old messages is deleted to free space.
 ///
-/// Compaction may free enough space in the meantime, and the previous removal only takes effect with the next
-/// snapshot.
+/// The delay gives compaction a chance to free enough space. It also lets the previous deletion take effect,
+/// which requires a snapshot.
 const SHED_DELAY_MS: u64 = 5_000;
-/// Extra delay per shard before the first early removal of history, since a full store compacts one shard at
-/// a time.
+/// Time allowed for compacting each shard before messages are first deleted to free space.
+///
+/// It is multiplied by the number of shards, because a full store compacts one shard at a time.
 const SHED_DELAY_PER_SHARD_MS: u64 = 2_000;
-/// Time after which an uncommitted request to remove history expires. It includes a margin for clock skew.
+/// How long a request to delete old messages for space stays valid while it waits to be committed. Includes a
+/// margin for clock skew.
 const SHED_REQUEST_TTL_MS: u64 = 30_000;
 
 /// The deletion settings from a node's configuration.
@@ -56,10 +58,10 @@ struct ScheduledDeletion {
     kind: DeletionKind,
     name: String,
     deadline: Deadline,
-    /// The size of a forward clock jump that the shard does not trust yet, and so does not count towards
-    /// deadlines.
+    /// Size of a forward clock jump that has not been confirmed yet, in milliseconds. This time does not
+    /// count toward the grace period.
     untrusted_jump_ms: u64,
-    /// The shard's current time, in Unix milliseconds.
+    /// The current time according to the shard's log, in Unix milliseconds.
     shard_time_ms: u64,
 }
 
@@ -165,16 +167,18 @@ impl Worker {
 #[derive(Default)]
 pub(super) struct Deletions {
     pub(super) rules: DeletionRules,
-    /// The monotonic time of the next early removal of history. `None` unless storage is full.
+    /// When to next delete old messages to free space, in monotonic milliseconds. `None` unless storage is
+    /// full.
     shed_at_ms: Option<u64>,
 }
 
 impl Deletions {
-    /// Returns the command that sets a shard's grace period to the configured value, or `None` if no update
-    /// is needed.
+    /// Returns the command that changes a shard's deletion grace period from `current` to the configured
+    /// value.
     ///
-    /// `revision` is the revision of the configuration file. `latest_revision` is the revision of the room's
-    /// settings.
+    /// Returns `None` if the value is unchanged, or if this node's configuration is outdated. `revision` is
+    /// the revision of this node's configuration file, and `latest_revision` is the latest revision in the
+    /// log.
     pub(super) fn grace_period_update(
         &self,
         current: GracePeriod,
@@ -220,10 +224,10 @@ impl Deletions {
         }
     }
 
-    /// Frees space by removing old messages early if storage stays full.
+    /// Deletes old messages ahead of schedule if storage stays full.
     ///
-    /// Only messages that exceed lowered history limits are removed, oldest first. They would be deleted
-    /// after the grace period anyway.
+    /// This applies only while lowered history limits are in their grace period. It deletes the oldest of the
+    /// messages that those limits would remove anyway.
     pub(super) fn shed_history(
         &mut self,
         worker: &Worker,

@@ -75,7 +75,8 @@ impl Request<'_> {
         LineOutcome::Done
     }
 
-    /// Proposes a change to a channel's registration. The user is sent `success_notice` once it is applied.
+    /// Submits `command`, which changes a channel's ChanServ registration, to the log. Sends `success_notice`
+    /// to the user once the change is applied.
     fn change_registration(
         &mut self,
         context: &ChanServContext<'_>,
@@ -116,10 +117,10 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// Handles ChanServ's OP, HALFOP and VOICE: grants `rank` to `nick`, or to the requester if `nick` is
-    /// `None`.
+    /// Handles ChanServ's OP, HALFOP and VOICE commands by granting `rank` to `nick`. If `nick` is `None`,
+    /// the requester gets the rank.
     ///
-    /// Returns an error message for the user if their account lacks the required access.
+    /// Returns an error message for the requester if their account lacks the required access.
     fn promote_member(
         &mut self,
         context: &ChanServContext<'_>,
@@ -215,7 +216,8 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// Returns the requester's account if it is the channel's founder or the requester is a server operator.
+    /// Returns the requester's account, provided that the requester is the channel's founder or a server
+    /// operator.
     ///
     /// Otherwise, returns an error message for the user.
     fn require_founder(&self, context: &ChanServContext<'_>) -> Result<AccountId, String> {

@@ -13,7 +13,7 @@ use chat_state::command::MessageKind;
 
 use crate::{connection::Connection, request::Request, service::Service, types::LineOutcome};
 
-/// Number of bytes of a multiline message that count as one additional command for rate limiting.
+/// For rate limiting, a multiline message counts as one additional command per this many bytes.
 const BYTES_PER_COMMAND: usize = 2_048;
 /// Number of bytes added to a multiline message's size for each of its lines, for rate limiting.
 const LINE_OVERHEAD_BYTES: usize = 64;
@@ -79,7 +79,8 @@ impl Connection {
         true
     }
 
-    /// Returns whether the open batch is still short enough for its lines to be exempt from the rate limit.
+    /// Returns whether the lines of the open batch are exempt from the rate limit. They are exempt until the
+    /// batch has more than twice the maximum number of lines.
     pub(super) fn is_batch_exempt_from_rate_limit(&self) -> bool {
         self.batch.as_ref().is_some_and(|batch| batch.line_count <= 2 * MAX_LINES)
     }
@@ -93,8 +94,8 @@ impl Connection {
         }
     }
 
-    /// Returns the label for the response to `line`. A line that closes a batch uses the opening line's
-    /// label.
+    /// Returns the IRCv3 `label` to use in the response to `line`. If `line` closes a batch, this is the
+    /// label of the line that opened the batch.
     pub(super) fn response_label<'a>(&self, line: &Line<'a>) -> Option<Cow<'a, str>> {
         let closed = self.batch.as_ref().filter(|batch| batch.is_closed_by(line));
         closed.and_then(|batch| batch.label.clone()).map(Cow::Owned).or_else(|| line.label())

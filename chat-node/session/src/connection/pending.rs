@@ -6,25 +6,27 @@ use chat_state::ids::ShardId;
 
 use crate::{connection::credential_check::AuthMethod, token::Token, types::ConnectionId};
 
-/// A session's proposal that has been sent to the log but not applied yet.
+/// A client's command that has been submitted to the log but not applied yet.
 pub(crate) struct Pending {
     pub(crate) shard: ShardId,
     pub(crate) request: u32,
     pub(crate) kind: PendingKind,
-    /// The ID of the command's IRCv3 label, if it has one.
+    /// Identifies the command's IRCv3 `label` among the connection's labels. `None` if the command has no
+    /// label.
     pub(crate) label: Option<u32>,
 }
 
-/// The state of a new resume token whose confirmation has not been proposed yet.
+/// Progress of confirming that a client has received its new resume token.
 ///
-/// A client discards its previous token once it gets a reply to a command sent after its PONG. Such commands
-/// wait until the confirmation is committed. Before that, an abandoned resume attempt with the previous token
-/// could still replace the new token.
+/// Until the confirmation is committed, an abandoned resume attempt that uses the previous token could still
+/// replace the new token. Commands that the client sends after its PONG therefore wait for the commit,
+/// because a reply to one of them makes the client discard the previous token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenConfirmation {
-    /// The token was sent, followed by a PING. The client's PONG will confirm receipt.
+    /// The server has sent the new token followed by a PING, and is waiting for the PONG that confirms
+    /// receipt.
     AwaitsPong,
-    /// The confirmation had no effect in the log. It is retried on the connection's next tick.
+    /// The log did not apply the confirmation. It is retried on the connection's next timer tick.
     Rejected,
 }
 
@@ -73,7 +75,7 @@ pub(crate) enum PendingKind {
     Quit,
     SignIn(AuthMethod),
     Register(AuthMethod),
-    /// A password change. `of` is the target account, or `None` for the client's own account.
+    /// A password change for `account`, or for the client's own account if `account` is `None`.
     SetPassword {
         of: Option<String>,
     },
@@ -83,7 +85,8 @@ pub(crate) enum PendingKind {
     MarkRead {
         target: String,
     },
-    /// A change to the registration of channel `name`. `done` is the notice to send on success.
+    /// A change to the ChanServ registration of the channel `name`. `success_notice` is sent to the user once
+    /// the change is applied.
     Registration {
         name: String,
         done: String,
@@ -93,8 +96,8 @@ pub(crate) enum PendingKind {
     },
     RememberDevice(Token),
     SignOut,
-    /// Creates a mailbox (a placeholder user) for an offline recipient. The message command is retried
-    /// afterwards.
+    /// Creation of a mailbox: a placeholder user that receives direct messages for an offline account. The
+    /// client's message is sent again once the mailbox exists.
     OpenMailbox,
     ServerOperator,
     Kill {
@@ -114,7 +117,7 @@ pub(crate) enum PendingKind {
     },
 }
 
-/// The local connection that submitted a proposal, along with its pending command.
+/// The connection on this worker that submitted a command to the log, and the details needed to reply.
 pub(crate) struct Requester {
     pub(crate) id: ConnectionId,
     pub(crate) pending: Option<Pending>,
@@ -134,8 +137,8 @@ pub(crate) struct ReplyTarget {
 }
 
 impl ReplyTarget {
-    /// Returns the reply target for connection `id`. It has a label only if `id` is the connection of
-    /// `requester`.
+    /// Returns the reply target for connection `id`: `requester` if that is the same connection, and
+    /// otherwise a target without a label.
     pub(crate) fn for_recipient(id: ConnectionId, requester: Option<Self>) -> Self {
         requester.filter(|own| own.id == id).unwrap_or(Self { id, label: None })
     }

@@ -7,7 +7,7 @@ use chat_state::{
 
 use crate::types::Now;
 
-/// The last position in a shard that a resuming client claims to have seen.
+/// The last event of one shard that a client reports having received when it resumes its session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResumeCursor {
     pub(crate) shard: ShardId,
@@ -30,7 +30,7 @@ pub(crate) struct Registration {
     pub(crate) resume: Option<Resume>,
     pub(crate) pass: Option<String>,
     pub(crate) away: Option<String>,
-    /// The sign-in to the guest account, if the client supplied the shared server password.
+    /// Set if the client sent the shared server password, which admits it as a guest.
     pub(crate) guest_sign_in: Option<SignedIn>,
     pub(crate) signed_in: Option<SignedIn>,
 }

@@ -105,8 +105,8 @@ impl Worker {
         reached
     }
 
-    /// Sends an event to the client that caused it, tagged with the command's label and the client-chosen
-    /// message ID.
+    /// Sends an event to the client whose command caused it. The line carries the command's IRCv3 label and
+    /// `id_tag`, the message ID that the client chose.
     pub(crate) fn send_to_requester(
         &mut self,
         shard: ShardId,
@@ -138,7 +138,8 @@ impl Replicas {
         self.event_meta_with_msgid(event, msgid(shard, lineage, event.position))
     }
 
-    /// Returns the values for the IRCv3 tags of an event's line, using a `msgid` that another shard assigned.
+    /// Returns the IRCv3 tag values (such as `time` and `account`) for `event`, with the given `msgid`
+    /// instead of the event's own.
     pub(crate) fn event_meta_with_msgid<'a>(&'a self, event: &'a Event, msgid: MsgId) -> EventMetadata<'a> {
         if let EventKind::Message { message, .. } = &event.kind
             && let Some(Attribution { author, is_bot, .. }) = &message.attribution
@@ -156,11 +157,11 @@ impl Replicas {
         }
     }
 
-    /// Returns the directory shard position to attach to a JOIN line, from which the client can later resume.
+    /// Returns the resume cursor for the directory shard (users and nicks) to attach to a JOIN line.
     ///
-    /// `directory_at` is the position at the time of sending. Nicks may have changed since the JOIN was
-    /// proposed, and the client was not notified of users with whom it shared no channel. Returns `None` if
-    /// the position of the JOIN itself is sufficient.
+    /// `directory_at` is that shard's position when the line is sent. The client is not notified of nick
+    /// changes in a channel before it joins, so its cursor must move past any changes since the JOIN was
+    /// proposed. Returns `None` if there were no such changes.
     pub(crate) fn directory_cursor(&self, event: &Event, directory_at: Position) -> Option<MsgId> {
         let is_ahead = directory_at > event.directory_position
             && may_have_user_changes(self.directory(), event.directory_position, directory_at);

@@ -3,10 +3,10 @@
 
 use super::{TagContext, finish_line};
 
-/// Describes the message that a REDACT deleted.
+/// Describes the message that a REDACT command deleted.
 ///
-/// The fields are stored, separated by spaces, in the `tags` field of the REDACT message. The author is not
-/// included, because their account may be erased later.
+/// It is serialized as space-separated values in the `tags` field of the stored REDACT message. The author is
+/// left out, because the author's account may be erased later.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Redaction<'a> {
     pub(crate) msgid: &'a str,

@@ -46,10 +46,10 @@ use crate::{
 /// The reason why a node must shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// The room declared this node dead, so its proposals no longer have any effect.
+    /// The other nodes have declared this node dead, so the commands that it submits are ignored.
     DeclaredDead,
-    /// The room's feature level is higher than this binary supports, so the log may contain unreadable
-    /// entries.
+    /// The log's feature level (format version) is newer than this binary supports, so the log may contain
+    /// unreadable entries.
     UnsupportedLevel(FeatureLevel),
 }
 
@@ -61,7 +61,8 @@ pub struct Worker {
 
     pub(crate) replicas: Replicas,
     pub(crate) reorder_buffer: ReorderBuffer,
-    /// The ID of this run of the node. `None` until the log has committed the node's registration.
+    /// The ID of this run of the node's process. `None` until the node's registration has been committed to
+    /// the log.
     pub(crate) incarnation: Option<Incarnation>,
     nonce: u64,
     pub(crate) stop_reason: Option<StopReason>,
@@ -91,10 +92,10 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker from the state of the directory shard and the channel shards.
+    /// Creates a worker from the current state of all shards.
     ///
-    /// `nonce` identifies this run of the node. The worker uses it to recognize the node's own registration
-    /// in the log.
+    /// `nonce` is unique to this run of the process. The worker uses it to recognize this node's registration
+    /// when it appears in the log.
     pub fn new(
         config: SessionConfig,
         nonce: u64,
@@ -172,23 +173,24 @@ impl Worker {
         false
     }
 
-    /// Records that the client has closed its sending side. Some of its lines may still be unread.
+    /// Records that the client has half-closed the connection. Lines that it sent earlier may still be
+    /// waiting to be read.
     pub fn mark_hung_up(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_hung_up = true;
     }
 
-    /// Records that the client is closing its connection and will not read any further output.
+    /// Records that the client closed or reset the connection before reading all of its output.
     pub fn mark_output_unread(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_unread_output = true;
     }
 
-    /// Returns the connections that opened a new session since the last call.
+    /// Returns the connections that have opened a new session since the last call.
     pub fn take_opened(&mut self) -> Vec<ConnectionId> {
         mem::take(&mut self.outbox.opened)
     }
 
-    /// Cancels a disconnected client's request to open or resume a session, unless it was already passed to
-    /// the log.
+    /// Cancels a disconnected client's request to open or resume a session. Does nothing if the request was
+    /// already submitted to the log.
     fn cancel_session_request(&mut self, id: ConnectionId) {
         #[cfg(feature = "mutations")]
         if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::GoneAreServed) {
@@ -233,8 +235,8 @@ impl Worker {
         self.run_ready_connections();
     }
 
-    /// Handles a request whose outcome is unknown. The log may not learn for a long time whether it was
-    /// committed.
+    /// Handles a request that may or may not have been committed to the log. The outcome can stay unknown for
+    /// a long time.
     pub fn on_request_in_doubt(&mut self, origin: Option<Origin>, command: &Command, now: Now) {
         self.now = now;
         self.fail_request(origin, command, None);
@@ -352,18 +354,19 @@ impl Worker {
         self.counters
     }
 
-    /// Returns the number of committed entries that are waiting for another shard to catch up. Reported in
-    /// the node's status.
+    /// Returns the number of committed entries that are buffered because they depend on entries of another
+    /// shard that have not arrived yet.
     pub fn buffered_entries(&self) -> usize {
         self.reorder_buffer.len()
     }
 
-    /// Returns the lowest feature level among the channel shards.
+    /// Returns the feature level (log format version) that all channel shards have reached.
     pub fn level(&self) -> FeatureLevel {
         self.replicas.level()
     }
 
-    /// Returns the ID of this run of the node, or `None` until the node is registered in the log.
+    /// Returns the ID of this run of the node's process, or `None` until the node's registration has been
+    /// committed to the log.
     pub fn incarnation(&self) -> Option<Incarnation> {
         self.incarnation
     }

@@ -17,7 +17,8 @@ pub struct PasswordJob {
     pub(crate) iterations: u32,
 }
 
-/// The result of a [`PasswordJob`]. Pass it to [`Worker::on_password_hashed`](crate::Worker::password_hashed).
+/// The result of a [`PasswordJob`]. Pass it to
+/// [`Worker::on_password_hashed`](crate::Worker::on_password_hashed).
 #[derive(Debug)]
 pub struct HashedPassword {
     pub(crate) connection: ConnectionId,
@@ -99,7 +100,7 @@ mod tests {
         assert_ne!(hash("Gr\u{fc}\u{df}e"), hash("Grusse"));
     }
 
-    /// The example of RFC 7677 section 3.
+    /// Checks the implementation against the SCRAM-SHA-256 example in RFC 7677 section 3.
     #[test]
     fn matches_the_rfc_7677_example() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap().try_into().unwrap();

@@ -14,8 +14,8 @@ use crate::{
     names::folded,
 };
 
-/// Maximum number of saved ranks in a shard, and also of retained empty channels. Beyond this limit, the
-/// entries that expire first are dropped.
+/// Maximum number of ranks, and separately of empty channels, that a shard retains for disconnected members.
+/// Beyond this limit, the entries that expire first are dropped.
 const MAX_ABSENCE_ENTRIES: usize = 1024;
 
 /// The quit reason of a user who sent QUIT. The user's own message may follow after a colon.
@@ -23,21 +23,25 @@ pub const QUIT: &str = "Quit";
 /// The prefix of the quit reason of a user who was disconnected by a server operator.
 pub const KILLED: &str = "Killed";
 
-/// The ranks and empty channels that are retained for members who lost their connection. Stored from feature
-/// level [`Absences::SINCE`] on.
+/// State that lets channel members rejoin after losing their connection: their ranks (such as operator), and
+/// the channels that became empty.
+///
+/// Persisted only in log format version [`Absences::SINCE`] and later.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Absences {
-    /// The saved ranks of disconnected members, keyed by expiry time in milliseconds, channel and
-    /// [`member_key`].
+    /// The channel ranks (such as operator) of disconnected members, keyed by
+    /// `(expiry_ms, channel, member_key)`. See [`member_key`].
     ranks: BTreeMap<(u64, ChannelId, String), MemberRank>,
     /// The empty channels that are temporarily retained, ordered by expiry time in milliseconds.
     empty_channels: BTreeSet<(u64, ChannelId)>,
-    /// The saved ranks that have yet to be restored to members who rejoined.
+    /// The ranks (such as operator) that have yet to be given back to members who rejoined after a lost
+    /// connection.
     ranks_to_restore: BTreeMap<(ChannelId, UserId), MemberRank>,
 }
 
 impl Absences {
-    /// The lowest feature level at which the state may contain absences.
+    /// The feature level (log format version) that introduced retaining ranks and channels for disconnected
+    /// members.
     pub(crate) const SINCE: FeatureLevel = FeatureLevel(3);
 
     fn retains_channel(&self, channel: ChannelId) -> bool {
@@ -51,10 +55,11 @@ impl Absences {
     }
 }
 
-/// Returns the key under which a member's rank is saved: the case-folded `nick!user@host` and the account.
+/// Returns the key under which a disconnected member's rank is saved: the case-folded `nick!user@host` and
+/// the account.
 ///
-/// The key includes the account because the client may have been signed out, and only the same account may
-/// get the rank back.
+/// Including the account ensures that a rank held while signed in is restored only to the same account, even
+/// if the client has been signed out since.
 fn member_key(prefix: &str, account: Option<AccountNumber>) -> String {
     folded(prefix) + &account.map(|account| format!(" {account}")).unwrap_or_default()
 }
@@ -71,8 +76,8 @@ impl ChannelShard {
         self.absences.ranks_to_restore.get(&(channel, user)).copied()
     }
 
-    /// Saves the rank of a member who lost the connection, and retains the channel if it is about to become
-    /// empty.
+    /// Saves a disconnected member's rank (such as operator), so that it can be restored on rejoin. If this
+    /// is the channel's last member, also retains the empty channel.
     ///
     /// Must be called before the member is removed. Does nothing if `reason` indicates QUIT or KILL.
     pub(super) fn record_absence(&mut self, channel: ChannelId, user: UserId, prefix: &str, reason: &str) {
@@ -107,8 +112,10 @@ impl ChannelShard {
         self.absences.retains_channel(channel)
     }
 
-    /// Ends the absence of a user who has joined a channel. If a rank was saved for the user, marks that rank
-    /// to be restored.
+    /// Updates the state retained for disconnected members when `user` joins `channel`.
+    ///
+    /// The channel no longer counts as empty. If a rank was saved when the user lost the connection, it is
+    /// queued to be restored.
     pub(super) fn end_absence(
         &mut self,
         channel: ChannelId,
@@ -126,12 +133,13 @@ impl ChannelShard {
         }
     }
 
-    /// Clears the rank that was to be restored to a member. Called when the member receives a rank or leaves.
+    /// Cancels the pending restoration of a rejoined member's rank. Called when the member is given a rank or
+    /// leaves the channel.
     pub(super) fn clear_rank_to_restore(&mut self, channel: ChannelId, user: UserId) {
         self.absences.ranks_to_restore.remove(&(channel, user));
     }
 
-    /// Removes the saved ranks and retained empty channels that have expired.
+    /// Removes the expired ranks and empty channels that were retained for disconnected members.
     pub(super) fn expire_absences(&mut self) {
         let now_ms = self.expiry_time_ms();
         while self.absences.ranks.first_key_value().is_some_and(|((until_ms, ..), _)| *until_ms <= now_ms) {

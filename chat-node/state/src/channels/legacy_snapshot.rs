@@ -19,7 +19,7 @@ use crate::{
     snapshot::{ContentType, RestoreError, decode, encode},
 };
 
-/// The snapshot index of one conversation: its metadata and the positions of its messages.
+/// A conversation as stored in a legacy snapshot: its metadata and the positions of its messages.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ConversationIndex {
     key: ConversationKey,

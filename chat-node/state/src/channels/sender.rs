@@ -22,7 +22,8 @@ pub const MESSAGE_ID_WINDOW: u64 = 1024;
 /// Maximum number of sessions that a shard tracks per user. Beyond this limit, the oldest session is dropped.
 pub const MAX_SESSIONS_PER_USER: usize = 64;
 
-/// A user who has sent a command to this shard or received a direct message in it.
+/// Per-user state in a shard. It exists for every user who has sent a command to the shard or received a
+/// direct message in it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Participant {
     pub(crate) channels: SmallMap<ChannelId>,
@@ -52,10 +53,10 @@ struct StoredId {
 }
 
 impl RecentMessageIds {
-    /// Rejects a message ID that was already used, or that is too old to check.
+    /// Checks that a message ID is new. Fails if the ID was already used, or is too old for the deduplication
+    /// window.
     ///
-    /// Stored IDs are checked before the window's lower bound. This order determines which error the client
-    /// receives.
+    /// An ID that is both stored and too old is reported as already used.
     pub(crate) fn check(&self, id: u64, digest: u64) -> Result<(), Refusal> {
         if let Ok(found) = self.find(id) {
             let stored = self.stored[found];
@@ -92,10 +93,10 @@ impl RecentMessageIds {
     }
 }
 
-/// Returns an FNV-1a hash of a message's target and original content, used to detect duplicates.
+/// Returns an FNV-1a hash of a message's target and content, used to detect duplicates.
 ///
-/// The hash excludes the sender's prefix, which changes with the nick. It covers the untruncated text,
-/// because truncation depends on the prefix.
+/// The hash must stay the same if the sender changes nick and resends the message. It therefore excludes the
+/// `nick!user@host` prefix, and covers the text before truncation, which depends on the prefix length.
 pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut update = |bytes: &[u8]| {
@@ -128,10 +129,11 @@ pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
 }
 
 impl ChannelShard {
-    /// Validates the session that sent a proposal, and returns the proposal's origin.
+    /// Checks that a proposed command comes from a current session, and returns its user and session.
     ///
-    /// Fails if the user has left the room, or if the shard has already seen a higher generation of the
-    /// session. Otherwise, records the generation so that older ones are rejected.
+    /// Fails if the user has quit, or if the session has since been resumed on a newer connection. On
+    /// success, records the session's generation (its resume count), so that commands from older connections
+    /// are rejected.
     pub(super) fn validate_session(&mut self, proposal: &Proposal) -> Result<Origin, Refusal> {
         let origin = proposal.origin.ok_or(Refusal::Malformed)?;
         self.state.reject_forgotten_user(origin.user, proposal.directory_position)?;

@@ -20,23 +20,28 @@ use crate::{
     outcome::Refusal,
 };
 
-/// How long a shard remembers a deleted account. This is longer than any proposal that refers to the account
-/// can be in flight.
+/// How long a shard remembers that an account was deleted. This outlasts any in-flight command that still
+/// refers to the account.
 const DELETED_ACCOUNT_RETENTION_MS: u64 = 86_400_000;
 
-/// A shard's mapping from users to accounts, and its list of recently deleted accounts. Stored from feature
-/// level [`AccountNumber::SINCE`] on.
+/// A shard's mapping from users to accounts, and its list of recently deleted accounts.
+///
+/// Persisted only in log format version [`AccountNumber::SINCE`] and later.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct UserAccounts {
-    /// The account of each user, for the users whose account a command has reported to this shard.
+    /// The account that each user is signed in to, as far as this shard has been told.
     pub(super) accounts: BTreeMap<UserId, AccountNumber>,
-    /// The `+i` and `+k` exemptions that members had when they joined. Members who satisfied both modes have
-    /// no entry.
+    /// For each member who joined a channel without an invitation (`+i`) or without the key (`+k`), which of
+    /// those two checks the member satisfied.
+    ///
+    /// Members who satisfied both checks have no entry.
     pub(super) exemptions_at_join: BTreeMap<(UserId, ChannelId), JoinExemptions>,
     /// Current users who may have sent messages without being signed in to an account.
     pub(super) wrote_as_guest: BTreeSet<UserId>,
-    /// Departed users who sent or received messages as guests and then signed in. Each value is the account
-    /// and an upper bound on the timestamps of those messages.
+    /// Users who chatted as guests, then signed in, and have since quit.
+    ///
+    /// Each value holds the account that the user signed in to, and an upper bound on the timestamps of the
+    /// user's guest messages.
     former_guests: BTreeMap<UserId, (AccountNumber, u64)>,
     former_guests_by_account: BTreeSet<(AccountNumber, UserId)>,
     /// The last nick of each guest who has left the room. An entry is retained while the guest has direct
@@ -53,25 +58,25 @@ struct AccountDeletion {
 }
 
 impl ChannelShard {
-    /// Migrates the state when the log reaches the feature level that introduces account numbers. Earlier
-    /// messages and invitations refer only to user IDs.
+    /// Migrates the state to the log format version that introduces account numbers. Older messages and
+    /// invitations refer only to user IDs.
     pub(super) fn migrate_to_account_numbers(&mut self) {
         self.user_accounts.wrote_as_guest = self.state.participants.keys().copied().collect();
         self.migrate_legacy_invitations();
     }
 
-    /// Returns the user's account, if a command has reported it to this shard.
+    /// Returns the account that `user` is signed in to, or `None` if this shard has not been told of one.
     pub fn known_account_of(&self, user: UserId) -> Option<AccountNumber> {
         self.user_accounts.accounts.get(&user).copied()
     }
 
-    /// Returns the account that a former guest signed in to before leaving the room.
+    /// Returns the account of a user who chatted as a guest, then signed in, and has since quit.
     pub fn account_of_former_guest(&self, user: UserId) -> Option<AccountNumber> {
         self.user_accounts.former_guests.get(&user).map(|(account, _)| *account)
     }
 
-    /// Returns the departed users who sent or received messages in this shard as guests and then signed in to
-    /// `account`.
+    /// Returns the users who chatted in this shard as guests, then signed in to `account`, and have since
+    /// quit.
     pub fn former_guests_of(&self, account: AccountNumber) -> impl Iterator<Item = UserId> + '_ {
         let all = (account, UserId(0))..=(account, UserId(u64::MAX));
         self.user_accounts.former_guests_by_account.range(all).map(|(_, user)| *user)
@@ -107,8 +112,8 @@ impl ChannelShard {
         Ok(EventKind::Noted)
     }
 
-    /// Transfers a departing user's channels and messages to the user's account. Must be called before the
-    /// user is removed from the shard.
+    /// Transfers the channels and messages of a user who is quitting to the user's account. Must be called
+    /// before the user is removed from the shard.
     pub(super) fn transfer_to_account(&mut self, user: UserId, account: AccountNumber) {
         if self.state.forgotten.contains_key(&user) || self.is_account_deleted(account) {
             return;
@@ -132,8 +137,10 @@ impl ChannelShard {
         }
     }
 
-    /// Removes the account mapping of a user who has left the room. Saves the user's last nick if direct
-    /// conversations still refer to the user as a guest.
+    /// Removes the account mapping of a user who has quit.
+    ///
+    /// If the user has direct conversations as a guest, saves the nick from `prefix` (`nick!user@host`) for
+    /// those conversations.
     pub(super) fn unlink_departed_user(&mut self, user: UserId, prefix: &str) {
         self.user_accounts.accounts.remove(&user);
         self.user_accounts.wrote_as_guest.remove(&user);
@@ -144,9 +151,9 @@ impl ChannelShard {
         }
     }
 
-    /// Removes the records of former guests whose messages have all expired.
+    /// Removes the `former_guests` entries of users whose messages are all older than `oldest_allowed_ms`.
     ///
-    /// Records are removed in order of user ID, so an unexpired record delays the removal of later records.
+    /// Entries are checked in order of user ID, and removal stops at the first entry that has not expired.
     pub(super) fn expire_former_guests(&mut self, oldest_allowed_ms: u64) {
         while let Some(visit) =
             self.user_accounts.former_guests.first_entry().filter(|visit| visit.get().1 < oldest_allowed_ms)

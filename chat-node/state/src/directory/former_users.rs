@@ -10,7 +10,8 @@ use crate::ids::UserId;
 /// Maximum number of former users that are remembered per account. The oldest are dropped first.
 const MAX_FORMER_USERS_PER_ACCOUNT: usize = 100;
 
-/// The former users of one account, each with the time at which it quit, oldest first.
+/// The users who were signed in to an account and have quit, oldest first. Each item holds the user ID and
+/// the quit time in milliseconds.
 pub(super) type FormerUserList = VecDeque<(UserId, u64)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

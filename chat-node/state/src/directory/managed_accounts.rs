@@ -24,8 +24,9 @@ use crate::{
     outcome::Refusal,
 };
 
-/// The accounts that are pending deletion, keyed by case-folded name. Stored from feature level
-/// [`deletions::SINCE`](crate::deletions::SINCE) on.
+/// The accounts that are pending deletion, keyed by case-folded name.
+///
+/// Persisted only in log format version [`deletions::SINCE`](crate::deletions::SINCE) and later.
 pub(super) type PendingAccountDeletions = BTreeMap<String, Arc<PendingAccountDeletion>>;
 
 /// An account that will be deleted at its deadline, unless the configuration change that removed it is
@@ -33,17 +34,17 @@ pub(super) type PendingAccountDeletions = BTreeMap<String, Arc<PendingAccountDel
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PendingAccountDeletion {
     pub deadline: Deadline,
-    /// The account as it was before it was locked or displaced.
+    /// The account as it was before it was locked or lost its name to another account.
     pub account: Arc<Account>,
     sign_in_methods: SignInMethods,
-    /// The saved data of an account that lost its name to another account. `None` if the account is only
-    /// locked and keeps its name.
+    /// The account's data, if another account has taken over its name. `None` if the account is only locked
+    /// and keeps its name.
     saved_data: Option<SavedAccountData>,
 }
 
 /// All sign-in methods of an account that is pending deletion.
 ///
-/// They are moved here from the live state, so sign-in code needs no check for locked accounts.
+/// Moving them out of the live state locks the account, without an extra check in the sign-in code.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct SignInMethods {
     credentials: Credentials,
@@ -52,8 +53,8 @@ struct SignInMethods {
     attested: Option<Arc<AttestedAccount>>,
 }
 
-/// The data of a displaced account. It is stored separately so that the next owner of the name does not
-/// inherit it.
+/// The data of an account whose name was taken over by another account. It is stored separately so that the
+/// new owner of the name does not inherit it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct SavedAccountData {
     number: Option<AccountNumber>,
@@ -62,8 +63,8 @@ struct SavedAccountData {
 }
 
 impl PendingAccountDeletion {
-    /// Returns the account's number if it has lost its name to another account, and `None` if it is only
-    /// locked.
+    /// Returns the account's number if another account has taken over its name. Returns `None` if the account
+    /// is only locked.
     pub(super) fn number(&self) -> Option<AccountNumber> {
         self.saved_data.as_ref()?.number
     }
@@ -87,8 +88,8 @@ impl Directory {
         self.account(&id.name).into_iter().chain(set_aside).any(|account| account.id() == *id)
     }
 
-    /// Returns whether `user`, who has quit, belonged to an account that still exists or can still be
-    /// restored.
+    /// Returns whether `user`, who has quit, was signed in to an account that still exists or whose deletion
+    /// can still be undone.
     pub fn is_former_user_retained(&self, user: UserId) -> bool {
         let mut belongings =
             self.accounts.pending_deletions.values().filter_map(|aside| aside.saved_data.as_ref());
@@ -112,7 +113,8 @@ impl Directory {
         self.is_managed_with(name, &Credentials::default())
     }
 
-    /// Returns whether `name` is a managed account with exactly these credentials.
+    /// Returns whether the account `name` is managed through the configuration and has exactly these
+    /// credentials.
     pub fn is_managed_with(&self, name: &str, credentials: &Credentials) -> bool {
         self.account(name).is_some_and(|account| {
             account.is_managed()
@@ -140,10 +142,10 @@ impl Directory {
         Ok((None, kind))
     }
 
-    /// Creates, updates or unlocks the managed account `name`. Displaces an unmanaged account of the same
-    /// name.
+    /// Creates, updates or unlocks the managed account `name`.
     ///
-    /// `deadline` is when a displaced account is deleted. With `None`, it is deleted immediately.
+    /// If an unmanaged account has the same name, it loses the name and is deleted at `deadline`, or
+    /// immediately if `deadline` is `None`.
     fn upsert_managed_account(
         &mut self,
         name: &str,
@@ -191,8 +193,8 @@ impl Directory {
         Ok(kind)
     }
 
-    /// Locks the managed account `name` and schedules its deletion for `deadline`. With `None`, deletes the
-    /// account immediately.
+    /// Locks the managed account `name` and schedules its deletion for `deadline`. If `deadline` is `None`,
+    /// deletes the account immediately.
     fn remove_managed_account(
         &mut self,
         name: &str,
@@ -226,8 +228,10 @@ impl Directory {
         Ok(EventKind::AccountLocked { account: name.to_owned(), sessions })
     }
 
-    /// Removes all sign-in methods from the account `key`, and returns them in a pending deletion. Panics if
-    /// the account does not exist.
+    /// Removes all sign-in methods from an account, and returns a pending deletion that holds them. `key` is
+    /// the case-folded account name.
+    ///
+    /// Panics if the account does not exist.
     fn take_sign_in_methods(&mut self, key: &str, deadline: Deadline) -> PendingAccountDeletion {
         let account = Arc::clone(&self.accounts.accounts[key]);
         let certificates = self.certificates_of(key).copied().collect();
@@ -241,9 +245,10 @@ impl Directory {
         PendingAccountDeletion { deadline, account, sign_in_methods: sign_ins, saved_data: None }
     }
 
-    /// Frees the name of the account `key`, and saves the account's data until `deadline`.
+    /// Releases an account's name so that another account can take it. `key` is the case-folded name.
     ///
-    /// The account's users are signed out. Their conversations stay with the account.
+    /// The account's data is saved until `deadline`, and its users are signed out. Their conversations stay
+    /// with the account.
     fn displace_account(&mut self, key: &str, deadline: Deadline) {
         let aside = self.take_sign_in_methods(key, deadline);
         let mut former_users = self.accounts.former_users.remove_account(key);
@@ -307,8 +312,8 @@ impl Directory {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// Deletes the account `name` if it is locked and pending deletion. Returns the resulting event, or
-    /// `None` if nothing was deleted.
+    /// Deletes the account `name` if it was locked and is awaiting deletion. Returns the `AccountDeleted`
+    /// event, or `None` if nothing was deleted.
     pub(super) fn delete_locked_account(&mut self, name: &str) -> Option<EventKind> {
         let aside = self.pending_account_deletion(name).filter(|aside| aside.saved_data.is_none())?;
         let (account, key) = (aside.account.name.to_string(), folded(name));

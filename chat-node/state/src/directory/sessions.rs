@@ -154,8 +154,10 @@ impl Directory {
         Ok((Some(user), EventKind::Attached { user, session: id, generation, request: attach.request }))
     }
 
-    /// Looks up a presented resume token and its session. Rejects a token that was issued over TLS unless the
-    /// connection is `secure`.
+    /// Returns the session and the stored token that match the resume token hash `presented`.
+    ///
+    /// A token that was issued over TLS is rejected unless `secure` is set, meaning that the new connection
+    /// also uses TLS.
     fn validate_resume_token(
         &self,
         presented: &TokenHash,
@@ -181,10 +183,10 @@ impl Directory {
         Ok((Some(user), EventKind::TokenConfirmed { session }))
     }
 
-    /// Detaches a session that has lost its connection, so that it can be resumed later.
+    /// Marks a session as disconnected, so that its client can resume it later.
     ///
-    /// Closes the session instead if it has no resume token, or if `enforce_limits` is set and there are too
-    /// many detached sessions.
+    /// The session is closed instead if it has no resume token. It is also closed if `enforce_limits` is set
+    /// and the limit on disconnected sessions has been reached.
     pub(super) fn detach(
         &mut self,
         session: SessionId,
@@ -230,13 +232,14 @@ impl Directory {
         self.close_session(session, &reason)
     }
 
-    /// Returns the session if it still has this `generation`, which increases on every resume. Otherwise
-    /// fails with `StaleSession`.
+    /// Returns the session if it has not been resumed since `generation`. Otherwise, fails with
+    /// `StaleSession`.
     fn session_at_generation(&self, session: SessionId, generation: Generation) -> Result<&Session, Refusal> {
         self.session(session).filter(|found| found.generation == generation).ok_or(Refusal::StaleSession)
     }
 
-    /// Closes a session. Closing a user's last session also closes the user, unless its account is always-on.
+    /// Closes a session. If it was the user's last session, the user also quits, unless the account is
+    /// configured to stay online without sessions (always-on).
     fn close_session(&mut self, session: SessionId, reason: &str) -> Result<Effect, Refusal> {
         let user = self.session(session).ok_or(Refusal::StaleSession)?.user;
         let has_other_sessions = self.user(user).is_some_and(|user| user.sessions.len() > 1);
@@ -251,7 +254,7 @@ impl Directory {
         Ok((Some(user), EventKind::SessionClosed { user, session }))
     }
 
-    /// Removes a session from its user, without closing the user.
+    /// Removes one of a user's sessions. The user remains, even if this was the last session.
     pub(super) fn remove_session_from_user(
         &mut self,
         user: UserId,
@@ -286,18 +289,18 @@ fn is_well_formed(open: &OpenSession) -> bool {
     has_prefix && is_valid_real_name(&open.real_name) && open.shards > 0
 }
 
-/// Issues the resume token `new`, and keeps `presented` valid until the client is known to have received
-/// `new`.
+/// Makes `new` the session's resume token, and keeps `presented` (the token that the client just used) as a
+/// fallback.
 ///
-/// Any other token of the session becomes invalid. If the client presented the previous token, the latest
-/// token never reached it and is replaced.
+/// The fallback stays valid until the client confirms that it has received `new`. Any other token becomes
+/// invalid, including a token that was issued earlier but never reached the client.
 fn rotate_token(session: &mut Session, presented: Token, new: Token) {
     session.previous_token = Some(presented);
     session.token = Some(new);
 }
 
-/// Returns whether an `Expire` command is outdated, because the session has been resumed since or is still
-/// connected.
+/// Returns whether a command to expire `session` is outdated. This is the case if the session is connected,
+/// or has been resumed since `generation`.
 fn expiry_is_stale(session: &Session, generation: Generation) -> bool {
     #[cfg(feature = "mutations")]
     if crate::known_bugs::is_active(crate::known_bugs::Mutation::StaleExpiry) {

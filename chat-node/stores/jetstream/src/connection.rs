@@ -47,10 +47,11 @@ pub(crate) struct Connection {
     pub(crate) request_timeout: Duration,
     /// Hosts and ports of the configured servers, for use in log and error messages.
     pub(crate) address: String,
-    /// Whether the URL declares that the servers fsync every message (`sync_interval=always`).
+    /// Whether the connection URL contains `sync_interval=always`, which states that the servers fsync every
+    /// message.
     pub(crate) flushes_always: bool,
-    /// Version of the URL and CA files that this connection was opened with. The connection is outdated once
-    /// those files change.
+    /// Version of the configuration (the URL file and the CA file) when this connection was opened. Used to
+    /// detect that the connection is outdated.
     pub(crate) config_epoch: u64,
     _runtime: ClientRuntime,
 }
@@ -58,7 +59,8 @@ pub(crate) struct Connection {
 #[derive(Clone, Debug, Default)]
 struct ConnectionStatus {
     is_closed: bool,
-    /// Number of times that the stream has had to be verified again, for example after a request timed out.
+    /// Incremented whenever the stream must be checked again for lost entries, for example after a request
+    /// timed out.
     invalidation_count: u64,
     /// The latest permission error that the server reported.
     permission_error: Option<String>,
@@ -142,14 +144,17 @@ impl Connection {
         self.status.borrow().invalidation_count
     }
 
-    /// Requests that the stream be checked for lost entries before the next append, because its leader may
-    /// have changed.
+    /// Marks the stream as unverified, so that it is checked for lost entries before the next append. Called
+    /// when the stream's leader may have changed.
     pub(crate) fn invalidate_verification(&self) {
         self.status.send_modify(|condition| condition.invalidation_count += 1);
     }
 
-    /// Waits until [`Self::invalidate_verification`] is called again or the connection is closed.
-    /// `known_count` is the invalidation count that the caller last saw.
+    /// Waits until the stream must be verified again (see [`Self::invalidate_verification`]) or the
+    /// connection is closed.
+    ///
+    /// `known_count` is the invalidation count that the caller last saw. Returns immediately if the count has
+    /// already changed.
     pub(crate) async fn wait_for_invalidation(&self, known_count: u64) {
         let mut condition = self.status.subscribe();
         // This cannot fail, because `self` owns the sender.
@@ -216,8 +221,8 @@ impl Connection {
 
     /// Sends an idempotent request, resending it periodically until a response arrives.
     ///
-    /// The leader that received an earlier attempt may have failed, while its successor can respond
-    /// immediately.
+    /// Resending avoids waiting for a timeout if the stream's leader has failed and a new leader is already
+    /// available.
     pub(crate) async fn request_hedged(&self, subject: &str, payload: Bytes) -> Result<Message, ApiError> {
         run_hedged(|| self.request(subject, None, payload.clone())).await
     }

@@ -38,8 +38,9 @@ pub struct JetStreamStore {
     pub(crate) uploads: UploadTracker,
 }
 
-/// Maximum number of attempts to load the snapshots and the entries after them when other chat nodes replace
-/// both concurrently.
+/// Maximum number of attempts to load the snapshots and the log entries after them.
+///
+/// An attempt fails if another chat node replaces a snapshot at the same time.
 const MAX_LOAD_ATTEMPTS: usize = 5;
 
 /// Maximum number of entries that are fetched concurrently.
@@ -70,8 +71,8 @@ impl JetStreamStore {
     }
 }
 
-/// Loads each shard's snapshot and indexes the entries after it. Returns `None` if another chat node replaced
-/// a snapshot concurrently.
+/// Loads each shard's snapshot and the range of log indexes after it. Returns `None` if another chat node
+/// replaced a snapshot concurrently.
 async fn load_snapshots_and_extents(
     connections: &Connections,
     connection: &Connection,

@@ -44,13 +44,15 @@ pub struct PostgresStore {
     pub(crate) started_at: Instant,
     /// Whether the database has rejected an append for lack of space, and no space has been freed since.
     pub(crate) is_full: AtomicBool,
-    /// The index and timestamp of each shard's last entry, as of the latest call to `extents`. A reader that
-    /// starts at such an entry verifies that the database still holds it.
+    /// The index and timestamp of each shard's last log entry, as last read from the database.
+    ///
+    /// A reader that starts at one of these entries checks that the database has not lost it.
     last_entries: Mutex<Vec<ReadCursor>>,
 }
 
-/// Maximum number of attempts to load the snapshots and the log range that follows them. Other nodes may
-/// replace both concurrently.
+/// Maximum number of attempts to load the snapshots and the log entries after them.
+///
+/// An attempt fails if another node saves a new snapshot and compacts the log at the same time.
 const MAX_OPEN_ATTEMPTS: usize = 5;
 
 impl PostgresStore {
@@ -89,10 +91,10 @@ impl PostgresStore {
         )))
     }
 
-    /// Inserts an entry with the statement that matches the table format.
+    /// Inserts a log entry, using the SQL statement for the current schema version.
     ///
-    /// If the format 1 statement fails with a duplicate key, checks whether another node has upgraded the
-    /// tables, and retries with format 2 if so.
+    /// With version 1, a duplicate key error may mean that another node has upgraded the schema. In that
+    /// case, the insert is retried with version 2.
     async fn insert_entry(
         &self,
         connection: &Connection,

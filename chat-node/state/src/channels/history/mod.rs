@@ -46,7 +46,8 @@ use crate::{
     ids::{ChannelId, FeatureLevel, PersonId, Position, UserId, home_shard},
 };
 
-/// The lowest feature level at which messages are stored in segments.
+/// The feature level (log format version) from which messages are stored in segment files instead of in
+/// memory.
 pub const SEGMENTS_SINCE: FeatureLevel = FeatureLevel(5);
 
 /// Upper bound on the bytes that one message counts against the history limit, with text and tags of maximum
@@ -91,8 +92,8 @@ impl History {
         }
     }
 
-    /// Returns the set of users who read a direct conversation from this shard, or `None` if the conversation
-    /// does not exist.
+    /// Returns the users for whom this shard still retains the direct conversation `key`, or `None` if the
+    /// conversation does not exist.
     pub(super) fn owners_mut(&mut self, key: ConversationKey) -> Option<&mut BTreeSet<UserId>> {
         Some(match self {
             Self::Legacy(legacy) => &mut Arc::make_mut(legacy.conversations.get_mut(&key)?).owners,
@@ -107,16 +108,17 @@ impl ChannelShard {
         self.conversation_part(ConversationKey::Channel(channel))
     }
 
-    /// Returns this shard's part of the direct conversation between two accounts or guests. Covers only
-    /// messages sent from feature level 5 on.
+    /// Returns the direct messages between `one` and `other` that this shard stores.
+    ///
+    /// Excludes messages from before the log was upgraded to feature level (format version) 5.
     pub fn history_between(&self, one: PersonId, other: PersonId) -> ConversationPart<'_> {
         self.conversation_part(ConversationKey::between(one, other))
     }
 
-    /// Returns this shard's parts of the direct conversations of an account or guest.
+    /// Returns the direct conversations of `person`, limited to the messages that this shard stores.
     ///
-    /// Each direct message is stored in its recipient's home shard, so a conversation may span several
-    /// shards.
+    /// Each direct message is stored in the shard assigned to its recipient, so a conversation may span
+    /// several shards.
     pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectPart<'_>> {
         let keys = self.indexes.direct_conversations.get(&person).into_iter().flatten();
         keys.flat_map(|key| [Some(*key), self.legacy_copies_key(*key)]).flatten().filter_map(move |key| {
@@ -130,8 +132,10 @@ impl ChannelShard {
         })
     }
 
-    /// Returns the key that selects the messages copied from another shard in a legacy direct conversation.
-    /// Returns `None` if the conversation cannot contain copies.
+    /// Returns the key under which this shard stores copies of the direct messages in conversation `key`.
+    ///
+    /// Only the legacy history format has such copies, whose originals are in the other user's shard. Returns
+    /// `None` if the conversation cannot have any.
     fn legacy_copies_key(&self, key: ConversationKey) -> Option<ConversationKey> {
         let (History::Legacy(_), ConversationKey::Direct(one, other)) = (&self.history, key) else {
             return None;
@@ -154,10 +158,12 @@ impl ChannelShard {
     }
 }
 
-/// Access to the tail: the latest messages, which are still in memory. These methods do not affect how
-/// entries are applied.
+/// Access to the latest messages, which are still in memory (the "tail" of the history).
+///
+/// These methods do not affect the result of applying log entries.
 impl ChannelShard {
-    /// Returns the position up to which this replica reads messages from segments instead of memory.
+    /// Returns the position up to which messages are read from segment files. Later messages are still in
+    /// memory.
     pub fn stored_through(&self) -> Position {
         self.tail.after
     }
@@ -167,14 +173,15 @@ impl ChannelShard {
         self.tail.bytes
     }
 
-    /// Returns the size in bytes of the messages that are not yet stored in a segment, excluding those from
-    /// before the upgrade to feature level 5.
+    /// Returns the size in bytes of the messages that are only in memory and not yet in a segment file.
+    /// Excludes messages that were migrated from the legacy history format.
     pub fn tail_bytes_since_upgrade(&self) -> u64 {
         self.tail.bytes - self.tail.inherited_bytes
     }
 
-    /// Drops the in-memory messages up to position `through`. A durable snapshot must already list the
-    /// segments that contain these messages.
+    /// Frees the in-memory copies of the messages up to position `through`.
+    ///
+    /// The messages must already be stored in segments that are part of a durable snapshot.
     pub fn drop_stored_messages(&mut self, through: Position) {
         let through = through.min(self.position());
         if self.level() >= SEGMENTS_SINCE && through > self.tail.after {
@@ -187,8 +194,8 @@ impl ChannelShard {
 impl ChannelShard {
     /// Appends a message to a conversation and enforces the history limits.
     ///
-    /// `record` must have the conversation's next sequence number. `owners` is used only if the conversation
-    /// has no owners yet.
+    /// `record` must have the conversation's next sequence number. `owners` are the users for whom a direct
+    /// conversation is retained. The argument is ignored if the conversation already has owners.
     pub(super) fn add_to_history(&mut self, key: ConversationKey, record: Record, owners: BTreeSet<UserId>) {
         self.indexes.add_direct_conversation(key);
         let limits = self.legacy_limits();
@@ -244,7 +251,8 @@ impl ChannelShard {
         }
     }
 
-    /// Records that the next event deletes messages whose storage space may be needed immediately.
+    /// Records that the event being applied deletes messages to free storage space. Compaction then reclaims
+    /// that space first.
     pub(super) fn mark_history_space_freed(&mut self) {
         if let History::Summarized(summaries) = &mut self.history {
             summaries.freed_at = self.state.common.next_position();
@@ -280,8 +288,11 @@ impl ChannelShard {
         }
     }
 
-    /// Converts the legacy history to conversation summaries when the log reaches feature level 5. All
-    /// messages stay in memory until they are written to a segment.
+    /// Converts the legacy in-memory history to the segment-based format, which keeps only a summary of each
+    /// conversation.
+    ///
+    /// Called when the log reaches feature level (format version) 5. The messages stay in memory until they
+    /// are written to a segment.
     pub(super) fn migrate_legacy_history(&mut self) {
         let History::Legacy(legacy) = &self.history else { return };
         let mut summaries = Summaries::default();

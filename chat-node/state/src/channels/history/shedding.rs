@@ -7,7 +7,7 @@ use crate::{
     channels::ChannelShard, deletions::HistoryLimits, event::EventKind, ids::Position, outcome::Refusal,
 };
 
-/// Each shedding step removes about `1 / STEP_SIZE_DIVISOR` of a shard's history, but at least
+/// When storage is full, each step deletes about `1 / STEP_SIZE_DIVISOR` of a shard's history, but at least
 /// [`MIN_STEP_BYTES`].
 const STEP_SIZE_DIVISOR: u64 = 16;
 const MIN_STEP_BYTES: u64 = 64 << 10;
@@ -21,7 +21,7 @@ pub struct SheddingStep {
     pub through: Position,
 }
 
-/// The per-conversation history limits that will apply once their grace period ends.
+/// Lowered per-conversation history limits that take effect when their grace period ends.
 #[derive(Clone, Copy)]
 struct PendingLimits {
     oldest_ms: u64,
@@ -36,7 +36,8 @@ struct Excess {
 }
 
 impl PendingLimits {
-    /// Returns the number and size of the messages up to position `through` that these limits would remove.
+    /// Returns the number and size of a conversation's messages that these limits would remove. Only counts
+    /// messages up to position `through`.
     fn excess(self, summary: &Summary, through: Position) -> Excess {
         let too_large = summary.count_oldest_within_bytes(summary.bytes().saturating_sub(self.bytes));
         let too_many = summary.count().saturating_sub(self.messages);
@@ -52,8 +53,10 @@ impl PendingLimits {
 }
 
 impl ChannelShard {
-    /// Returns the next batch of messages to remove to free storage space. Returns `None` unless pending
-    /// lower history limits would remove messages.
+    /// Returns the next batch of messages to delete early when storage is full.
+    ///
+    /// Only messages that exceed lowered history limits qualify, while those limits are still in their grace
+    /// period. Returns `None` if there are no such messages.
     pub fn next_shedding_step(&self) -> Option<SheddingStep> {
         let (wanted, summaries) = self.pending_limits()?;
         let all = summaries.conversations.values();
@@ -91,8 +94,8 @@ impl ChannelShard {
         Ok(EventKind::DeletionsChanged)
     }
 
-    /// Returns the lowered history limits that are in their grace period, with the conversation summaries.
-    /// Returns `None` if no limits are pending.
+    /// Returns the lowered history limits that take effect after the grace period, and the conversation
+    /// summaries that they apply to. Returns `None` if no limits are pending.
     fn pending_limits(&self) -> Option<(PendingLimits, &Summaries)> {
         self.deferred_history_limits()?;
         let History::Summarized(summaries) = &self.history else { return None };

@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Result, bail};
 use clap::Args;
 
-/// Name of the stream, table or subject that holds the lines.
+/// Name of the Valkey stream, PostgreSQL table or NATS subject in which the relay stores its lines.
 const STREAM: &str = "bare";
 
 #[derive(Args)]
@@ -30,13 +30,13 @@ pub(crate) struct Options {
     listen: SocketAddr,
 }
 
-/// A store connection that appends lines.
+/// The writing side of the relay: a connection that appends lines to the store.
 trait Appender {
     /// Appends `lines` in a single request, and blocks until they are stored.
     fn append(&mut self, lines: &[&[u8]]) -> Result<()>;
 }
 
-/// A store connection that receives newly appended lines.
+/// The reading side of the relay: a connection that receives lines as they are appended to the store.
 trait Follower: Send {
     /// Waits for new lines and appends them to `chunk`. May return without having read any.
     fn read(&mut self, chunk: &mut Vec<u8>) -> Result<()>;

@@ -45,14 +45,15 @@ pub(crate) struct Options {
     /// the binary is not found.
     #[arg(long)]
     ngircd: Option<PathBuf>,
-    /// Measure only the servers whose name contains this text. Can be repeated. The bare loop is always
-    /// measured.
+    /// Measure only the servers whose name contains this text. Can be repeated. The baseline server, which
+    /// only copies bytes between sockets, is always measured.
     #[arg(long)]
     only: Vec<String>,
     /// Comma-separated list of the transports to measure.
     #[arg(long, value_delimiter = ',', default_value = "tcp,websocket,tls")]
     transport: Vec<Transport>,
-    /// Comma-separated list of the load models to measure.
+    /// Comma-separated list of the load models to measure: `open` (fixed rate) or `closed` (as fast as
+    /// possible).
     #[arg(long = "loop", value_delimiter = ',', default_value = "open,closed")]
     loops: Vec<LoadModel>,
     /// Number of clients that receive every message.
@@ -92,13 +93,14 @@ impl Transport {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum LoadModel {
-    /// Send messages at a fixed rate.
+    /// Open-loop load: send messages at a fixed rate.
     Open,
-    /// Send messages as fast as the slowest reader receives them.
+    /// Closed-loop load: send messages as fast as the slowest reader receives them.
     Closed,
 }
 
-/// Sampling period for detecting that a server is idle, meaning that it uses less than 10 % of a core.
+/// Interval over which a server's CPU usage is sampled. The server is idle if it uses less than 10 % of a
+/// core in this interval.
 const IDLE_SAMPLE_PERIOD: Duration = Duration::from_millis(10);
 
 struct Row<'a> {
@@ -107,7 +109,11 @@ struct Row<'a> {
     clients: Vec<Client>,
 }
 
-/// The three metrics of one run, in column order. The first metric is also reported relative to the baseline.
+/// The results of one run, in the order of the table's columns.
+///
+/// Under open-loop load, these are the CPU time per delivery, the median latency and the 99th percentile
+/// latency. Under closed-loop load, they are the throughput, the CPU time per delivery and the messages per
+/// read. The first value is also reported relative to the baseline.
 type RunMetrics = [f64; 3];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -134,7 +140,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Returns the name and kind of each server to measure, starting with the bare loop baseline.
+/// Returns the name and kind of each server to measure. The first server is the baseline, which only copies
+/// bytes between sockets.
 fn select_servers(options: &Options) -> Result<Vec<(String, ServerKind)>> {
     let mut all = vec![("bare loop".to_owned(), ServerKind::BareLoop)];
     for (name, program) in [("chat node", Some(&options.chat_node)), ("baseline", options.baseline.as_ref())]
@@ -234,8 +241,8 @@ impl<'a> Row<'a> {
 
     /// Waits until the server is idle, and returns the CPU time that it has used since `before`.
     ///
-    /// Waiting charges deferred work, such as a snapshot, to this server and keeps it from slowing down the
-    /// next run.
+    /// Waiting ensures that deferred work, such as writing a snapshot, is included in this measurement and
+    /// does not slow down the next one.
     fn cpu_time_until_idle(&self, before: &Usage) -> Result<Duration> {
         Deadline::after(PROCESS_TIMEOUT).retry("the server is idle", || {
             let earlier = self.usage()?;

@@ -62,8 +62,9 @@ impl StoreKind {
         }
     }
 
-    /// Starts a server with its default buffer and WAL sizes. The sizes used in tests are too small for
-    /// gigabytes of data.
+    /// Starts a server that is configured for gigabytes of data.
+    ///
+    /// PostgreSQL gets its default buffer and WAL sizes instead of the small sizes that tests use.
     pub(crate) fn start_for_large_dataset(self) -> Box<dyn StoreServer> {
         match self {
             Self::Postgres => Box::new(chat_postgres::test_server::TestServer::start_with(&[

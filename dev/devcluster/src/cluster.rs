@@ -391,7 +391,10 @@ impl Cluster {
         nodes::import_images(self, index)
     }
 
-    /// Boots a machine. If it is already running with the same spec, reverts all injected faults instead.
+    /// Ensures that a simulated machine is running with `spec`.
+    ///
+    /// If it already is, it is only resumed and reconnected, which reverts injected faults. Otherwise, it is
+    /// booted.
     fn ensure_machine_running(&self, lan_pid: i32, spec: &MachineSpec, host_number: u8) -> Result<()> {
         let name = &spec.name;
         if machine::running_pid(&self.cgroups, name).is_some() && machine::was_started_with(spec) {

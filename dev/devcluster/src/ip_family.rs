@@ -69,8 +69,9 @@ impl IpFamily {
         [Ipv4Addr::new(10, 96, 0, 1).into(), Ipv6Addr::new(0xfd89, 0x96, 0, 0, 0, 0, 0, 1).into()]
     }
 
-    /// Returns a machine's IP addresses, one per enabled family. `host_number` is the host part of each
-    /// address.
+    /// Returns the IP addresses of a simulated machine, one per enabled IP family.
+    ///
+    /// `host_number` is the host part of each address, such as the last octet in IPv4.
     pub(crate) fn machine_addresses(self, host_number: u8) -> Vec<IpAddr> {
         self.select_enabled(ipv4_address(host_number).into(), ipv6_address(host_number).into())
     }
@@ -86,9 +87,9 @@ impl IpFamily {
         self.machine_addresses(CONTROL_PLANE_OCTET)[0]
     }
 
-    /// Returns the `ip route add` arguments that route each of `networks` through a gateway.
+    /// Returns the `ip route add` arguments for a route to each of `networks`.
     ///
-    /// `gateway` is the host part of the gateway's IP address.
+    /// `gateway` is the host part of the gateway's IP address, such as the last octet in IPv4.
     pub(crate) fn routes_via(networks: &[impl AsRef<str>], gateway: u8) -> Vec<String> {
         let route = |network: &str| {
             if network.contains(':') {

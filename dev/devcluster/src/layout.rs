@@ -27,7 +27,8 @@ pub(crate) const CONTROL_PLANE_OCTET: u8 = 2;
 pub(crate) const CONTROL_PLANE_ADDRESS: Ipv4Addr = ipv4_address(CONTROL_PLANE_OCTET);
 pub(crate) const API_PORT: u16 = 6443;
 
-/// Name of the machine that contains the cluster's network bridge.
+/// Name of the simulated machine that acts as the cluster's network switch. It hosts the bridge that connects
+/// the other machines.
 pub(crate) const LAN_MACHINE: &str = "lan";
 pub(crate) const CONTROL_PLANE: &str = "control-plane";
 
@@ -60,8 +61,8 @@ pub(crate) fn pki_dir() -> PathBuf {
 
 /// Returns the directory that contains the administrator's kubeconfig.
 ///
-/// The user who started the cluster owns the directory, because kubectl creates a lock file there when it
-/// edits the kubeconfig.
+/// The directory is owned by the user who started the cluster. That user needs write access, because kubectl
+/// creates a lock file next to the kubeconfig when it edits it.
 pub(crate) fn admin_dir() -> PathBuf {
     state_dir().join("admin")
 }

@@ -94,7 +94,7 @@ pub(crate) fn ensure_token_keys() -> Result<()> {
     Ok(())
 }
 
-/// Writes a kubeconfig to `path` that authenticates with the client certificate called `name`.
+/// Writes a kubeconfig to `path` that authenticates with the client certificate `<name>.crt`.
 pub(crate) fn write_kubeconfig(path: &Path, name: &str) -> Result<()> {
     let data = |path: PathBuf| fs::read(path).map(|bytes| STANDARD.encode(bytes));
     let config = json!({

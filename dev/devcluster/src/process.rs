@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs `command` with `input` on its standard input, and returns its standard output.
 ///
-/// Only time in which the process is idle counts towards `timeout`. A busy process may run for up to
+/// `timeout` limits how long the process may be idle. A busy process may run for up to
 /// [`ProgressTimeout::MAX_WAIT`].
 pub(crate) fn run_with_input(command: &mut Command, input: &str, timeout: Duration) -> Result<String> {
     run_with_stderr_lines(command, input, timeout, |_| {})
@@ -80,7 +80,7 @@ pub(crate) fn run(command: &mut Command, timeout: Duration) -> Result<String> {
 
 /// Runs `command` and returns its standard error followed by its standard output.
 ///
-/// If the command fails after writing to standard error, that text is returned instead of an error.
+/// If the command fails, this still returns `Ok` with its standard error, unless that is empty.
 pub(crate) fn run_with_combined_output(command: &mut Command, timeout: Duration) -> Result<String> {
     let mut errors = String::new();
     let output = run_with_stderr_lines(command, "", timeout, |line| errors.extend([line, "\n"]));

@@ -26,7 +26,9 @@ pub(crate) fn write_file(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
     disk.replace(name, bytes.to_vec());
 }
 
-/// Fuzzes the snapshot file decoder, both with the input's own checksum and with a corrected one.
+/// Fuzzes the snapshot file decoder.
+///
+/// The input is decoded both unchanged and with its checksum field set to the correct value.
 pub(crate) fn fuzz_snapshot_file(input: &[u8]) {
     let mut repaired = input.to_vec();
     if let Some(rest) = input.get(20..) {

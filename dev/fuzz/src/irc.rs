@@ -17,8 +17,8 @@ use chat_protocol::{
 
 /// Fuzzes the framing, parsing and writing of IRC lines.
 ///
-/// Framing must not depend on how the stream is split into reads. This is checked for a stream that starts
-/// with an LF, and for a stream without any LF.
+/// Also checks that framing gives the same lines for different read sizes. That check runs on two variants of
+/// the input: one with a leading LF, and one without any LF.
 pub(crate) fn fuzz_lines(input: &[u8]) {
     let after_lf = [b"\n", input].concat();
     let without_lf = input.iter().map(|&byte| if byte == b'\n' { b'\r' } else { byte }).collect();

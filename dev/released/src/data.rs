@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Asserts that the default values in a YAML document are unchanged since every release. New keys are
-/// allowed.
+/// Asserts that no default value has changed since any earlier release. New keys are allowed.
+///
+/// `current` is a YAML document with the current defaults. `sample` is the name of the file that contains
+/// each release's defaults.
 pub fn check_defaults(sample: &str, current: &str) {
     crate::check(sample, current, |released, current| {
         let changes = changed_values(&parse_yaml(released), &parse_yaml(current));
@@ -69,10 +71,11 @@ pub fn incompatible_keys(released: &Value, current: &Value) -> Vec<String> {
     missing
 }
 
-/// Returns a message for each value in a configuration file that the parser ignored or changed.
+/// Checks that parsing a configuration file preserves its values. Returns a message for each value that was
+/// dropped or changed.
 ///
-/// `parsed` is the result of parsing `file` and serializing it again. A value may appear there under a new
-/// key, because the parser may accept the old key as an alias.
+/// `parsed` is the result of parsing `file` and serializing it again. A value that only moved to a new key is
+/// not reported, because the old key may be an alias.
 pub fn lost_config_values(file: &Value, parsed: &Value) -> Vec<String> {
     let known: BTreeSet<_> = leaves(file).into_iter().map(|(path, _)| path).collect();
     let mut renamed: Vec<_> = leaves(parsed)

@@ -10,7 +10,8 @@ pub fn removed_lines(released: &str, current: &str) -> Vec<String> {
 
 /// Compares two lists of `NAME` or `NAME=VALUE` lines, and returns a message for each breaking change.
 ///
-/// A change is breaking if a name was removed, or if its value lost a character or contains a lower number.
+/// Removing a name is a breaking change. So is removing a character from a value, or decreasing a number in
+/// it.
 pub fn breaking_changes(released: &str, current: &str) -> Vec<String> {
     let split = |line: &'_ str| -> (String, String) {
         let (name, value) = line.split_once('=').unwrap_or((line, ""));
@@ -56,9 +57,10 @@ pub fn string_literals(source: &str) -> impl Iterator<Item = &str> {
     lines.flat_map(|line| line.split('"').skip(1).step_by(2))
 }
 
-/// Returns whether `current` contains all characters of `released` in the same order.
+/// Returns whether the value `current` is backward compatible with the value `released`.
 ///
-/// A run of digits is compared as a number, which may be higher in `current`.
+/// `current` must contain all characters of `released` in the same order, and may add others. Numbers in the
+/// value may increase.
 fn is_compatible_value(current: &str, released: &str) -> bool {
     let mut remaining = tokenize(current).into_iter();
     tokenize(released).into_iter().all(|wanted| {

@@ -28,7 +28,8 @@ pub(crate) struct LogHandle {
     pub(crate) snapshots_saved: u64,
 }
 
-/// Returns `defaults` with the batch, buffer and snapshot sizes taken from `plan`.
+/// Returns the log options for a simulation run. The size limits come from `plan`, and most other options
+/// from `defaults`.
 pub(crate) fn log_options(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
     SharedOptions {
         max_append_bytes: plan.append_bytes,
@@ -78,10 +79,11 @@ impl LogHandle {
         self.log.stop();
     }
 
-    /// Starts saving a snapshot of `shard` from the worker's replica, unless a save is already in progress.
+    /// Starts saving a snapshot of the worker's state of `shard`. Does nothing if a save is already in
+    /// progress.
     ///
-    /// Like the real snapshot writer, this allows one save per shard at a time, because the next snapshot
-    /// builds on the result.
+    /// As in production, only one save per shard runs at a time, because each snapshot builds on the previous
+    /// one.
     pub(crate) fn start_snapshot(&mut self, worker: &Worker, shard: ShardId) {
         if !self.saving.contains_key(&shard)
             && let Some(new) = self.history.prepare_snapshot(worker, shard)

@@ -29,17 +29,18 @@ use crate::{
 };
 
 const BACKGROUND_JOBS_INTERVAL_MS: u64 = 1_000;
-/// A worker may apply one extra entry per simulation step for every this many entries in its backlog.
+/// Controls how fast a worker catches up. In one simulation step, it applies up to
+/// `1 + backlog / BACKLOG_PER_EXTRA_ENTRY` log entries.
 const BACKLOG_PER_EXTRA_ENTRY: usize = 4;
 
-/// The reason why a node process stopped without being asked to.
+/// The reason why a node's process exited without a shutdown request.
 pub(crate) enum ExitCause {
-    /// An injected fault on the host stopped the process. The node is restarted.
+    /// The simulation injected a fault, such as a disk failure, that stopped the process. The node is
+    /// restarted.
     Fault,
     /// The node exited on its own, with the given reason. The node is restarted.
     Exited(String),
-    /// The node's binary is too old for the log's feature level. The node is restarted with the current
-    /// version.
+    /// The node's binary is too old to read the log format. The node is restarted with the current binary.
     Outdated,
     /// An invariant was violated, which fails the simulation run.
     Violation(Violation),
@@ -60,8 +61,9 @@ pub(crate) enum LogBackend {
 }
 
 impl LogBackend {
-    /// Classifies a failure to read message history, which stops the node. The failure is a violation unless
-    /// an injected fault explains it.
+    /// Returns the exit cause for a node that failed to read message history.
+    ///
+    /// The error counts as an invariant violation unless an injected fault explains it.
     fn classify_history_error(&self, error: &HistoryError) -> ExitCause {
         match self {
             Self::Disk(host) if host.faulty_disk.is_failure_expected() => ExitCause::Fault,
@@ -90,8 +92,10 @@ impl NodeLog {
         }
     }
 
-    /// Returns the handle of a shared-store or Raft log. Returns `None` for a local log, which the simulation
-    /// drives without an event loop.
+    /// Returns the handle to the log, or `None` if the log is on the local disk.
+    ///
+    /// A local log needs no handle, because the simulation drives it directly instead of through an event
+    /// loop.
     pub(crate) fn handle(&mut self) -> Option<&mut LogHandle> {
         match self {
             Self::Local(_) => None,
@@ -108,14 +112,16 @@ pub(crate) struct Node {
     pub(crate) log: NodeLog,
     background_jobs: BackgroundJobs,
     incarnation: Option<Incarnation>,
-    /// Last log index of each shard when the process started. A node with a local log accepts no clients
-    /// until every worker has reached these indexes.
+    /// Index of the last log entry of each shard when the process started.
+    ///
+    /// If the log is on the local disk, the node accepts clients only after every worker has applied these
+    /// entries.
     log_ends_at_start: BTreeMap<ShardId, Index>,
     /// Whether the node has caught up with the log and is ready to accept clients.
     is_ready: bool,
     pub(crate) draining: bool,
-    /// Whether the node has read log entries that the store has since lost. The node must detect this and
-    /// exit.
+    /// Whether the node has read log entries that the store later lost. Such a node is expected to detect the
+    /// loss and exit.
     pub(crate) has_lost_entries: bool,
     next_background_jobs_ms: u64,
 }
@@ -125,7 +131,7 @@ pub(crate) struct Node {
 pub(crate) enum Work {
     Local(LocalWork),
     Shared(SharedWork),
-    /// Moves the next delivery from the log subscription into the worker's inbox.
+    /// Moves the next message from the log, such as a batch of committed entries, into the worker's inbox.
     ReceiveDelivery {
         worker: usize,
     },
@@ -253,7 +259,7 @@ impl Node {
         !self.draining && !self.has_lost_entries
     }
 
-    /// Returns whether the node is ready and has nothing in flight between its workers and the log.
+    /// Returns whether the node is ready, and neither its workers nor its log have pending work.
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
@@ -270,9 +276,10 @@ impl Node {
         self.incarnation
     }
 
-    /// Records that the store has lost log entries, and returns whether this node had read any of them.
+    /// Notifies the node that the store has lost log entries. Returns whether the node had already read any
+    /// of the lost entries.
     ///
-    /// `reference` must already reflect the log after the loss.
+    /// `reference` must already have been rewound to the state after the loss.
     pub(crate) fn handle_log_loss(&mut self, reference: &ReferenceReplica) -> bool {
         if let NodeLog::Store(store_log) = &self.log {
             self.has_lost_entries |= store_log.has_read_beyond(reference);
@@ -289,8 +296,9 @@ impl Node {
         }
     }
 
-    /// Appends all work that the node can currently perform to `out`, each with its weight for the random
-    /// choice.
+    /// Appends every unit of work that the node can perform now to `out`, as `(weight, work)` pairs.
+    ///
+    /// The simulation uses the weights to choose the next unit at random.
     pub(crate) fn add_possible_work(&self, now_ms: u64, backend: &LogBackend, out: &mut Vec<(u64, Work)>) {
         match (&self.log, backend) {
             (NodeLog::Local(log), _) => {

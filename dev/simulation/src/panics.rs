@@ -6,7 +6,7 @@ use std::{cell::RefCell, panic, sync::Once};
 use crate::violation::{Checker, Violation};
 
 thread_local! {
-    /// Message of the first panic on this thread since the last check.
+    /// Message of the first panic on this thread that has not been reported yet.
     static FIRST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 

@@ -5,18 +5,20 @@ use contract::{config::ConnectionLimits, duration::Span};
 
 use crate::{incidents::Incident, rng::Rng};
 
-/// The kind of room that a run simulates, distinguished by how its log is stored.
+/// The kind of room that a run simulates. The kinds differ in how they store the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoomKind {
     /// A single node that stores the log on its local disk.
     SingleNode,
     /// Several nodes that replicate the log with Raft.
     Replicated,
-    /// A Raft room with more nodes than voters, in which only a shard's voters store its message history.
+    /// Several nodes that replicate the log with Raft, where only some nodes are voters of each shard. Only
+    /// those voters store the shard's message history.
     Split,
-    /// Nodes that share an external store, which never loses acknowledged writes.
+    /// Several nodes that store the log in an external store. The store never loses acknowledged writes.
     Shared,
-    /// Nodes that share an external store, which may lose its latest writes when it restarts.
+    /// Several nodes that store the log in an external store. The store may lose its latest writes when it
+    /// restarts.
     Lossy,
 }
 
@@ -59,49 +61,53 @@ impl RoomKind {
 pub(crate) struct Plan {
     /// Number of chat nodes in the room.
     pub(crate) nodes: usize,
-    /// Number of channel shards, not counting the directory shard.
+    /// Number of shards that store channels. The room has one more shard, which stores users and accounts.
     pub(crate) shards: u16,
     pub(crate) workers: u16,
     pub(crate) clients: usize,
-    /// Whether nodes wait for hints (notifications of new log entries), once the feature level supports them.
+    /// Whether nodes use hints, which are notifications that the log has new entries.
+    ///
+    /// Hints are used only once the room's log format version supports them.
     pub(crate) has_hints: bool,
     /// Whether the run waits for all nodes to be ready before it injects any fault.
     pub(crate) starts_healthy: bool,
     /// Whether some nodes start with an older version of the binary.
     pub(crate) mixes_versions: bool,
-    /// Whether some nodes start with history limits that are far too low, as after a bad configuration merge.
+    /// Whether some nodes start with history retention limits that are far too low, which simulates a
+    /// configuration mistake.
     ///
-    /// No message may be deleted during the grace period that follows such a change.
+    /// The room must not delete any message during the grace period that follows lowering a limit.
     pub(crate) has_bad_merges: bool,
-    /// Whether the run erases messages and changes the history retention limits, with no grace period before
-    /// deletion.
+    /// Whether the run deletes message history, by erasing messages and by changing the retention limits. The
+    /// grace period before a deletion is disabled in such a run.
     pub(crate) has_short_history: bool,
     pub(crate) splits_history: bool,
     /// The scripted failure scenario to run before random fault injection starts, if any.
     pub(crate) incident: Option<Incident>,
-    /// The simulation step before which the clients pause for several seconds, or `None` if they never pause.
+    /// The simulation step at which all clients pause for several seconds, or `None` if they never pause.
     pub(crate) quiet_at: Option<u64>,
     /// Number of simulation steps during which random faults are injected.
     pub(crate) steps: u64,
-    /// Maximum simulated time that passes in one step.
+    /// Maximum simulated time that passes in one step, in milliseconds.
     pub(crate) step_ms: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) resume_window_ms: u64,
-    /// Maximum number of requests per commit to a local log.
+    /// Maximum number of requests that are committed together to a log on the local disk.
     pub(crate) batch: u64,
-    /// Size limit for one append to a shared-store or Raft log, in bytes.
+    /// Maximum size of a single append, in bytes. Applies to logs in an external store and to Raft logs.
     pub(crate) append_bytes: usize,
     pub(crate) subscriber_buffer_bytes: usize,
     pub(crate) snapshot_bytes: u64,
     /// Number of simultaneous node failures that a replicated room is initially configured to tolerate.
     pub(crate) tolerate: u16,
-    /// Maximum latency of a synced disk write.
+    /// Maximum latency of a disk write including its fsync, in milliseconds.
     pub(crate) sync_ms: u64,
-    /// Maximum delay between two steps of background disk work, or `None` if that work completes immediately.
+    /// Maximum delay between two steps of background disk I/O, in milliseconds. If `None`, background I/O
+    /// completes immediately.
     pub(crate) background_step_ms: Option<u64>,
-    /// Maximum network latency between two nodes.
+    /// Maximum network latency between two nodes, in milliseconds.
     pub(crate) latency_ms: u64,
-    /// Length of the time slice for which each Raft process runs before it receives packets from its peers.
+    /// How long each Raft process runs between two deliveries of network packets, in simulated milliseconds.
     pub(crate) turn_ms: u64,
     pub(crate) limits: ConnectionLimits,
     pub(crate) faults: Faults,
@@ -111,18 +117,18 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) crash: u64,
-    /// Rate of power failures, each of which occurs during one of the next disk operations.
+    /// Rate of power failures. The power is cut after a random number of further disk operations.
     pub(crate) power: u64,
     pub(crate) sync_error: u64,
     pub(crate) full_disk: u64,
     pub(crate) corrupt_disk: u64,
-    /// Rate at which a single node's disk is backed up or restored from its backup.
+    /// Rate at which the disk of a single-node room is either backed up or restored from a backup.
     pub(crate) backup: u64,
     /// Rate at which client connections are dropped.
     pub(crate) cut: u64,
     pub(crate) clock: u64,
     pub(crate) stall: u64,
-    /// Rate at which a worker's requests to one shard are temporarily blocked.
+    /// Rate at which a worker's requests to one shard are temporarily delayed.
     pub(crate) block: u64,
     /// Rate at which a node process is temporarily paused.
     pub(crate) pause: u64,
@@ -148,12 +154,14 @@ pub(crate) struct Faults {
     pub(crate) lose_disk: u64,
     /// Rate at which a node transfers leadership of its shards to other nodes.
     pub(crate) transfer_leadership: u64,
-    /// Rate at which the number of tolerated node failures is reconfigured.
+    /// Rate at which the room's fault tolerance (the number of node failures that it must survive) is
+    /// changed.
     pub(crate) change_tolerance: u64,
-    /// Rate at which all messages of a departed user are erased.
+    /// Rate at which all messages of a user who has left the room are erased.
     pub(crate) erase: u64,
-    /// Rate at which split history (storing a shard's messages only on its voters) is switched on or off, on
-    /// one node or on all nodes.
+    /// Rate at which split history is switched on or off, either on one node or on all nodes.
+    ///
+    /// With split history, only the Raft voters of a shard store its messages.
     pub(crate) toggle_split: u64,
 }
 

@@ -25,14 +25,16 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Number of log entries between two recorded state hashes, against which other replicas are compared.
+/// Number of log entries after which the reference replica records a hash of its state. The nodes' replicas
+/// are compared with these hashes.
 const STATE_HASH_INTERVAL: u64 = 4;
 
 pub(crate) struct ReferenceReplica {
     lineage: Lineage,
     /// The committed entries of all shards, in the order in which they were applied.
     applied_entries: Vec<(ShardId, Arc<Entry>)>,
-    /// Messages that were committed and later lost, each identified by the first word of its text.
+    /// Messages that were committed but later lost from the log. Each message is identified by its first
+    /// word.
     lost_messages: BTreeSet<String>,
     loss_count: u64,
     pub(crate) directory: Directory,
@@ -42,7 +44,7 @@ pub(crate) struct ReferenceReplica {
     entries: BTreeMap<ShardId, Vec<Arc<Entry>>>,
     events: BTreeMap<ShardId, Vec<Arc<Event>>>,
     state_hashes: BTreeMap<(ShardId, Index), u64>,
-    /// The shards and positions at which each message was stored, keyed by the first word of its text.
+    /// The shard and position of each stored copy of a message, keyed by the message's first word.
     message_locations: BTreeMap<String, Vec<(ShardId, Position)>>,
     positions_by_message_id: BTreeMap<(ShardId, SessionId, u64), Position>,
     /// Sequence number of the latest message in each channel.
@@ -101,7 +103,8 @@ impl ReferenceReplica {
         self.events(shard).get(usize::try_from(position.0.checked_sub(1)?).ok()?)
     }
 
-    /// Returns every shard and position at which the message with this text is stored.
+    /// Returns the shard and position of each stored copy of a message. Messages are identified by the first
+    /// word of `text`.
     pub(crate) fn find_message(&self, text: &str) -> &[(ShardId, Position)] {
         self.message_locations.get(first_word(text)).map_or(&[], Vec::as_slice)
     }
@@ -116,15 +119,15 @@ impl ReferenceReplica {
         username.strip_prefix("~c")?.split('l').next()?.parse().ok()
     }
 
-    /// Returns whether `user` was created as a mailbox, which receives direct messages for an offline
-    /// account.
+    /// Returns whether `user` is a mailbox: a placeholder user that receives direct messages for an account
+    /// whose owner is offline.
     pub(crate) fn is_mailbox(&self, user: UserId) -> bool {
         let opened = self.event(ShardId::DIRECTORY, Position(user.0));
         opened.is_some_and(|event| event.kind == EventKind::MailboxOpened { user })
     }
 
-    /// Returns whether the user was disconnected because a connection signed in to the nick's account took
-    /// over the nick.
+    /// Returns whether the user was disconnected because the registered owner of the nick signed in and
+    /// reclaimed it.
     pub(crate) fn has_lost_nick_to_owner(&self, username: &str) -> bool {
         self.events(ShardId::DIRECTORY).iter().any(|event| {
             matches!(&event.kind, EventKind::Closing { user, reason, .. }
@@ -132,10 +135,11 @@ impl ReferenceReplica {
         })
     }
 
-    /// Returns the time from when the room declared the user's node dead until the user was removed.
+    /// Returns how long a user stayed in the room after their node was declared dead, in milliseconds.
     ///
-    /// Returns `None` if the user has not been removed, or if its session did not end on a dead node. The
-    /// client of a partitioned node may have stayed connected for part of this time.
+    /// The client of a partitioned node may have stayed connected for part of this time.
+    ///
+    /// Returns `None` if the user has not been removed, or was not on a dead node when the session ended.
     pub(crate) fn ms_from_node_loss_to_removal(&self, username: &str) -> Option<u64> {
         let (user, mut events) = (self.user(username)?, self.events(ShardId::DIRECTORY).iter().rev());
         let (sessions, ended_ms) = events.find_map(|event| match &event.kind {
@@ -154,7 +158,8 @@ impl ReferenceReplica {
         matches!(last.kind, EventKind::NodeDropped { .. }).then(|| ended_ms.saturating_sub(last.time_ms))
     }
 
-    /// Returns whether the user has been removed from every shard and its nick has been released.
+    /// Returns whether the user's removal is complete: no shard contains the user, and the nick is available
+    /// again.
     pub(crate) fn is_released(&self, user: UserId) -> bool {
         self.released.contains(&user)
     }

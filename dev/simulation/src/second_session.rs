@@ -14,12 +14,13 @@ const LAPTOP: usize = 0;
 const PHONE: usize = 1;
 const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 
-/// One step of the scripted conversation between a user's two sessions.
+/// One step of a test script in which a user has two sessions: one session sends IRC lines, and a session
+/// must then receive an expected text.
 struct Exchange {
     sender: usize,
     lines: &'static str,
     reader: usize,
-    /// Text that the output of the `reader` session must contain after `lines` are sent.
+    /// Text that the receiving session must receive in this step.
     expected: &'static str,
 }
 

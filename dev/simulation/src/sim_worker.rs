@@ -22,14 +22,17 @@ const TICK_MS: u64 = 100;
 pub(crate) struct SimWorker {
     pub(crate) worker: Worker,
     pub(crate) segments: Arc<SegmentStore>,
-    /// The worker's subscription to a shared-store or Raft log. `None` if the log is local.
+    /// The subscription through which the worker receives committed log entries. `None` if the log is on the
+    /// local disk.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) inbox: BTreeMap<ShardId, VecDeque<InboxItem>>,
     pub(crate) read_only: VecDeque<Option<RejectReason>>,
     outgoing: VecDeque<(ShardId, Request)>,
-    /// Pending history queries. Each query holds back later output on its connection until it completes.
+    /// Pending queries for message history. Later output to the querying client is delayed until its query
+    /// completes.
     history_jobs: Vec<HistoryJob>,
-    /// For each blocked shard, the time until which this worker's requests are withheld from the log.
+    /// Injected delays, by shard. The worker's requests to a shard are not submitted to the log until the
+    /// given time.
     blocked_until_ms: BTreeMap<ShardId, u64>,
     pub(crate) next_tick_ms: u64,
     /// Time until which the worker's thread is stalled and does no work.
@@ -73,10 +76,10 @@ impl SimWorker {
         self.collect_requests();
     }
 
-    /// Runs the pending history queries, then lets the worker free the messages that are already stored in
-    /// segments.
+    /// Runs the pending queries for message history. Then notifies the worker which messages are already in
+    /// storage, so that it can drop them from memory.
     ///
-    /// A query error is returned unless `is_expected` returns `true` for it.
+    /// Query errors for which `is_expected` returns `true` do not cause this method to fail.
     pub(crate) fn process_history(
         &mut self,
         now: Now,
@@ -103,13 +106,14 @@ impl SimWorker {
         self.inbox.entry(shard).or_default().push_back(item);
     }
 
-    /// Returns whether the log subscription has a pending delivery for this worker.
+    /// Returns whether a message from the log is waiting for this worker.
     pub(crate) fn has_delivery(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.is_empty())
     }
 
-    /// Moves the next delivery from the log subscription into the worker's queues. If the delivery is a
-    /// snapshot request, returns the shard to snapshot.
+    /// Moves the next message from the log into the worker's queues.
+    ///
+    /// If the message requests a snapshot, returns the ID of the shard that needs it.
     pub(crate) fn receive_delivery(&mut self) -> Option<ShardId> {
         match self.subscriber.as_mut()?.try_next()? {
             Delivery::Committed(batch) => {
@@ -145,7 +149,7 @@ impl SimWorker {
             && ends.iter().all(|(shard, end)| self.applied_index(*shard) >= *end)
     }
 
-    /// Withholds this worker's requests for `shard` from the log until `until_ms`.
+    /// Simulates a delay by not submitting this worker's requests for `shard` to the log until `until_ms`.
     pub(crate) fn block_shard(&mut self, shard: ShardId, until_ms: u64) {
         self.blocked_until_ms.insert(shard, until_ms);
     }
@@ -167,8 +171,9 @@ impl SimWorker {
         self.blocked_until_ms.get(&shard).is_none_or(|until| *until <= now_ms)
     }
 
-    /// Removes and returns the pending requests for all shards that are not blocked. The order within each
-    /// shard is preserved.
+    /// Removes the pending log requests and returns them in order, grouped by shard.
+    ///
+    /// Requests to a shard that is blocked by an injected fault stay in the queue.
     pub(crate) fn take_outgoing(&mut self, now_ms: u64) -> BTreeMap<ShardId, Vec<Request>> {
         let outgoing = std::mem::take(&mut self.outgoing);
         let (taken, left): (Vec<_>, Vec<_>) =

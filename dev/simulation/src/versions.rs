@@ -18,11 +18,12 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// The feature levels of the older versions that a simulated node may run.
+/// The feature levels (log format versions) of the older releases that a simulated node may run.
 const OLDER_FEATURE_LEVELS: [FeatureLevel; 4] =
     [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
 
-/// The version of a node's binary, represented by the highest feature level that it supports.
+/// The version of a node's binary, represented by the highest feature level (log format version) that it
+/// supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BinaryVersion {
     pub(crate) level: FeatureLevel,
@@ -33,16 +34,16 @@ impl BinaryVersion {
         Self { level: if rng.one_in(2) { *rng.pick(&OLDER_FEATURE_LEVELS) } else { FeatureLevel::SUPPORTED } }
     }
 
-    /// Randomly returns either this version or the current version. This simulates an administrator upgrading
-    /// a node while it is down.
+    /// Simulates an administrator who may upgrade a node while it is down. Randomly returns either `self` or
+    /// [`Self::CURRENT`].
     pub(crate) fn maybe_upgraded(self, rng: &mut Rng) -> Self {
         if self == Self::CURRENT || rng.one_in(3) { Self::CURRENT } else { self }
     }
 
     pub(crate) const CURRENT: Self = Self { level: FeatureLevel::SUPPORTED };
 
-    /// Returns an error if any shard of the worker's replica has a higher feature level than this version
-    /// supports.
+    /// Checks that this version supports the feature level (log format version) of each of the worker's
+    /// shards. Returns [`ExitCause::Outdated`] if it does not.
     pub(crate) fn check_supports(self, worker: &Worker) -> Result<(), ExitCause> {
         let levels = worker.channels().iter().map(ChannelShard::level).chain([worker.directory().level()]);
         if levels.max() > Some(self.level) { Err(ExitCause::Outdated) } else { Ok(()) }
@@ -50,13 +51,13 @@ impl BinaryVersion {
 }
 
 impl ReferenceReplica {
-    /// Returns the lowest feature level of any shard.
+    /// Returns the lowest feature level (log format version) among all shards.
     pub(crate) fn lowest_level(&self) -> FeatureLevel {
         let levels = self.channels.iter().map(ChannelShard::level);
         levels.fold(self.directory.level(), FeatureLevel::min)
     }
 
-    /// Checks that every registered node supports the highest feature level of any shard.
+    /// Checks that every registered node supports the feature level (log format version) of every shard.
     pub(crate) fn check_feature_levels(&self) -> Result<(), Violation> {
         let levels = self.channels.iter().map(ChannelShard::level).chain([self.directory.level()]);
         let highest = levels.max().unwrap_or_default();
@@ -73,7 +74,7 @@ impl ReferenceReplica {
     }
 }
 
-/// Returns the lowest feature level at which the log may contain `proposal`.
+/// Returns the minimum feature level (log format version) that is required to append `proposal` to the log.
 pub(crate) fn required_feature_level(proposal: &Proposal) -> FeatureLevel {
     match &proposal.command {
         Command::Channel(ChannelCommand::Mode { changes, .. }) => {

@@ -12,9 +12,9 @@ use crate::{
 /// Target triple of the binaries that run in the development cluster.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// Git commit of version 0.3.0, to which the `--full bad-week` tests roll a cluster back.
+/// Git commit of release 0.3.0, which is the target of the rollback in `cargo xtask test --full bad-week`.
 ///
-/// This must be the latest release that has both a lower log feature level and an older CRD than the current
+/// This must be the latest release in which both the log format and the CRD are older than in the current
 /// sources.
 const ROLLBACK_RELEASE: &str = "b13d451";
 
@@ -26,7 +26,8 @@ pub(crate) fn debug_binaries(names: &[&str]) -> Result<()> {
     cargo.args(names.iter().flat_map(|program| ["--bin", program])).run()
 }
 
-/// Builds all binaries and tests of the workspace. Reuses the dependencies compiled by [`debug_binaries`].
+/// Builds all binaries and tests of the workspace with the `dev` profile. Reuses the dependencies compiled by
+/// [`debug_binaries`].
 pub(crate) fn debug_with_tests() -> Result<()> {
     Cmd::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
 }
@@ -67,7 +68,9 @@ impl Binaries {
     }
 }
 
-/// Builds the operator at the commit [`ROLLBACK_RELEASE`]. Returns the directory with that commit's sources.
+/// Builds the older operator that the rollback tests use, from the commit [`ROLLBACK_RELEASE`].
+///
+/// Returns the directory into which that commit was extracted.
 pub(crate) fn rollback_release() -> Result<PathBuf> {
     let sources = target_dir().join("last-release");
     let archive = sources.with_extension("tar");
@@ -95,9 +98,9 @@ pub(crate) fn bench() -> Result<PathBuf> {
     Ok(target_dir().join(TARGET).join("release/bench"))
 }
 
-/// Runs the `cargo build` command `build` for `packages`, in release mode and with static linking.
+/// Builds statically linked release binaries of `packages`, which can run in an otherwise empty image.
 ///
-/// Static linking lets the binaries run in an otherwise empty image.
+/// `cargo_build` is the `cargo build` command to which the arguments are added.
 pub(crate) fn static_release(packages: &[&str], build: Cmd) -> Result<()> {
     build
         .args(["--release"])
@@ -116,8 +119,9 @@ pub(crate) struct Images {
     pub(crate) pull_secret: Option<String>,
 }
 
-/// Builds the images and loads them into the development cluster. The store image contains the Valkey or
-/// Redis server that is installed on this host.
+/// Builds the container images and loads them into the development cluster.
+///
+/// The Valkey image is built from the Valkey or Redis binary that is installed on this host.
 pub(crate) fn devcluster_images(devcluster: &PathBuf, binaries: &Binaries) -> Result<Images> {
     let server = requirements::valkey_server()?;
     print_heading("images");

@@ -16,7 +16,7 @@ use crate::{
 /// Names of the storage backends that a stateless room can use.
 pub(crate) const STORES: [&str; 3] = ["valkey", "postgres", "jetstream"];
 
-/// Reason shown to the user when fault injection requests root.
+/// Explains to the user why fault injection needs root privileges.
 const ROOT_PURPOSE: &str = "to inject faults into networks, disks and processes, in namespaces of their own";
 
 /// `unshare` flags for new mount and PID namespaces, so that no mounts or processes are left on the host
@@ -59,8 +59,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// Returns the command that runs the fault injection tests against `store`. The binaries must already be
 /// built.
 ///
-/// If `full` is set, the command runs all scenarios and needs root. Otherwise it only kills the store and
-/// drops connections, which needs no root.
+/// If `full` is set, the command runs all scenarios and requires root. Otherwise, it runs only the scenarios
+/// that work without root: killing the store and dropping connections.
 pub(crate) fn store_faults_command(store: &str, full: bool) -> Cmd {
     let command = ["store-faults", "--store", store];
     if full {

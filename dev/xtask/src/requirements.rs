@@ -46,7 +46,8 @@ pub(crate) const FOR_TESTS: [Requirement; 15] = [
     Requirement::new(&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
 ];
 
-/// The Go toolchain. `devcluster` installs it on demand, and uses it to get a newer version.
+/// The Go toolchain. `devcluster` installs this package on demand, and uses it to download a newer Go version
+/// if necessary.
 pub(crate) const GO: Requirement = Requirement::new(&["go", "/usr/local/go/bin/go"], "golang-go");
 
 /// Possible paths of WeeChat's FIFO plugin, through which the tests send input to WeeChat.
@@ -77,8 +78,8 @@ pub(crate) const FOR_FAULT_INJECTION: [Requirement; 5] = [
 
 /// Possible names of the Valkey or Redis server binary.
 ///
-/// `redis-check-rdb` from `redis-tools` is the same binary as `redis-server`, and selects its mode by the
-/// name that it is invoked with.
+/// `redis-check-rdb`, from the `redis-tools` package, is identical to `redis-server`. It acts as a server
+/// when it is invoked under the server's name.
 const VALKEY_SERVER_NAMES: &[&str] = &["valkey-server", "redis-server", "redis-check-rdb"];
 
 /// Possible names and paths of the PostgreSQL server binary. Debian installs it in a versioned directory
@@ -113,8 +114,8 @@ pub(crate) fn install_missing(needed: &[Requirement]) -> Result<()> {
     }
 }
 
-/// Returns the path of the Valkey or Redis server, and installs it if necessary. The development cluster uses
-/// this binary for its store image.
+/// Installs a Valkey or Redis server if necessary, and returns the path of its binary. The development
+/// cluster's Valkey image is built from this binary.
 pub(crate) fn valkey_server() -> Result<PathBuf> {
     install_missing(&[Requirement::new(VALKEY_SERVER_NAMES, "redis-tools")])?;
     VALKEY_SERVER_NAMES

@@ -26,14 +26,15 @@ thread_local! {
     static COMMAND_TIMEOUT: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// Returns whether this is the background thread of [`run_concurrently`]. The output of background commands
-/// is buffered until they exit.
+/// Returns whether the current thread is the background thread of [`run_concurrently`]. Commands on that
+/// thread buffer their output until they exit.
 pub(crate) fn is_background_thread() -> bool {
     IN_BACKGROUND.get()
 }
 
-/// Returns the timeout for each subprocess that this thread runs. Returns `None` if there is no timeout, for
-/// example because the user chooses the duration.
+/// Returns the timeout for subprocesses that are started by the current thread.
+///
+/// Returns `None` if there is no timeout, such as for a command whose duration the user chooses.
 pub(crate) fn command_timeout() -> Option<Duration> {
     COMMAND_TIMEOUT.get()
 }
@@ -97,9 +98,9 @@ struct FinishedStep {
     has_passed: bool,
 }
 
-/// Runs the steps of a test run and collects their outcomes for the final summary.
+/// Runs test steps and collects their outcomes for the final summary.
 ///
-/// A *check* is a group of steps that the user can rerun with one command.
+/// Steps are grouped into *checks*. The user can rerun a failed check with a single command.
 pub(crate) struct Runner {
     started: Instant,
     finished: Mutex<Vec<FinishedStep>>,
@@ -186,13 +187,14 @@ impl Runner {
         self.skipped.lock().expect("no step panics").insert(format!("{tests}: {reason}"));
     }
 
-    /// Returns whether no tests were skipped.
+    /// Returns `true` if no test was skipped.
     pub(crate) fn has_run_all_tests(&self) -> bool {
         self.skipped.lock().expect("no step panics").is_empty()
     }
 
-    /// Prints the summary of the run and returns `outcome`. If a check failed, appends the command that
-    /// reruns it to the error.
+    /// Prints a summary of all steps and returns `outcome`.
+    ///
+    /// If a check failed, the returned error includes the command that reruns the check.
     pub(crate) fn finish(&self, outcome: Result<()>) -> Result<()> {
         eprintln!("\nSummary (some steps ran concurrently):");
         for FinishedStep { title, duration: took, has_passed } in

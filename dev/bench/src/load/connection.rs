@@ -63,8 +63,8 @@ impl Connection {
 
     /// Registers the socket with `poll` for read and write events.
     ///
-    /// This uses the raw file descriptor because each run creates a new `Poll`, and `mio`'s own socket types
-    /// cannot move between polls.
+    /// The raw file descriptor is registered so that the connection can be reused. Each benchmark run creates
+    /// a new `Poll`, and `mio`'s socket types cannot be moved from one `Poll` to another.
     pub(crate) fn register(&self, poll: &Poll, token: usize) -> io::Result<()> {
         poll.registry().register(
             &mut SourceFd(&self.socket.as_raw_fd()),

@@ -6,8 +6,8 @@ use anyhow::{Result, bail};
 
 use super::{RESPONSE_TIMEOUT, channel_in_shard, closed_loop, connection::Connection, dialect::Dialect};
 
-/// Whether a client requests the IRCv3 `echo-message` capability. The server echoes a message once it is
-/// stored.
+/// Whether a client requests the IRCv3 `echo-message` capability, with which the server sends each message
+/// back to its sender after storing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Echo {
     On,
@@ -61,10 +61,11 @@ pub(super) fn parse_line(line: &str) -> Result<Line> {
     })
 }
 
-/// Measures the throughput and latency of chat nodes with `in_flight` unacknowledged messages.
+/// Measures the throughput and latency of chat nodes under closed-loop load, with `in_flight` messages
+/// awaiting acknowledgement at any time.
 ///
-/// The clients are spread over `nodes`. Each client has its own channel, and the channels are spread over the
-/// shards.
+/// Clients are distributed over `nodes`. Each client sends to its own channel, and the channels are
+/// distributed over all `shards` shards.
 pub(crate) fn measure_closed_loop(
     nodes: &[SocketAddr],
     shards: u16,
@@ -79,8 +80,9 @@ pub(crate) fn measure_closed_loop(
     closed_loop::run(connections, &mut protocol, in_flight)
 }
 
-/// The closed-loop protocol for IRC, which treats a message's echo as its acknowledgement. Holds each
-/// client's channel name.
+/// The IRC implementation of the closed-loop benchmark. Contains the channel name of each client.
+///
+/// A message counts as acknowledged when the server echoes it.
 struct IrcProtocol(Vec<String>);
 
 impl closed_loop::Protocol for IrcProtocol {

@@ -24,8 +24,10 @@ use chat_entry::ids::{ShardId, channel_shard};
 
 /// Length of each generated message's text, in bytes.
 pub(crate) const TEXT_BYTES: usize = 128;
-/// Timeout for a server's response. A message counts as lost if it has not arrived this long after the end of
-/// a run.
+/// Timeout for a server's response.
+///
+/// This is also how long a benchmark waits for outstanding messages after a run, before it counts them as
+/// lost.
 pub(crate) const RESPONSE_TIMEOUT: Duration =
     if cfg!(test) { Duration::from_secs(5) } else { Duration::from_secs(20) };
 

@@ -96,9 +96,9 @@ pub(super) const COMPONENTS: [Component; 8] = [
 /// Directories to search in addition to `PATH`. They contain binaries that users do not run directly.
 const EXTRA_SEARCH_DIRS: [&str; 4] = ["/usr/sbin", "/usr/lib/cni", "/opt/cni/bin", "/usr/libexec/cni"];
 
-/// Returns the file name to search for when looking for a binary.
+/// Returns the name of the executable file that provides `program`.
 ///
-/// For `pause`, this is `catatonit`, which can serve as a replacement.
+/// This is `program` itself, except that `catatonit` is used in place of Kubernetes' `pause` binary.
 fn executable_name(program: &str) -> &str {
     if program == "pause" { "catatonit" } else { program }
 }

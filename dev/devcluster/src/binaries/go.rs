@@ -50,10 +50,10 @@ pub(crate) fn ensure_toolchain() -> Result<PathBuf> {
     if version >= MIN_AUTO_DOWNLOAD_VERSION { Ok(go) } else { download_toolchain(&go) }
 }
 
-/// Downloads a newer Go toolchain using the `go` command at the given path. Returns the path of the new `go`
-/// command.
+/// Downloads a newer Go toolchain, and returns the path of its `go` command.
 ///
-/// Toolchains are published as ordinary Go modules, so an old Go can download them.
+/// `go` is the path of the installed, older command. It can do the download because toolchains are published
+/// as ordinary Go modules.
 fn download_toolchain(go: &Path) -> Result<PathBuf> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]

@@ -20,7 +20,8 @@ const ROOM_COUNT: usize = 10;
 const IDLE_PERIOD: Duration = Duration::from_secs(120);
 const NAMESPACE: &str = "numbers";
 
-/// Runs all measurements on a freshly started cluster and returns the results as Markdown.
+/// Measures image sizes, startup times, memory usage and client pauses, and returns the results as Markdown.
+/// Expects a freshly started cluster.
 pub async fn measure(world: &mut World) -> Result<String> {
     let mut page = String::from(
         "## Start and memory\n\nMeasured by `cargo xtask numbers`. Times are wall-clock; memory is the proportional set size (PSS).\n",
@@ -212,8 +213,8 @@ async fn count_idle_writes(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(grown.collect())
 }
 
-/// Returns the API server's write request counters for the resources that the operator writes, by verb and
-/// resource.
+/// Returns the number of write requests that the API server has handled, by verb and resource. Only resource
+/// types that the operator writes are included.
 async fn write_counts(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
     const KINDS: [&str; 8] = [
         "chatrooms",

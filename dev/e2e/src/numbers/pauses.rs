@@ -8,7 +8,8 @@ use clients::{client::SEND_INTERVAL, group::Pause};
 
 use crate::scenarios::{self, OperationPauses, Selection, World};
 
-/// Names of the scenarios that are measured on the stateless room, in the order of [`scenarios::ALL`].
+/// Names of the scenarios during which client pauses are measured in a stateless room. They are listed in the
+/// same order as in [`scenarios::ALL`].
 const STATELESS_SCENARIOS: [&str; 11] = [
     "stateless_room_becomes_ready",
     "scaled_up_and_down",

@@ -12,7 +12,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Manifest of a small ChatExperiment that compares a stateless and a stateful room.
 ///
-/// `FIELD` is a placeholder for the name of a field in `room.node`.
+/// The test replaces the placeholder `FIELD` with a field name before it applies the manifest.
 const COMPARISON_MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment
@@ -91,10 +91,10 @@ pub(super) async fn experiment_compares_rooms(world: &mut World) -> Result<Strin
     Ok(String::new())
 }
 
-/// Manifest of a ChatExperiment that makes a stateless and a stateful room scale up and down.
+/// Manifest of a ChatExperiment that tests autoscaling of a stateless and a stateful room.
 ///
-/// The peak load needs more chat nodes than either room starts with. The load then stays low long enough for
-/// a newly started autoscaler to scale down.
+/// The load first rises above the initial capacity of both rooms, which forces a scale-up. It then stays low
+/// long enough for a newly started autoscaler to scale down.
 const AUTOSCALING_MANIFEST: &str = "
 apiVersion: chatroom.dev/v1alpha1
 kind: ChatExperiment

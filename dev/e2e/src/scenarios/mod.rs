@@ -58,8 +58,8 @@ pub struct Binaries {
     pub store: PathBuf,
     /// Path of the `xtask` binary, which implements the project's development commands.
     pub xtask: PathBuf,
-    /// Directory containing the sources of the latest release, with its operator binary built in
-    /// `target/debug`.
+    /// Source directory of the older release that the rollback test uses. Its operator binary must already be
+    /// built in `target/debug`.
     pub last_release: Option<PathBuf>,
 }
 
@@ -72,8 +72,8 @@ pub struct World {
     pub operator_image: String,
     pub node_image: String,
     pub store_image: String,
-    /// Gaps between acknowledgements that clients have observed so far, for each operation on a multi-node
-    /// room.
+    /// The pauses in message acknowledgements that clients observed, for each operation (such as a rollout)
+    /// that has run on a multi-node room.
     pub pauses: Vec<OperationPauses>,
     /// The multi-node room that the scenarios currently test.
     pub multi_node_room: MultiNodeRoom,
@@ -109,7 +109,8 @@ impl World {
 
 macro_rules! scenarios {
     ($($track:ident {$($module:ident::$name:ident [$($flag:ident)*] $description:literal,)*})*) => {
-        /// All scenarios, in execution order within each track.
+        /// All scenarios. Scenarios in the same track (a group that runs sequentially) are listed in
+        /// execution order.
         pub const ALL: &[Scenario] = &[$($(Scenario {
             name: stringify!($name),
             description: $description,

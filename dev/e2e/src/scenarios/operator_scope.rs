@@ -226,10 +226,10 @@ async fn render_with_kustomize(
     render("manifests", &[], namespace).await
 }
 
-/// Installs the single-namespace manifest, and checks that the operator cannot create Deployments in other
-/// namespaces.
+/// Installs the operator from the single-namespace manifest, and checks that it cannot create Deployments in
+/// other namespaces.
 ///
-/// This runs after [`kustomize_sets_the_namespace`] and removes the operator installed there.
+/// This first removes the operator that the preceding scenario, [`kustomize_sets_the_namespace`], installed.
 pub(super) async fn plain_manifest_keeps_rooms_apart(world: &mut World) -> Result<String> {
     const ROOM_NAMESPACE: &str = "chatrooms";
     let cluster = &world.cluster;

@@ -23,7 +23,8 @@ const NAMESPACE: &str = "day";
 const RESTORE_NAMESPACE: &str = "day-restored";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Deploys the room's Helm chart with the given channels, adding this scenario's common settings to `values`.
+/// Deploys the room's Helm chart with `channels` and the Helm `values`. Settings that all rooms in this
+/// scenario share are added to `values`.
 async fn deploy(room: Room<'_>, channels: &[&str], mut values: Value) -> Result<()> {
     let channels: Vec<_> = channels.iter().map(|name| json!({"name": name})).collect();
     values["chat"] = json!({"channels": channels, "history": {"maxMessages": 100_000}});

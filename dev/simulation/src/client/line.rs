@@ -10,7 +10,9 @@ pub(crate) struct Line {
     pub(crate) params: Vec<String>,
 }
 
-/// A parsed `msgid` tag of the form `shard.lineage-position`, which locates an event in the log.
+/// A parsed `msgid` tag, which identifies an event in the log.
+///
+/// The format is `shard.lineage-position`. The lineage is the generation number of the shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Msgid {
     pub(crate) text: String,
@@ -81,7 +83,8 @@ impl Msgid {
     }
 }
 
-/// Parses a stream name of the form `shard.lineage` into its two numbers. Invalid parts become 0.
+/// Parses a string of the form `shard.lineage` into a shard number and a log generation number. A part that
+/// is not a valid number is returned as 0.
 pub(crate) fn parse_stream_name(stream: &str) -> (u16, u32) {
     let (shard, lineage) = stream.split_once('.').unwrap_or_default();
     (shard.parse().unwrap_or_default(), lineage.parse().unwrap_or_default())

@@ -35,8 +35,10 @@ impl Cluster {
         Some((leader, others.map(|(slot, _)| *slot).collect()))
     }
 
-    /// Returns whether the nodes on the given hosts form a quorum of `shard` in every membership that any of
-    /// them knows.
+    /// Returns whether the nodes with the host indexes `slots` form a Raft quorum for `shard`.
+    ///
+    /// The nodes may disagree about the shard's membership. They must form a quorum in each node's view of
+    /// it.
     pub(crate) fn is_quorum(&self, slots: &[usize], shard: ShardId) -> bool {
         let nodes: Vec<_> = slots.iter().filter_map(|slot| self.node(*slot)).collect();
         let members = nodes.iter().map(|node| node.me.0).collect();
@@ -48,10 +50,11 @@ impl Cluster {
         !known.is_empty() && known.iter().all(|membership| is_quorum(&members, membership))
     }
 
-    /// Returns whether the node on host `slot` has caught up with the node on host `other` in every shard.
+    /// Returns whether one node has caught up with another in every shard. `slot` and `other` are their host
+    /// indexes.
     ///
-    /// It must have applied everything that the other node has applied, and an entry from that node's current
-    /// term.
+    /// The first node must have applied every entry that `other` has applied. It must also have applied an
+    /// entry from the current Raft term of `other`.
     pub(crate) fn has_caught_up_with(&self, slot: usize, other: usize) -> bool {
         let (Some(node), Some(other)) = (self.node(slot), self.node(other)) else { return false };
         node.groups.iter().zip(&other.groups).all(|(group, other)| {
@@ -60,15 +63,18 @@ impl Cluster {
         })
     }
 
-    /// Returns whether the leader has purged log entries that the node on host `slot` is missing.
+    /// Returns whether a follower needs a snapshot because the leader has purged log entries that it lacks.
+    ///
+    /// `slot` and `leader` are the host indexes of the follower and the leader.
     pub(crate) fn needs_snapshot(&self, slot: usize, leader: usize, shard: ShardId) -> bool {
         let metrics = |slot| Some(self.node(slot)?.group(shard)?.metrics());
         let both = metrics(slot).zip(metrics(leader));
         both.is_some_and(|(own, leader)| own.last_log_index < leader.purged.map(|purged| purged.index))
     }
 
-    /// Asks the node on host `slot` to append an empty entry to `shard`. On success, the shard ID is sent to
-    /// `acknowledged`.
+    /// Starts appending an empty entry to `shard`, through the node with the host index `slot`.
+    ///
+    /// If the append succeeds, the shard ID is sent on the `acknowledged` channel.
     pub(crate) fn append_empty(&self, slot: usize, shard: ShardId, acknowledged: mpsc::Sender<ShardId>) {
         let Some(process) = &self.hosts[slot].process else { return };
         process.spawn_command(move |control| async move {

@@ -25,9 +25,9 @@ struct CommittedEntry {
 }
 
 pub(crate) struct RaftChecker {
-    /// Index of the last checked entry, indexed by host and then by shard ID.
+    /// Log index of the last entry that was checked, for each host (outer vector) and shard (inner vector).
     last_checked: Vec<Vec<Index>>,
-    /// The host that was the leader, for each shard and term.
+    /// Host index of the leader of each shard and Raft term.
     leaders: BTreeMap<(ShardId, u64), usize>,
     /// The latest entry that any node has applied, indexed by shard ID.
     last_committed: Vec<CommittedEntry>,
@@ -43,7 +43,8 @@ impl RaftChecker {
         }
     }
 
-    /// Resets the record of applied entries for the node on host `slot`, which is restarting from its disk.
+    /// Resets the index of the last checked entry for a node that restarts from its disk. `slot` is the
+    /// node's host index.
     pub(crate) fn reset_node(&mut self, slot: usize) {
         self.last_checked[slot].fill(Index(0));
     }
@@ -55,9 +56,9 @@ impl RaftChecker {
             .all(|(seen, shard)| *seen == reference.last_index(shard))
     }
 
-    /// Checks the node's newly applied entries and its leadership.
+    /// Checks Raft's safety properties for a node's newly applied entries and for the shards that it leads.
     ///
-    /// Returns the shards in which this node was the first to apply a new entry.
+    /// Returns the shards in which the node applied an entry that no other node had applied yet.
     pub(crate) fn check_node(
         &mut self,
         slot: usize,

@@ -24,7 +24,7 @@ struct SimReplicas {
     link: PeerAccess,
 }
 
-/// A host's access to the snapshot stores of other hosts, subject to network partitions.
+/// Lets a simulated host read snapshots from other hosts, unless a network partition separates them.
 #[derive(Clone)]
 struct PeerAccess {
     slot: usize,
@@ -63,8 +63,10 @@ impl Replicas for SimReplicas {
 }
 
 impl Peer {
-    /// Calls `read` on the peer's snapshot store if the peer is reachable. Every error becomes
-    /// `ChunkError::Unavailable`, as it would over the real network.
+    /// Simulates a remote read by calling `read` on the peer's snapshot store.
+    ///
+    /// Returns `ChunkError::Unavailable` if the peer is unreachable or `read` fails, as the real network
+    /// client does.
     fn read_remote<T>(
         &self,
         read: impl FnOnce(&SnapshotStore) -> Result<T, ChunkError>,

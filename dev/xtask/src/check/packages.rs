@@ -65,7 +65,10 @@ const RUST_TEST_GROUPS: [TestGroup; 7] = [
 const FULL_DISK_TESTS: &str = "binary(server) & test(/^disk::/)";
 const MEMORY_LIMIT_TESTS: &str = "binary(server) & test(/^memory::/)";
 
-/// Prompts for the sudo password if a package must be installed, before other output can hide the prompt.
+/// Prompts for the sudo password if any package has to be installed.
+///
+/// Call this early, so that other output does not hide the prompt. If `full` is set, the packages for
+/// `--full` are included.
 pub(super) fn request_root_if_needed(full: bool) {
     let missing = missing_packages(full);
     if !missing.is_empty() {
@@ -74,8 +77,9 @@ pub(super) fn request_root_if_needed(full: bool) {
     }
 }
 
-/// Installs the missing system packages. If root is unavailable, adds the installation command to the summary
-/// instead.
+/// Installs the missing system packages. If `full` is set, includes the packages for `--full`.
+///
+/// Without root, nothing is installed, and the test summary shows the installation command instead.
 pub(super) fn install(runner: &Runner, full: bool) -> Result<()> {
     let missing = missing_packages(full).join(" ");
     if missing.is_empty() {
@@ -88,8 +92,9 @@ pub(super) fn install(runner: &Runner, full: bool) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether `packages` are installed, or can be installed because root is available. If not, records
-/// `tests` as skipped.
+/// Returns whether `packages` are installed or can be installed, which requires root.
+///
+/// If not, records the tests as skipped. `tests` is their description in the summary.
 pub(super) fn require_packages(runner: &Runner, tests: &str, packages: &[&str]) -> bool {
     let mut missing = missing_packages(true);
     // With root, `devcluster` installs Go on demand, possibly outside `PATH`.
@@ -111,8 +116,8 @@ pub(super) fn run_or_skip(
     if require_packages(runner, title, packages) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
-/// Returns the cargo-nextest `filterset` without the tests whose system packages are missing. Records those
-/// tests as skipped.
+/// Removes the tests that need missing system packages from the cargo-nextest `filterset`, and returns the
+/// new filterset. The removed tests are recorded as skipped.
 pub(super) fn without_missing_packages(runner: &Runner, filterset: &str) -> String {
     let mut remaining = format!("({filterset})");
     for group in &RUST_TEST_GROUPS {
@@ -123,8 +128,8 @@ pub(super) fn without_missing_packages(runner: &Runner, filterset: &str) -> Stri
     remaining
 }
 
-/// Returns the cargo-nextest `filterset` without the tests that need privileges this user does not have.
-/// Records those tests as skipped.
+/// Removes the tests that need unavailable privileges from the cargo-nextest `filterset`, and returns the new
+/// filterset. The removed tests are recorded as skipped.
 pub(super) fn without_missing_privileges(runner: &Runner, filterset: &str) -> String {
     let privileged = [
         (FULL_DISK_TESTS, require_mount_namespace(runner)),
@@ -157,8 +162,9 @@ fn require_memory_cgroup(runner: &Runner) -> bool {
     may_limit
 }
 
-/// Returns the Debian package that provides the server for `store`. For JetStream this is Go, which compiles
-/// the server.
+/// Returns the Debian package that is needed to run a server for `store`.
+///
+/// For JetStream, this is the Go package, because nats-server is compiled from source.
 pub(super) fn package_for_store(store: &str) -> &'static str {
     match store {
         "valkey" => "redis-tools",

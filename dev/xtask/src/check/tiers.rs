@@ -60,7 +60,7 @@ impl Check {
 
 /// The selection of checks and tests that `cargo xtask test` runs.
 pub(super) enum Tier {
-    /// The lints and fast tests that are affected by the given changes.
+    /// Only the lints and fast tests that are affected by the given changes to the source tree.
     Changed(Changes),
     /// The checks that `cargo xtask test` runs by default.
     Standard,
@@ -114,8 +114,8 @@ impl Tier {
 
     /// Returns the command-line arguments that select this tier's cluster tests.
     ///
-    /// The extended tier also runs the standard tier's tests, because later tests reuse the rooms that those
-    /// create.
+    /// The extended tier includes the standard tier's tests, because its own tests reuse the rooms that the
+    /// standard tests create.
     fn cluster_arguments(&self) -> Vec<&str> {
         match self {
             Self::Extended => Vec::new(),
@@ -195,8 +195,9 @@ impl TierRun<'_> {
         if self.tier.needs_nats_server() { tools.with_nats_server(self.runner) } else { Ok(tools) }
     }
 
-    /// Runs the browser, experiment, store fault and cluster tests. They mostly wait, so some of them run
-    /// concurrently.
+    /// Runs the system tests: browser tests, ChatExperiment tests, store fault injection and cluster tests.
+    ///
+    /// Some of these suites run concurrently, because they spend most of their time waiting.
     fn run_system_tests(&self, tools: &Tools) -> Result<()> {
         let Self { runner, tier, .. } = self;
         let browser = || {

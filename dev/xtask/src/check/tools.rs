@@ -99,15 +99,17 @@ impl Tools {
         })
     }
 
-    /// Returns these tools plus Go, which is installed if necessary. `devcluster` must already be built.
+    /// Adds Go to the set of tools, and installs it if necessary. The `devcluster` binary must already be
+    /// built.
     pub(super) fn with_go(&self) -> Result<Self> {
         let mut tools = self.clone();
         tools.programs.extend(install_with_devcluster(&["go"])?);
         Ok(tools)
     }
 
-    /// Returns these tools plus nats-server. Compiles the server unless the `NATS_SERVER` environment
-    /// variable provides its path.
+    /// Adds nats-server to the set of tools.
+    ///
+    /// The server is compiled from source, unless the `NATS_SERVER` environment variable contains its path.
     pub(crate) fn with_nats_server(self, runner: &Runner) -> Result<Self> {
         if !packages::require_packages(runner, "tests of JetStream", &[GO.package]) {
             return Ok(self);
@@ -162,8 +164,10 @@ impl Tools {
         Ok(nextest.env("NEXTEST_HIDE_PROGRESS_BAR", "1").args(["--status-level", "pass"]))
     }
 
-    /// Compiles nats-server and returns its path. Otherwise the first JetStream test would have to compile it
-    /// within the test's timeout.
+    /// Compiles nats-server and returns its path.
+    ///
+    /// Compiling it in advance keeps the build time from counting towards the timeout of the first JetStream
+    /// test.
     fn compile_nats_server(&self) -> Result<PathBuf> {
         let program = compiled_tools_dir()?.join("nats-server");
         self.add_to_env(Cmd::new("nice"))?
@@ -186,8 +190,9 @@ impl Tools {
     }
 }
 
-/// Compiles cargo-nextest from source and returns its path. This tool is never skipped, because it enforces
-/// the test timeouts.
+/// Compiles cargo-nextest from source and returns the path of the binary.
+///
+/// Unlike other tools, cargo-nextest is required, because it enforces the test timeouts.
 fn compile_nextest() -> Result<PathBuf> {
     let root = compiled_tools_dir()?.join(format!("cargo-nextest-{NEXTEST_VERSION}"));
     let program = root.join("bin").join(NEXTEST.program);

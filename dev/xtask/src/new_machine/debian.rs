@@ -20,8 +20,8 @@ use crate::{cmd::Cmd, requirements::find_program};
 /// sudo.
 const EXTRA_PACKAGES: &str = "ca-certificates,gcc,git,libc6-dev,sudo";
 
-/// Name of the user who runs the README's commands. The user's home directory contains Rust and a clone of
-/// the repository.
+/// Name of the unprivileged user on the test machine, who runs the commands from the README. Rust and a clone
+/// of the repository are in this user's home directory.
 const USER: &str = "newcomer";
 const HOME: &str = "/home/newcomer";
 const CLONE_DIR: &str = "/home/newcomer/project";
@@ -30,8 +30,9 @@ pub(crate) const PASSWORD: &str = "newcomer";
 /// The password prompt that sudo is configured to print.
 pub(crate) const SUDO_PROMPT: &str = "[sudo] password:";
 
-/// The sudoers configuration of the test machine. Cached credentials expire after one minute, which verifies
-/// that long commands refresh them.
+/// The sudoers configuration of the test machine.
+///
+/// Cached credentials expire after only one minute, to test that long-running commands keep them refreshed.
 const SUDOERS: &str = "Defaults timestamp_timeout=1, !lecture, !fqdn\n";
 
 /// The test user's `PATH`: the Rust and Go directories, followed by Debian's default for ordinary users.
@@ -342,7 +343,9 @@ fn write(root: &Path, file: &str, text: &str) -> Result<()> {
     fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Runs `command`, and prints its output only if it fails. `action` completes the error message "cannot …".
+/// Runs `command`, and prints its output only if it fails.
+///
+/// `action` describes the command in error messages, as in "cannot {action}".
 fn run_quietly(action: &str, command: &mut Command) -> Result<()> {
     let output = command.stdin(Stdio::null()).output().with_context(|| format!("cannot {action}"))?;
     if output.status.success() {

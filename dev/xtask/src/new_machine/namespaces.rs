@@ -25,15 +25,15 @@ pub(crate) enum CleanupPolicy {
 pub(crate) enum InitialFiles {
     /// An empty directory. Files from an earlier run are removed.
     Empty,
-    /// The files that an earlier run kept.
+    /// The files left by an earlier run are reused.
     Kept,
 }
 
-/// The mount and PID namespaces of the test machine. They keep its mounts and processes separate from the
-/// host's.
+/// The mount and PID namespaces that isolate the test machine from the host.
 ///
-/// The namespaces are destroyed when this value is dropped or this process exits, even if it is killed.
-/// Either event closes a pipe to their init process. A script on the host then cleans up the machine's files.
+/// The namespaces' init process waits on a pipe from this process. The pipe closes when this value is dropped
+/// or this process exits, even if it is killed. This destroys the namespaces, and a script on the host then
+/// cleans up the machine's files.
 pub(crate) struct Namespaces {
     host_script: Child,
     /// Pipe to the test machine's init process. Closing the pipe stops the machine. `None` only during drop.
@@ -43,10 +43,11 @@ pub(crate) struct Namespaces {
 }
 
 impl Namespaces {
-    /// Creates the namespaces for a test machine whose files are in `root`. Commands see the host's file
-    /// system until [`Self::change_root`] is called.
+    /// Creates the mount and PID namespaces for a test machine with the root directory `root`.
     ///
-    /// The machine stops after `timeout_minutes`, unless the value is [`NO_TIMEOUT`].
+    /// Commands still see the host's file system until [`Self::change_root`] is called.
+    ///
+    /// The machine stops after `timeout_minutes`. Pass [`NO_TIMEOUT`] to disable the timeout.
     pub(crate) fn start(
         root: &Path,
         timeout_minutes: u32,

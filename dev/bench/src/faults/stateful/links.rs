@@ -21,8 +21,11 @@ fn two_way_links(some: &[usize], others: &[usize]) -> Vec<(usize, usize)> {
     [one_way_links(some, others), one_way_links(others, some)].concat()
 }
 
-/// Drops all packets on `blocked_links` for the duration of the fault. Checks that writes still succeed on
-/// `healthy_nodes`, which can reach a quorum.
+/// Partitions the network by dropping all packets on `blocked_links`, and heals it after the fault's
+/// duration.
+///
+/// `healthy_nodes` are the nodes that can still reach a quorum. Writes through them must succeed during the
+/// partition.
 fn partition(
     env: &mut FaultEnv<'_>,
     blocked_links: &[(usize, usize)],
@@ -42,8 +45,8 @@ fn heal(env: &FaultEnv<'_>) -> Result<FaultEffect> {
     })
 }
 
-/// Partitions the largest possible minority from the other nodes. The minority includes the node that leads
-/// the most shards.
+/// Cuts off the largest possible minority of nodes from the majority. The node that leads the most shards is
+/// placed in the minority.
 pub(super) fn isolate_minority(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let leader = env.busiest_leader()?;
     let nodes = env.room.node_count();
@@ -71,7 +74,8 @@ pub(super) fn leader_cannot_send(env: &mut FaultEnv<'_>) -> Result<FaultEffect> 
     partition(env, &one_way_links(&[leader], &others), &others)
 }
 
-/// Partitions the room into two halves, except for one node that can still reach both.
+/// Splits the nodes into two groups that cannot reach each other. One random node, the bridge, stays
+/// connected to both groups.
 pub(super) fn partition_with_bridge_node(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let middle = env.random_node();
     let others = env.nodes_except(&[middle]);
@@ -79,8 +83,8 @@ pub(super) fn partition_with_bridge_node(env: &mut FaultEnv<'_>) -> Result<Fault
     partition(env, &two_way_links(some, rest), &[middle])
 }
 
-/// Partitions a minority that includes the leader, but keeps one link between the leader and a node of the
-/// majority.
+/// Cuts off a minority of nodes, including a Raft leader, from the majority. A single link stays up, between
+/// that leader and one node of the majority.
 pub(super) fn isolate_minority_except_one_link(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     let leader = env.busiest_leader()?;
     let others = env.nodes_except(&[leader]);

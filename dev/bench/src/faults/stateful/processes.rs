@@ -79,7 +79,8 @@ pub(super) fn freeze_leader(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     })
 }
 
-/// The feature level (log format version) that introduced channel mode `+C`.
+/// The log format version that introduced channel mode `+C`. The upgrade test uses this mode to check whether
+/// new features are enabled.
 const NEW_MODE_FEATURE_LEVEL: u16 = 2;
 
 /// Performs a rolling upgrade, and checks that new log features are enabled only after the last node is

@@ -54,7 +54,8 @@ impl Switch {
         Ok(Self { namespace_holders: holders })
     }
 
-    /// Assigns each node of `room` to its own network namespace. Must be called before the nodes start.
+    /// Attaches the nodes of `room` to this switch, each in its own network namespace. Must be called before
+    /// the nodes start.
     pub(super) fn connect(&self, room: &mut Room) -> Result<()> {
         for (n, holder) in self.namespace_holders.iter().enumerate() {
             room.move_to_network(n, holder.id(), node_ip(n).parse()?);

@@ -12,12 +12,14 @@ use crate::{
     scenarios::scheduled_backup::Bucket,
 };
 
-/// Maximum age of the latest backup while the `BackedUp` condition is `True`.
+/// Maximum allowed age of the latest backup while the `BackedUp` condition is `True`.
 ///
 /// This is the sum of:
-/// - one minute each for the schedule interval, the Job's startup and the Job's timeout
-/// - 30 seconds for a backup taken shortly before its scheduled time
-/// - 30 seconds for an operator replacement
+/// - 1 minute for the interval between scheduled backups
+/// - 1 minute for the backup Job to start
+/// - 1 minute for the Job's timeout
+/// - 30 seconds in case a backup was taken shortly before its scheduled time
+/// - 30 seconds in case the operator is being replaced
 const MAX_BACKUP_AGE: SignedDuration = SignedDuration::from_mins(4);
 const BUCKET_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -69,8 +69,11 @@ enum SystemUnderTest {
 }
 
 impl SystemUnderTest {
-    /// Returns the chat configuration to compare with this system, and the target throughput and latency
-    /// ratios as text. Returns `None` for Raft rooms.
+    /// Returns the chat server configuration that this system is a baseline for, or `None` if this system is
+    /// a Raft room.
+    ///
+    /// The string lists the goals for that configuration: its throughput and latency, relative to this
+    /// system.
     fn comparison(&self) -> Option<(Self, &'static str)> {
         match *self {
             Self::Redis => Some((Self::SingleNode, "1.50, 1.00")),
@@ -92,7 +95,8 @@ enum Durability {
 struct Row {
     name: String,
     subject: SystemUnderTest,
-    /// The measurements of all rounds, for each concurrency level in `IN_FLIGHT_COUNTS`.
+    /// One list of measurements per concurrency level in `IN_FLIGHT_COUNTS`. Each list has one measurement
+    /// per round.
     measurements: [Vec<Measurement>; IN_FLIGHT_COUNTS.len()],
 }
 
@@ -169,8 +173,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Formats the throughput and latency of `row` relative to `reference`, as the median of the per-round
-/// ratios.
+/// Formats the throughput and latency of `row` as ratios to those of `reference`. Each ratio is the median
+/// over all rounds.
 fn format_comparison(row: &Row, reference: &Row) -> String {
     let median_ratio = |at: usize, metric: fn(&Measurement) -> f64| {
         let pairs = row.measurements[at].iter().zip(&reference.measurements[at]);

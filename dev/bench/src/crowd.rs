@@ -31,22 +31,23 @@ use crate::{
 const SHARDS: u16 = 4;
 /// Maximum number of clients per process. Many systems limit a process to 20,000 open files.
 const MAX_CLIENTS_PER_PROCESS: usize = 15_000;
-/// Rate at which the clients first connect. It is limited so that the setup is not itself a connection storm.
+/// Rate at which the clients connect during setup. The rate is limited to avoid a connection storm before the
+/// measurement starts.
 const INITIAL_CONNECTIONS_PER_SECOND: usize = 1_000;
 /// How long all clients must stay connected for the room to count as stable.
 const STABILITY_PERIOD: Duration = Duration::from_secs(5);
-/// Maximum time to wait for all clients to be connected.
+/// Timeout for all clients to connect or reconnect.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a node stays frozen. This is long enough for the other nodes to declare it dead, at which point
-/// its clients can reconnect.
+/// How long a node stays frozen. This must be long enough for the other nodes to declare it dead, so that its
+/// clients can reconnect.
 const FREEZE_DURATION: Duration = Duration::from_secs(15);
 /// Delay before a killed process is restarted, as a supervisor would do.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
-/// Number of messages sent before the measurement to fill the replay buffers, which hold events for resuming
-/// clients.
+/// Number of messages sent before the measurement to fill the replay buffers, which hold recent events for
+/// resuming clients.
 ///
-/// This exceeds the capacity of all buffers. They stay full unless events expire from the five-minute resume
-/// window first.
+/// The number exceeds the total capacity of the buffers. The buffers then stay full, unless their events
+/// expire after five minutes.
 const PREFILL_MESSAGE_COUNT: usize = 300_000;
 
 #[derive(Args)]
@@ -76,7 +77,8 @@ pub(crate) struct Options {
     /// sessions.
     #[arg(long)]
     ordinary: bool,
-    /// Do not fill the nodes' replay buffers before the measurement.
+    /// Start with empty replay buffers. By default, these buffers of recent events for resuming clients are
+    /// filled before the measurement.
     #[arg(long)]
     empty_buffers: bool,
     /// Number of rounds. Each round measures every configuration once.
@@ -100,9 +102,9 @@ enum Disruption {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum LogLocation {
-    /// A stateless room that stores its log in Valkey.
+    /// Valkey stores the log (a stateless room).
     Store,
-    /// A stateful room whose nodes replicate the log with Raft.
+    /// The chat nodes store the log and replicate it with Raft (a stateful room).
     Nodes,
 }
 
@@ -288,7 +290,7 @@ fn inject_disruption(
     }
 }
 
-/// Fills the nodes' replay buffers by sending more messages than they can hold.
+/// Sends enough messages to fill the nodes' replay buffers, which hold recent events for resuming clients.
 fn fill_replay_buffers(room: &Room) -> Result<()> {
     const WRITERS: usize = 16;
     std::thread::scope(|scope| {
@@ -327,7 +329,7 @@ struct ClientProcess {
 
 struct ProcessStats {
     report: Report,
-    /// The last time at which the process reported that not all of its clients were connected.
+    /// When the process last reported that some of its clients were disconnected.
     last_incomplete_at: Instant,
     /// Highest acknowledgement latency since the last reset, in milliseconds.
     max_latency_ms: u64,

@@ -30,8 +30,8 @@ pub(crate) struct Options {
     /// The store to measure. Can be repeated. Defaults to all stores.
     #[arg(long)]
     store: Vec<StoreKind>,
-    /// Compare the durability settings of the stores instead, using a single chat node under closed-loop
-    /// load.
+    /// Compare the stores' durability settings instead of measuring message delivery. Uses a single chat node
+    /// under closed-loop load.
     #[arg(long, conflicts_with_all = ["subscribers", "rate", "messages"])]
     durability: bool,
     /// Number of rounds. Each round measures every configuration once.
@@ -52,7 +52,8 @@ const CHANNEL: &str = "#bench";
 /// The room sizes to measure, in nodes.
 const NODE_COUNTS: [usize; 2] = [2, 4];
 
-/// A configuration to measure: the kind of store, and the number of chat nodes or relays that use it.
+/// A configuration to benchmark: the type of store, and the number of servers (chat nodes or baseline relays)
+/// that share it.
 #[derive(Clone, Copy)]
 struct Topology {
     store: StoreKind,

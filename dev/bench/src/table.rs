@@ -10,7 +10,7 @@ use crate::load::closed_loop::{IN_FLIGHT_COUNTS, Measurement};
 pub(crate) struct RoundStats {
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
-    /// CPU time that the chat nodes or relays used per delivered message.
+    /// CPU time per delivered message, used by the servers under test (chat nodes or baseline relays).
     pub(crate) cpu_per_delivery: Duration,
     /// CPU time that the store used per published message.
     pub(crate) store_cpu_per_message: Duration,
@@ -21,8 +21,9 @@ pub(crate) struct Row {
     pub(crate) rounds: Vec<RoundStats>,
 }
 
-/// Measures every row once per round, rotating the order between rounds. Returns the results indexed by row,
-/// then by round.
+/// Runs `measure` on each of `rows` for the given number of rounds. Each round starts with a different row.
+///
+/// Returns the results, indexed by row and then by round.
 pub(crate) fn measure_interleaved<R, T>(
     title: &str,
     rows: &[R],
@@ -55,15 +56,15 @@ pub(crate) fn render(rows: &[Row]) -> String {
     out
 }
 
-/// Applies `compare` to the two rows' results of each round, and returns the median.
+/// Compares two table rows round by round with `compare`, and returns the median of the results.
 pub(crate) fn paired_median(rows: (&Row, &Row), compare: impl Fn(&RoundStats, &RoundStats) -> f64) -> f64 {
     median(rows.0.rounds.iter().zip(&rows.1.rounds).map(|(a, b)| compare(a, b)))
 }
 
-/// Renders the results of closed-loop runs as a Markdown table.
+/// Renders the results of closed-loop benchmarks as a Markdown table.
 ///
-/// Each row consists of a name and, for each concurrency level in [`IN_FLIGHT_COUNTS`], the measurements of
-/// all rounds.
+/// Each row has a name and one list of measurements per concurrency level in [`IN_FLIGHT_COUNTS`]. A list has
+/// one measurement per round.
 pub(crate) fn render_closed_loops<'a>(
     rows: impl Iterator<Item = (&'a str, &'a [Vec<Measurement>; IN_FLIGHT_COUNTS.len()])>,
 ) -> String {

@@ -37,7 +37,7 @@ const API_SERVER: &str = "kube-apiserver";
 /// It has no prebuilt package and must be compiled.
 pub(crate) const METRICS_SERVER: &str = "metrics-server";
 
-/// The Kubernetes release that a cluster runs.
+/// Selects the Kubernetes version that a cluster runs, and where its binaries come from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum Release {
     /// Use prebuilt binaries from PATH, conda-forge or Debian packages, and compile only the missing ones.
@@ -45,7 +45,7 @@ pub enum Release {
     Prebuilt,
     /// Compile Kubernetes 1.37 from source.
     Newest,
-    /// Compile Kubernetes 1.30 from source. This is the oldest release that the Helm charts support.
+    /// Compile Kubernetes 1.30 from source. This is the oldest version that the Helm charts support.
     Oldest,
 }
 

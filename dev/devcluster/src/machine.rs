@@ -37,7 +37,8 @@ pub(crate) struct MachineSpec {
     pub mounts: Vec<(PathBuf, PathBuf)>,
     /// Fake values for host-wide sysctls, by name.
     ///
-    /// Daemons see these values instead of the real ones, which keeps them from changing the host's settings.
+    /// The machine's daemons see these values instead of the real ones, so that they do not change the host's
+    /// settings.
     #[serde(rename = "pretended_sysctls")]
     pub fake_sysctls: BTreeMap<String, String>,
     /// Sysctls to set in the machine's network namespace.
@@ -96,8 +97,8 @@ impl MachineFiles {
         self.dir.join("machine.json")
     }
 
-    /// Returns the path of the PID file, which contains the host PID of the process that owns the machine's
-    /// namespaces.
+    /// Returns the path of the machine's PID file. It identifies the process that owns the machine's
+    /// namespaces, by its PID on the host.
     pub(crate) fn pid_file(&self) -> PathBuf {
         self.dir.join("pid")
     }
@@ -114,9 +115,9 @@ impl MachineFiles {
         self.dir.join("connected")
     }
 
-    /// Returns the path of the marker file that disables a daemon.
+    /// Returns the path of the marker file that disables a daemon of the simulated machine.
     ///
-    /// While the file exists, the init process kills the daemon and does not restart it.
+    /// While the file exists, the machine's init process kills the daemon and does not restart it.
     pub(crate) fn disabled_marker(&self, daemon: &str) -> PathBuf {
         self.dir.join("hold").join(daemon)
     }
@@ -136,8 +137,8 @@ impl MachineFiles {
     }
 }
 
-/// Returns the PID of the process that owns the machine's namespaces, or `None` if the machine is not
-/// running.
+/// Returns the PID of the process that owns a simulated machine's Linux namespaces, or `None` if the machine
+/// is not running.
 pub(crate) fn running_pid(cgroups: &Cgroups, machine: &str) -> Option<i32> {
     let pid: i32 =
         fs::read_to_string(MachineFiles::for_machine(machine).pid_file()).ok()?.trim().parse().ok()?;
@@ -145,7 +146,7 @@ pub(crate) fn running_pid(cgroups: &Cgroups, machine: &str) -> Option<i32> {
     cgroups.process_ids(machine).contains(&pid).then_some(pid)
 }
 
-/// Returns whether the machine was last started with exactly this spec.
+/// Returns whether `spec` equals the spec with which the machine was last started.
 pub(crate) fn was_started_with(spec: &MachineSpec) -> bool {
     let text = fs::read_to_string(MachineFiles::for_machine(&spec.name).spec_file()).unwrap_or_default();
     serde_json::from_str::<MachineSpec>(&text).is_ok_and(|old| old == *spec)

@@ -1,4 +1,4 @@
-//! Sets up the cluster network. A bridge in the `lan_pid` machine connects all other machines and the host.
+//! Sets up the cluster network. A bridge in the `lan` machine connects all other machines and the host.
 
 use std::process::Command;
 
@@ -11,10 +11,11 @@ use crate::machine::netns_command;
 use crate::process::{SHORT_TIMEOUT, run, run_with_input};
 use crate::wait::Waiter;
 
-/// Name of the bridge-side end of the host's veth pair.
+/// Name of the veth interface that is attached to the cluster's bridge and whose peer is on the host.
 const HOST_VETH_PEER: &str = "host";
 
-/// Creates the bridge, connects the host to it, and adds the host's routes to pods and Services.
+/// Creates the cluster's bridge in the network namespace of the process `lan_pid`. Then connects the host to
+/// the bridge, and adds the host's routes to pods and Services.
 pub(crate) fn connect_host(lan_pid: i32, node_count: usize, family: IpFamily) -> Result<()> {
     run_ip_in_netns(lan_pid, "link set lo up\nlink add br0 type bridge\nlink set br0 up\n")?;
     check_route_conflicts()?;
@@ -37,14 +38,20 @@ pub(crate) fn add_host_routes(node_count: usize, family: IpFamily) -> Result<()>
     run_ip(&routes.iter().map(|route| format!("route replace {route} dev {HOST_LINK}\n")).collect::<String>())
 }
 
-/// Returns the `ip -batch` commands that assign a machine's addresses to `link` and bring the link up.
+/// Returns the `ip -batch` commands that assign IP addresses to the interface `link` and bring it up.
+///
+/// `host_number` is the host part of the addresses.
 fn link_setup_commands(link: &str, host_number: u8, family: IpFamily) -> String {
     let addresses = family.link_addresses(host_number).into_iter();
     let commands = addresses.map(|address| format!("addr add {address} dev {link}\n"));
     commands.chain([format!("link set {link} up\n")]).collect()
 }
 
-/// Connects a machine to the bridge, assigns its addresses, and adds routes to the pods of other nodes.
+/// Connects a simulated machine to the cluster's bridge, assigns its IP addresses, and adds routes to the
+/// pods of other nodes.
+///
+/// `lan_pid` and `pid` identify the network namespaces of the bridge and of the machine. `host_number` is the
+/// host part of the addresses.
 pub(crate) fn connect_machine(
     lan_pid: i32,
     machine: &str,
@@ -77,7 +84,8 @@ pub(crate) fn connect_machine(
     )
 }
 
-/// Brings a machine's link to the bridge up or down.
+/// Sets a simulated machine's link to the bridge up or down. `lan_pid` identifies the bridge's network
+/// namespace.
 pub(crate) fn set_link_state(lan_pid: i32, machine: &str, up: bool) -> Result<()> {
     run_ip_in_netns(lan_pid, &format!("link set {machine} {}\n", if up { "up" } else { "down" }))
 }

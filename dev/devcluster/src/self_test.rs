@@ -72,10 +72,10 @@ pub(crate) fn run(node_count: usize, artifacts: Artifacts) -> Result<()> {
     Ok(())
 }
 
-/// Checks that every machine has been told to finish booting.
+/// Checks that every simulated machine has received the signal to finish booting.
 ///
-/// A machine that was not told exits after a timeout. That timeout is longer than the self-test, so no other
-/// check would notice.
+/// Without the signal, a machine exits after a timeout. The self-test ends before that timeout, so it needs
+/// this explicit check.
 fn check_machines_finished_boot() -> Result<()> {
     for machine in fs::read_dir(state_dir().join("machines"))? {
         let files = MachineFiles { dir: machine?.path() };
@@ -173,9 +173,10 @@ impl SelfTest {
         Ok(())
     }
 
-    /// Checks that connecting to an unused pod IP does not change the client's route to that IP.
+    /// Checks that a connection attempt to an unassigned pod IP does not change the client's route to that
+    /// IP, as an ICMP redirect would.
     ///
-    /// A changed route would make a pod unreachable if it gets that IP later.
+    /// With a changed route, a pod that later gets this IP would be unreachable.
     fn check_unused_pod_ip(&self) -> Result<()> {
         let unused = "10.244.0.250";
         let pid = machine::running_pid(&self.cluster.cgroups, CONTROL_PLANE).context("no control plane")?;

@@ -8,7 +8,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use crate::cluster::Cluster;
 
-/// Name of the single-node room that the `Lounge` track tests.
+/// Name of the room that the single-node scenarios share.
 pub const SINGLE_NODE_ROOM_NAME: &str = "lounge";
 /// CPU request of a chat node. Autoscalers compute CPU utilization relative to this value.
 const CPU_REQUEST: &str = "20m";
@@ -251,7 +251,7 @@ impl Room<'_> {
         self.kubectl(&["patch", "chatroom", self.name, "--type=merge", "--patch", &patch]).await.map(drop)
     }
 
-    /// Installs or upgrades the room's Helm release and waits for the rollout, like a deployment pipeline.
+    /// Installs or upgrades the room's Helm release with `values`, and waits for the rollout to finish.
     pub async fn deploy(&self, values: &Value) -> Result<()> {
         let release = ["upgrade", "--install", self.name, "charts/chatroom", "--namespace", self.namespace];
         let values = values.as_object().into_iter().flatten();
@@ -261,8 +261,8 @@ impl Room<'_> {
         self.wait_rolled_out().await
     }
 
-    /// Waits for the `RolledOut` condition with `kubectl wait`, as the documentation recommends for
-    /// pipelines.
+    /// Waits for the room's `RolledOut` condition. Uses `kubectl wait`, which the documentation recommends
+    /// for deployment pipelines.
     pub async fn wait_rolled_out(&self) -> Result<()> {
         let room = format!("chatroom/{}", self.name);
         self.kubectl(&["wait", &room, "--for=condition=RolledOut", "--timeout=110s"]).await.map(drop)

@@ -16,7 +16,8 @@ pub(crate) fn read_files(directory: &str, prefix: &str) -> Vec<Vec<u8>> {
     paths.iter().map(|path| fs::read(path).expect("a file")).collect()
 }
 
-/// Returns the encoded sample values in `encodings.txt` whose names start with one of `prefixes`.
+/// Returns the binary samples from a release's `encodings.txt`, which lists named, hex-encoded values. Only
+/// samples whose names start with one of `prefixes` are returned.
 pub(crate) fn read_encodings(prefixes: &[&str]) -> Vec<Vec<u8>> {
     let text = fs::read_to_string(Path::new(RELEASE_DIR).join("encodings.txt")).expect("the encodings");
     let decode = |hex: &str| {

@@ -18,11 +18,11 @@ mod room;
 
 const PASSWORD: &str = "correct-horse";
 const MAX_CLIENTS: usize = 12;
-/// Maximum simulated time in seconds until a client must get a reply or be disconnected. It allows for a full
-/// queue of rate-limited lines.
+/// Simulated time in seconds within which a client must get a reply or be disconnected. This is long enough
+/// to process a full queue of rate-limited commands.
 const REPLY_TIMEOUT_SECS: usize = 3600;
-/// Maximum total time in milliseconds that `@wait` steps may advance the clock. It is long enough for a
-/// disconnected session to expire.
+/// Maximum total time in milliseconds by which the `@wait` commands in a fuzz input may advance the simulated
+/// clock. This is long enough for a disconnected session to expire.
 const MAX_WAIT_MS: u64 = 400_000;
 /// Maximum number of Base64 characters in one `AUTHENTICATE` line.
 const MAX_SASL_CHUNK_LEN: usize = 400;
@@ -38,10 +38,13 @@ pub(crate) fn fuzz_registration(input: &[u8]) {
     chat.assert_healthy();
 }
 
-/// Fuzzes a conversation between several IRC clients, written as the steps of a test transcript.
+/// Fuzzes a conversation between several IRC clients. `input` is a script in the format of the IRC test
+/// transcripts.
 ///
-/// A line that is not a valid step is sent as raw input by a registered client. `$token` is replaced by the
-/// latest resume token of a client whose name has the same first letter as the sender's.
+/// A line that is not a valid script command is sent to the server verbatim, by a registered client.
+///
+/// `$token` expands to the sender's latest session resume token. Clients whose names start with the same
+/// letter share that token.
 pub(crate) fn fuzz_conversation(input: &[u8]) {
     let mut chat = FuzzRoom::new(10_000);
     chat.register("zoe", "message-tags labeled-response batch echo-message");
@@ -56,7 +59,8 @@ pub(crate) fn fuzz_conversation(input: &[u8]) {
     chat.assert_healthy();
 }
 
-/// Returns the IRC test transcripts as seed inputs, with the expected replies removed.
+/// Returns the scripted IRC conversations of the test suite as fuzzer seeds, with the expected replies
+/// removed.
 pub(crate) fn transcript_seeds() -> Vec<Vec<u8>> {
     let without_captures = |line: &str| {
         let mut parts = line.split("${");
@@ -128,7 +132,8 @@ struct FuzzRoom {
     room: Room,
     /// The open connections, keyed by client name.
     clients: BTreeMap<String, ConnectionId>,
-    /// The latest session resume tokens, keyed by the first letter of the client's name.
+    /// The latest session resume tokens, keyed by the first letter of the client's name. This lets a client
+    /// resume the session of another client with the same initial.
     resume_tokens: BTreeMap<Option<char>, String>,
 }
 
@@ -143,7 +148,7 @@ impl FuzzRoom {
         Self { room, clients: BTreeMap::new(), resume_tokens: BTreeMap::new() }
     }
 
-    /// Runs `line` as a transcript step. Returns `None` if it is not a valid step.
+    /// Executes `line` as a command of a test script. Returns `None` if it is not a valid command.
     fn run_step(&mut self, line: &str) -> Option<()> {
         let (verb, rest) = line.split_once(' ')?;
         let (first, others) = rest.split_once(' ').unwrap_or((rest, ""));

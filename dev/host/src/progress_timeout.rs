@@ -54,8 +54,8 @@ impl ProgressTimeout {
         Ok(())
     }
 
-    /// Records that the operation was busy since the last observation, so that this time does not count as
-    /// stalled.
+    /// Records that the operation is still working. The time since the last observation does not count toward
+    /// the timeout.
     pub fn record_activity(&mut self, now: Instant) {
         self.last_observed = now;
     }
@@ -65,8 +65,10 @@ impl ProgressTimeout {
 mod tests {
     use super::*;
 
-    /// Observes the state once per second. Returns the second in which the timeout expires, and the error
-    /// message.
+    /// Drives a timeout in simulated one-second steps until it expires. Returns the elapsed seconds and the
+    /// error message.
+    ///
+    /// Both closures receive the number of elapsed seconds.
     fn run_until_timeout(state: impl Fn(u64) -> String, is_working: impl Fn(u64) -> bool) -> (u64, String) {
         let start = Instant::now();
         let mut timeout = ProgressTimeout::new(Duration::from_secs(120), start);

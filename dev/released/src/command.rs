@@ -4,7 +4,8 @@
 use clap::{Arg, ArgAction};
 use serde::{Deserialize, Serialize};
 
-/// A serializable description of a CLI command, with its arguments and subcommands.
+/// A serializable description of a CLI command, including its arguments and subcommands, for comparison
+/// between releases.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Command {
@@ -40,7 +41,7 @@ struct Argument {
     values: Vec<String>,
 }
 
-/// Asserts that a binary's command-line interface is backward compatible with every release.
+/// Asserts that a binary's command-line interface is backward compatible with all released versions.
 pub fn check(mut command: clap::Command) {
     command.build();
     let current = describe(&command);

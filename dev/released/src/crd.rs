@@ -5,7 +5,9 @@ use serde_json::Value;
 
 use crate::{data, schema};
 
-/// Asserts that a CRD is backward compatible with the file `sample` of every release.
+/// Asserts that the CRD `current` is backward compatible with all released versions.
+///
+/// `sample` is the name of the file in which the CRD was recorded for each release.
 pub fn check(sample: &str, current: &Value) {
     schema::check_with(sample, current, breaking_changes);
 }

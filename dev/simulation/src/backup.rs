@@ -10,10 +10,11 @@ use crate::{
     world::World,
 };
 
-/// A backup of a single node's disk, taken since the node last started.
+/// A backup of the disk of a single-node room.
 ///
-/// Older backups are never restored. Each start begins a new lineage (an epoch of the log), which an older
-/// backup would be missing. A clock that is behind could then reuse that lineage's number.
+/// A backup is only restored if the node has not restarted since it was taken. Every start begins a new log
+/// epoch, which an older backup would not know about. If the clock were also behind, the restored node could
+/// reuse that epoch's number.
 pub(crate) struct Backup {
     disk: FaultyDisk,
     /// Total number of log entries in the backup, across all shards.
@@ -22,7 +23,10 @@ pub(crate) struct Backup {
 }
 
 impl World {
-    /// Restores the existing backup, or takes a new backup if none exists at the current feature level.
+    /// Restores the node's disk from its backup, or takes a backup if there is none.
+    ///
+    /// If the feature level (the log format version) has changed since the backup was taken, the backup is
+    /// replaced instead of restored.
     pub(crate) fn back_up_or_restore(&mut self) -> Result<(), Violation> {
         let LogBackend::Disk(host) = &mut self.backend else { return Ok(()) };
         if !self.node_slots[0].node.as_ref().is_some_and(Node::accepts_clients) {

@@ -7,18 +7,19 @@ use std::ops::AddAssign;
 pub struct Counts {
     pub steps: u64,
     pub crashes: u64,
-    /// Number of nodes that exited because the store or the rest of the room had continued without them.
+    /// Number of times a node exited on its own, for example because it had been declared dead or its disk
+    /// was corrupt. Does not include `outdated_node_exits`.
     pub node_exits: u64,
     /// Number of nodes that exited because their binary was too old to read the log.
     pub outdated_node_exits: u64,
     pub drained: u64,
     /// Number of times the shared store was restarted.
     pub store_restarts: u64,
-    /// Number of times the log lost entries, through a store restart or a restored backup.
+    /// Number of times log entries were lost because the store restarted or a backup was restored.
     pub log_losses: u64,
-    /// Number of times a node waiting for new log entries was woken by a hint (a wake-up notification).
+    /// Number of times a node was woken by a notification that new log entries are available.
     pub hints_received: u64,
-    /// Number of times a node waiting for new log entries was woken by its fallback timer.
+    /// Number of times a node polled for new log entries because no notification arrived in time.
     pub hint_timeouts: u64,
     pub connections: u64,
     /// Number of client connections that were dropped by an injected fault.
@@ -29,17 +30,17 @@ pub struct Counts {
     pub disks_lost: u64,
     /// Number of times a node's disk was replaced with an earlier copy.
     pub disk_rollbacks: u64,
-    /// Number of test writes that a majority committed while the remaining nodes were broken. Each check
-    /// counts one write per shard.
+    /// Number of probe writes that a majority of nodes committed while the other nodes were unavailable. Each
+    /// availability check counts one write per shard.
     pub majority_writes: u64,
     pub quiet_periods: u64,
     pub corruption_refused: u64,
-    /// Number of times the room's failure tolerance (how many nodes may fail) was reconfigured.
+    /// Number of times the configured number of tolerated node failures was changed.
     pub tolerance_changes: u64,
     pub erasures: u64,
     pub chunks_damaged: u64,
-    /// Number of times a Raft member became a voter in a shard whose message history it did not previously
-    /// store.
+    /// Number of times a node finished copying a shard's message history and became a Raft voter of that
+    /// shard.
     pub history_transfers: u64,
     pub hours_until_purged: u64,
     pub entries: u64,

@@ -43,10 +43,10 @@ pub(crate) enum Fault {
     ToggleSplit,
 }
 
-/// Returns a random clock error of up to one hour in either direction.
+/// Returns a random clock offset in milliseconds, usually within one hour in either direction.
 ///
-/// If `room_rejects_jumps` is set, meaning that the room guards against large clock jumps, the error is
-/// sometimes up to 30 days.
+/// Set `room_rejects_jumps` if the room is protected against large clock jumps. The offset may then be as
+/// large as 30 days.
 fn random_clock_error_ms(rng: &mut Rng, room_rejects_jumps: bool) -> i64 {
     const MINUTE_MS: i64 = 60_000;
     let max_minutes = if room_rejects_jumps && rng.one_in(3) { 30 * 24 * 60 } else { 60 };
@@ -54,10 +54,11 @@ fn random_clock_error_ms(rng: &mut Rng, room_rejects_jumps: bool) -> i64 {
 }
 
 impl World {
-    /// Adds the faults to the weighted list of possible next actions.
+    /// Adds the injectable faults to `possible`, the weighted list from which the simulation picks its next
+    /// action.
     ///
-    /// A fault's rate is in thousandths of the total weight of the other actions, so that it means the same
-    /// in every run.
+    /// Fault rates are given per 1,000 ordinary actions. They are scaled by the list's total weight, so that
+    /// a rate has the same effect in every run.
     pub(crate) fn add_fault_actions(&self, possible: &mut Vec<(u64, Action)>) {
         let total_weight: u64 = possible.iter().map(|(weight, _)| weight).sum();
         for (weight, _) in &mut *possible {
@@ -287,10 +288,11 @@ impl World {
         }
     }
 
-    /// Stalls a worker or its log requests, and makes its clients disconnect.
+    /// Stalls one worker thread of the node `slot`, or delays the worker's log writes, and disconnects the
+    /// worker's clients.
     ///
-    /// Each client sends a final `JOIN`, which reaches the log late, possibly after the user has been
-    /// removed.
+    /// Each client sends a `JOIN` just before it disconnects. This tests a request that reaches the log late,
+    /// possibly after its user has been removed.
     fn stall_worker_and_drop_clients(&mut self, slot: usize) {
         let Some(node) = &mut self.node_slots[slot].node else { return };
         let worker = node.sim_workers.len() - 1;

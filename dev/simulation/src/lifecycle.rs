@@ -51,8 +51,8 @@ impl World {
         }
     }
 
-    /// Runs each node's shared-store log up to the current simulated time, and handles nodes that have
-    /// exited.
+    /// Runs the log client of each node in a stateless room up to the current simulated time, and handles
+    /// nodes that have exited.
     pub(crate) fn run_store_logs(&mut self) -> Result<(), Violation> {
         for slot in 0..self.node_slots.len() {
             let node_slot = &mut self.node_slots[slot];
@@ -74,8 +74,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs each node's Raft process up to the current simulated time, and handles processes that have
-    /// exited.
+    /// Runs the Raft process of each node in a stateful room up to the current simulated time, and handles
+    /// processes that have exited.
     pub(crate) fn run_raft_nodes(&mut self) -> Result<(), Violation> {
         let LogBackend::Raft(cluster) = &mut self.backend else { return Ok(()) };
         let now = self.env.now_ms();
@@ -130,8 +130,8 @@ impl World {
         Ok(())
     }
 
-    /// Kills the node in `slot`, discarding its in-memory state. `loss` determines which unflushed disk
-    /// writes are lost.
+    /// Crashes the node with index `slot`, discarding its in-memory state. `loss` determines which unflushed
+    /// disk writes are lost.
     pub(crate) fn crash(&mut self, slot: usize, loss: WriteLoss) {
         self.env.trace_event(format_args!("crash of node {slot}: {loss:?}"));
         self.counts.crashes += 1;
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Requests a graceful shutdown of a node that has finished draining.
+    /// Requests a graceful shutdown of the node with index `slot`, after it has finished draining.
     pub(crate) fn stop_drained_node(&mut self, slot: usize) {
         if let Some(handle) = self.node_slots[slot].node.as_mut().and_then(|node| node.log.handle()) {
             handle.stop();

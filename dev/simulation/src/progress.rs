@@ -10,13 +10,14 @@ use crate::{
     world::World,
 };
 
-/// Time within which a connected majority must commit a write.
+/// Time within which a connected majority of nodes must commit a write.
 ///
-/// A longer timeout would hide a leader that blocks elections, because the room would eventually declare that
-/// leader dead and it would restart.
+/// This must be short enough to detect a leader that blocks elections. Given more time, the other nodes would
+/// declare that leader dead, and its restart would hide the bug.
 const PROGRESS_TIMEOUT_MS: u64 = 10_000;
-/// Maximum number of times the progress timeout is reset because a node of the majority restarted. A fault
-/// injected earlier can cause such a restart.
+/// Maximum number of times that a node restart may reset [`PROGRESS_TIMEOUT_MS`].
+///
+/// Even a healthy node may restart during the check, as a late effect of an earlier fault.
 const MAX_TIMEOUT_RESETS: u32 = 8;
 const APPEND_INTERVAL_MS: u64 = 400;
 
@@ -41,10 +42,10 @@ impl World {
         self.check_majority_progress(&majority)
     }
 
-    /// Checks that the nodes in `majority` can commit writes without the other nodes.
+    /// Checks that the nodes in `majority` can commit writes while the other nodes are unavailable.
     ///
-    /// First repairs these nodes and the links between them. Every shard in which they form a quorum must
-    /// then acknowledge an append. Afterwards, the outage ends for all nodes.
+    /// The check first clears all faults within the majority. It then expects a successful write in every
+    /// shard for which these nodes form a quorum. Finally, it ends the outage of the other nodes.
     pub(crate) fn check_majority_progress(&mut self, majority: &[usize]) -> Result<(), Violation> {
         self.env.trace_event(format_args!("nodes {majority:?} must make progress"));
         self.cluster().reconnect(majority);

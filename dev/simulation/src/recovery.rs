@@ -22,10 +22,10 @@ use crate::{
 /// Upper bound on the size of the record that marks the end of the write-ahead log.
 const MAX_END_MARKER_BYTES: u64 = 64;
 
-/// Flips a bit on a copy of the disk, and checks that the log either detects the corruption or recovers all
-/// entries.
+/// Flips a bit in a copy of a node's disk, and checks that opening the log either reports the corruption or
+/// recovers all entries.
 ///
-/// Returns `true` if the corrupted data was rejected.
+/// Returns `true` if the corruption was reported.
 pub(crate) fn check_corruption_handling(
     plan: &Plan,
     env: &mut Env,
@@ -91,9 +91,11 @@ pub(crate) fn check_corruption_handling(
     Ok(recovery_point.restore().is_err())
 }
 
-/// Checks that the recovered log contains every committed entry, and no entry that was never requested.
+/// Checks the log that was recovered after a crash. It must contain every committed entry, and may otherwise
+/// contain only requests from `in_flight`.
 ///
-/// Entries that reached the disk but were not acknowledged before the crash are applied to `reference`.
+/// Recovered entries that were not yet acknowledged count as committed from now on, and are applied to
+/// `reference`.
 pub(crate) fn check_recovered_entries(
     reference: &mut ReferenceReplica,
     recovery_point: &RecoveryPoint,

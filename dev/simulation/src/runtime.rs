@@ -24,7 +24,8 @@ pub(crate) fn new_paused(rng: &mut Rng) -> Runtime {
     builder.build().expect("building a runtime without I/O cannot fail")
 }
 
-/// Subscribes to `log`, driving `runtime` until the log responds.
+/// Subscribes to `log`, starting at the per-shard indexes in `from`. Blocks on `runtime` until the
+/// subscription is established.
 pub(crate) fn subscribe<S: Store>(
     runtime: &Runtime,
     log: &SharedLogHandle<S>,

@@ -20,9 +20,9 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Checks the messages that a session sent and the events that it received against the log.
+/// Checks that the messages a client session sent and the events it received are consistent with the log.
 ///
-/// If `must_be_complete` is set, the session must have received every event addressed to it.
+/// If `must_be_complete` is set, the session must also have received every event addressed to it.
 pub(crate) fn check_session(
     session: &ClientSession,
     must_be_complete: bool,
@@ -78,10 +78,11 @@ fn check_messages(session: &ClientSession, reference: &ReferenceReplica) -> Resu
     Ok(())
 }
 
-/// Returns whether all stored copies of a message are direct messages in different shards.
+/// Returns whether the duplicates of a message in `stored` are all direct messages, each in a different
+/// shard.
 ///
-/// Such duplicates are legitimate. A client resends a message to the same nick, which may by then belong to a
-/// user in another shard. Message IDs are only deduplicated within a shard.
+/// Such duplicates are allowed, because message IDs are only deduplicated within a shard. They occur when a
+/// client resends a direct message after the recipient's nick has passed to a user in another shard.
 fn are_direct_messages_in_distinct_shards(
     stored: &[(ShardId, Position)],
     reference: &ReferenceReplica,
@@ -157,7 +158,7 @@ fn expected_events(
     collector.expected
 }
 
-/// Replays a shard's events and collects those that one session should have received.
+/// Computes which events one client session should have received, by replaying a shard's events.
 struct ExpectedEventCollector<'a> {
     session: &'a ClientSession,
     user: UserId,
@@ -165,7 +166,7 @@ struct ExpectedEventCollector<'a> {
     /// The channels that the user has joined, each with the user's membership prefixes (such as operator or
     /// voice).
     memberships: BTreeMap<ChannelId, BTreeSet<MemberRank>>,
-    /// Channel names by ID. They are needed because a `Settings` event contains only IDs.
+    /// Channel names by ID, used to resolve the channel IDs in `Settings` events.
     channel_names: BTreeMap<ChannelId, String>,
     shard: ShardId,
     expected: Vec<ExpectedEvent>,
@@ -176,10 +177,10 @@ struct ExpectedEventCollector<'a> {
 struct ExpectedEvent {
     position: u64,
     what: String,
-    /// Whether the session may miss this event without being notified of a gap.
+    /// Whether it is acceptable for the client to miss this event without being told that events were lost.
     ///
-    /// This is the case if the message was erased, or if the channel no longer exists and the event has left
-    /// the replay buffer.
+    /// This applies to erased messages. It also applies to events of a deleted channel that are too old to be
+    /// replayed to a resuming client.
     may_be_missing: bool,
 }
 
@@ -316,7 +317,8 @@ fn username(prefix: &str) -> &str {
     prefix.split_once('!').and_then(|(_, rest)| rest.split_once('@')).map_or(prefix, |(username, _)| username)
 }
 
-/// Checks that a fully caught-up client agrees with the log about its nick, its channels and their members.
+/// Checks that a client's view of its nick, its channels and their members matches the log. The client must
+/// have received all events.
 pub(crate) fn check_client_view(
     client: &Client,
     session: &ClientSession,

@@ -15,8 +15,8 @@ use crate::{
     requirements::{self, Requirement},
 };
 
-/// Arguments for libFuzzer. The maximum input size exceeds the longest IRC line, and an input that takes ten
-/// seconds counts as a hang.
+/// Command-line arguments for libFuzzer. `-max_len` exceeds the longest valid IRC line, and `-timeout`
+/// reports an input as a hang after ten seconds.
 const LIBFUZZER_ARGS: [&str; 5] =
     ["-max_len=8192", "-timeout=10", "-dict=dictionary", "-exact_artifact_path=failure", "inputs"];
 

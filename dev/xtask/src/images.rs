@@ -17,7 +17,8 @@ use crate::{
     requirements::{self, Requirement},
 };
 
-/// The images to build, as pairs of the main Cargo package and the additional packages in the same image.
+/// The container images to build. Each entry holds the image's main Cargo package, and the other packages
+/// whose binaries the image includes.
 const IMAGES: [(&str, &[&str]); 2] = [("operator", &["chatctl"]), ("chat-node", &[])];
 
 #[derive(Args)]
@@ -96,7 +97,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// How the tag of an image is chosen.
 pub(crate) enum TagStrategy {
     Version,
-    /// The package version plus a hash of the binaries, so that a cluster never reuses a stale image.
+    /// Uses the package version plus a hash of the binaries, so that a cluster never reuses a stale image.
     ContentHash,
 }
 

@@ -54,7 +54,7 @@ enum Command {
     /// Inject faults into a stateful room under load, and check that no message is lost, duplicated or
     /// reordered.
     ///
-    /// Chat nodes are killed, paused, partitioned and starved of resources.
+    /// The faults include killing and pausing chat nodes, network partitions, and resource exhaustion.
     Faults(bench::Arguments),
     /// Fuzz the parsers to find input that causes a panic, a hang or excessive memory use.
     Fuzz(fuzz::Options),
@@ -75,8 +75,8 @@ enum Command {
     Numbers,
     /// Test the README's commands on a fresh, minimal Debian system. Takes more than an hour.
     ///
-    /// The system runs on this host, but without the host's tools and caches. The commands run as an ordinary
-    /// user, with and without sudo.
+    /// The test system runs on this host, isolated from the host's tools and caches. The commands run as an
+    /// ordinary user, both with and without sudo.
     NewMachine(new_machine::Options),
 }
 

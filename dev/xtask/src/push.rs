@@ -59,8 +59,8 @@ pub(crate) fn charts(registry: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the `--plain-http` flag if `registry` is on a loopback address. Docker does not require TLS for
-/// these either.
+/// Returns Helm's `--plain-http` flag if `registry` is on a loopback address. This matches Docker, which does
+/// not require TLS for local registries.
 fn plain_http_flag(registry: &str) -> Option<&'static str> {
     is_loopback(registry).then_some("--plain-http")
 }

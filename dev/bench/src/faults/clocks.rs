@@ -24,7 +24,7 @@ use crate::load::channel_in_each_shard;
 const LIBFAKETIME_PATH: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
 const DAYS_AHEAD: u64 = 30;
-/// Maximum difference between a message's timestamp and the host's clock that still counts as correct.
+/// Maximum tolerated difference between a message's timestamp and the host's real time.
 const MAX_TIMESTAMP_ERROR: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
@@ -44,20 +44,20 @@ pub(super) fn skew_leader_clock<T>(env: &mut FaultEnv<'_, T>, victim: usize) -> 
     check_timestamps_unaffected(env, &[victim])
 }
 
-/// Sets the clocks of all nodes of a stateless room ahead, and checks that timestamps stay correct.
+/// Sets the clocks of all nodes of a stateless room ahead, and checks that message timestamps stay correct.
 ///
-/// The store assigns the timestamps. Changing every clock ensures that the node that runs the background jobs
-/// is affected.
+/// Timestamps must not be affected, because the store assigns them. All clocks are changed so that the test
+/// includes whichever node runs the background jobs.
 pub(super) fn skew_stateless_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
     let nodes = env.nodes_except(&[]);
     restart_with_fake_clock(env, &nodes, Clock::Ahead)?;
     check_timestamps_unaffected(env, &nodes)
 }
 
-/// Moves the clocks of all running nodes ahead and back again, and checks that timestamps become correct
-/// again.
+/// Sets the clocks of all nodes of a stateful room ahead, resets them, and checks that message timestamps
+/// recover.
 ///
-/// A stateful room has no other time source, so its timestamps are expected to jump with the clocks.
+/// Timestamps are expected to be wrong while the clocks are ahead, because the room has no other time source.
 pub(super) fn skew_all_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
     let nodes = env.nodes_except(&[]);
     // A clock jump empties the replay buffers, so a client that is disconnected at that moment would resume
@@ -92,8 +92,8 @@ fn check_timestamps_unaffected<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize]) ->
     })
 }
 
-/// Sets the fake clock of all nodes that run with libfaketime. Returns the path of the offset file, which
-/// libfaketime rereads every second.
+/// Sets the time that libfaketime reports to the nodes, by writing a clock offset to a file. Returns the path
+/// of the file, which libfaketime rereads every second.
 fn set_clock<T>(env: &FaultEnv<'_, T>, clock: Clock) -> Result<PathBuf> {
     let days = match clock {
         Clock::Correct => 0,
@@ -125,10 +125,11 @@ fn restart_with_fake_clock<T>(env: &mut FaultEnv<'_, T>, nodes: &[usize], clock:
     Ok(())
 }
 
-/// Removes the shared memory files that libfaketime created for the process `pid`.
+/// Removes the shared memory files that libfaketime created for the process `pid`, so that killing the
+/// process does not leak them.
 ///
-/// The files would be left behind when the process is killed. Only child processes need them, and a node has
-/// none.
+/// This is safe while the process runs. libfaketime needs the files only for child processes, and a chat node
+/// has none.
 fn remove_shared_memory(pid: u32) {
     for name in ["faketime_shm", "sem.faketime_sem"] {
         // Not every version of libfaketime creates these files.

@@ -15,15 +15,16 @@ use crate::{
     room::Room,
 };
 
-/// Timeout for writes to be acknowledged on nodes that can reach a quorum.
+/// Timeout for clients to get their writes acknowledged, if their node can reach a quorum.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for all clients to have writes acknowledged again after a fault is removed.
+/// Time within which all clients must get their writes acknowledged again after a fault has ended.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of clients that write large messages until a disk is full.
 const FLOOD_CLIENT_COUNT: usize = 8;
 
-/// Maximum memory that a node may use after a scenario, which has only a few dozen clients.
+/// Maximum memory that a node may use after a scenario. The limit is low because scenarios have only a few
+/// dozen clients.
 const MAX_MEMORY_BYTES: u64 = 256 << 20;
 const MAX_DESCRIPTOR_GROWTH: usize = 64;
 
@@ -42,9 +43,10 @@ pub(super) struct ResourceUsage {
 }
 
 impl ResourceUsage {
-    /// Fails if memory usage exceeds the limit, or if many more file descriptors are open than `before`.
+    /// Checks for leaks. Fails if memory usage reaches [`MAX_MEMORY_BYTES`], or if the number of file
+    /// descriptors has grown too much since `before`.
     ///
-    /// The margin for descriptors allows for clients that have moved between nodes.
+    /// Some growth is allowed, because clients may have moved between nodes.
     pub(super) fn check_limits(self, before: Self) -> Result<()> {
         let Self { memory_bytes: bytes, descriptors } = self;
         ensure!(bytes < MAX_MEMORY_BYTES, "C8: a node uses {} MiB of memory", bytes >> 20);
@@ -57,16 +59,16 @@ impl ResourceUsage {
     }
 }
 
-/// The environment of a fault scenario: a running room and the clients that put it under load.
+/// The state that a fault injection test works with: a running room, and the clients that put it under load.
 ///
-/// `T` is the infrastructure that the nodes depend on, such as their network switch or their store.
+/// `T` is the infrastructure that the nodes depend on, such as a network switch or a store.
 pub(super) struct FaultEnv<'a, T> {
     pub(super) room: &'a mut Room,
     pub(super) infrastructure: &'a mut T,
     pub(super) random: Random,
-    /// Approximate time for which the fault should last or be repeated.
+    /// Approximately how long a scenario keeps its fault active, or keeps repeating it.
     pub(super) duration: Duration,
-    /// Number of channel shards.
+    /// Number of shards across which the room's channels are distributed.
     pub(super) shards: u16,
     pub(super) load: Workload,
     pub(super) runtime: &'a Runtime,
@@ -91,7 +93,7 @@ impl<T> FaultEnv<'_, T> {
         Duration::from_millis((min_ms + self.random.below(max_ms - min_ms)) as u64)
     }
 
-    /// Waits until every writing client on `nodes` has received new acknowledgements.
+    /// Waits until every writing client connected to one of `nodes` has had a new message acknowledged.
     pub(super) fn wait_progress_at(&self, nodes: &[usize]) -> Result<()> {
         let names = nodes.iter().map(|node| self.room.name(*node).to_owned()).collect();
         // If all nodes are selected, also wait for clients that are currently reconnecting.
@@ -100,7 +102,7 @@ impl<T> FaultEnv<'_, T> {
         self.runtime.block_on(progress).context("writers on unaffected nodes")
     }
 
-    /// Spawns clients on `nodes` that send large messages until the log runs out of space.
+    /// Spawns clients that connect to `nodes` and send large messages until the log runs out of space.
     pub(super) fn spawn_flood_clients(&self, nodes: &[usize]) -> Vec<JoinHandle<Result<String>>> {
         let address = |number: usize| self.room.irc_address(nodes[number % nodes.len()]);
         (0..FLOOD_CLIENT_COUNT)
@@ -108,7 +110,8 @@ impl<T> FaultEnv<'_, T> {
             .collect()
     }
 
-    /// Waits until all nodes are serving and caught up, restarting any node that exits.
+    /// Waits until all nodes are serving clients and have caught up with the log. Restarts any node that
+    /// exits in the meantime.
     pub(super) fn wait_settled(&mut self) -> Result<()> {
         self.restart_count += self.room.supervise_until_settled()?;
         Ok(())
@@ -154,7 +157,7 @@ pub(super) struct VerifiedRun {
 /// Runs `future` to completion, restarting any node that exits in the meantime. Adds the number of restarts
 /// to `restarted`.
 ///
-/// A node that was declared dead exits shortly after it finds out.
+/// Such exits are expected: a node exits when it learns that it has been declared dead.
 fn block_on_supervised<T: Send + 'static>(
     room: &mut Room,
     runtime: &Runtime,

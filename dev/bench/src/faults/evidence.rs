@@ -22,8 +22,8 @@ pub(super) trait Infrastructure {
 
 /// Runs `attempt` and converts a panic into an error.
 ///
-/// Test servers report failures by panicking, and further unwinding would delete the files needed for
-/// diagnosis.
+/// The test servers panic on failure. If the panic kept unwinding, destructors would delete the files that
+/// are needed for debugging.
 pub(super) fn catch_panic<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T> {
     panic::catch_unwind(AssertUnwindSafe(attempt)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
@@ -31,7 +31,8 @@ pub(super) fn catch_panic<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T> {
     })
 }
 
-/// Saves the client transcript, each node's status and the store's files to the room's directory.
+/// Saves diagnostics to the room's directory: the clients' log, each node's status, and the files of the
+/// infrastructure's servers.
 pub(super) fn save_state(room: &mut Room, infrastructure: &impl Infrastructure, transcript: &Transcript) {
     let directory = room.keep_directory().to_owned();
     warn_if_failed(fs::write(directory.join("clients.log"), transcript.text()));
@@ -60,8 +61,8 @@ pub(super) fn save_report<'r>(room: &'r mut Room, report: &str) -> &'r Path {
     directory
 }
 
-/// Prints a warning if saving a file failed. The error is not propagated, so that the remaining files and the
-/// scenario's outcome are still reported.
+/// Prints a warning if a diagnostic file could not be saved. The error is not returned, so that it cannot
+/// prevent saving the other files or reporting the test result.
 fn warn_if_failed<T>(saved: Result<T, impl Into<anyhow::Error>>) {
     if let Err(error) = saved {
         eprintln!("warning: the evidence is incomplete: {:#}", error.into());

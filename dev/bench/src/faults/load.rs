@@ -40,7 +40,8 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a history request.
 const HISTORY_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The history pages read before and during the fault, each paired with the index of its channel.
+/// Pages of message history that were fetched before and during the fault, as `(channel index, messages)`
+/// pairs.
 type HistoryPages = Arc<Mutex<Vec<(usize, Vec<SeenMessage>)>>>;
 
 pub(super) struct Workload {
@@ -59,13 +60,15 @@ pub(super) struct Workload {
 /// Statistics about the clients' messages, reconnections and stalls during a scenario.
 pub(super) struct LoadSummary {
     pub(super) acknowledged: usize,
-    /// Number of messages whose sender temporarily did not know whether they had been stored.
+    /// Number of messages whose outcome (stored or not) was temporarily unknown to the sender.
     pub(super) in_doubt: usize,
     /// Number of reconnections, most of which the workload triggers on purpose.
     pub(super) reconnections: usize,
-    /// The longest gap between two acknowledgements of a client on a node that the fault did not affect.
+    /// The longest time that a client waited between two acknowledgements, among the clients of unaffected
+    /// nodes.
     pub(super) longest_unaffected_pause: Option<Pause>,
-    /// The longest gap between two acknowledgements of a client on a node that the fault affected.
+    /// The longest time that a client waited between two acknowledgements, among the clients of nodes
+    /// affected by the fault.
     pub(super) longest_affected_pause: Option<Pause>,
 }
 
@@ -132,13 +135,13 @@ impl Workload {
         })
     }
 
-    /// Stops the deliberate disconnecting and resuming of the reading clients.
+    /// Stops forcing the read-only clients to reconnect.
     pub(super) fn keep_readers_connected(&self) {
         self.readers_stay.store(true, Ordering::Relaxed);
     }
 
-    /// Waits until every writing client has received new acknowledgements. If `nodes` is set, only clients on
-    /// those nodes are considered.
+    /// Waits until the server has acknowledged new messages from every writing client. If `nodes` is set,
+    /// waits only for the clients connected to those nodes.
     pub(super) fn wait_progress(
         &self,
         nodes: Option<BTreeSet<String>>,
@@ -163,10 +166,10 @@ impl Workload {
         }
     }
 
-    /// Waits until all messages are acknowledged, then checks that all clients and nodes have the same
+    /// Waits until all messages are acknowledged, then checks that all clients and nodes agree on the message
     /// history.
     ///
-    /// `affected` holds the names of the nodes that the fault affected.
+    /// `affected` holds the names of the nodes that were subject to the fault.
     pub(super) async fn verify(self, affected: BTreeSet<String>) -> Result<LoadSummary> {
         let Self {
             channels,
@@ -223,7 +226,7 @@ fn fork_random(random: &mut Random) -> Random {
     Random::new(random.below(usize::MAX) as u64)
 }
 
-/// Repeatedly makes a random reader reconnect, until `readers_stay` is set.
+/// Repeatedly forces a random read-only client to reconnect, until `should_stop` is set.
 async fn reconnect_random_readers(
     groups: Arc<Vec<ClientGroup>>,
     readers_stay: Arc<AtomicBool>,

@@ -29,7 +29,8 @@ use crate::{
 const SEARCHES_PER_KIND: u64 = 10;
 const MAX_SEARCH_LATENCY: Duration = Duration::from_millis(300);
 
-/// A kind of search: its label, and a function that builds the `SEARCH` arguments for a given round.
+/// A type of search query to benchmark: a label, and a function that builds the `SEARCH` arguments from the
+/// round number.
 type SearchKind = (&'static str, fn(u64) -> String);
 
 const SEARCH_KINDS: [SearchKind; 6] = [
@@ -112,7 +113,7 @@ fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-/// Runs one search, and returns its latency and the number of messages found.
+/// Sends a `SEARCH` command with the given attributes. Returns its latency and the number of messages found.
 fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
     let (began, mut count) = (Instant::now(), 0);
     write!(reader.unsent, "SEARCH {attributes}\r\nPING end\r\n")?;
@@ -124,8 +125,8 @@ fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)
     Ok((began.elapsed(), count))
 }
 
-/// Runs `work` while another client sends messages. Returns that client's p99 acknowledgement latency and the
-/// result of `work`.
+/// Runs `work` while a background client sends messages. Returns the client's p99 acknowledgement latency and
+/// the result of `work`.
 fn with_concurrent_writer<T>(
     server: SocketAddr,
     nick: &str,

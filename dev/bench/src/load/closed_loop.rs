@@ -22,8 +22,8 @@ pub(crate) const MAX_CLIENTS: usize = 16;
 pub(crate) trait Protocol {
     /// Encodes the message with sequence number `number` for `client`, and appends it to `out`.
     fn encode_message(&mut self, client: usize, number: u32, out: &mut Vec<u8>);
-    /// Consumes the complete replies in the connection's receive buffer, and appends the acknowledged
-    /// sequence numbers to `numbers`.
+    /// Parses and removes all complete replies from the connection's receive buffer. Appends the sequence
+    /// numbers that they acknowledge to `numbers`.
     fn read_acknowledgements(
         &mut self,
         client: usize,
@@ -34,8 +34,8 @@ pub(crate) trait Protocol {
     fn preserves_order(&self) -> bool {
         true
     }
-    /// Returns the number of messages that the server stored during the run, or `None` if its replies do not
-    /// reveal this.
+    /// Returns the number of messages that the server stored during the run, or `None` if the protocol does
+    /// not report it.
     fn stored_count(&self) -> Option<u64> {
         None
     }
@@ -72,9 +72,10 @@ pub(crate) fn client_count(in_flight: usize) -> usize {
     in_flight.min(MAX_CLIENTS)
 }
 
-/// Keeps `in_flight` messages unacknowledged, and measures throughput and latency.
+/// Runs a closed-loop benchmark that keeps `in_flight` messages outstanding, and measures throughput and
+/// latency.
 ///
-/// Fails if a message is lost or duplicated. Also fails on reordering, if the protocol guarantees order.
+/// Fails if a message is lost or duplicated, or if it is reordered although the protocol guarantees order.
 pub(crate) fn run(
     connections: Vec<Connection>,
     protocol: &mut dyn Protocol,

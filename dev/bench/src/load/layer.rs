@@ -29,7 +29,7 @@ pub(crate) enum Framing {
 }
 
 impl Layer {
-    /// Encrypts or frames `plain`, and appends the result to `wire`.
+    /// Encodes application data for sending, as TLS records or WebSocket frames, and appends it to `wire`.
     pub(super) fn encode(&mut self, plain: &[u8], wire: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Tls(tls) => {
@@ -49,7 +49,7 @@ impl Layer {
         Ok(())
     }
 
-    /// Decrypts or unframes the received bytes in `wire`, and appends the application data to `plain`.
+    /// Decodes the TLS records or WebSocket frames in `wire`, and appends the application data to `plain`.
     pub(super) fn decode(&mut self, mut wire: &[u8], plain: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Tls(tls) => {

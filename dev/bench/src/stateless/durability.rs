@@ -17,11 +17,10 @@ use crate::{
     table::render_closed_loops,
 };
 
-/// The URL of a running store, and its servers. Dropping the servers stops them.
+/// The URL of a running store, and handles to its server processes. Dropping the handles stops the servers.
 type RunningStore = (String, Vec<Box<dyn StoreServer>>);
 
-/// A store configuration to measure: the kind of store, its label in the table, and a function that starts
-/// it.
+/// A store configuration to benchmark, as `(store type, table label, start function)`.
 type StoreSetup = (StoreKind, &'static str, fn() -> RunningStore);
 
 const STORE_SETUPS: [StoreSetup; 8] = [

@@ -28,7 +28,8 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Size above which a daemon's log file is truncated when the daemon restarts.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
-/// Joins the machine's cgroups, then replaces this process with `unshare` to create the machine's namespaces.
+/// Moves this process into the simulated machine's cgroups, then executes `unshare` to start the machine's
+/// init process in new namespaces. Returns only on error.
 pub(crate) fn enter(machine: &str) -> Result<Infallible> {
     let files = MachineFiles::for_machine(machine);
     Cgroups::detect()?.join(machine)?;
@@ -187,7 +188,8 @@ fn set_up_mounts(spec: &MachineSpec) -> Result<()> {
         .context("cannot make the machine's mounts shared")
 }
 
-/// Bind-mounts files with fake values over host-wide sysctls in `/proc/sys`.
+/// Hides the real values of host-wide sysctls by bind-mounting files with fake values over their entries in
+/// `/proc/sys`.
 fn mount_fake_sysctls(sysctls: &BTreeMap<String, String>) -> Result<()> {
     fs::create_dir_all("/run/sysctl")?;
     for (name, value) in sysctls {

@@ -21,9 +21,9 @@ use crate::room::{RoomSpec, SINGLE_NODE_ROOM_NAME, find_condition};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Minimum amount of data in the write-ahead log segment that the test corrupts.
+/// Minimum amount of data that a write-ahead log segment must hold before the test corrupts it.
 ///
-/// With this much data, corruption in the middle cannot be mistaken for a torn write at the end.
+/// In a shorter segment, corruption in the middle could be mistaken for a torn write at the end.
 const MIN_SEGMENT_BYTES: usize = 64 << 10;
 
 /// Returns the approximate length of a log segment without its trailing zero bytes.
@@ -31,7 +31,8 @@ fn used_bytes(segment: &[u8]) -> usize {
     segment.iter().rposition(|&byte| byte != 0).unwrap_or_default()
 }
 
-/// A write-ahead log segment file on a Kubernetes node, with an intact copy on this host.
+/// A write-ahead log segment file on a Kubernetes node, and a local backup for restoring the file after the
+/// test has corrupted it.
 struct WalSegment {
     node: usize,
     path: String,
@@ -133,8 +134,8 @@ pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String>
 const SMALL_VOLUME_ROOM: &str = "cellar";
 const VOLUME_PATH: &str = "/var/lib/volumes/cellar";
 const VOLUME_NODE: usize = 0;
-/// Size of the volume in MiB, equal to the storage request of the test rooms. A log segment takes an eighth
-/// of the volume.
+/// Size in MiB of the volume that the test fills. It equals the storage request of the test rooms, and is
+/// eight times the size of a log segment.
 const VOLUME_MIB: u32 = 32;
 /// Number of clients that write large messages until the disk is full.
 const FLOOD_CLIENT_COUNT: usize = 12;

@@ -99,8 +99,8 @@ async fn wait_nodes_at_most(room: &Room<'_>, max_replicas: u64) -> Result<()> {
         .await
 }
 
-/// Checks that neither `helm upgrade` nor the operator overrides the autoscaler's replica count when the Helm
-/// values omit `replicas`.
+/// Checks that the replica count set by an autoscaler survives a `helm upgrade`, if the Helm values omit
+/// `replicas`. Neither Helm nor the operator may reset it.
 pub(super) async fn helm_upgrade_keeps_the_number_of_nodes(world: &mut World) -> Result<String> {
     const FORUM: &str = "forum";
     let cluster = world.cluster.clone();

@@ -94,7 +94,8 @@ pub(super) async fn first_hour_with_a_private_registry(world: &mut World) -> Res
     Ok(found)
 }
 
-/// Returns the example manifest `lounge.yaml`, changed to a single chat node as described in its comments.
+/// Returns the example manifest `lounge.yaml` with `nodeFailures: 0`, so that the room has a single chat
+/// node.
 fn single_node_example() -> Result<String> {
     let (three, one) = ("nodeFailures: 1", "nodeFailures: 0");
     let example = fs::read_to_string("manifests/examples/lounge.yaml").context("cannot read the example")?;

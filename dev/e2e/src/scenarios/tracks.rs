@@ -30,51 +30,55 @@ const LONG_SCENARIO_TIMEOUT: Duration = Duration::from_mins(50);
 /// Number of slowest scenarios that are listed at the end of a run.
 const SLOWEST_SCENARIO_COUNT: usize = 12;
 
-/// A group of scenarios that run sequentially and share a namespace.
+/// A sequence of scenarios that run in order in one namespace. Different tracks can run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Track {
     /// Scenarios that install the CRDs and the operator. They run before all other scenarios.
     SetUp,
-    /// Scenarios for the single-node room named `single_node_room`.
+    /// Scenarios that share a single-node room.
     Lounge,
-    /// Scenarios for the stateless multi-node room named `plaza`.
+    /// Scenarios that share a stateless room with multiple nodes.
     Plaza,
-    /// Scenarios for the stateful multi-node room named `forum`.
+    /// Scenarios that share a stateful room with multiple nodes.
     Forum,
     /// Independent scenarios, each of which creates its own rooms.
     Others,
-    /// Scenarios for a platform team's routine changes and mistakes.
+    /// Scenarios that simulate a platform team operating a room, including routine changes and mistakes.
     Team,
     /// Scenarios that back up and restore rooms.
     Backups,
-    /// Scenarios that use the whole cluster or install an autoscaler. They run after the concurrent tracks
-    /// have finished.
+    /// Scenarios that use the whole cluster or install an autoscaler. They start after all concurrently
+    /// running scenarios have finished.
     Scale,
-    /// The `bad_week` scenario, which simulates a series of incidents, including operator rollbacks.
+    /// One long scenario that simulates a series of incidents, including operator rollbacks.
     Week,
     /// Scenarios that replace the installed operator. They run after all other scenarios.
     Last,
 }
 
-/// A subset of the scenarios that can run on its own after installation. Running all stages takes over an
-/// hour.
+/// A section of the end-to-end suite that can be run separately, because the whole suite takes over an hour.
+///
+/// Every stage starts by installing the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Stage {
     /// Scenarios for single-node rooms, routine changes and backups.
     Rooms,
     /// Scenarios for stateless and stateful rooms with multiple nodes.
     MultiNode,
-    /// Scenarios with a thousand rooms, external autoscalers, and a message history that exceeds one volume.
+    /// Scenarios at large scale: a thousand rooms, external autoscalers, and a message history larger than
+    /// one volume.
     Scale,
     /// Scenarios that test alternative installation methods.
     Installations,
-    /// A series of mistakes and outages, none of which may lose data.
+    /// A sequence of configuration mistakes and outages that a room must survive without losing data.
     BadWeek,
 }
 
-/// Groups of scenario tracks that run concurrently. The tracks within a group run sequentially.
+/// The schedule for the tracks (sequences of scenarios) that can share the cluster. The groups run
+/// concurrently, and the tracks within a group run one after another.
 ///
-/// A sixth group would saturate a two-core host and make the run four times slower.
+/// There are only five groups, because a sixth would saturate a two-core host and make the run four times
+/// slower.
 pub(super) const CONCURRENT_TRACK_GROUPS: [&[Track]; 5] =
     [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
 
@@ -103,13 +107,14 @@ impl Track {
     }
 }
 
-/// A property of a scenario that affects when it runs.
+/// A flag that controls whether a scenario is selected and how it is scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
     /// The scenario must not run concurrently with others, because it stops a Kubernetes node, the API server
     /// or the operator.
     Exclusive,
-    /// The scenario is included in `--standard`, the subset that the README's test command runs.
+    /// The scenario belongs to the subset that `--standard` selects. The test command in the README runs this
+    /// subset.
     Standard,
     /// The scenario is slow, and runs only with `--full` or when selected by name.
     Long,
@@ -135,11 +140,12 @@ impl Scenario {
 /// Command-line options that select the scenarios to run. By default, all scenarios run except the long ones.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Selection {
-    /// Run only the named scenarios, in their usual order. A scenario may depend on state left by earlier
-    /// scenarios of its track.
+    /// Run only the named scenarios, in their usual order. A scenario that depends on earlier scenarios may
+    /// need --up-to instead.
     #[arg(long = "scenario", value_name = "NAME")]
     scenarios: Vec<String>,
-    /// Run the named scenario and its prerequisites: the installation and the earlier scenarios of its track.
+    /// Run the named scenario and its prerequisites: the operator installation, and the earlier scenarios in
+    /// the same sequence.
     #[arg(long, value_name = "NAME")]
     up_to: Vec<String>,
     /// Run only the standard subset of scenarios, as the README's test command does.
@@ -187,8 +193,9 @@ impl Selection {
         Ok(selected)
     }
 
-    /// Returns whether `scenario` is a prerequisite of a scenario in `later` that was selected with
-    /// `--up-to`.
+    /// Returns whether `scenario` must run because a scenario selected with `--up-to` depends on it.
+    ///
+    /// `later` holds the scenarios that come after `scenario`.
     fn is_prerequisite(&self, scenario: &Scenario, later: &[Scenario]) -> bool {
         let mut targets = later.iter().filter(|target| self.up_to.iter().any(|name| name == target.name));
         targets.any(|target| [Track::SetUp, target.track].contains(&scenario.track))
@@ -203,7 +210,7 @@ pub struct RunSummary {
     pub failed: Vec<&'static str>,
 }
 
-/// Runs the selected scenarios, and holds the state shared by concurrent tracks.
+/// Runs the selected scenarios, and holds the state that is shared between concurrently running scenarios.
 struct Runner {
     selected: Vec<Scenario>,
     /// Lock on the cluster. Scenarios marked [`Flag::Exclusive`] take the write lock, and all other scenarios
@@ -246,8 +253,9 @@ pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<RunSummar
 type PassedScenarios = Vec<(&'static str, Duration)>;
 
 impl Runner {
-    /// Runs `tracks` sequentially, each with its own [`World`]. Returns the passed scenarios and the final
-    /// state of each track.
+    /// Runs each track (a sequence of scenarios) in turn, in the track's own namespace.
+    ///
+    /// Returns the passed scenarios and the final test state of each track.
     async fn run_sequentially(&self, tracks: &[Track], world: &World) -> Vec<(PassedScenarios, World)> {
         let mut results = Vec::new();
         for track in tracks {
@@ -299,10 +307,10 @@ impl Runner {
     }
 }
 
-/// Runs a scenario and returns its summary.
+/// Runs a scenario and returns the text that it reports on success.
 ///
-/// If the scenario is marked [`Flag::Exclusive`], this also waits until all previously Ready rooms of other
-/// tracks are Ready again.
+/// A scenario marked [`Flag::Exclusive`] can disrupt the rooms in other test namespaces. In that case, this
+/// also waits for those rooms to become Ready again.
 async fn run_and_wait_for_other_rooms(scenario: &Scenario, world: &mut World) -> Result<String> {
     let mut other_rooms = Vec::new();
     if scenario.has_flag(Flag::Exclusive) {
@@ -320,7 +328,8 @@ async fn run_and_wait_for_other_rooms(scenario: &Scenario, world: &mut World) ->
     Ok(found)
 }
 
-/// Waits until the track's room and clients have recovered from any disruption caused by another track.
+/// Waits until the room and the clients that `track` uses are healthy. A concurrently running scenario may
+/// have disrupted them.
 async fn wait_for_recovery(track: Track, world: &World) -> Result<()> {
     let Some(group) = &world.clients else { return Ok(()) };
     let room = match track {

@@ -22,10 +22,11 @@ use crate::violation::{Checker, Violation, ensure};
 
 #[derive(Default)]
 pub(super) struct DiskChecker {
-    /// The latest vote that Raft considered durable, for each member and shard.
+    /// The latest Raft vote that each member has reported as persisted, keyed by member and shard.
     votes: BTreeMap<(MemberId, ShardId), Vote>,
-    /// IDs of the members whose disks were deliberately lost, corrupted or rolled back. The checks assume
-    /// that these members have every entry.
+    /// IDs of the Raft members whose disks the simulation deliberately lost, corrupted or rolled back.
+    ///
+    /// These disks are not checked. When counting a quorum, they are treated as if they had every entry.
     pub(super) exempt_members: BTreeSet<u64>,
 }
 
@@ -55,7 +56,8 @@ impl DiskChecker {
         Ok(())
     }
 
-    /// Checks that the last entry that `node` applied in `shard` is durable on a quorum of disks.
+    /// Checks that the last log entry that `node` applied in `shard` has been flushed to disk on a quorum of
+    /// nodes.
     pub(super) fn check_durable_on_quorum(
         &self,
         node: &Node,
@@ -82,10 +84,10 @@ impl DiskChecker {
         Err(Violation::new(Checker::Raft, message))
     }
 
-    /// Checks that a node could recover from the host's disk after a power failure, and returns the recovered
-    /// data.
+    /// Checks that a node's disk would be recoverable after a power failure, and returns the recovered data.
     ///
-    /// Returns `None` if the disk belongs to no member, or if its data was deliberately lost or damaged.
+    /// Returns `None` if the disk holds no Raft member's data, or if the simulation deliberately lost or
+    /// damaged that data.
     pub(super) fn check_disk(&self, slot: usize, host: &SimHost) -> Result<Option<DataDir>, Violation> {
         let disk = host.faulty_disk.flushed_copy().disk();
         let identity = Identity::read(&*disk).ok().flatten();
@@ -122,8 +124,8 @@ impl DiskChecker {
     }
 }
 
-/// Returns whether a member can move from the Raft vote `earlier` to `vote` without retracting its earlier
-/// vote.
+/// Returns whether a Raft member may change its vote from `earlier` to `vote`. The new vote must not be
+/// older, unless both have the same leader ID.
 fn is_valid_vote_change(vote: Vote, earlier: Vote) -> bool {
     // A member follows the leader of a term, regardless of whom it voted for.
     vote >= earlier || vote.leader_id == earlier.leader_id

@@ -44,17 +44,18 @@ pub(crate) struct Process {
     shared: Arc<Mutex<ProcessState>>,
 }
 
-/// The status that a simulated process reports to the simulation.
+/// State of a simulated process that the simulation can read from outside the process.
 #[derive(Default)]
 struct ProcessState {
     ready: Option<OpenedLog>,
     /// The exit result of the process, or `None` while it is running.
     exit_result: Option<Result<(), String>>,
-    /// Description of what the process last waited for during startup.
+    /// What the process was last waiting for during startup, as human-readable text.
     waiting_for: String,
 }
 
-/// The log and snapshots of a process that has joined the room. Its workers start from these.
+/// The Raft log and snapshots of a simulated node, available once it has joined the room. The node's worker
+/// threads load their state from these.
 pub(crate) struct OpenedLog {
     pub(crate) log: Arc<RaftLog>,
     pub(crate) member: MemberId,
@@ -214,7 +215,8 @@ impl Process {
         self.runtime.spawn(command(self.control.clone()));
     }
 
-    /// Calls `read` inside the process's runtime context, so that it uses the process's clock.
+    /// Calls `read` with the process's control handle. The call runs inside the process's Tokio runtime, so
+    /// it sees the process's simulated clock.
     pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Control) -> T) -> T {
         let _inside = self.runtime.enter();
         read(&self.control)

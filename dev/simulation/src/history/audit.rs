@@ -58,9 +58,10 @@ pub(crate) fn check_all_channels(
     })
 }
 
-/// Reads a channel's entire history, checks it against the reference model, and returns it.
+/// Reads a channel's entire message history, checks it against the reference model, and returns it.
 ///
-/// Messages that were deleted by log entries up to `compacted_through` may be missing.
+/// `compacted_through` is the last log index that compaction may have processed. Messages deleted at or
+/// before that index are allowed to be missing.
 fn read_and_check_channel(
     shard: &ChannelShard,
     channel: ChannelId,
@@ -105,7 +106,8 @@ fn read_and_check_channel(
     Ok(read)
 }
 
-/// Returns a random history query, and the range of `records` that the query must return.
+/// Returns a random pagination request for up to `limit` records, and the range of `records` that is the
+/// correct response.
 fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
     let len = records.len();
     let [at, other] = [(); 2].map(|()| rng.index(len));
@@ -134,10 +136,10 @@ fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<
 }
 
 impl NodeHistory {
-    /// Checks the history of a random channel against the reference model, and occasionally starts or
-    /// verifies a backup.
+    /// Checks the stored history of a random channel against the reference model. Also starts or verifies a
+    /// backup at random.
     ///
-    /// `last_committed` is the index of the shard's last committed entry.
+    /// `last_committed` is the index of the last committed log entry of `shard`.
     pub(crate) fn audit(
         &mut self,
         shard: &ChannelShard,
@@ -181,9 +183,10 @@ impl NodeHistory {
         Ok(())
     }
 
-    /// Backs up a shard's history, restores it to an empty disk, and checks the result.
+    /// Backs up the message history of shard `id` as of `snapshot`, restores it to an empty disk, and checks
+    /// the restored history against `model`.
     ///
-    /// The history may have been compacted since `snapshot` was taken.
+    /// The backup must succeed even if the history has been compacted since the snapshot.
     fn check_backup(
         &self,
         id: ShardId,

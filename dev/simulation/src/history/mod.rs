@@ -41,9 +41,10 @@ pub(crate) struct NodeHistory {
     pub(crate) store: Arc<SegmentStore>,
     pub(crate) writer: SnapshotWriter,
     reads: Arc<FailingReads>,
-    /// The shard and snapshot of a backup in progress, whose history segments have not been copied yet.
+    /// A backup that has started but not yet copied any history: the shard, and its snapshot at the start.
     pending_backup: Option<(ShardId, channels::Snapshot)>,
-    /// Whether a history chunk was deliberately corrupted, so that read errors are expected.
+    /// Whether the simulation has corrupted one of this node's history files. While this is set, read errors
+    /// are expected.
     pub(crate) has_corrupt_chunk: bool,
 }
 
@@ -62,14 +63,15 @@ impl NodeHistory {
         Ok(Self { store, writer, reads, pending_backup: None, has_corrupt_chunk: false })
     }
 
-    /// Prepares a snapshot of `shard`. Returns `None` if there is nothing to save or the preparation fails,
-    /// because a real node also skips failed snapshots.
+    /// Prepares a snapshot of `shard`. Returns `None` if there is nothing to save.
+    ///
+    /// Errors also result in `None`, because a real node skips a snapshot that fails.
     pub(crate) fn prepare_snapshot(&mut self, worker: &Worker, shard: ShardId) -> Option<NewSnapshot> {
         self.writer.prepare(&PendingSnapshot::capture(worker.directory(), worker.channels(), shard)?).ok()?
     }
 
-    /// Runs one compaction step, during which a read may fail. Then copies a random number of missing history
-    /// chunks from other nodes.
+    /// Runs one step of history compaction, possibly with an injected read error. Then fetches a random
+    /// number of missing history files from other nodes.
     pub(crate) fn compact(&mut self, rng: &mut Rng) {
         self.reads.with_read_failure(rng.below(40), || self.writer.step_compaction());
         while self.writer.copy_next_chunk().is_some() && !rng.one_in(6) {}

@@ -19,9 +19,9 @@ pub(crate) struct StoredChunks(Mutex<Contents>);
 
 #[derive(Default)]
 pub(super) struct Contents {
-    /// The latest snapshot of each shard that is visible to nodes.
+    /// The latest snapshot of each shard that chat nodes can read.
     pub(super) snapshots: BTreeMap<ShardId, Arc<SavedSnapshot>>,
-    /// Uploaded chunks that no snapshot references yet.
+    /// Snapshot chunks (files) that have been uploaded, but that no snapshot references yet.
     pub(super) uploads: BTreeMap<(ShardId, ChunkRef), Vec<u8>>,
 }
 

@@ -15,7 +15,7 @@ use chat_state::ids::{Incarnation, Index, ShardId};
 pub(super) struct StoreData {
     /// The log of each shard, indexed by shard ID.
     shard_logs: Vec<ShardLog>,
-    /// The heartbeat counter of each chat node.
+    /// Number of heartbeats received from each chat node process. A restarted node counts as a new process.
     pub(super) heartbeat_counts: BTreeMap<Incarnation, u64>,
     pub(super) leader: Option<Incarnation>,
     /// Total number of entries ever appended, across all shards.
@@ -24,8 +24,9 @@ pub(super) struct StoreData {
 
 #[derive(Clone)]
 pub(super) struct ShardLog {
-    /// ID of the store process that started the current lineage. A new lineage starts after each restart,
-    /// when entries may have been lost.
+    /// ID of the store process that started the log's current epoch (`lineage`).
+    ///
+    /// Each restart of the store begins a new epoch, because the restart may have lost entries.
     pub(super) process_id: u64,
     pub(super) lineage: u32,
     pub(super) last: Index,
@@ -34,14 +35,15 @@ pub(super) struct ShardLog {
     pub(super) saved: Option<Arc<SavedSnapshot>>,
 }
 
-/// A shard's current snapshot, with the contents of its chunks.
+/// A shard's snapshot in the simulated store, including the data of the chunks (files) that it references.
 pub(super) struct SavedSnapshot {
     pub(super) snapshot: Snapshot,
     /// The contents of each chunk, in the same order as `snapshot.chunks`.
     pub(super) chunks: Vec<Vec<u8>>,
 }
 
-/// A deterministic change to the store's data. It is applied first in memory and later on disk.
+/// A deterministic update to the simulated store's data. It is applied to the in-memory copy first, and to
+/// the on-disk copy later.
 pub(super) enum Change {
     Append(Arc<StoredEntry>),
     Lineage { entry: Arc<StoredEntry>, process_id: u64, lineage: u32 },

@@ -92,7 +92,8 @@ pub(super) fn run_e2e_tests<S: AsRef<OsStr>>(
     test_result.and(cleanup_result)
 }
 
-/// Returns whether root privileges are available. If not, records `tests` as skipped.
+/// Tries to obtain root privileges, and returns whether it succeeded. On failure, records the test step named
+/// `tests` as skipped.
 pub(super) fn require_root(runner: &Runner, tests: &str) -> bool {
     root::obtain("for this").inspect_err(|error| runner.record_skipped(tests, &error.to_string())).is_ok()
 }

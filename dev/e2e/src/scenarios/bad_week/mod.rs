@@ -23,7 +23,7 @@ use crate::service_endpoints::watch_ready_endpoints;
 
 pub(super) const NAMESPACE: &str = "week";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
-/// How long a simulated mistake stays in effect before it is corrected.
+/// How long a deliberate misconfiguration stays in effect before the test reverts it.
 const MISTAKE_DURATION: Duration = Duration::from_secs(20);
 const S3_OUTAGE_DURATION: Duration = Duration::from_mins(2);
 
@@ -75,8 +75,10 @@ async fn run_incident(
     group.wait_progress(WAIT_TIMEOUT).await
 }
 
-/// Deploys and then reverts faulty Helm values. They drop a channel and all accounts, and lower the history
-/// and backup retention limits.
+/// Deploys destructive Helm values, checks that the room warns and keeps its backups, and then reverts the
+/// values.
+///
+/// The values remove a channel and all accounts, and lower the retention limits for history and backups.
 async fn deploy_bad_values(team: &RoomFixture<'_>) -> Result<()> {
     let mut values = team.values.clone();
     values["chat"] = json!({"channels": [{"name": "#lounge"}], "history": {"maxMessages": 10}});
@@ -135,10 +137,11 @@ async fn quota_stops_jobs(team: &RoomFixture<'_>) -> Result<()> {
     room.kubectl(&["delete", "quota", "no-jobs"]).await.map(drop)
 }
 
-/// Deletes the store's volume, and checks that the room can be restored from the backup named in its status.
+/// Deletes the store's volume, and checks that the room can be restored from the last good backup, which its
+/// status reports.
 ///
-/// Before restoring, it takes enough backups of the empty store to exceed the retention limit. The last good
-/// backup must survive this.
+/// Between the loss and the restore, the test takes more backups than the retention limit allows. The last
+/// good backup must not be pruned.
 async fn lose_store_and_restore(team: &RoomFixture<'_>) -> Result<()> {
     let room = team.room;
     let before = read_history(room, &[]).await?;

@@ -12,9 +12,10 @@ use crate::scenarios::{
     install::{install_crds, install_operator, install_operator_from},
 };
 
-/// Nonexistent chat node image that is configured during a rollback.
+/// Default chat node image that the operator is configured with during a rollback. The image does not exist.
 ///
-/// The chat nodes must keep their current image, because an older version cannot read their log.
+/// It must never be used: chat nodes have to keep their current image, because an older version cannot read
+/// their log.
 const OLD_NODE_IMAGE: &str = "localhost/chat/chat-node:released";
 
 pub(super) struct Release {
@@ -43,10 +44,10 @@ impl Release {
         redeploy_and_check_backups(team, &cron_job).await
     }
 
-    /// Rolls back the CRDs before the operator, and then upgrades the operator before the CRDs.
+    /// Tests a rollback and an upgrade that are both done in the wrong order.
     ///
-    /// Both steps use the opposite of the documented order, so the new operator runs against the old CRD
-    /// twice.
+    /// Rolls back the CRDs before the operator, and then upgrades the operator before the CRDs. In both
+    /// steps, the new operator temporarily runs against the old CRDs.
     pub(super) async fn roll_back_crds_first(&self, world: &World, team: &RoomFixture<'_>) -> Result<()> {
         let cron_job = cron_job_uid(team).await?;
         install_crds(world, &self.sources).await?;
@@ -72,9 +73,8 @@ async fn cron_job_uid(team: &RoomFixture<'_>) -> Result<String> {
     team.room.kubectl(&["get", &name, "--output=jsonpath={.metadata.uid}"]).await
 }
 
-/// Redeploys the room, and checks that backups work and that the backup CronJob was not recreated.
-///
-/// Redeploying restores the spec fields that the old CRD pruned.
+/// Redeploys the room to restore the spec fields that the old CRD pruned. Then checks that backups work, and
+/// that the backup CronJob was not recreated.
 async fn redeploy_and_check_backups(team: &RoomFixture<'_>, expected_cron_job_uid: &str) -> Result<()> {
     team.room.deploy(&team.values).await?;
     team.room.wait_condition("BackedUp", "True", &[".tar.gz.age"], WAIT_TIMEOUT).await?;

@@ -18,7 +18,8 @@ pub(super) struct Connection {
 }
 
 impl Store {
-    /// Opens a connection from the node on host `slot`. Returns `None` if the store is down or unreachable.
+    /// Opens a connection to the simulated store from the chat node with index `slot`. Returns `None` if the
+    /// store is down or unreachable.
     pub(in crate::shared) fn connect(&mut self, slot: usize, now_ms: u64) -> Option<ConnectionHandle> {
         if !self.is_up() || self.is_partitioned(slot, now_ms) {
             return None;
@@ -51,8 +52,9 @@ impl Store {
         })
     }
 
-    /// Removes and returns the next reply on a readable connection. `None` means that the connection is
-    /// closed.
+    /// Takes the next reply from a connection. Returns `None` if the connection is closed.
+    ///
+    /// Call this only if [`Self::is_readable`] returns `true`.
     pub(in crate::shared) fn receive(&mut self, connection: u64) -> Option<Reply> {
         self.connections
             .get_mut(&connection)
@@ -77,7 +79,7 @@ impl Store {
         }
     }
 
-    /// Closes all connections of the node on host `slot`, after its process has exited.
+    /// Closes all connections of the chat node with index `slot`. Called after the node's process has exited.
     pub(crate) fn close_node_connections(&mut self, slot: usize, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections
@@ -90,8 +92,8 @@ impl Store {
         }
     }
 
-    /// Resets a random connection. The chat node notices immediately, and the requests that it already sent
-    /// may arrive later or be lost.
+    /// Resets a random connection to the store. The chat node sees the reset immediately. Requests in transit
+    /// may still arrive or be lost.
     pub(crate) fn reset_random_connection(&mut self, rng: &mut Rng) {
         let ids: Vec<u64> = self
             .connections

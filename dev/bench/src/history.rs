@@ -39,18 +39,18 @@ pub(crate) struct Options {
     /// The external store for the log. If omitted, the node uses Raft on its local disk.
     #[arg(long)]
     store: Option<StoreKind>,
-    /// Number of messages to write. An additional measurement is taken after a tenth of them.
+    /// Number of messages to write. Results are reported after 10% and 100% of the messages.
     #[arg(long, default_value_t = 10_000_000)]
     messages: usize,
     /// Memory limit in MiB for each of the node, backup and restore processes. Requires root to create a
     /// cgroup. Use 0 for no limit.
     #[arg(long, default_value_t = 256)]
     memory_mib: u64,
-    /// Keep accounts in their channels while they are disconnected, so that the room has 10,000 users.
+    /// Keep accounts joined to their channels after they disconnect, so that the room has 10,000 users.
     #[arg(long)]
     always_on: bool,
-    /// Finally split the history across four nodes and repeat the searches. This replaces the measurement of
-    /// new members and unsafe recovery.
+    /// At the end, distribute the history across four nodes and repeat the search benchmark. This replaces
+    /// the benchmarks for adding a member and for unsafe recovery.
     #[arg(long, conflicts_with = "store")]
     split: bool,
     /// Fail if a result exceeds its limit: 5 s for startup, 20 ms for the p99 latency of a history page, 100
@@ -60,7 +60,7 @@ pub(crate) struct Options {
 }
 
 const SHARDS: u16 = 4;
-/// Number of clients that are connected at the same time, chosen so that each channel has two writers.
+/// Number of clients that write at the same time. With this value, each channel has two writers.
 const CONCURRENT_WRITERS: usize = 100;
 /// Number of messages that each writer sends before it waits for acknowledgements.
 const MESSAGES_PER_BATCH: usize = 20;
@@ -116,9 +116,10 @@ fn configure(room: &mut Room, accounts: &Path) -> Result<()> {
     })
 }
 
-/// Writes the history in two stages, and prints a row of measurements after each stage.
+/// Benchmarks the node as its message history grows. Prints one table row after a tenth of the messages have
+/// been written, and another after all of them.
 ///
-/// `data_dir` is the data directory of the node or of its external store.
+/// `data_dir` is the data directory of the node, or of the external store if there is one.
 fn measure_history_growth(room: &mut Room, data_dir: &Path, options: &Options) -> Result<()> {
     println!(
         "| messages | written a second | node's peak, MiB | start, s | page p50, ms | page p99, ms | segments, bytes a \
@@ -152,8 +153,8 @@ fn measure_history_growth(room: &mut Room, data_dir: &Path, options: &Options) -
     Ok(())
 }
 
-/// Signs in to every account and sends `messages_per_account` messages from each. Appends the timestamp of
-/// each batch to `timestamps`.
+/// Signs in to every account and sends `messages_per_account` messages from each, in batches. Appends the
+/// time at which each batch was sent to `timestamps`.
 fn write_history(
     room: &Room,
     messages_per_account: usize,

@@ -29,8 +29,9 @@ use crate::{process::command_in_netns, store::StoreKind};
 
 const SETTLED_DESCRIPTION: &str = "every node serves and has every entry";
 
-/// How long the shard leaders must stay unchanged to count as stable. This exceeds the 5 s after which
-/// leadership returns to the preferred leader.
+/// How long the shard leaders must remain unchanged to be considered stable.
+///
+/// This must be longer than 5 s, the delay after which a shard's leadership returns to its preferred node.
 const LEADER_STABILITY_PERIOD: Duration = Duration::from_secs(7);
 /// The feature level (log format version) of the first release.
 const FIRST_FEATURE_LEVEL: u16 = 1;
@@ -67,7 +68,7 @@ struct RoomNode {
     /// ID of the process whose network namespace the node runs in, or `None` for the current namespace.
     netns_pid: Option<u32>,
     program: PathBuf,
-    /// Upper limit on the log's feature level (format version), used to emulate an older release.
+    /// Highest log format version (feature level) that the node may use. Set to emulate an older release.
     max_feature_level: Option<u16>,
     environment: Vec<(&'static str, String)>,
     running: Option<Node>,
@@ -83,7 +84,8 @@ pub(crate) fn config_without_rate_limit() -> NodeConfig {
 
 /// Returns a node configuration with rate limiting and keepalive PINGs effectively disabled.
 ///
-/// Benchmark clients do not reply to PINGs while another server is being measured.
+/// Benchmark clients do not answer PINGs while another server is being benchmarked, so the node would
+/// otherwise disconnect them.
 pub(crate) fn config_without_pings(workers: u16) -> NodeConfig {
     let mut config = NodeConfig { workers: workers.into(), ..config_without_rate_limit() };
     config.limits.ping_after = Span::from_secs(86_400);
@@ -183,8 +185,8 @@ impl Room {
 
     /// Configures all nodes to run an earlier release when they next start.
     ///
-    /// `binary` is the path of that release. If it is `None`, the current binary emulates the first release
-    /// by limiting the log's feature level.
+    /// `binary` is the path of that release's executable. If it is `None`, the nodes run the current
+    /// executable, restricted to the log format of the first release.
     pub(crate) fn use_earlier_version(&mut self, binary: Option<&Path>) {
         for node in &mut self.nodes {
             match binary {
@@ -194,7 +196,8 @@ impl Room {
         }
     }
 
-    /// Returns the node's configured limit on the log's feature level (format version), if any.
+    /// Returns the highest log format version (feature level) that the node may use, or `None` if there is no
+    /// limit.
     pub(crate) fn max_feature_level(&self, index: usize) -> Option<u16> {
         self.nodes[index].max_feature_level
     }
@@ -356,7 +359,7 @@ impl Room {
         self.admin_client(index).status().ok()
     }
 
-    /// Returns the total size in bytes of the node's history segments, as reported by its metrics.
+    /// Returns the size in bytes of the message history that the node stores, as reported by its metrics.
     pub(crate) fn segment_bytes(&self, index: usize) -> Result<u64> {
         let metrics = self.admin_client(index).metrics()?;
         let line =
@@ -384,8 +387,10 @@ impl Room {
         })
     }
 
-    /// Waits until every node serves clients. In a stateful room, also waits until every shard has all its
-    /// voters and every node is caught up.
+    /// Waits until all nodes are ready to serve clients.
+    ///
+    /// In a stateful room, every shard must also have its full set of voters, and every node must have caught
+    /// up with the log.
     pub(crate) fn wait_settled(&self) -> Result<()> {
         let settled = wait_until(SETTLED_DESCRIPTION, || self.is_settled().then_some(()));
         settled.with_context(|| self.describe())
@@ -445,8 +450,8 @@ impl Room {
         (0..self.node_count()).map(|n| self.status(n)).collect()
     }
 
-    /// Returns the index of each shard's leader, starting with the directory shard. Returns `None` if a node
-    /// does not respond or a shard has no leader.
+    /// Returns the node index of each shard's leader, in order of shard ID. Returns `None` if a node does not
+    /// respond or a shard has no leader.
     pub(crate) fn leaders(&self) -> Option<Vec<usize>> {
         let all = self.statuses()?;
         let groups = all[0].cluster.as_ref()?.groups.len();
@@ -476,7 +481,8 @@ impl Room {
         wait_until("every shard has its old leader again", || (self.leaders()? == leaders).then_some(()))
     }
 
-    /// Waits until every shard has a leader other than the node at `index`, as reported by another node.
+    /// Waits until the node at `index` no longer leads any shard and every shard has a leader. Polls another
+    /// node for this information.
     pub(crate) fn wait_leaders_moved(&self, index: usize) -> Result<()> {
         let witness = (index + 1) % self.node_count();
         let name = self.name(index);

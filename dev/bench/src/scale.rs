@@ -41,7 +41,7 @@ pub(crate) struct Options {
     /// to 3,5,7 with Raft.
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u16).range(1..=32))]
     nodes: Vec<u16>,
-    /// Comma-separated list of the worker thread counts per node to measure.
+    /// Numbers of worker threads per node to benchmark, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "1", value_parser = value_parser!(u16).range(1..))]
     workers: Vec<u16>,
     /// Number of channels.
@@ -65,7 +65,7 @@ pub(crate) struct Options {
 }
 
 const SHARDS: u16 = 4;
-/// Minimum number of wake-ups per message for a thread to be listed in the results.
+/// Threads with fewer wake-ups per message than this are omitted from the results.
 const MIN_LISTED_WAKE_UPS: f64 = 0.05;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -142,10 +142,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Measures all room sizes for one log backend, and returns the table rows. A `store` of `None` means Raft.
+/// Benchmarks all room sizes with one log backend, and returns the rows of the results table. The backend is
+/// `store`, or Raft if `store` is `None`.
 ///
-/// All rooms run concurrently, but only one is under load at a time. Starting a room takes longer than a run,
-/// and an idle room uses almost no CPU.
+/// All rooms stay up for the whole benchmark, because starting a room takes longer than measuring it. Only
+/// one room is under load at a time, and the idle rooms use almost no CPU.
 fn measure_backend(store: Option<StoreKind>, options: &Options) -> Result<String> {
     let start = |subject| MeasuredRoom::start(subject, options).with_context(|| subject.describe());
     let mut rows = room_specs(store, options).into_iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -226,8 +227,10 @@ impl<'a> MeasuredRoom<'a> {
         })
     }
 
-    /// Renders this room's table row. CPU time is also shown relative to `reference`, compared round by
-    /// round.
+    /// Formats this room's results as a Markdown table row.
+    ///
+    /// One column shows the ratio of this room's CPU time to that of `reference` in the same round.
+    /// `messages` is the number of messages per round.
     fn render(&self, reference: &Self, messages: f64) -> Result<String> {
         let of = |digits, pick: &dyn Fn(&Round) -> f64| {
             format_median_and_range(self.rounds.iter().map(pick), digits)
@@ -264,7 +267,8 @@ impl<'a> MeasuredRoom<'a> {
     }
 }
 
-/// Connects the clients of all channels to random nodes. Rooms of the same size get the same assignment.
+/// Connects every channel's clients to randomly chosen nodes. The choice is seeded, so it is the same for all
+/// rooms with the same number of nodes.
 fn connect_clients(room: &Room, options: &Options) -> Result<Vec<Client>> {
     let mut random = Random::new(options.seed);
     let mut clients = Vec::new();

@@ -61,8 +61,9 @@ enum CliCommand {
     PowerOff { node: usize },
     /// Boot a node, and wait until it is Ready.
     PowerOn { node: usize },
-    /// Run a command from this host in a node's network, PID and mount namespaces. Example: devcluster exec 0
-    /// -- df -h
+    /// Run a command from this host in a node's network, PID and mount namespaces.
+    ///
+    /// Example: `devcluster exec 0 -- df -h`
     Exec {
         node: usize,
         #[arg(last = true, required = true)]
@@ -119,7 +120,8 @@ enum CliCommand {
     /// nothing if it is unavailable.
     #[command(hide = true)]
     Debian { program: String, packages: Vec<String> },
-    /// Print shell commands that set PATH and KUBECONFIG: eval "$(devcluster env)"
+    /// Print shell commands that set PATH and KUBECONFIG for the cluster. Apply them with
+    /// `eval "$(devcluster env)"`.
     Env,
     /// Start a cluster, inject every kind of fault, and check that the cluster recovers and can be removed
     /// completely.
@@ -135,7 +137,7 @@ enum CliCommand {
         #[arg(long)]
         kubeconfig: PathBuf,
     },
-    /// Run one step of booting a simulated machine. For internal use by `devcluster`.
+    /// Internal command that `devcluster` uses to boot a simulated machine.
     #[command(hide = true)]
     Machine {
         #[command(subcommand)]

@@ -8,9 +8,11 @@ use anyhow::{Context, Result};
 use tracing::info;
 
 const MAX_UNUSED_AGE: Duration = Duration::from_secs(14 * 24 * 60 * 60);
-/// Minimum interval between updates of a cache entry's modification time, which records its last use.
+/// Minimum interval between updates of a cache entry's modification time, which records when it was last
+/// used.
 ///
-/// Updates are limited because a changed modification time causes an image to be reloaded into all nodes.
+/// Updates are rate-limited because changing an image's modification time causes the image to be reloaded
+/// into every node.
 const MIN_TOUCH_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Marks a cache entry as recently used by updating its modification time, at most once a day.

@@ -120,10 +120,10 @@ impl Cluster {
         self.kubectl(&delete).await.map(drop)
     }
 
-    /// Waits until all APIServices are available, which Kubernetes requires before it deletes a namespace.
+    /// Waits until all APIServices are available. Kubernetes cannot finish deleting a namespace before then.
     ///
-    /// If the first wait times out, the metrics-server pod is deleted. After its node loses power, that pod
-    /// can stay in backoff for minutes, whereas a new pod starts immediately.
+    /// If the wait times out, deletes the metrics-server pod and waits again. After a power failure, the old
+    /// pod can stay in backoff for minutes, whereas a new pod starts immediately.
     async fn wait_for_all_apis(&self) -> Result<()> {
         let wait = |timeout| ["wait", "apiservices", "--all", "--for=condition=Available", timeout];
         if self.kubectl(&wait("--timeout=20s")).await.is_ok() {
@@ -141,7 +141,9 @@ impl Cluster {
         self.run_with_input(program, args, "", time_limit).await
     }
 
-    /// Runs kubectl with `input` as its standard input. The timeout is long enough for deletions.
+    /// Runs kubectl with `input` as its standard input, and returns its standard output.
+    ///
+    /// Times out after two minutes, which leaves enough time for `kubectl delete`.
     pub async fn kubectl_with_input(&self, args: &[&str], input: &str) -> Result<String> {
         self.run_with_input("kubectl", args, input, Duration::from_secs(120)).await
     }
@@ -163,10 +165,10 @@ impl Cluster {
         self.run_with_input("helm", args, "", Duration::from_secs(240)).await
     }
 
-    /// Fetches an object from the API server.
+    /// Fetches the object `name` in `namespace` from the API server.
     ///
-    /// `resource_path` is the URL path of the resource, such as `/api/v1/…/pods`, where `…` is a placeholder
-    /// for the namespace.
+    /// `resource_path` is a URL path template such as `/api/v1/…/pods`. The `…` character is replaced with
+    /// `namespaces/{namespace}`.
     pub async fn get_object(&self, resource_path: &str, namespace: &str, name: &str) -> Result<Value> {
         self.send_request(
             Request::new(namespaced_path(resource_path, namespace)).get(name, &GetParams::default())?,
@@ -264,8 +266,9 @@ impl Cluster {
         self.subnet_address(u8::try_from(10 + node).expect("few nodes"))
     }
 
-    /// Returns the IP address with the given host number in the development cluster's subnet (see the README
-    /// of `devcluster`).
+    /// Returns the IP address in the development cluster's subnet whose host part is `host_number`.
+    ///
+    /// The subnet is described in the README of `devcluster`.
     fn subnet_address(&self, host_number: u8) -> IpAddr {
         if self.is_ipv6 {
             Ipv6Addr::new(0xfd89, 0, 0, 0, 0, 0, 0, host_number.into()).into()
@@ -282,7 +285,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Spawns a command from this host inside a Kubernetes node, using that node's network.
+    /// Spawns a host command in the namespaces of Kubernetes node `node`, so that it uses that node's
+    /// network.
     pub fn spawn_on_node(&self, node: usize, command: &[&str]) -> Result<Child> {
         let node = node.to_string();
         self.spawn(&self.devcluster.to_string_lossy(), &[&["exec", &node, "--"], command].concat())

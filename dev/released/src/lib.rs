@@ -20,21 +20,22 @@ use std::{
 
 use serde::Deserialize;
 
-/// Environment variable that makes [`Release::check`] record the missing samples of the current version.
+/// Environment variable that makes [`Release::check`] create the current version's missing sample files.
 const WRITE_SAMPLES_ENV: &str = "WRITE_RELEASED";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Name of the allowlist file. It lists reported differences that were reviewed and found to be compatible.
+/// Name of the file that lists API differences which were reviewed and accepted as backward compatible.
 const ALLOWLIST_FILE: &str = "accepted.yaml";
 
-/// A released version and the directory with the recorded samples of its interfaces.
+/// A released version of the project. Its directory holds sample files that record the release's public
+/// interfaces, such as schemas.
 pub struct Release {
     pub version: String,
     directory: PathBuf,
 }
 
-/// An allowlist entry: a reported difference from a release that was reviewed and found to be compatible.
+/// An allowlist entry for an API difference that was reviewed and accepted as backward compatible.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AcceptedFinding {
@@ -44,13 +45,15 @@ struct AcceptedFinding {
     _reason: String,
 }
 
-/// Asserts that an interface is backward compatible with every release that has the file `sample`.
+/// Asserts that a public interface, such as a schema, is backward compatible with all releases.
 ///
-/// `compare` receives the released text and the `current` text, and returns the incompatibilities.
+/// `current` is the interface in text form, and `sample` is the name of the file in which each release
+/// recorded it. Releases without that file are skipped. `compare` receives the released text and the current
+/// text, and returns the incompatibilities.
 ///
 /// # Panics
 ///
-/// Panics with a list of the incompatibilities if there are any, or if no release has the sample.
+/// Panics if there are incompatibilities, or if no release has the file.
 pub fn check(sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) {
     let checked = releases().iter().filter(|release| release.check(sample, current, &compare)).count();
     assert!(
@@ -59,7 +62,8 @@ pub fn check(sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<St
     );
 }
 
-/// Returns all releases that have recorded samples.
+/// Returns all releases that have a directory of sample files for compatibility tests, sorted by version
+/// string.
 pub fn releases() -> Vec<Release> {
     let root = root();
     if is_writing() {
@@ -77,9 +81,10 @@ pub fn releases() -> Vec<Release> {
 }
 
 impl Release {
-    /// Asserts that an interface is backward compatible with this release. See [`check`] for the parameters.
+    /// Asserts that `current` is backward compatible with the file `sample` of this release. See [`check`]
+    /// for the parameters.
     ///
-    /// Returns `false` if this release does not have the file `sample`.
+    /// Returns `false` if this release has no such file.
     pub fn check(&self, sample: &str, current: &str, compare: impl Fn(&str, &str) -> Vec<String>) -> bool {
         self.record_sample(sample, current);
         let Some(released) = self.read_sample(sample) else { return false };
@@ -97,9 +102,10 @@ impl Release {
         true
     }
 
-    /// Records `text` as the sample file `sample`, unless the file already exists.
+    /// Writes `text` to this release's sample file `sample`, for use in later compatibility tests.
     ///
-    /// Does nothing unless `WRITE_RELEASED` is set and this release is the current version.
+    /// The file is written only if `WRITE_RELEASED` is set, this release is the current version, and the file
+    /// does not exist yet.
     pub fn record_sample(&self, sample: &str, text: &str) {
         let file = self.directory.join(sample);
         if is_writing() && self.version == VERSION && !file.exists() {

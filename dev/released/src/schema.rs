@@ -9,8 +9,9 @@ use serde_json::{Map, Value};
 
 use crate::data;
 
-/// JSON Schema keywords that set a lower bound, so raising them is a breaking change. A missing length or
-/// count bound defaults to 0.
+/// JSON Schema keywords that set a lower bound. Raising such a bound is a breaking change.
+///
+/// If a bound on a length or count is absent, it defaults to 0.
 const LOWER_BOUND_KEYWORDS: [&str; 5] =
     ["minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties"];
 /// JSON Schema keywords that set an upper bound, so lowering them is a breaking change.
@@ -23,15 +24,16 @@ const CONSTRAINT_KEYWORDS: [&str; 8] =
 const MERGE_STRATEGY_KEYWORDS: [&str; 3] =
     ["x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"];
 
-/// Asserts that a JSON schema is backward compatible with the file `sample` of every release.
+/// Asserts that the JSON schema `current` is backward compatible with the schema that each release recorded
+/// in the file `sample`.
 pub fn check(sample: &str, current: &Value) {
     check_with(sample, current, breaking_changes);
 }
 
-/// Like [`check`], but uses `find_changes` to find the breaking changes.
+/// Like [`check`], but with a custom function for finding breaking changes.
 ///
-/// Descriptions are omitted from recorded samples, because they make up most of the text and may change
-/// freely.
+/// `description` fields are stripped before the schema is recorded. They make up most of its size and do not
+/// affect compatibility.
 pub(crate) fn check_with(
     sample: &str,
     current: &Value,

@@ -12,7 +12,8 @@ use crate::rng::Rng;
 #[derive(Default)]
 pub(crate) struct FaultyDisk {
     disk: MemoryDisk,
-    /// Operation count at which the disk loses power, or `None` if no power failure is scheduled.
+    /// Value of the disk's I/O operation counter at which the power fails, or `None` if no power failure is
+    /// scheduled.
     power_fails_at: Option<u64>,
     syncs_fail: bool,
     full: bool,
@@ -48,7 +49,7 @@ impl FaultyDisk {
 
     /// Limits the disk's capacity so that only `free_bytes` remain free.
     ///
-    /// If `fail_preallocated_writes` is set, even writes to space that a file has already reserved fail.
+    /// If `fail_preallocated_writes` is `true`, writes also fail in space that was preallocated for a file.
     pub(crate) fn fill(&mut self, free_bytes: u64, fail_preallocated_writes: bool) {
         let used: u64 = self
             .disk

@@ -14,23 +14,24 @@ use crate::{
 /// A scripted failure scenario for a room that replicates its log with Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Incident {
-    /// A minority of the nodes is crashed, paused or partitioned from some of the other nodes.
+    /// A minority of the nodes crash, pause, or are partitioned from some of the other nodes.
     Outage,
-    /// The leader is partitioned from a majority of the voters, except for one follower that can reach both
-    /// sides.
+    /// A partial network partition separates the leader from a majority of the voters. One follower can still
+    /// reach both sides.
     Bridge,
-    /// The maximum tolerated number of nodes lose their disks at the same time.
+    /// As many nodes as the room can tolerate lose their disks at the same time.
     LostDisks,
-    /// A voter restarts from an outdated copy of its disk. It can then reach only voters that are also
-    /// missing the entries it lost.
+    /// A voter restarts from an outdated copy of its disk, and so loses log entries. It is then partitioned
+    /// from all voters that have those entries.
     OldDisk,
-    /// A follower is partitioned while it saves a snapshot, until it lags so far behind that the leader must
-    /// send it a snapshot.
+    /// A follower is partitioned while it saves a snapshot. It falls so far behind that it needs a snapshot
+    /// from the leader to catch up.
     Lag,
     /// A bit is flipped in a chunk of message history on a voter's disk.
     DamagedChunk,
-    /// A voter is removed and its node rejoins, while random nodes crash. Used in rooms with split history,
-    /// where only a shard's voters store its messages.
+    /// A voter is removed from the room and its node rejoins, while random nodes crash.
+    ///
+    /// Used in rooms that store each shard's message history only on the shard's voters.
     Resize,
 }
 
@@ -107,11 +108,11 @@ impl World {
         self.check_majority_progress(&others)
     }
 
-    /// Restarts a follower from an outdated copy of its disk, then partitions it together with voters that
-    /// are also behind.
+    /// Restarts a follower from an outdated copy of its disk. Then partitions that follower and other lagging
+    /// voters from the leader.
     ///
-    /// The leader stays reachable until the follower has asked which entries it had acknowledged. Otherwise,
-    /// no reachable node would know what the follower lost.
+    /// On startup, the follower asks its peers which entries it had acknowledged. The partition begins only
+    /// after that query, because the lagging voters do not know of those entries.
     fn run_disk_rollback(&mut self, Voters { shard, leader, followers }: &Voters) -> Result<(), Violation> {
         let majority = &followers[..=followers.len() / 2];
         let (slot, behind) = (majority[0], &majority[1..]);

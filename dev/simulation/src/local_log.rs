@@ -36,8 +36,10 @@ use crate::{
 const PROBE_INTERVAL_MS: u64 = 1_000;
 pub(crate) const LINEAGE: Lineage = Lineage(1);
 
-/// The state of a single node's host that survives a crash: its disk, its backup, and the requests that were
-/// being committed.
+/// The simulated host of a single-node room.
+///
+/// Holds the state that outlives a crash of the node: the disk, the backup, and the requests whose commit was
+/// in progress.
 #[derive(Default)]
 pub(crate) struct LocalHost {
     pub(crate) faulty_disk: FaultyDisk,
@@ -133,7 +135,8 @@ impl LocalNodeLog {
         }
     }
 
-    /// Queues a worker's requests for commit, visiting the shards in random order.
+    /// Adds a worker's requests to the commit queue. The shards are queued in random order, but the requests
+    /// of each shard keep their order.
     pub(crate) fn enqueue_requests(
         &mut self,
         worker: usize,
@@ -213,8 +216,9 @@ impl LocalNodeLog {
 }
 
 impl LocalHost {
-    /// Clears the in-flight requests and the backup after the log was opened. By then, each in-flight request
-    /// has been either recovered or lost.
+    /// Discards the in-flight requests and the backup once the node has opened its log.
+    ///
+    /// The requests are no longer needed, because recovery has either restored or lost each of them.
     pub(crate) fn mark_started(&mut self) {
         self.in_flight.clear();
         self.backup = None;

@@ -5,10 +5,10 @@ use chat_state::known_bugs::{Mutation, activate};
 
 use crate::{Report, plan::RoomKind, run};
 
-/// Maximum number of seeds within which a mutation must be caught, for each kind of room.
+/// Maximum number of seeds to try, per kind of room, before an injected bug counts as undetected.
 pub const MAX_SEEDS: usize = 200;
 
-/// A known bug that can be reintroduced, with the kinds of room in which the simulation must catch it.
+/// A mutation test case: a bug to inject, and the kinds of room in which the simulation must detect it.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownMutation {
     pub name: &'static str,
@@ -101,8 +101,9 @@ pub const ALL: &[KnownMutation] = &[
     known("a restarted store continues with the same lineage", Mutation::LineageReused, &[RoomKind::Lossy]),
 ];
 
-/// Known bugs that turn a mass reconnect into a lasting reconnection storm. [`crate::crowd::check`] must
-/// detect each of them.
+/// Injected bugs that cause a persistent reconnection storm when many clients reconnect at once.
+///
+/// [`crate::crowd::check`] must detect each of them.
 pub const STORM_MUTATIONS: [(&str, Mutation); 4] = [
     ("connected clients are moved while a crowd connects", Mutation::CrowdIsMoved),
     ("a resume reads everything", Mutation::ReplayReadsAll),
@@ -111,9 +112,10 @@ pub const STORM_MUTATIONS: [(&str, Mutation); 4] = [
 ];
 
 impl KnownMutation {
-    /// Searches for a seed that catches the bug in each kind of room that the bug affects.
+    /// Injects the bug and searches for a seed that detects it, once for each affected kind of room.
     ///
-    /// Yields the name of the room kind and the report of the first failing run, or `None` if no run failed.
+    /// Each item is the name of the room kind and the report of the first failing run. The report is `None`
+    /// if no run failed.
     pub fn first_failing_runs(&self) -> impl Iterator<Item = (&'static str, Option<Report>)> + '_ {
         self.rooms.iter().map(|room| (room.name(), self.first_failing_run(*room)))
     }
@@ -127,7 +129,7 @@ impl KnownMutation {
     }
 }
 
-/// Runs the reconnection storm check with `mutation` enabled. An error means that the bug was detected.
+/// Runs the reconnection storm test with `bug` injected. Returns an error if the test detects the bug.
 pub fn check_storm_with_mutation(mutation: Mutation) -> Result<(), String> {
     activate(Some(mutation));
     let checked = crate::crowd::check();

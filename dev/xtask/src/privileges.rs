@@ -8,10 +8,10 @@ use host::root;
 
 use crate::cmd::{Cmd, target_dir};
 
-/// Fails if the checkout's owner ran `sudo cargo xtask`, which would fill the checkout and caches with
-/// root-owned files.
+/// Fails if the owner of the checkout ran `sudo cargo xtask`, which would leave root-owned files in the
+/// checkout and caches.
 ///
-/// Files that Cargo has already written as root are returned to the user first.
+/// Before failing, restores the user's ownership of the files that Cargo has already written as root.
 pub(crate) fn reject_sudo() -> Result<()> {
     let Some(user) = root::owner_if_run_with_sudo(".".as_ref()) else { return Ok(()) };
     let at_home = |name| env::home_dir().map(|home| home.join(name));

@@ -56,8 +56,8 @@ pub(super) struct Report {
     pub(super) joined_clients: u64,
     /// Total number of connection attempts.
     pub(super) connection_attempts: u64,
-    /// Highest acknowledgement latency since the last report, in milliseconds. Clients that were ever
-    /// disconnected are excluded.
+    /// Maximum time until a message was acknowledged, in milliseconds, since the last report. Only clients
+    /// that have never been disconnected are counted.
     pub(super) max_latency_ms: u64,
     pub(super) faults: DeliveryFaults,
     pub(super) lost_sessions: u64,
@@ -301,8 +301,8 @@ impl Crowd {
         self.slots.iter().map(|slot| slot.member.faults(0)).sum()
     }
 
-    /// Returns the counts of lost, duplicated and reordered messages, treating every undelivered message as
-    /// lost.
+    /// Returns the final counts of lost, duplicated and reordered messages. Messages that have not been
+    /// delivered by now count as lost.
     fn final_faults(&self) -> DeliveryFaults {
         let size = self.slots.first().map_or(1, |slot| slot.member.channel_size());
         let of_channel = |channel: &[SimulatedClient]| {

@@ -13,8 +13,8 @@ use rustls::{ServerConnection, StreamOwned};
 
 use super::tls;
 
-/// The byte that a client sends first to identify itself as a reader. All readers must connect before the
-/// publisher.
+/// The first byte that a client sends, to identify itself as a reader. All readers must connect before the
+/// publisher does.
 pub(super) const READER_GREETING: &str = "R";
 pub(super) const PUBLISHER_GREETING: &str = "P";
 pub(super) const WELCOME: &str = "welcome";
@@ -33,7 +33,10 @@ trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Accepts clients, then copies the publisher's bytes to every reader until the publisher disconnects.
+/// Runs the baseline server for the fan-out benchmark.
+///
+/// The server accepts clients until the publisher connects. It then copies the publisher's bytes to every
+/// reader until the publisher disconnects.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let tls = options.tls.as_deref().map(tls::server_config).transpose()?;
     let listener = TcpListener::bind(options.listen)?;

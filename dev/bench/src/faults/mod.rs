@@ -34,8 +34,8 @@ use self::{
 };
 use crate::room::Room;
 
-/// The durations for which a process is frozen: a short pause, longer than an election, and long enough for a
-/// node to be declared dead.
+/// Durations for which a process is suspended. The first is a short pause, the second outlasts a leader
+/// election, and the third causes the node to be declared dead.
 const FREEZE_DURATIONS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(10)];
 
@@ -45,7 +45,7 @@ struct RunOptions {
     /// Path of the `chat-node` binary.
     #[arg(long, default_value_os_t = crate::default_chat_node_path())]
     chat_node: PathBuf,
-    /// How long each fault lasts or is repeated, in seconds.
+    /// Duration of each fault, in seconds. Short faults are repeated for this long.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// Seed for the random choice of nodes and timings. Pass the seed printed by an earlier run to repeat it.
@@ -85,11 +85,11 @@ impl<'a> ScenarioRunner<'a> {
         Ok(Self { options, seed, runtime, rows: Vec::new() })
     }
 
-    /// Runs one fault scenario in `room`, prints the outcome and records it.
+    /// Runs one fault scenario in `room`, then prints and records the outcome.
     ///
     /// `description` labels the scenario in the results table. If the scenario does not pass, the room's
-    /// directory is kept and a command to repeat the scenario is printed. `repeat_args` holds the arguments
-    /// of that command that describe the room.
+    /// directory is kept and a command for reproducing the run is printed. `repeat_args` contains the
+    /// room-specific arguments for that command.
     fn run_scenario(
         &mut self,
         (name, description): (&str, &'static str),

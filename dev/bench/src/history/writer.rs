@@ -15,8 +15,8 @@ const WORDS_PER_MESSAGE: usize = 18;
 const VOCABULARY_SIZE: u64 = 5_000;
 
 const PASSWORD: &str = "benchmark";
-/// The SCRAM hash of [`PASSWORD`], with a single iteration. With the usual iteration count, signing in would
-/// take longer than sending the messages.
+/// The SCRAM hash of [`PASSWORD`]. It uses a single iteration so that signing in does not dominate the
+/// benchmark's run time.
 const PASSWORD_HASH: &str = "SCRAM-SHA-256$1:YmVuY2htYXJrLXNhbHQtMQ==$ZkIxGirVI9YsM8l7aNJ+vhBn+VndXtJswmP6nPS/qb0=:9GRIzBcJe/6vGsZSAXe5d1EAf3UwWmNXTfhgiVekd6I=";
 
 /// Returns the generated six-character word for `number`, modulo the vocabulary size.

@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) deliveries: u64,
-    /// Number of socket reads by the readers that returned data.
+    /// Number of non-empty socket reads, summed over all receiving clients.
     pub(crate) reads: u64,
     /// Time from sending the first message until the last delivery.
     pub(crate) elapsed: Duration,
@@ -64,10 +64,10 @@ pub(crate) fn run(clients: &[Client], window: u32, duration: Duration) -> Result
     Ok(Outcome { deliveries: u64::from(sent) * readers.len() as u64, reads, elapsed })
 }
 
-/// Removes the complete lines from `received`, and calls `on_message` with the sequence number of each
-/// message in them.
+/// Consumes the complete lines in `received`, and calls `on_message` with the sequence number of each
+/// message.
 ///
-/// The protocol framing is not parsed, so that the load generator's cost per message is equally low for every
+/// The lines are only scanned, not parsed, so that the load generator has the same low overhead for every
 /// protocol.
 fn drain_sequence_numbers(
     received: &mut Vec<u8>,

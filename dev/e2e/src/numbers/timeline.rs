@@ -100,8 +100,8 @@ impl StartupTimeline {
     }
 }
 
-/// Parses a line of watch output into a room name and the index of the startup stage that the room has
-/// completed.
+/// Parses a line of `kubectl get --watch` output. Returns the room's name and the index in `STAGES` of the
+/// startup stage that it has completed.
 fn parse_watch_line(line: &str) -> Option<(String, usize)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (room, stage) = match words[..] {

@@ -39,7 +39,8 @@ pub(super) async fn settings_change(world: &mut World) -> Result<String> {
     Ok(found)
 }
 
-/// Builds a distinct chat node image from the same binary, by adding a file that contains `marker`.
+/// Builds a chat node image that differs from the default image only by a file containing `marker`. Returns
+/// the image reference.
 pub(super) async fn build_node_image_variant(world: &World, marker: &str) -> Result<String> {
     let file = std::env::temp_dir().join(format!("chatroom-e2e-{}-{marker}", std::process::id()));
     std::fs::write(&file, marker)?;

@@ -100,8 +100,8 @@ async fn check_message_echo(room: Room<'_>) -> Result<()> {
     room.cluster.wait_until("a client gets its own message", REPLY_TIMEOUT, attempt).await
 }
 
-/// Waits until a new admission policy takes effect, by creating pods in dry-run mode until `is_mutated`
-/// returns true.
+/// Waits until a new mutating admission policy takes effect. Creates pods in dry-run mode until `is_mutated`
+/// returns `true` for the resulting pod.
 async fn wait_for_policy(world: &World, namespace: &str, is_mutated: impl Fn(&Value) -> bool) -> Result<()> {
     let run = ["run", "probe", "--namespace", namespace, "--image", "none", "--restart", "Never"];
     let run = [&run[..], &["--labels", CHAT_NODE_SELECTOR, "--dry-run=server", "--output", "json"]].concat();

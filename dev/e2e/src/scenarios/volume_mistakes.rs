@@ -17,7 +17,8 @@ async fn get_pvc(room: Room<'_>) -> Result<Value> {
     room.cluster.kubectl_json(&["get", "pvc", PVC_NAME, "--namespace", room.namespace]).await
 }
 
-/// Sets the storage size in the room's spec, and waits until the PVC requests `expected_size`.
+/// Sets the storage size in the room's spec to `size`, and waits until the PVC requests `expected_size`. The
+/// two sizes can differ when a resize is reverted.
 async fn resize_volume(room: Room<'_>, size: &str, expected_size: &str) -> Result<()> {
     room.patch_spec(json!({"mode": {"stateful": {"storage": {"size": size}}}})).await?;
     let is_requested = || async {

@@ -16,8 +16,10 @@ fn account_name(client_number: usize) -> String {
 }
 
 impl Client {
-    /// Switches to the nick of the client's own account and registers it if necessary, or tries to take the
-    /// nick of another account.
+    /// Sends a random account-related command.
+    ///
+    /// Usually the client switches to its own account's nick, and registers the account if necessary.
+    /// Occasionally it tries to take the nick of another account in `registered` instead.
     pub(super) fn send_account_command(&mut self, registered: &[String], env: &mut Env) {
         let own = account_name(self.number);
         let others: Vec<&String> = registered.iter().filter(|name| **name != own).collect();
@@ -39,7 +41,8 @@ impl Client {
         format!("password-{}", self.number)
     }
 
-    /// Signs in with `PASS` half of the time, if the client has an account.
+    /// Sends the account's credentials with `PASS`, with a probability of 50%. Does nothing if the client has
+    /// no account.
     pub(super) fn maybe_sign_in(&mut self, env: &mut Env) {
         if self.has_account && env.rng.one_in(2) {
             self.send_line(&format!("PASS {}:{}", account_name(self.number), self.password()));
@@ -61,10 +64,10 @@ impl Client {
         Ok(())
     }
 
-    /// Returns whether `line` is a direct message that was queued for the client's account while the client
-    /// used another nick.
+    /// Returns whether `line` is an offline message: a direct message addressed to the client's account name
+    /// rather than to its current nick.
     ///
-    /// Like a history message, a queued message shows the nick that its sender had at the time.
+    /// Such a message shows the sender's nick at the time of sending, which may be out of date.
     pub(super) fn is_queued_direct_message(&self, line: &Line) -> bool {
         let is_to = |nick: &str| line.param(0).eq_ignore_ascii_case(nick);
         let is_own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
@@ -74,11 +77,11 @@ impl Client {
             && !is_to(&self.view.nick)
     }
 
-    /// Checks that a batch of direct message history contains only messages between this client and the
-    /// target account.
+    /// Checks that a `CHATHISTORY` batch of direct messages contains only messages between this client and
+    /// the batch's target.
     ///
-    /// Messages that were queued for this client's account are exempt. The server sends them unrequested, and
-    /// they may come from any user.
+    /// Offline messages that were queued for this client's account are skipped. The server sends them without
+    /// a request, and they may come from any user.
     pub(super) fn check_direct_message_history(
         &self,
         batch: &Batch,
@@ -109,7 +112,7 @@ impl Client {
     }
 }
 
-/// Checks that the nick of a registered account was never given to a client other than the account's owner.
+/// Checks that once an account is registered, only its owner can take the nick of the same name.
 pub(crate) fn check_accounts(reference: &ReferenceReplica) -> Result<(), Violation> {
     let mut registered = std::collections::BTreeSet::new();
     for event in reference.events(ShardId::DIRECTORY) {

@@ -212,11 +212,10 @@ impl Client {
         Ok(())
     }
 
-    /// Returns whether `line` is a replayed nick change that happened before the client shared a channel with
-    /// the user.
+    /// Returns whether `line` is a replayed `NICK` from a user who shares no channel with the client at that
+    /// point of the replay.
     ///
-    /// The server cannot always filter these out during a resume. See the documentation of
-    /// `chat_state::replay`.
+    /// The server cannot always filter out such lines when a session resumes. See `chat_state::replay`.
     fn is_stale_nick_change(&self, line: &Line) -> bool {
         line.command == "NICK"
             && self.phase == Phase::Resuming
@@ -225,8 +224,8 @@ impl Client {
                 .is_some_and(|(nick, _)| nick != self.view.nick && !self.view.shares_channel(nick))
     }
 
-    /// Records the stream position of `line`. Fails if the position moves backwards or the event is a
-    /// duplicate.
+    /// Records the position of the event in `line` as the latest position seen in its stream. Fails if the
+    /// event is a duplicate or out of order.
     fn record_position(&mut self, line: &Line) -> Result<(), Violation> {
         let Some(Msgid { stream, position, .. }) = line.msgid() else { return Ok(()) };
         let to_self = self.is_to_self(line);
@@ -473,7 +472,8 @@ impl Client {
         Ok(())
     }
 
-    /// Returns whether `nick` may refer to a user who has left, but whose `QUIT` the client has not seen yet.
+    /// Returns whether the user called `nick` may have left the server without this client having received
+    /// the `QUIT` yet.
     fn may_be_leaving(&self, nick: &str, reference: &ReferenceReplica) -> bool {
         let folded = nick.to_ascii_lowercase();
         if reference.directory.user_by_nick(&folded).is_none() {
@@ -491,7 +491,8 @@ impl Client {
         )
     }
 
-    /// Checks that the server replied to all earlier messages before it replied to a `CHATHISTORY` request.
+    /// Checks that replies arrive in request order. Every message sent before a `CHATHISTORY` request must be
+    /// answered before that request's `batch`.
     fn check_reply_order(&self, batch: &Batch) -> Result<(), Violation> {
         let first_later_id =
             batch.label.as_ref().and_then(|label| label.strip_prefix('h')?.parse::<u64>().ok());
@@ -505,8 +506,8 @@ impl Client {
         Ok(())
     }
 
-    /// Checks that a batch of channel history matches the log and includes the latest message that the client
-    /// saw.
+    /// Checks that a `CHATHISTORY` batch for a channel matches the log. The batch must also extend to the
+    /// latest message that the client has received in that channel.
     fn check_channel_history(&self, batch: &Batch, reference: &ReferenceReplica) -> Result<(), Violation> {
         let target_shard = channel_shard(&batch.target, reference.shards().last().map_or(1, |last| last.0));
         let exists = |position: &u64| !reference.history.is_deleted(target_shard, Position(*position));
@@ -561,16 +562,16 @@ impl Client {
     }
 }
 
-/// Returns whether `stored` equals `sent` or is a truncated copy of it. The server truncates texts that do
-/// not fit in a line.
+/// Returns whether `stored` is equal to `sent` or a truncated copy of it. The server truncates messages that
+/// exceed the IRC line length.
 fn is_truncation_of(stored: &str, sent: &str) -> bool {
     sent.starts_with(stored) && first_word(stored) == first_word(sent)
 }
 
-/// Checks that the server was right to reject a message with `ID_REUSED`.
+/// Checks that an `ID_REUSED` error for the message `pending` is justified.
 ///
-/// The client never uses one ID for two texts. The rejection is therefore valid only if the target name
-/// refers to a different channel or user than it did for the first attempt.
+/// The client reuses a message ID only to retry the same text. The error is therefore valid only if the
+/// target name now refers to a different channel or user than on the first attempt.
 fn check_id_reuse_rejection(pending: &PendingMessage, reference: &ReferenceReplica) -> Result<(), Violation> {
     let stored = reference.find_message(&pending.text);
     ensure!(

@@ -44,9 +44,11 @@ pub(crate) struct Client {
     /// Whether the client has registered its account with the `REGISTER` command.
     has_account: bool,
     resume_token: Option<String>,
-    /// The previous resume token, which stays valid until the latest token is confirmed.
+    /// The resume token that was issued before the current one. The client falls back to it if the server
+    /// rejects the current token.
     previous_resume_token: Option<String>,
-    /// The latest event seen in each stream, keyed by stream name (`shard.lineage`).
+    /// The latest event received from each event stream. The key is the stream name, which consists of the
+    /// shard ID and the shard's epoch number (lineage).
     last_seen: BTreeMap<String, LastSeenEvent>,
     /// The latest `RESUME GAP` that the server reported for each shard.
     reported_gaps: BTreeMap<u16, ReportedGap>,
@@ -59,10 +61,10 @@ pub(crate) struct Client {
     texts_generated: u64,
     /// Whether the server has confirmed the registration or resume on the current connection.
     is_attached: bool,
-    /// Whether the server reported missed events (`RESUME GAP`) and has not yet resent the client's channel
-    /// list.
+    /// Whether the client is waiting for the server to resend its channel list, after the server reported
+    /// missed events with `RESUME GAP`.
     awaits_channels_after_gap: bool,
-    /// Time at which the session lost its connection, as far as the client knows.
+    /// Simulation time at which the session last lost its connection.
     disconnected_at_ms: u64,
     /// Time at which the server closed the current connection, or `None` if it has not. The client may notice
     /// the close later.
@@ -78,11 +80,11 @@ pub(crate) struct Client {
     input: Vec<u8>,
 }
 
-/// The latest event that a client has seen in a stream.
+/// The latest event that a client has received from one shard's event stream.
 #[derive(Debug, Default)]
 struct LastSeenEvent {
     position: u64,
-    /// The IRC command of the event's line, or an empty string if the client knows only the position.
+    /// The IRC command that delivered the event, such as `JOIN`. Empty if only the event's position is known.
     command: String,
 }
 

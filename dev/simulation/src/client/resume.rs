@@ -70,8 +70,8 @@ impl Client {
         Ok(())
     }
 
-    /// Checks that a gap reported by the server is real: the replay buffer no longer has all the events that
-    /// the client missed.
+    /// Checks that the server was right to report missed events with `RESUME GAP`. At least one event that
+    /// the client has not seen must have been evicted from the server's replay buffer.
     fn check_gap(&self, gap_end: &Msgid, reference: &ReferenceReplica) -> Result<(), Violation> {
         let seen = |shard: u16| {
             let of_shard = self.last_seen.iter().filter(|(stream, _)| parse_stream_name(stream).0 == shard);

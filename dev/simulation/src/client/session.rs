@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An event that a client received, in the form in which it is compared with the expected events.
+/// A chat event that a client received, normalized for comparison with the expected events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SeenEvent {
     /// The event's position in its shard, or `None` if the client has not enabled `message-tags`.
@@ -22,27 +22,31 @@ pub(crate) struct ClientSession {
     pub(crate) capabilities: Capabilities,
     /// The events received from each channel shard, in order of arrival.
     pub(crate) seen_events: BTreeMap<u16, Vec<SeenEvent>>,
-    /// The gaps (ranges of missed events) that the server reported for each shard.
+    /// The ranges of missed events that the server reported, keyed by shard ID.
     ///
-    /// Each pair holds the number of events received before the gap, and the position of the first event
-    /// after it.
+    /// Each range is stored as `(number of events received before it, position of the first event after it)`.
     pub(crate) gaps: BTreeMap<u16, Vec<(usize, u64)>>,
-    /// Whether the client may not know which channels it is in.
+    /// Whether the client's list of joined channels may be out of date.
     ///
-    /// This happens if it disconnects after a `RESUME GAP`, before the server has resent its channels.
+    /// After reporting missed events with `RESUME GAP`, the server resends the list. This flag is set if the
+    /// client disconnects before the list arrives.
     pub(crate) membership_unknown: bool,
-    /// Shards that lost events which the client had already seen. A shard is removed when the server reports
-    /// the loss to the client.
+    /// IDs of the shards whose log lost events that this client had already received. An ID is removed once
+    /// the server has notified the client of the loss.
     pub(crate) unreported_losses: BTreeSet<u16>,
-    /// Whether the session's events cannot be compared with the log. This is set if the log lost entries and
-    /// the client, without `message-tags`, cannot tell which events they were.
+    /// Whether to skip checking this session's events against the log.
+    ///
+    /// This is set if the log loses entries and the client has not enabled `message-tags`. Without message
+    /// IDs, the lost events cannot be identified.
     pub(crate) is_unverifiable: bool,
-    /// The first word of each message that the server acknowledged. The first word is unique across all
+    /// The messages that the server acknowledged, identified by their first word, which is unique across all
     /// clients.
     pub(crate) acknowledged_messages: Vec<String>,
-    /// The first word of each message that the client sent, in the order of the first attempts.
+    /// The messages that the client sent, identified by their unique first word. They are in send order,
+    /// ignoring retries.
     pub(crate) sent_messages: Vec<String>,
-    /// Whether the client's retries may have changed the order in which its messages were stored.
+    /// Whether the client's messages may have been stored out of order, for example because of retries. If
+    /// set, their order is not checked.
     pub(crate) may_be_reordered: bool,
 }
 
@@ -55,8 +59,8 @@ pub(crate) struct Capabilities {
     pub(crate) echo: bool,
     pub(crate) labels: bool,
     pub(crate) tags: bool,
-    /// Bit set of further standard capabilities, such as `server-time`. They affect the lines that a client
-    /// receives, but not which events it sees.
+    /// Bit flags for additional capabilities, such as `server-time`. The flags change the lines that the
+    /// server sends, but not which chat events the client receives.
     pub(crate) extra_bits: u8,
 }
 

@@ -34,7 +34,8 @@ impl Channel {
 }
 
 impl View {
-    /// Clears all known users and channel members, because they may stem from log entries that were lost.
+    /// Clears all known users and channel members. Called after the log has lost entries, because this state
+    /// may have been derived from them.
     pub(crate) fn invalidate(&mut self) {
         self.channels.values_mut().for_each(Channel::invalidate);
         self.nicks_by_username.clear();

@@ -40,7 +40,8 @@ struct NetworkState {
     dials: Vec<Dial>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
-    /// Number of time slices that processes have run so far, summed over all processes.
+    /// Sequence number of the current time slice. It is incremented whenever a simulated process is
+    /// scheduled.
     time_slice: u64,
 }
 
@@ -144,8 +145,8 @@ impl SimNetwork {
 
     /// Closes all connections and the listener of `host`. Call this before dropping the host's process.
     ///
-    /// Dropping the Tokio runtime would close them too, but in an order that depends on earlier simulation
-    /// runs.
+    /// Dropping the process's Tokio runtime would also close them, but in a nondeterministic order that
+    /// depends on earlier simulation runs.
     pub(crate) fn close_sockets(&self, host: usize) {
         let backlog = {
             let mut state = self.state();
@@ -169,8 +170,8 @@ impl SimNetwork {
         self.state().time_slice += 1;
     }
 
-    /// Discards the packets that `host` sent during the current time slice. Used when the host lost power
-    /// during that slice.
+    /// Drops the packets that `host` has sent since its process was last scheduled. Call this if the host
+    /// lost power during that time slice.
     pub(crate) fn discard_recent_packets(&self, host: usize) {
         let mut state = self.state();
         let turn = state.time_slice;

@@ -21,7 +21,7 @@ pub(crate) struct SimOperator {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RemovalReason {
-    /// The room is temporarily scaled down.
+    /// The room is being scaled down. The node later rejoins as a new member.
     ScaleDown,
     /// The member's disk was lost.
     DiskLost,
@@ -70,7 +70,8 @@ impl SimOperator {
         });
     }
 
-    /// Asks the node on `host` to bootstrap the room, and records whether the room is already bootstrapped.
+    /// Sends a bootstrap request to the node on `host`, and updates `self.bootstrapped` from the node's
+    /// current state.
     fn bootstrap(&mut self, host: &SimHost) {
         let Some(process) = &host.process else { return };
         let Some(member) = process.control.member_id() else { return };

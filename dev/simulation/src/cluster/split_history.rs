@@ -15,22 +15,24 @@ use openraft::async_runtime::WatchReceiver;
 use super::{Cluster, SimHost};
 use crate::violation::{Violation, ensure};
 
-/// Interval between two checks of the history on a node's disk. It is shorter than a history copy, which
-/// could otherwise hide a violation.
+/// Interval between checks of the message history on a node's disk.
+///
+/// It must be shorter than the time needed to copy a shard's history. Otherwise, a voter with incomplete
+/// history could finish its copy between two checks and go unnoticed.
 const CHECK_INTERVAL_MS: u64 = 100;
 
 #[derive(Default)]
 pub(super) struct HistoryChecker {
     is_active: bool,
-    /// The latest committed voter set that any node has reported for each shard, with the log ID of that
-    /// membership.
+    /// For each shard, the newest committed Raft membership that any node has reported, as
+    /// `(log ID, voter IDs)`.
     voters: BTreeMap<ShardId, (Option<LogId>, BTreeSet<u64>)>,
     next_check_ms: BTreeMap<usize, u64>,
-    /// The (member ID, shard) pairs for which the member has been missing message history since it was last a
-    /// voter of the shard.
+    /// The `(member ID, shard)` pairs for which a non-voting member was seen to lack part of the shard's
+    /// history. A pair is removed when the member becomes a voter.
     missing_history: BTreeSet<(u64, ShardId)>,
-    /// Number of times that a member with incomplete history of a shard became a voter with the complete
-    /// history.
+    /// Number of completed history transfers. A transfer is complete when a member that lacked part of a
+    /// shard's history has copied it and become a voter.
     completed_transfers: u64,
 }
 
@@ -112,8 +114,8 @@ impl Cluster {
         })
     }
 
-    /// Returns whether no node is copying message history, and every node can read its missing history from
-    /// another member.
+    /// Returns whether the distribution of message history is stable: no copy is in progress, and any history
+    /// that a node does not store is available from a reachable member.
     pub(crate) fn is_history_settled(&self) -> bool {
         self.all_nodes(|node| {
             node.stored_history().is_none_or(|stored| stored.shards_with(HistoryExtent::Copying).is_empty())

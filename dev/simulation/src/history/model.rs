@@ -13,12 +13,14 @@ use chat_state::{
 /// The expected message history of every channel.
 #[derive(Default)]
 pub(crate) struct HistoryModel {
-    /// Whether the model applies the history retention limits. If `false`, the limits must not delete any
-    /// message, regardless of clock jumps and configuration.
+    /// Whether the model deletes messages according to the retention limits.
+    ///
+    /// If `false`, the model expects that no message ever expires, even after clock jumps or configuration
+    /// changes.
     pub(crate) applies_limits: bool,
     channels: BTreeMap<ChannelId, Vec<StoredMessage>>,
     expired_before_ms: BTreeMap<ShardId, u64>,
-    /// Position of the latest event that erased an author's messages, for each shard and author.
+    /// For each shard and author, the position of the latest event that erased the author's messages.
     erased_at: BTreeMap<(ShardId, PersonId), Position>,
 }
 
@@ -50,8 +52,8 @@ impl HistoryModel {
         all.any(|stored| stored.event.position == position && stored.deleted_at.is_some())
     }
 
-    /// Returns whether `event` is a channel message or direct message that was erased along with its author's
-    /// other messages.
+    /// Returns whether `event` is a channel message or direct message whose author's messages were later
+    /// erased.
     pub(crate) fn is_erased(&self, shard: ShardId, event: &Event) -> bool {
         event
             .author()
@@ -91,8 +93,8 @@ impl HistoryModel {
         }
     }
 
-    /// Marks the messages of channels that no longer exist as deleted. Called after the shard has applied a
-    /// log entry.
+    /// Marks the messages of channels that no longer exist as deleted. Must be called after `shard` has
+    /// applied a log entry.
     pub(crate) fn finish_entry(&mut self, shard: &ChannelShard) {
         let has_ended =
             |channel: &ChannelId| channel.shard == shard.shard() && shard.channel(*channel).is_none();

@@ -18,17 +18,18 @@ use crate::{
 };
 
 const HOUR_MS: i64 = 3_600_000;
-/// Maximum number of simulated hours to wait for deleted text to disappear from storage.
+/// Maximum number of simulated hours until deleted messages must be gone from storage.
 ///
-/// This excludes the hours that a real node waits to batch erasures into one rewrite, because the simulation
-/// shortens that delay to seconds.
+/// A real node takes longer, because it delays the rewrite for hours in order to batch deletions. The
+/// simulation shortens that delay to seconds.
 const MAX_PURGE_HOURS: usize = 11;
-/// Time that the nodes get to run their pending work after each one-hour clock jump.
+/// Simulated time that the nodes are given to finish pending work after each clock jump.
 const CATCH_UP_MS: u64 = 4_000;
 
-/// Returns the identifiers of all client messages in `file`, including those in zstd-compressed blocks.
+/// Returns the IDs of all test messages that occur in `file`, including those in zstd-compressed blocks.
 ///
-/// A message text starts with an identifier such as `m1.2.3`, which is returned without the `m`.
+/// The text of each test message starts with an ID such as `m1.2.3`. The IDs are returned without the leading
+/// `m`.
 fn message_ids_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
     let (mut bytes, mut rest) = (Vec::new(), file);
     // Search only the decompressed bytes. In the compressed bytes, `m1.2.3` may appear as a fragment of
@@ -48,7 +49,8 @@ fn message_ids_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
 impl World {
     /// Checks that the text of erased and expired messages is eventually removed from storage.
     ///
-    /// Single-node rooms are skipped, because the simulation takes their snapshots at random times.
+    /// Single-node rooms are not checked. Removal depends on snapshots, which the simulation takes at random
+    /// times in those rooms.
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
         if self.plan.has_short_history {
             self.erase_first_authors();
@@ -88,10 +90,10 @@ impl World {
         Ok(())
     }
 
-    /// Moves all wall clocks forward to the log's latest timestamp.
+    /// Advances all wall clocks to the latest timestamp in the log.
     ///
-    /// The log's time does not advance while the clocks are behind it, so later clock jumps would have no
-    /// effect.
+    /// Log timestamps never decrease. If the clocks stayed behind the log, moving them forward later might
+    /// not advance the log's time.
     fn catch_up_with_log_time(&mut self) {
         self.correct_clocks();
         let times = self.reference.channels.iter().map(ChannelShard::time_ms);
@@ -99,9 +101,9 @@ impl World {
         self.jump_clocks(log_ms.saturating_sub(self.env.now().unix_ms).cast_signed());
     }
 
-    /// Appends a no-op entry to every shard, so that the shard sees the current wall-clock time.
+    /// Appends a no-op entry to every shard, so that the shards observe a jump of the wall clock.
     ///
-    /// An idle room measures time with its monotonic clock, which does not jump.
+    /// Without new entries, a room measures time with its monotonic clock and does not notice the jump.
     fn append_noop_entries(&mut self) {
         let mut nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
         let Some(node) = nodes.find(|node| node.accepts_clients()) else { return };

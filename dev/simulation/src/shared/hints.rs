@@ -20,21 +20,20 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Maximum delay of a hint (a notification of new entries). It exceeds the time for which a node waits for a
-/// hint.
+/// Maximum delay of a new-entry notification. It exceeds a node's timeout for notifications, so some
+/// notifications arrive too late.
 const MAX_HINT_DELAY_MS: u64 = 300;
 
 #[derive(Default)]
 pub(crate) struct Hints {
-    /// The arrival times of pending hints (notifications of new entries), for each node that has ever waited
-    /// for one.
+    /// Arrival times of the undelivered new-entry notifications, keyed by node. A node is added when it first
+    /// waits for a notification.
     arrivals: BTreeMap<Incarnation, Vec<u64>>,
-    /// For each request, the position in the target shard that the sending worker had applied when it sent
-    /// the request.
+    /// For each request, how far the submitting worker had read the target shard at the time of submission.
     sender_positions: BTreeMap<(SessionId, Generation, u32), Position>,
-    /// Number of times that a waiting reader was woken by a hint (a notification of new entries).
+    /// Number of times that a waiting node was woken by a new-entry notification.
     pub(crate) received: u64,
-    /// Number of times that a waiting reader timed out without a notification.
+    /// Number of times that a node timed out while waiting for a new-entry notification.
     pub(crate) timeouts: u64,
 }
 
@@ -55,8 +54,8 @@ impl Hints {
         self.arrivals.get(&node).is_some_and(|arrivals| arrivals.iter().any(|at| *at <= now_ms))
     }
 
-    /// Consumes the hints (notifications of new entries) that have reached `node` by `now_ms`. Returns
-    /// whether there were any.
+    /// Removes the new-entry notifications that have reached `node` by `now_ms`. Returns `true` if there was
+    /// at least one.
     pub(super) fn take_arrived(&mut self, node: Incarnation, now_ms: u64) -> bool {
         let has_arrived = self.has_arrived(node, now_ms);
         self.arrivals.entry(node).or_default().retain(|at| *at > now_ms);
@@ -68,7 +67,9 @@ impl Hints {
         has_arrived
     }
 
-    /// Records the shard positions that `worker` has applied at the time it submits `requests` to the log.
+    /// Records how far `worker` had read each target shard when it submitted `requests`.
+    ///
+    /// This determines which channel members the worker could have known of, and therefore had to notify.
     pub(crate) fn record_sender_positions(
         &mut self,
         worker: &Worker,
@@ -81,9 +82,10 @@ impl Hints {
         }
     }
 
-    /// Checks that `hint` wakes every node that has a recipient of the entry in `payload`.
+    /// Checks that the notification `hint` reaches every node that must deliver the log entry in `payload` to
+    /// a client.
     ///
-    /// Recipients who joined too recently for the sender to know of them are exempt.
+    /// Clients that joined too recently for the sending node to know of them are ignored.
     pub(super) fn check_wakes_recipients(
         &self,
         payload: &[u8],
@@ -129,7 +131,8 @@ impl Hints {
             .collect()
     }
 
-    /// Returns the users who must receive the proposal's event, or `None` if the proposal concerns all nodes.
+    /// Returns the users who must be notified of the proposed command, or `None` if all nodes must be
+    /// notified.
     fn recipients(&self, proposal: &Proposal, reference: &ReferenceReplica) -> Option<Vec<UserId>> {
         let origin = proposal.origin?;
         match &proposal.command {

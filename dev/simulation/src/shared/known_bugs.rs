@@ -3,10 +3,10 @@
 #[cfg(feature = "mutations")]
 use chat_state::known_bugs::{Mutation, is_active};
 
-/// Returns whether the `AppendWithoutLineage` bug is enabled for mutation testing.
+/// Returns whether the `AppendWithoutLineage` bug is injected.
 ///
-/// With this bug, a node appends to a restarted store without first checking for lost entries, and the store
-/// accepts the append.
+/// With this bug, a node can append to a restarted store without first checking whether the store lost
+/// entries.
 pub(super) fn skips_lineage_check() -> bool {
     #[cfg(feature = "mutations")]
     if is_active(Mutation::AppendWithoutLineage) {
@@ -15,10 +15,10 @@ pub(super) fn skips_lineage_check() -> bool {
     false
 }
 
-/// Returns whether the `LineageReused` bug is enabled for mutation testing.
+/// Returns whether the `LineageReused` bug is injected.
 ///
-/// With this bug, a restarted store keeps its lineage, the number that must change whenever entries may have
-/// been lost.
+/// The lineage is an epoch number that must increase whenever the store may have lost entries. With this bug,
+/// a restarted store keeps its old number.
 pub(super) fn reuses_lineage() -> bool {
     #[cfg(feature = "mutations")]
     if is_active(Mutation::LineageReused) {

@@ -66,7 +66,8 @@ struct Partition {
     until_ms: u64,
 }
 
-/// Identifies a connection and the store process that accepted it.
+/// Identifies a connection to the store, and the store process that accepted the connection. The process
+/// changes with each restart.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionHandle {
     pub(super) id: u64,
@@ -100,13 +101,14 @@ pub(super) enum Reply {
     Left,
     OtherLineage,
     Full,
-    /// The snapshot of this shard references a chunk that the store does not have.
+    /// The store rejected this shard's snapshot, because the snapshot refers to a data chunk that the store
+    /// does not have.
     UnknownChunk(ShardId),
     /// The store rejected the snapshot for the given reason.
     SnapshotRefused(&'static str),
 }
 
-/// A step of the store that the simulation can schedule.
+/// An operation of the simulated store that the scheduler can choose to run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StoreWork {
     /// Executes the next request on the connection with this ID.
@@ -140,8 +142,8 @@ impl Store {
         }
     }
 
-    /// Returns the store's chunk storage, after updating it with the snapshots that are currently visible to
-    /// nodes.
+    /// Returns a handle to the store's data chunks. First refreshes the handle's snapshots to those that chat
+    /// nodes can currently read.
     pub(crate) fn chunks(&self) -> Arc<StoredChunks> {
         let data = if self.is_lossy { &self.in_memory } else { &self.on_disk };
         let saved = data.shards().filter_map(|shard| Some((shard, data.shard_log(shard).saved.clone()?)));
@@ -149,7 +151,8 @@ impl Store {
         Arc::clone(&self.chunks)
     }
 
-    /// Returns the raw bytes of all entries, snapshots and chunks in the store, each labeled with its shard.
+    /// Returns the raw bytes of every log entry, snapshot and data chunk in the store, as
+    /// `(shard name, bytes)` pairs.
     pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let of = |shard| {
             self.in_memory
@@ -165,8 +168,7 @@ impl Store {
         self.losses > 0
     }
 
-    /// Returns whether a restart has ever lost entries or a snapshot. Losing a snapshot also loses the
-    /// message history that it added.
+    /// Returns whether a restart has ever lost message history, by losing either log entries or a snapshot.
     pub(crate) fn has_lost_history(&self) -> bool {
         self.has_lost_entries() || self.has_lost_snapshot
     }
@@ -179,7 +181,8 @@ impl Store {
         self.is_up() && self.connections.values().all(|connection| !connection.is_orphaned)
     }
 
-    /// Adds the steps that the store can currently take to `out`, each with its scheduling weight.
+    /// Appends the operations that the store is ready to perform to `out`, as `(weight, operation)` pairs for
+    /// the random scheduler.
     pub(crate) fn collect_ready_work(&self, now_ms: u64, out: &mut Vec<(u64, StoreWork)>) {
         if let Some(at) = self.starts_at_ms {
             if at <= now_ms {
@@ -322,7 +325,8 @@ impl Store {
 
     /// Writes all pending changes to disk, and sends the replies that were waiting for the flush.
     ///
-    /// Unless the store is lossy, this is the point at which entries are committed.
+    /// This also commits the entries, unless the store is configured to acknowledge writes before flushing
+    /// them.
     fn flush(&mut self, env: &mut Env, reference: &mut ReferenceReplica) -> Result<(), Violation> {
         for effect in self.unflushed.drain(..) {
             self.on_disk.apply(&effect);
@@ -342,8 +346,10 @@ impl Store {
         }
     }
 
-    /// Returns the data that nodes may read. Unless the store is lossy, it flushes first so that only durable
-    /// data is visible.
+    /// Returns the data that is visible to chat nodes.
+    ///
+    /// Flushes first, so that nodes see only durable data. A store that is configured to lose acknowledged
+    /// writes skips the flush.
     fn visible_data(
         &mut self,
         env: &mut Env,
@@ -398,10 +404,10 @@ impl Store {
         Ok(self.visible_data(env, reference)?.shard_log(shard).entry(index).cloned())
     }
 
-    /// Returns the shard's lineage, a number that changes whenever entries may have been lost.
+    /// Returns the shard's lineage: an epoch number that increases whenever log entries may have been lost.
     ///
-    /// The first call after a restart starts a new lineage. Returns `None` if that fails because the store is
-    /// full.
+    /// The first call after a restart of the store begins a new epoch, which requires a write. Returns `None`
+    /// if the store is too full for that write.
     pub(super) fn ensure_lineage(
         &mut self,
         shard: ShardId,
@@ -444,8 +450,8 @@ impl Store {
         self.partitions.get(&slot).is_some_and(|partition| partition.until_ms > now_ms)
     }
 
-    /// Returns how long the node on host `slot` has been partitioned from the store, or 0 if it is not
-    /// partitioned.
+    /// Returns how long the node with index `slot` has been unable to reach the store, in milliseconds.
+    /// Returns 0 if the node is not partitioned.
     pub(super) fn partitioned_for_ms(&self, slot: usize, now_ms: u64) -> u64 {
         let active = self.partitions.get(&slot).filter(|partition| partition.until_ms > now_ms);
         active.map_or(0, |partition| now_ms - partition.since_ms)
@@ -478,11 +484,11 @@ impl Store {
         self.full = false;
     }
 
-    /// Crashes the store and schedules its restart. The flushed data and a random prefix of the unflushed
-    /// changes survive.
+    /// Crashes the store and schedules its restart for `starts_at_ms`. The flushed data and a random prefix
+    /// of the unflushed changes survive.
     ///
-    /// Returns the number of surviving entries if entries were lost that a node may have seen, and `None`
-    /// otherwise.
+    /// If the crash lost entries that a node may already have read, returns the number of entries that
+    /// remain. Otherwise returns `None`.
     pub(crate) fn restart(
         &mut self,
         starts_at_ms: u64,
@@ -523,8 +529,8 @@ impl Store {
     }
 }
 
-/// Applies the entry that `effect` appended to the reference replica. Does nothing if `effect` appended no
-/// entry.
+/// Applies the log entry in `change` to the reference replica, the model against which nodes are checked.
+/// Does nothing if `change` contains no entry.
 fn commit_to_reference(
     effect: &Change,
     env: &mut Env,
@@ -541,10 +547,11 @@ fn commit_to_reference(
     reference.apply(*shard, &Arc::new(entry))
 }
 
-/// Validates a new snapshot as the real store's script does, and collects its chunks.
+/// Validates a new snapshot with the same rules as the real store, and returns it together with its data
+/// chunks.
 ///
-/// The snapshot must belong to the log's current lineage, be newer than the stored snapshot, and not be ahead
-/// of the log. All its chunks must exist.
+/// The snapshot must belong to the log's current epoch (`lineage`), be newer than the stored snapshot, and
+/// not be ahead of the log. Every chunk that it refers to must exist.
 fn accept_snapshot(
     head: &ShardLog,
     lineage: u32,

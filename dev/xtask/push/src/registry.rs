@@ -22,7 +22,7 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Creates a client for the image `name`, which includes the tag, in `registry`.
+    /// Creates a client for pushing the image `name` to `registry`. `name` has the form `repository:tag`.
     pub(crate) fn new(registry: &str, name: &str, plain_http: bool) -> Result<Self> {
         let image = format!("{registry}/{name}");
         let image: Reference = image.parse().with_context(|| format!("{image} is not an image name"))?;

@@ -11,8 +11,8 @@ use host::ProgressTimeout;
 use super::TargetCluster;
 use crate::cmd::Cmd;
 
-/// Maximum time to wait without a change in pod status. It is long because the status does not change while
-/// an image is pulled.
+/// How long to wait for a change in pod status before giving up. The timeout is generous, because the status
+/// does not change during an image pull.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// A kubectl output format that prints one line per pod: UID, name, phase, true conditions and container

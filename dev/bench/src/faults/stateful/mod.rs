@@ -36,7 +36,8 @@ pub(crate) struct Options {
     /// Number of chat nodes in the room: 3, 5 or 7.
     #[arg(long, default_value_t = 3, value_parser = parse_node_count)]
     nodes: usize,
-    /// Store each shard's history only on its voters. Adds one node, so that every shard has a learner.
+    /// Store each shard's history only on its voters. This adds one node to the room, so that every shard
+    /// also has a Raft learner.
     #[arg(long, requires = "compacting")]
     split_history: bool,
     /// Run only this scenario. Can be repeated.
@@ -69,7 +70,8 @@ impl FaultEnv<'_> {
         levels.map(|status| status.feature_level).max().context("no node reports a feature level")
     }
 
-    /// Returns whether the node accepts channel mode `+C`, which the first release did not support.
+    /// Returns whether the node accepts channel mode `+C`. The first release does not support this mode, so
+    /// it shows whether an upgrade has taken effect.
     pub(super) fn accepts_new_mode(&mut self, node: usize) -> Result<bool> {
         let name = format!("modest{}", self.random.below(usize::MAX));
         self.runtime.block_on(accepts_mode(self.room.irc_address(node), &name, 'C'))

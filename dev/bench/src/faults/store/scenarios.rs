@@ -21,8 +21,8 @@ use crate::{
 
 type FaultEnv<'a> = env::FaultEnv<'a, ProxiedStore>;
 
-/// Marks all nodes as affected by the fault, and returns their indexes. A store failure stalls the clients of
-/// every node.
+/// Marks all nodes as affected by the fault, and returns their indexes. Used for store failures, which stall
+/// the clients of every node.
 fn mark_all_affected<T>(env: &mut env::FaultEnv<'_, T>) -> Vec<usize> {
     let nodes = env.nodes_except(&[]);
     env.affected_nodes.extend(&nodes);
@@ -68,7 +68,7 @@ pub(super) fn freeze_store(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     })
 }
 
-/// Returns the sum of `count` over the store links of all nodes.
+/// Applies `count` to the TCP proxy between each node and the store, and returns the sum.
 fn sum_over_links(env: &FaultEnv<'_>, count: fn(&Link) -> usize) -> usize {
     env.infrastructure.links.iter().map(count).sum()
 }

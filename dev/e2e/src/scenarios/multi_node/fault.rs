@@ -15,8 +15,8 @@ use crate::{
 };
 
 const STATELESS_KILL_COUNT: usize = 6;
-/// Number of pods to kill in the stateful room. The room tolerates only one failure, so it must recover
-/// between kills.
+/// Number of times that a pod of the stateful room is killed. The room tolerates only one failure at a time,
+/// so it must recover after each kill.
 const STATEFUL_KILL_COUNT: usize = 3;
 const KILL_INTERVAL: Duration = Duration::from_millis(2_500);
 /// Duration of the simulated API server outage.

@@ -149,7 +149,7 @@ async fn check_wrong_hpa_target_is_reported(world: &World) -> Result<()> {
     reported
 }
 
-/// Scales up a room with many clients, and reports how long it takes to distribute them evenly across the
+/// Scales up a room that has many clients, and reports how long it takes to rebalance the clients across the
 /// chat nodes.
 pub(in crate::scenarios) async fn new_nodes_take_over_clients(world: &mut World) -> Result<String> {
     let namespace = world.namespace;

@@ -21,7 +21,8 @@ use crate::{
 /// Timeout for scaling down from seven chat nodes to three, one node at a time.
 const SCALE_DOWN_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Selects the stateful room for the following operations, and stops any clients of another room.
+/// Makes the stateful room the target of the multi-node scenarios. If another room was the target, its
+/// clients are stopped.
 pub(super) fn select_stateful_room(world: &mut World) {
     if world.multi_node_room.name != STATEFUL_ROOM.name {
         world.multi_node_room = STATEFUL_ROOM;
@@ -45,8 +46,11 @@ pub(in crate::scenarios) async fn stateful_room_becomes_ready(world: &mut World)
     Ok(found)
 }
 
-/// Waits until the room's status reports the expected durability and a tolerance of `tolerated_failures` node
-/// failures.
+/// Waits until the room's status reports that it tolerates `tolerated_failures` node failures, with the
+/// expected durability.
+///
+/// The expected durability is `LocalFsync` if the room is declared to tolerate no failures, and `QuorumFsync`
+/// otherwise.
 pub(super) async fn wait_for_guarantees(world: &World, tolerated_failures: u64) -> Result<()> {
     let what = format!("the room reports that it tolerates {tolerated_failures} node failures");
     world
@@ -92,12 +96,12 @@ pub(in crate::scenarios) async fn stateful_room_scales(world: &mut World) -> Res
     Ok(found)
 }
 
-/// Feature level (log format version) with which the room is created. It matches an early release.
+/// Log format version (feature level) with which the room is created, to emulate an early release.
 const INITIAL_FEATURE_LEVEL: u16 = 1;
 
-/// Membership states that a chat node must report, in this order, when it joins and then leaves.
+/// The membership states that a chat node must go through, in order, when it joins and then leaves the room.
 ///
-/// Short-lived states are omitted, because the status does not always show them.
+/// Transient states are omitted, because they may never appear in the room's status.
 const EXPECTED_MEMBERSHIP_STATES: [&str; 2] = ["Member", "Leaving"];
 
 pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) -> Result<String> {
@@ -166,9 +170,10 @@ pub(in crate::scenarios) async fn stateful_room_changes_its_tolerance(world: &mu
     disruption.finish(world, "nodeFailures 1 → 0 → 1").await
 }
 
-/// Waits until the room reports the feature level (log format version) `level`.
+/// Waits until the room reports the log format version (feature level) `level`.
 ///
-/// The room must also accept the newer channel mode `+C` if and only if `accepts_new_mode` is true.
+/// Also waits until the room accepts channel mode `+C` if `accepts_new_mode` is `true`, or rejects it
+/// otherwise. Older versions do not support that mode.
 async fn wait_for_feature_level(world: &World, level: u16, accepts_new_mode: bool) -> Result<()> {
     let node = multi_node_room(world).irc_addresses(&[]).await?[0];
     world
@@ -193,7 +198,8 @@ pub(in crate::scenarios) async fn stateful_room_survives_a_bad_image(world: &mut
     Ok(format!("{undone}; with another pod deleted during the rollout: {kept}"))
 }
 
-/// Checks that a pod deleted during the rollout of a bad image is recreated with the previous image.
+/// Checks that the rollout of a broken image stays limited to one pod. If another pod is deleted during the
+/// rollout, it must be recreated with the previous image.
 async fn check_bad_image_stays_on_one_pod(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
     let disruption = Disruption::start(world).await?;

@@ -9,8 +9,7 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 pub(super) const SHARD_COUNT: u16 = 16;
-/// Size of the random filler tag attached to each message. It compresses to about three quarters of this
-/// size.
+/// Size of the random IRC tag that pads each message. Compression reduces the tag to about 75% of this size.
 const FILLER_TAG_BYTES: usize = 4_000;
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /// Number of messages that a writer sends before waiting for their echoes.
@@ -83,8 +82,10 @@ impl BulkHistory {
     }
 }
 
-/// Sends one message per entry in `tags`, and resends them until all are acknowledged. Retries are needed
+/// Sends messages to `channel`, and retries until the server has acknowledged all of them. Retries are needed
 /// when the host is overloaded.
+///
+/// `filler_tags` maps each message's sequence number to the tag value that pads the message.
 async fn send_until_acknowledged(
     connection: &mut Connection,
     channel: &str,

@@ -109,10 +109,11 @@ async fn delete_room(world: &World, room: Room<'_>) -> Result<()> {
     volumes::delete(world).await
 }
 
-/// Waits until the shards are evenly distributed, and returns the size of each chat node's history in MiB.
+/// Waits until the message history is evenly distributed across the chat nodes. Returns the size of each
+/// node's history in MiB.
 ///
-/// Each shard must be on three nodes. Each node must hold at least three shards and at most half of all
-/// shards.
+/// The distribution is even when every shard is stored on three nodes, and every node stores between three
+/// shards and half of all shards.
 async fn wait_for_even_split(room: Room<'_>, nodes: u64) -> Result<Vec<u64>> {
     room.wait_nodes(nodes, WAIT_TIMEOUT).await?;
     let rows = async || {

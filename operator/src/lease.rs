@@ -20,7 +20,7 @@ use crate::{backoff, cli::RunOptions, health::Health, names, watch_scope::WatchS
 const LEASE_DURATION_SECONDS: u64 = 15;
 /// How long before its expiry the Lease is renewed, in seconds.
 const RENEW_BEFORE_EXPIRY_SECONDS: u64 = 5;
-/// Timeout for Lease requests. It is short enough that a request fails before the Lease expires.
+/// Timeout for Lease requests. It is short enough that a failed renewal is noticed before the Lease expires.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a standby replica checks whether the Lease was released.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub struct Candidate {
     identity: Identity,
 }
 
-/// Namespace and name of the Lease for a watch scope.
+/// Namespace and name of the leader election Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LeaseName {
     namespace: String,

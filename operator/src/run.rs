@@ -127,7 +127,8 @@ async fn manage_scope(
     }
 }
 
-/// Waits until ChatRooms can be listed, and reports each failure through the readiness probe.
+/// Waits until the ChatRoom CRD is installed and ChatRooms can be listed. Until then, the operator's
+/// readiness probe reports the error.
 ///
 /// `client` must have short timeouts, because an API server that has lost power never responds.
 async fn wait_for_crd(client: &Client, scope: &WatchScope, health: &Health) {

@@ -68,10 +68,10 @@ pub struct Room {
     pub name: String,
     pub namespace: String,
     pub owner: OwnerReference,
-    /// Stable ID of the room, to which its certificates and stored data are tied.
+    /// Stable ID that identifies the room in its certificates and stored data.
     ///
-    /// This is the room's UID, unless the room took over the data of an earlier room and inherited that
-    /// room's ID.
+    /// This is normally the room's UID. A room that adopts the data of an earlier room inherits that room's
+    /// ID.
     pub identity: String,
     pub generation: i64,
     /// Whether `status.observedGeneration` has caught up with the current generation of the spec.
@@ -81,8 +81,9 @@ pub struct Room {
     pub paused: bool,
     pub hibernated: bool,
     pub image: String,
-    /// Whether `image` is the currently deployed image, kept because the operator's default image is too old
-    /// to read the room's log.
+    /// Whether the room stays on its deployed `image` instead of the operator's default image.
+    ///
+    /// This happens after an operator downgrade, if the default image is too old to read the room's log.
     pub keeps_newer_image: bool,
     pub image_pull_policy: Option<&'static str>,
     pub resources: ResourceRequirements,
@@ -94,7 +95,8 @@ pub struct Room {
     pub cluster_assigns_users: bool,
     /// Whether the nodes must also listen on IPv6.
     pub uses_ipv6: bool,
-    /// Contents of the chat nodes' configuration file. The `revision` field is filled in by a later stage.
+    /// Contents of the chat nodes' configuration file. Its `revision` field is unset until the ConfigMap is
+    /// built.
     pub config: NodeConfig,
     /// Hash of the configuration, set as a pod template annotation. It changes when the nodes must restart.
     pub config_hash: String,
@@ -115,16 +117,18 @@ pub struct Room {
     pub network_policy: api::NetworkPolicy,
     pub operator_namespace: Option<String>,
     pub backup: Option<Backup>,
-    /// Serialized copy of `status.data` and `status.dataLoss`, kept in a ConfigMap annotation to detect data
-    /// loss. See [`data_record::desired_annotation`].
+    /// Serialized copy of `status.data` and `status.dataLoss`, which the operator uses to detect data loss.
+    ///
+    /// The copy is stored in an annotation of the room's ConfigMap. See [`data_record::desired_annotation`].
     pub data_record: Option<String>,
     /// Name of the Job that took the backup in `status.lastBackup`.
     pub last_backup_job: Option<String>,
-    /// Restore that must complete before the nodes start, if any.
+    /// Settings of the backup restore that must complete before the chat nodes start, if any.
     pub pending_restore: Option<api::Restore>,
-    /// Restore of the message history that must still run after the chat nodes have started, if any.
+    /// Settings of the second restore Job, which loads the message history into the running chat nodes.
+    /// `None` if no history remains to be restored.
     pub pending_history_restore: Option<api::Restore>,
-    /// Whether the outcome of `spec.restore` has yet to be recorded in the status.
+    /// Whether `spec.restore` requests a restore whose final result is not yet recorded in the status.
     pub is_restore_unrecorded: bool,
     /// Certificate authority of the room.
     pub authority: Authority,
@@ -230,12 +234,13 @@ pub struct ManagedStore {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stateful {
     pub volume: Volume,
-    /// Number of simultaneous node failures to tolerate, as written to the chat nodes' configuration.
+    /// Number of simultaneous node failures to tolerate, as actually configured on the chat nodes. It can
+    /// differ from `requested_tolerance`.
     pub effective_tolerance: u16,
     /// Number of simultaneous node failures to tolerate, as requested in the spec.
     ///
-    /// It differs from `effective_tolerance` while the room's log format is too old to support changing the
-    /// value.
+    /// Old log formats do not support changing this number. In such a room, `effective_tolerance` keeps the
+    /// previous value.
     pub requested_tolerance: u16,
     /// How long a node may be unavailable before it is replaced.
     pub replace_after: SignedDuration,
@@ -484,11 +489,11 @@ impl Room {
     }
 }
 
-/// Returns an error if the room's StatefulSet or Deployment name is taken by an object that the room does not
-/// own.
+/// Returns an error if a StatefulSet or Deployment with the room's workload name exists but belongs to
+/// something else.
 ///
-/// This conflict blocks all writes, because that object's pods may also use the other names that the room
-/// needs. Any other name conflict blocks only dependent objects.
+/// This conflict blocks all writes, because that workload's pods may depend on other objects whose names the
+/// room also needs. A name conflict of any other object blocks only the objects that depend on it.
 fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<UserError> {
     let (namespace, name) = (chat_room.namespace().unwrap_or_default(), chat_room.name_any());
     let workloads = [
@@ -502,8 +507,9 @@ fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<Use
 /// The container image that is chosen for a room's chat nodes.
 struct ResolvedImage {
     image: String,
-    /// Whether `image` is the currently deployed image, kept because the operator's default image is too old
-    /// to read the room's log.
+    /// Whether the room stays on its deployed `image` instead of the operator's default image.
+    ///
+    /// This happens after an operator downgrade, if the default image is too old to read the room's log.
     keeps_newer_image: bool,
 }
 

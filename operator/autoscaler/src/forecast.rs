@@ -5,11 +5,13 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-/// Maximum forecast error at which the forecast is still used, relative to the error of assuming a constant
-/// load. The value is a heuristic.
+/// Maximum ratio of the trend forecast's error to the error of a naive forecast, which assumes a constant
+/// load.
+///
+/// Above this ratio, the trend forecast is not used. The value is a heuristic.
 const MAX_ERROR_RATIO: f64 = 0.5;
-/// Half-life with which past forecast errors decay, as a multiple of the forecast horizon. The value is a
-/// heuristic.
+/// Half-life of past forecast errors in the exponentially weighted error sums, as a multiple of the forecast
+/// horizon. The value is a heuristic.
 const ERROR_HALF_LIFE_HORIZONS: f64 = 2.0;
 /// Minimum number of observations required to fit a trend.
 const MIN_OBSERVATIONS: usize = 5;
@@ -56,8 +58,8 @@ impl TrendForecaster {
         is_proven.then_some(predicted)
     }
 
-    /// Compares the forecasts made for `now` or earlier with the actual node count, `needed`, and records
-    /// their errors.
+    /// Records the errors of the forecasts that have become due by `now`. `needed` is the number of nodes
+    /// that are actually required now.
     fn record_forecast_errors(&mut self, needed: f64, now: Duration, horizon: Duration) {
         while let Some(forecast) = self.pending.pop_front_if(|forecast| forecast.at <= now) {
             let since_last = self.history.back().map_or(0.0, |(at, _)| now.saturating_sub(*at).as_secs_f64());

@@ -26,12 +26,14 @@ pub use saturation::Saturation;
 use objective::ObjectiveScaler;
 use targets::TargetScaler;
 
-/// Text appended to a decision's reason when a missing node or an unhealthy room blocks a scale-down.
+/// Suffix for the explanation of a scaling decision, added when a missing node or an unhealthy room prevents
+/// a scale-down.
 const SCALE_DOWN_BLOCKED_REASON: &str = "; not scaling down while a node is missing or the room is unhealthy";
 
 /// The autoscaling settings of a room.
 ///
-/// `targets` and all fields after it apply only to target-based scaling.
+/// A room scales to meet a service level `objective`, per-node load `targets`, or both. The fields from
+/// `targets` onwards do not affect scaling by `objective`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     pub min: u32,

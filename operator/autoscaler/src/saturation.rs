@@ -1,10 +1,10 @@
 //! Determines whether rejected clients mean that the whole room is full, or only individual nodes.
 
-/// Percentage of free connection slots at or below which a room counts as full. Most connection attempts then
-/// reach a full node.
+/// A room counts as full if at most this percentage of its connection slots is free, because most connection
+/// attempts then reach a full node.
 const FULL_ROOM_MAX_FREE_PERCENT: u64 = 5;
 
-/// Whether no nodes, some nodes or the whole room is full and rejecting clients.
+/// How much of a room is full and rejecting new clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Saturation {
     /// No node is rejecting clients.

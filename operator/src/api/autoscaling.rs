@@ -97,8 +97,10 @@ pub struct Autoscaling {
     pub dry_run: bool,
 }
 
-/// Service level objective for the autoscaler. `headroomPercent`, `lookAhead`, `scaleUpAfter` and
-/// `scaleDownAfter` apply only to per-node targets, not to the objective.
+/// Service level objective that the autoscaler aims to meet.
+///
+/// Scaling by this objective ignores `headroomPercent`, `lookAhead`, `scaleUpAfter` and `scaleDownAfter`,
+/// which apply only to per-node targets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalingObjective {

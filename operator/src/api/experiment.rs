@@ -22,8 +22,8 @@ use super::{Arm, DurationText, NodeStartupTime, Resources, shared_schemas};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ChatExperimentSpec {
-    /// Base ChatRoom spec for all configurations in `arms`. `node.maxConnections` is required. The mode
-    /// defaults to `stateless` with a managed store.
+    /// ChatRoom spec shared by all compared configurations (`arms`). It must set `node.maxConnections`. The
+    /// mode defaults to `stateless`, with a store that the operator manages.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "shared_schemas::any_object")]
     pub room: Map<String, Value>,
@@ -81,14 +81,16 @@ pub enum InitialState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Slo {
-    /// Latency objective in milliseconds. It is met in a given second if 99 % of the messages are
-    /// acknowledged within this time, and 99 % of the clients are connected.
+    /// Latency objective for acknowledging a message, in milliseconds.
+    ///
+    /// The objective is evaluated for each second. It is met if 99 % of the messages are acknowledged within
+    /// this time, and 99 % of the clients are connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
     pub acknowledged_within_milliseconds: Option<u32>,
 
-    /// Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
-    /// report the cheapest configuration that meets this objective.
+    /// Maximum percentage of the clients' total time that they may spend waiting for a connection. Defaults
+    /// to 0.1. The results report the cheapest configuration that meets this objective.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub waiting_percent: Option<f64>,
@@ -157,8 +159,8 @@ pub struct Load {
     #[schemars(length(min = 1, max = 100))]
     pub to: Option<String>,
 
-    /// Settings for random client sessions. If set, clients connect and disconnect at random, and `stages` or
-    /// `csv` defines only the mean number of clients.
+    /// Makes clients connect and disconnect at random. If set, the load profile (`stages` or `csv`) defines
+    /// only the mean number of clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visits: Option<RandomSessions>,
 
@@ -226,14 +228,15 @@ pub struct Threshold {
     #[schemars(length(min = 1, max = 100))]
     pub arm: Option<String>,
 
-    /// Name of the metric to check, such as waitingPercent or nodeMinutes. It must be a key of the run
-    /// summary in results.json. The median of all repetitions is checked.
+    /// Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
+    /// run's summary in results.json. The limits apply to the median over all repetitions.
     #[schemars(length(min = 1, max = 100))]
     pub figure: String,
 
-    /// Name of an entry in `spec.arms` to use as a baseline. If set, `min` and `max` apply to the difference
-    /// from the baseline. The check then fails only if the whole 95% confidence interval is outside the
-    /// limits.
+    /// Name of an entry in `spec.arms` to use as a baseline.
+    ///
+    /// If set, `min` and `max` limit the metric's difference from the baseline. The check fails only if the
+    /// whole 95% confidence interval of that difference is outside the limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
     pub versus: Option<String>,
@@ -272,9 +275,11 @@ pub struct ChatExperimentStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Schema hashes that the installed CRD supports, used to detect an outdated CRD. The API server fills in
-    /// this field from the CRD's defaults. Its schema is generated separately, because it depends on all
-    /// other fields.
+    /// Hashes of the schemas that the installed CRD supports. The operator uses them to detect an outdated
+    /// CRD.
+    ///
+    /// The API server fills in this field from a default in the CRD. The field's own schema is generated
+    /// separately, because the hashes depend on all other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,

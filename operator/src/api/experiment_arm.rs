@@ -81,8 +81,8 @@ pub struct Hpa {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behavior: Option<HpaBehavior>,
 
-    /// If true, the HorizontalPodAutoscaler's `behavior` field is left unset. Each scale-up is then limited
-    /// to twice the current size or 4 replicas, whichever is larger.
+    /// If true, the HorizontalPodAutoscaler is created without a `behavior` field. Kubernetes then limits
+    /// each scale-up to twice the current size or 4 replicas, whichever is larger.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_behavior: bool,
 
@@ -204,7 +204,7 @@ pub struct ExternalPolicy {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Hindsight {
-    /// How far in advance a node is started before it is needed. Defaults to the 95th percentile of
+    /// How long before a node is needed the autoscaler starts it. Defaults to the 95th percentile of
     /// `nodeStart`. In a cluster, set this to the pod startup time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<DurationText>,

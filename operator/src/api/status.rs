@@ -13,9 +13,11 @@ pub struct ChatRoomStatus {
     /// Generation of the spec that this status describes.
     pub observed_generation: i64,
 
-    /// Schema hashes that the installed CRD supports, used to detect an outdated CRD. The API server fills in
-    /// this field from the CRD's defaults. Its schema is generated separately, because it depends on all
-    /// other fields.
+    /// Hashes of the schemas that the installed CRD supports. The operator uses them to detect an outdated
+    /// CRD.
+    ///
+    /// The API server fills in this field from a default in the CRD. The field's own schema is generated
+    /// separately, because the hashes depend on all other fields.
     #[serde(skip_serializing)]
     #[schemars(skip)]
     pub crd_revisions: super::CrdRevisions,
@@ -68,11 +70,11 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_size: Option<String>,
 
-    /// ID of the earlier room whose objects this room adopted. If unset, the room is identified by its own
-    /// UID.
+    /// ID that this room inherited from an earlier room whose objects it adopted. If unset, the room's ID is
+    /// its UID.
     ///
-    /// To continue this room elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this
-    /// ID, or to the UID if this field is unset.
+    /// To move the room to a new ChatRoom, set the annotation chatroom.dev/identity on the new ChatRoom to
+    /// this room's ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
@@ -86,7 +88,8 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterIdentity>,
 
-    /// Identifies the room's data, so that the operator can detect data loss.
+    /// Identity of the room's stored data. The operator compares it with the data that the nodes report, to
+    /// detect data loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<RoomData>,
 
@@ -119,7 +122,7 @@ pub struct ChatRoomStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_deadline: Option<Time>,
 
-    /// Outcome of `spec.restore`. Once it is set, no further backup is restored.
+    /// Outcome of restoring the backup that `spec.restore` requests. A room is restored at most once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreResult>,
 
@@ -145,7 +148,7 @@ pub struct ChatRoomStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// Size of a room's message history. The size of a message includes its names, its tags and 160 bytes of
+/// Size of a room's message history. Each message counts with its text, names and tags, plus 160 bytes of
 /// overhead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -154,7 +157,7 @@ pub struct History {
     pub size: String,
     /// Size limit currently in effect.
     pub max_size: String,
-    /// History stored on each node. Present only with splitHistory.
+    /// Message history stored on each node. Present only if `spec.mode.stateful.splitHistory` is enabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeHistory>,
 }
@@ -172,17 +175,17 @@ pub struct NodeHistory {
     /// Shards whose history the node is copying.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copying: Vec<u16>,
-    /// Size of the history that the node has yet to copy.
+    /// Amount of message history that the node has yet to copy from other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<String>,
 }
 
-/// The node chosen to bootstrap a room's Raft cluster. The choice is recorded before the request is sent, so
-/// that no second node is ever asked to bootstrap.
+/// The node chosen to bootstrap a room's Raft cluster. The operator records its choice here before contacting
+/// the node, so that it never bootstraps two clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// Raft member ID of the chosen node. The ID is stored on the node's volume.
+    /// Raft member ID of the node chosen to bootstrap the cluster. The ID is stored on the node's volume.
     pub member: String,
 }
 
@@ -190,14 +193,16 @@ pub struct Bootstrap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDeletion {
-    /// Kind of data to be deleted: Account, ReplacedAccount, Channel or History.
+    /// Kind of data to be deleted:
     ///
-    /// Account means that the account's entry in the Secret is missing or blank. ReplacedAccount means that a
-    /// new entry has taken the account's name. Channel means that the channel is no longer declared. History
-    /// means that a history limit was lowered.
+    /// - Account: an account whose entry in the accounts Secret is missing or blank.
+    /// - ReplacedAccount: an account whose name was taken by a new entry in that Secret.
+    /// - Channel: a channel that is no longer declared.
+    /// - History: messages that exceed a lowered history limit.
     pub kind: String,
 
-    /// Name of the account or channel. For History, the limits that are still in effect.
+    /// Name of the account or channel to be deleted. If `kind` is History, this describes the history limits
+    /// that are still in effect.
     pub name: String,
 
     /// Time at which the grace period expires.
@@ -236,8 +241,8 @@ pub struct NodeSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<Membership>,
 
-    /// Number of shards that the node leads, including the directory shard (shard 0). Set only in stateful
-    /// rooms.
+    /// Number of shards for which the node is the Raft leader. This includes shard 0, which holds users,
+    /// sessions and nodes. Set only in stateful rooms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leads: Option<u16>,
 
@@ -327,12 +332,12 @@ pub struct Guarantees {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
 
-    /// Number of node failures that the room survives without interruption. A stateful room counts Kubernetes
-    /// nodes, since all chat nodes on a Kubernetes node fail with it.
+    /// Number of simultaneous node failures that the room survives without interruption. For a stateful room,
+    /// this counts failures of Kubernetes nodes, because each takes down all chat nodes that run on it.
     pub tolerates: ToleratedFailures,
 
-    /// Time at which the room lost redundancy: it tolerates fewer failures than the spec requires, or has no
-    /// serving node. Unset while the room is fully redundant.
+    /// Time since which the room has lacked redundancy, meaning that it tolerates fewer failures than the
+    /// spec requires or has no serving node. Unset while the room is fully redundant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy_lost_since: Option<Time>,
 }

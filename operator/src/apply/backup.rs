@@ -13,8 +13,8 @@ use crate::{build::backup::BackupObjects, plan::backup::BackupPlan};
 impl Writer<'_> {
     /// Deletes obsolete backup and restore objects, then writes the desired ones.
     ///
-    /// `backup_blocker` names an object that backup pods need but that could not be written.
-    /// `restore_blocker` does the same for restore pods.
+    /// `backup_blocker` and `restore_blocker` each name a dependency that could not be written, if any. The
+    /// backup CronJob or the restore Job, respectively, is then not created.
     pub(super) async fn apply_backup_plan(
         &mut self,
         plan: BackupPlan,

@@ -53,16 +53,16 @@ pub const STORE_CA_FILE: &str = "/etc/chat-store-ca/ca.crt";
 /// Path of the file with the store's credentials, if they are not part of its URL.
 pub const STORE_CREDENTIALS_FILE: &str = "/etc/chat-store-credentials/creds";
 
-/// Directory with the TLS certificates for a chat node's control port.
+/// Mount path of the TLS certificates for a chat node's control port, which the operator connects to.
 pub const CONTROL_DIRECTORY: &str = "/etc/chat-control";
 
-/// Directory with the TLS certificates for connections between chat nodes.
+/// Mount path of the TLS certificates for connections between chat nodes.
 pub const PEER_DIRECTORY: &str = "/etc/chat-peers";
 
-/// Directory with the certificate for IRC over TLS.
+/// Mount path of the certificate for IRC over TLS.
 pub const IRCS_DIRECTORY: &str = "/etc/chat-ircs";
 
-/// Directory with the TLS certificate for HTTPS and secure WebSocket connections.
+/// Mount path of the TLS certificate for HTTPS and secure WebSocket connections.
 pub const WEBS_DIRECTORY: &str = "/etc/chat-webs";
 
 /// Mount path of the Secret that contains the user accounts defined by the room's administrators.
@@ -123,8 +123,10 @@ pub struct BuildInputs {
     pub revision: u64,
     /// Hash of the room's certificate Secrets.
     pub certificates_hash: String,
-    /// Volume size to use in the `volumeClaimTemplates`, which Kubernetes does not allow to change in place.
-    /// `None` uses the size from the room's spec.
+    /// Volume size for the StatefulSet's `volumeClaimTemplates`, or `None` to use the size from the room's
+    /// spec.
+    ///
+    /// The size can differ from the spec, because `volumeClaimTemplates` is immutable.
     pub claim_template_size: Option<Quantity>,
     /// External traffic policy of the client Service.
     pub traffic_policy: Option<String>,
@@ -136,7 +138,8 @@ pub struct BuildInputs {
     pub is_upgrade: bool,
     /// Whether the Deployment's rollout is paused.
     pub is_rollout_paused: bool,
-    /// Whether the room is waiting for a shard's message history to be copied to a Raft voter.
+    /// Whether any shard has too few Raft voters that store its message history, for example while the
+    /// history is being copied.
     ///
     /// If so, the PodDisruptionBudget blocks all evictions, even if all pods are ready.
     pub awaits_history: bool,

@@ -179,10 +179,10 @@ fn permanent_pods_selector(room: &Room) -> LabelSelector {
     LabelSelector { match_expressions: Some(vec![is_permanent]), ..metadata::selector(room) }
 }
 
-/// Returns a preferred anti-affinity that spreads the pods over zones.
+/// Returns a preferred pod anti-affinity that spreads the pods over zones.
 ///
-/// A second topology spread constraint would not work: the scheduler ignores both constraints if the
-/// Kubernetes nodes have no zone label.
+/// A topology spread constraint is not used for zones. On Kubernetes nodes without a zone label, it would
+/// make the scheduler ignore the room's other spread constraint too.
 fn zone_anti_affinity(room: &Room) -> Affinity {
     let term = PodAffinityTerm {
         label_selector: Some(permanent_pods_selector(room)),

@@ -54,8 +54,10 @@ pub(super) fn room_rules() -> Vec<PolicyRule> {
 
 /// Returns the additional RBAC rules of a cluster-wide operator.
 ///
-/// They let the operator find namespaces that have their own operator. They also let it find the Kubernetes
-/// node that holds a pending pod's volume, and check whether that node is permanently gone.
+/// They let the operator:
+/// - find namespaces that have their own operator;
+/// - find the Kubernetes node that holds a pending pod's volume, and check whether that node is permanently
+///   gone.
 pub(super) fn cluster_rules() -> Vec<PolicyRule> {
     vec![
         // This rule is not in a Role in the Lease's namespace, because kustomize would move that Role along
@@ -77,8 +79,8 @@ pub(super) fn experiment_rules() -> Vec<PolicyRule> {
     ]
 }
 
-/// Returns a rule that lets the operator create bindings to `role` only. It is used for the role of
-/// experiment pods.
+/// Returns a rule that lets the operator create RoleBindings for `role` and no other role. The operator needs
+/// it to grant experiment pods their permissions.
 pub(super) fn bind_rule(role: &str) -> PolicyRule {
     PolicyRule {
         resource_names: Some(vec![role.into()]),

@@ -50,7 +50,8 @@ struct ClientCertResolver(Vec<ClientCertificate>);
 impl ResolvesClientCert for ClientCertResolver {
     /// Returns the newest certificate whose issuer the chat node trusts.
     ///
-    /// If there is no match, returns the newest certificate, so that the node reports why it rejects it.
+    /// If the node trusts none of the issuers, returns the newest certificate anyway. The handshake then
+    /// fails with the node's reason for rejecting it.
     fn resolve(&self, trusted_issuers: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let accepted =
             self.0.iter().find(|certificate| trusted_issuers.contains(&certificate.issuer.as_ref()));

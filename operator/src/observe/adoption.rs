@@ -27,8 +27,8 @@ pub(super) fn is_orphan(object: &impl Resource, room: &str) -> bool {
 
 /// Returns the PVC of the room's operator-managed database, if any.
 ///
-/// If the PVC is being deleted along with an earlier room, adds it to `terminating` and returns `None`. A
-/// database that started on that PVC would lose its data at the next restart.
+/// A PVC that is being deleted along with an earlier room of the same name is not returned, but added to
+/// `terminating`. A database that started on that PVC would lose its data at the next restart.
 pub(crate) fn find_store_claim(
     room: &ChatRoom,
     objects: &Objects,
@@ -49,10 +49,11 @@ pub(crate) fn find_store_claim(
     Some(Arc::clone(claim))
 }
 
-/// Returns the UID that a room inherits from an earlier room whose data it adopts. Returns `None` if the room
-/// uses its own UID.
+/// Returns the ID that a room inherits when it adopts the data of an earlier room, or `None` if the room uses
+/// its own UID.
 ///
-/// The UID comes from a user's annotation, the room's recorded state, or the adopted workload or PVC.
+/// The ID is read from an annotation set by the user, from the room's recorded state, or from the adopted
+/// workload or PVC.
 pub(crate) fn inherited_identity(
     room: &ChatRoom,
     objects: &Objects,

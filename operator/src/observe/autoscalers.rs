@@ -13,8 +13,8 @@ use crate::names;
 
 /// A HorizontalPodAutoscaler, reduced to its name and scale target.
 ///
-/// Deserialization sets the room label to the target's name, because a room's workloads are named after the
-/// room.
+/// Deserialization adds a label with the name of the targeted room, so that the HPA can be looked up by room.
+/// The target's name is the room's name, because a room's workloads are named after the room.
 #[derive(Clone, Debug)]
 pub struct Autoscaler {
     metadata: ObjectMeta,

@@ -126,8 +126,8 @@ fn due_run_time(cron_job: &CronJob) -> Option<Timestamp> {
 
 /// Returns whether a backup Job can still affect the room's status.
 ///
-/// This is the case while the Job is running, or if it finished after the last recorded backup. The Job that
-/// took that backup is excluded.
+/// This is true for a running Job, and for a Job that finished after the backup in `status.lastBackup`. It is
+/// false for the finished Job that took that backup, whose result is already recorded.
 fn affects_status(job: &Job, room: &ChatRoom) -> bool {
     let Some(last) = room.status.as_ref().and_then(|status| status.last_backup.as_ref()) else { return true };
     // Users may reuse the previous Job's name, so compare the creation time too.

@@ -25,7 +25,7 @@ const MIN_OBSERVATION_TIME: SignedDuration = SignedDuration::from_mins(1);
 pub struct OtherOperator {
     /// Message that explains why this operator does not manage the namespace's rooms.
     pub message: String,
-    /// Time until the other operator's Lease counts as abandoned, unless it is renewed.
+    /// Time until the other operator is presumed gone, unless it renews its Lease.
     pub abandoned_in: Duration,
 }
 
@@ -36,10 +36,10 @@ pub async fn find_other_operator(caches: &Caches, namespace: &str) -> Option<Oth
     active_holder(&lease, Timestamp::now())
 }
 
-/// Raises the `renewTime` of a newly received Lease so that it is not considered abandoned for at least
-/// `MIN_OBSERVATION_TIME`.
+/// Adjusts the `renewTime` of a Lease that was just read, so that the Lease cannot count as abandoned within
+/// the next `MIN_OBSERVATION_TIME`.
 ///
-/// A released Lease has no `renewTime`. It is set to `now`, because the Lease's operator may only be
+/// A released Lease has no `renewTime`. It is treated as renewed at `now`, because its operator may only be
 /// restarting.
 pub(super) fn clamp_renew_time(lease: &mut Lease, now: Timestamp) {
     let renewed = lease.spec.get_or_insert_default().renew_time.get_or_insert(MicroTime(now));

@@ -54,9 +54,9 @@ pub fn find_blocker(observed: &Observed, now: Timestamp) -> Option<HibernationBl
     Some(HibernationBlocker::Job(run.job.name_any()))
 }
 
-/// Returns whether a Job is running, or was just created, and has not failed so far.
+/// Returns whether a backup or restore Job is running or about to start, and has had no failure.
 ///
-/// Only these Jobs delay hibernation. A Job that is failing or cannot start must not block it.
+/// Hibernation waits only for such Jobs, so that a Job that is failing or cannot start does not block it.
 fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
     let is_over =
         run.has_succeeded() || jobs::is_failing(&run.job) || run.job.metadata.deletion_timestamp.is_some();
@@ -70,8 +70,8 @@ fn is_making_progress(run: &JobRun, now: Timestamp) -> bool {
 
 /// Returns whether the room's workloads should be scaled to zero.
 ///
-/// This is the case while the room hibernates. A StatefulSet that is waking up also stays at zero until it
-/// has the current pod template.
+/// They are scaled to zero while the room hibernates. When the room wakes up, its StatefulSet stays at zero
+/// until its pod template has been updated.
 pub(super) fn should_stop_pods(room: &Room, observed: &Observed, now: Timestamp) -> bool {
     if room.hibernated {
         find_blocker(observed, now).is_none()
@@ -140,10 +140,11 @@ fn record_replicas(workload: &mut impl Resource, replicas: i32) {
     workload.annotations_mut().insert(names::AWAKE_REPLICAS_ANNOTATION.into(), replicas.to_string());
 }
 
-/// Returns the replica count needed after hibernation so that every Raft member has a pod.
+/// Returns the replica count to restore when the room wakes from hibernation, so that every Raft member gets
+/// a pod.
 ///
-/// If the StatefulSet is running, the result is `planned`, capped to exclude nodes that were never started.
-/// Otherwise, every existing PVC is assumed to belong to a member.
+/// While the StatefulSet is running, this is the `planned` count, excluding replicas that were never started.
+/// If it is already scaled to zero, the count covers every existing PVC.
 fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i32 {
     let ordinals =
         observed.claims.iter().filter_map(|claim| names::pvc_ordinal(&room.name, &claim.name_any()));

@@ -31,10 +31,11 @@ pub struct ScalePlan {
     pub step: Option<Step>,
     /// The reason why the current membership change has to wait, if any.
     pub blocked_by: Option<String>,
-    /// Message explaining that a scale-down is impossible because the remaining nodes have too little disk
+    /// Error message if a scale-down is impossible because the remaining nodes would have too little disk
     /// space.
     ///
-    /// This state may persist, so it does not block other operations such as rollouts.
+    /// Unlike `blocked_by`, this does not hold up other operations such as rollouts, because it may last
+    /// indefinitely.
     pub insufficient_space: Option<String>,
     /// Ordinals of pods that are stuck on a dead Kubernetes node and have already been replaced.
     ///
@@ -100,8 +101,9 @@ fn is_replacement_due(node: &ClusterNode<'_>, stateful: &Stateful, now: Timestam
 
 /// Returns the replica count that is needed to have `desired` available chat nodes.
 ///
-/// One replica is added for each unavailable node. At most `stateful.tolerate` of the `lost` members are
-/// replaced, because the Raft cluster cannot admit a new member after more losses.
+/// One replica is added for each unavailable node. `lost` lists the dead Raft members. At most
+/// `stateful.effective_tolerance` of them are replaced, because with more failures the cluster has no quorum
+/// to admit a new member.
 fn target_replicas(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,
@@ -129,12 +131,14 @@ fn target_replicas(
     ordinal
 }
 
-/// Returns whether a chat node is not a Raft member and its pod is unavailable.
+/// Returns whether a chat node is outside the Raft cluster and cannot run, so that another node must take its
+/// place.
 ///
-/// Another node must run in its place. A pod is unavailable if it is:
-/// - unschedulable, and its volume is on a tainted or deleted Kubernetes node;
-/// - due for replacement, and the operator may not read the Kubernetes node that has its volume; or
-/// - due for replacement and terminating.
+/// This applies to a pod in any of these states:
+/// - It is unschedulable, and its volume is on a tainted or deleted Kubernetes node.
+/// - It has been terminating for `stateful.replace_after`.
+/// - It has been unavailable for that long, and the operator lacks permission to read the Kubernetes node
+///   with its volume.
 ///
 /// Returns `false` while the Raft membership is unknown.
 fn is_unavailable_non_member(
@@ -157,9 +161,9 @@ fn is_unavailable_non_member(
     cluster_view.directory_report.is_some() && !is_member() && is_unavailable
 }
 
-/// The next Raft membership change, and the reason why a change is blocked.
+/// The next Raft membership change to make, and the reason why a pending change cannot proceed.
 ///
-/// Both can be set, because a cleanup step can run while a scale-down is blocked.
+/// Both fields can be set at once, because a cleanup step can run while a scale-down is blocked.
 #[derive(Default)]
 struct NextChange {
     step: Option<Step>,
@@ -190,9 +194,9 @@ impl MembershipPlanner<'_> {
 
     /// Returns the replica count to set on the StatefulSet.
     ///
-    /// The count is high enough for:
-    /// - every pod that may be a Raft member, so that a manually removed pod is recreated;
-    /// - the pod of a volume that was restored from a backup, even if the room later scales down again.
+    /// The count covers the ordinal of every possible Raft member, so that a member's pod is recreated if it
+    /// was removed manually. It also covers every volume that was restored from a backup, even if the room
+    /// later scales down again.
     fn required_replicas(&self) -> i32 {
         let nodes = &self.cluster_view.nodes;
         let after_last = nodes.iter().map(|node| node.ordinal + 1).max().unwrap_or_default();
@@ -226,10 +230,12 @@ impl MembershipPlanner<'_> {
             .fold(self.target, i32::max)
     }
 
-    /// Returns whether the Raft membership is known well enough to scale down.
+    /// Returns whether the operator knows the Raft membership, which it must before it can scale down.
     ///
-    /// The membership is known if the directory shard's leader reports it, or if the room is not bootstrapped
-    /// yet. Returns `false` while the operator is still connecting to a chat node.
+    /// The membership is known if the leader of shard 0, which has the authoritative member list, reports it.
+    /// A room that is not bootstrapped yet is known to have no members.
+    ///
+    /// Returns `false` while the operator is still connecting to a chat node.
     fn may_scale_down(&self) -> bool {
         let nodes = &self.cluster_view.nodes;
         let is_not_bootstrapped = self.cluster_id().is_none()
@@ -249,7 +255,10 @@ impl MembershipPlanner<'_> {
 
     /// Returns the next Raft membership change.
     ///
-    /// Dead members are removed first. Scaling down comes next, and cleanup last.
+    /// In order of priority, this removes a dead member, scales down, or cleans up after a removed member.
+    ///
+    /// `lost` lists the dead members that are due for replacement. `history_fits` is whether the nodes that
+    /// remain after a scale-down have enough disk space for the message history.
     fn next_membership_change(&self, lost: &[&Member], replicas: i32, history_fits: bool) -> NextChange {
         if self.cluster_view.directory_report.is_none() {
             let blocked_by = (replicas > self.target).then(|| {
@@ -302,8 +311,9 @@ impl MembershipPlanner<'_> {
             .filter(is_gone)
     }
 
-    /// Returns a step that removes a member whose Kubernetes node is down, once a replacement node has
-    /// joined.
+    /// Returns a step that removes one of the `lost` Raft members, whose Kubernetes nodes are down.
+    ///
+    /// Returns `None` until a replacement has joined the Raft cluster.
     fn remove_replaced_member(&self, lost: &[&Member]) -> Option<Step> {
         let member = lost.iter().find(|member| self.is_dead_and_removable(member))?;
         let has_replacement = self.alive_member_count() >= usize::from(self.stateful.voters());
@@ -358,7 +368,8 @@ impl MembershipPlanner<'_> {
 
     /// Plans the next step of a scale-down, which removes the Raft member with the highest ordinal.
     ///
-    /// The removal waits until every shard is fully replicated without that member.
+    /// The removal waits until every shard is fully replicated without that member. `history_fits` is whether
+    /// the remaining nodes have enough disk space for the message history.
     fn plan_scale_down(&self, history_fits: bool) -> NextChange {
         let members = self.cluster_view.members();
         if let Some(member) = members.iter().find(|member| member.leaving) {
@@ -409,9 +420,10 @@ impl MembershipPlanner<'_> {
         })
     }
 
-    /// Returns the chat node that should receive the request to remove the member with ID `removed`.
+    /// Returns the chat node to which to send the request to remove the Raft member with ID `removed`.
     ///
-    /// Any other member can handle the request, but the directory shard's leader is preferred.
+    /// Any other member can handle the request. The leader of shard 0, which has the authoritative member
+    /// list, is preferred.
     fn removal_recipient(&self, removed: &str) -> Option<&ClusterNode<'_>> {
         let is_member = |node: &&ClusterNode<'_>| {
             node.membership() == Some(Membership::Member) && node.member_id().is_some_and(|id| id != removed)

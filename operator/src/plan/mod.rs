@@ -53,10 +53,10 @@ pub use stateful_view::StatefulView;
 /// The changes that one reconcile applies to a room.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// Whether to create the Secret of the operator-managed Valkey store if it is missing.
+    /// Whether to try to create the Secret of the operator-managed Valkey store.
     ///
-    /// The operator never reads Secrets, so it attempts the creation whenever a pod may be waiting for the
-    /// Secret.
+    /// The operator never reads Secrets, so it cannot check whether this Secret exists. It tries to create
+    /// the Secret whenever a pod may be waiting for it.
     pub create_missing_secret: bool,
     /// Whether to make this room the owner of the Valkey store's Secret.
     ///
@@ -74,16 +74,17 @@ pub struct Plan {
     pub step: Option<Step>,
     /// Annotations to add to PVCs so that GitOps tools do not prune them.
     pub claim_annotations: Vec<ClaimAnnotations>,
-    /// The ConfigMap to update, and the serialized [`data_record`] to store in it for detecting data loss.
+    /// Pending update of the ConfigMap annotation that is used to detect data loss: the ConfigMap, and the
+    /// serialized [`data_record`].
     ///
-    /// `None` if the stored copy is up to date or there is nothing to store.
+    /// `None` if the annotation is up to date or there is nothing to store.
     pub copy_data_record: Option<(Target, String)>,
     /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
     pub config_refreshes: Vec<settings::ConfigRefresh>,
     /// Requests that ask chat nodes to move some of their clients to other nodes.
     pub relocations: Vec<Relocation>,
-    /// Notifications that tell the chat nodes that they are about to be stopped for hibernation. They are
-    /// sent before the objects are written.
+    /// Requests that warn the chat nodes that the room is about to hibernate (scale to zero). They are sent
+    /// before `objects` is written.
     pub hibernation_notices: Vec<hibernation::HibernationNotice>,
 }
 
@@ -101,7 +102,8 @@ pub enum CertificateWrite {
 
 /// A disruptive action, such as deleting a pod.
 ///
-/// Each step identifies the exact object that it was planned for, so acting on a stale cache is harmless.
+/// A step refers to the exact object that it was planned for. It therefore cannot affect the wrong object if
+/// the plan was based on a stale cache.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// Ask the chat node in `pod` to bootstrap the Raft cluster. Its `member` ID is already recorded in the
@@ -109,8 +111,8 @@ pub enum Step {
     Bootstrap { pod: String, uid: String, member: String },
     /// Ask the chat node in `pod` to remove `member` from the room's Raft membership.
     RemoveMember { pod: String, uid: String, member: String, name: String, because: String },
-    /// Ask a chat node to continue as the room's only member, because a shard has permanently lost its
-    /// quorum.
+    /// Force a chat node to continue as the only member of a new Raft cluster, because a shard has
+    /// permanently lost its quorum.
     UnsafeRecovery {
         pod: String,
         uid: String,
@@ -122,10 +124,10 @@ pub enum Step {
     RestartRemoved { target: Target },
     /// Delete a PVC that no Raft member uses any more.
     DeleteClaim { target: Target, because: String },
-    /// Label a pod as a temporary replacement, so that the scheduler ignores it when spreading the room's
-    /// other pods.
+    /// Label a pod as a temporary replacement for an unavailable pod. The label excludes it from the topology
+    /// spread constraints of the room's other pods.
     MarkAdditional { target: Target },
-    /// Annotate a PVC that was restored from a backup, to record that a Raft member is using it.
+    /// Annotate a PVC that was restored from a backup as being in use by a Raft member.
     MarkRestoredClaimUsed { target: Target },
     /// Delete an outdated pod that cannot become ready, so that it is recreated from the current template.
     DeleteStuckPod { target: Target, because: String },
@@ -170,8 +172,8 @@ pub struct ClaimAnnotations {
 pub enum RecreateReason {
     /// The storage size in the volume claim template has changed, and that template is immutable.
     ClaimSize,
-    /// `pod` cannot become ready with the previous pod template. Recreating the StatefulSet discards that
-    /// template.
+    /// A rollout is stuck because `pod` uses the previous pod template and cannot become ready. Recreating
+    /// the StatefulSet discards that template.
     OldTemplate { pod: String },
 }
 
@@ -336,8 +338,8 @@ fn plan_stateful_workload(room: &Room, view: &StatefulView<'_>, observed: &Obser
 
 /// Returns whether to set a CPU limit on the operator-managed Valkey store.
 ///
-/// The limit is added once a ResourceQuota requires it, and is never removed. It is not set by default,
-/// because it could exceed the maximum of a LimitRange.
+/// There is no limit by default, because it could exceed the maximum that a LimitRange allows. The limit is
+/// added once a ResourceQuota requires it, and is never removed.
 fn needs_store_cpu_limit(room: &Room, observed: &Observed) -> bool {
     let requires_cpu_limit = |error: &String| error.contains("must specify") && error.contains("limits.cpu");
     observed.pod_creation_errors.get(&names::store(&room.name)).is_some_and(requires_cpu_limit)
@@ -363,10 +365,10 @@ fn secret_may_be_missing(room: &Room, observed: &Observed) -> bool {
     room.managed_store().is_some() && (observed.objects.store_stateful_set.is_none() || pod_waits())
 }
 
-/// Returns whether the room should take ownership of the Valkey store's Secret.
+/// Returns whether the room should become the owner of the Valkey store's Secret.
 ///
-/// A Secret left by an earlier room with the same name may have no owner, or may be about to be
-/// garbage-collected.
+/// This applies when the room takes over the store of a deleted room with the same name. The Secret may then
+/// have no owner, or be about to be garbage-collected.
 fn should_adopt_secret(room: &Room, observed: &Observed) -> bool {
     match &observed.objects.store_stateful_set {
         Some(store) => store.owner_references().is_empty(),
@@ -416,8 +418,10 @@ fn changed_objects(desired: Objects, found: &Objects, mutations: &Mutations) -> 
     }
 }
 
-/// Returns the desired object if it must be created or updated. Returns `None` if the existing object is up
-/// to date or is still being deleted.
+/// Returns the `desired` object if it must be created or updated, or `None` if the `found` object is up to
+/// date or still being deleted.
+///
+/// Differences that admission policies have caused, as recorded in `mutations`, are ignored.
 fn changed_object<K>(desired: Option<Arc<K>>, mutations: &Mutations, found: Option<&Arc<K>>) -> Option<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
@@ -431,7 +435,7 @@ where
     (mutations.get(&object_key(desired.as_ref())) != Some(&mutation)).then_some(desired)
 }
 
-/// Returns the key of an object in [`Mutations`], which consists of its kind and name.
+/// Returns a key that consists of the object's kind and name, as used in the [`Mutations`] map.
 pub fn object_key<K: Resource<DynamicType = ()>>(object: &K) -> String {
     format!("{} {}", K::kind(&()), object.name_any())
 }

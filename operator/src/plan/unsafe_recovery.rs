@@ -72,9 +72,10 @@ pub(super) fn recovery_candidate(
     })
 }
 
-/// Returns a step that sends the unsafe recovery request to the chat node that an administrator has chosen.
+/// Returns a step that forces the Raft cluster to recover from the single chat node that an administrator has
+/// chosen.
 ///
-/// The request is never sent while all shards have a leader, because a node that is merely partitioned would
+/// Returns `None` while all shards have a leader. The chosen node may then merely be partitioned, and would
 /// abandon a working cluster.
 pub(super) fn recovery_step(
     stateful: &Stateful,
@@ -98,10 +99,10 @@ pub(super) fn recovery_step(
 
 /// Returns whether every shard is expected to regain its quorum without intervention.
 ///
-/// This requires that a majority of each shard's voters are responding, or are starting with their volumes.
+/// A shard will do so if a majority of its voters are responding, or are starting with their volumes intact.
 ///
-/// The check prevents a needless recovery. The first node to wake from hibernation also has no quorum, and
-/// the annotation that requests the recovery may be left over from an earlier outage.
+/// This check prevents a needless unsafe recovery. For example, the first node to start after hibernation has
+/// no quorum yet, and the room may still have a recovery annotation from an earlier outage.
 fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observed: &Observed) -> bool {
     let is_available = |member: &Member| {
         let node = cluster_view.ordinal_of(member).and_then(|ordinal| cluster_view.node(ordinal));
@@ -119,9 +120,10 @@ fn will_regain_quorum(reported: &Cluster, cluster_view: &ClusterView<'_>, observ
     })
 }
 
-/// Returns the ID of the new Raft cluster once the unsafe recovery has completed.
+/// Returns the ID of the new Raft cluster that an unsafe (forced) recovery has created, or `None` if no
+/// recovery has completed.
 ///
-/// This works even if the room's status was lost.
+/// The ID is read from the recovered node, so it is available even if the room's status was lost.
 pub(super) fn recovered_cluster_id(stateful: &Stateful, nodes: &[ClusterNode<'_>]) -> Option<String> {
     let request = stateful.unsafe_recovery.as_ref()?;
     let node = nodes.iter().find(|node| node.member_id() == Some(request.member.as_str()))?;

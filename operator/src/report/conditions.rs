@@ -172,10 +172,11 @@ fn describe_workload(room: &Room) -> String {
     }
 }
 
-/// Appends a chat node's problem to a progress message, unless the problem is transient or already mentioned.
+/// Appends a chat node's `problem` to the progress message in `detail`, unless the problem is transient or
+/// already mentioned.
 ///
-/// This explains a blocked change in a room that keeps serving, for example while its newest node cannot
-/// start.
+/// This tells the user why a change is stuck while the room keeps serving, for example because its newest
+/// node cannot start.
 fn append_node_problem(detail: ReasonAndMessage, problem: &PodProblem) -> ReasonAndMessage {
     let ReasonAndMessage { reason, message } = &problem.detail;
     if TRANSIENT_REASONS.contains(&reason.as_str()) || detail.message.contains(message) {
@@ -203,10 +204,11 @@ fn reconciling_reason_for_problem(
     (!settled).then(|| problem.detail.clone())
 }
 
-/// Returns a suffix for the `Ready` message if a pod is stuck on an unresponsive Kubernetes node, or else an
-/// empty string.
+/// Returns a warning about a pod that is stuck on an unresponsive Kubernetes node, or an empty string if
+/// there is no such pod.
 ///
-/// Once the pod has been replaced, no other condition mentions it.
+/// The warning is appended to the `Ready` message, because no other condition reports the pod once it has
+/// been replaced.
 fn lost_pod_caveat(room: &Room, nodes: &NodeOverview) -> String {
     let lost = nodes.problem.iter().filter(|problem| problem.detail.reason == condition_types::NODE_LOST);
     // The lost pod uses up the one disruption that the PodDisruptionBudget allows.

@@ -8,8 +8,8 @@ use crate::{
     cluster_view::ClusterNode,
 };
 
-/// Time window in which the elections of several shards are reported as one failover, provided that the
-/// shards lost the same leader.
+/// Time window for grouping leader elections. Shards that lose the same leader within this window are
+/// reported as one failover.
 const FAILOVER_WINDOW_MS: u64 = 5_000;
 
 /// Returns the most recent leader failover, from either the chat nodes' reports or the previous status.

@@ -55,7 +55,8 @@ use crate::{
 
 /// Writes the room's status if it has changed, and publishes events for the changes.
 ///
-/// Returns a requeue delay if the write was postponed because only rate-limited counters have changed.
+/// Writes that only update counters, such as the number of connections, are rate-limited. If such a write is
+/// postponed, returns the delay after which to requeue the room.
 pub async fn report(
     client: &Client,
     metrics: &Metrics,
@@ -74,8 +75,8 @@ pub async fn report(
 
 /// Writes a room's status. Returns `false` if the room was modified or deleted since it was read.
 ///
-/// The write is conditional on the resource version, so that it cannot overwrite the record of which member
-/// bootstraps a stateful room.
+/// The write is conditional on the resource version. A stale status could otherwise overwrite
+/// `status.bootstrap`, which records the node chosen to bootstrap the Raft cluster.
 pub async fn write(
     client: &Client,
     metrics: &Metrics,
@@ -102,11 +103,11 @@ pub async fn write(
     }
 }
 
-/// Decides whether `new_status` needs to be written. Returns the status to write, if any, and the requeue
-/// delay.
+/// Returns the status to write, or `None` if no write is needed yet. If a write is postponed, also returns
+/// the delay after which to retry.
 ///
-/// If only counters (connections, history size) have changed, writes are limited to one per
-/// `counters::MIN_UPDATE_INTERVAL`.
+/// A write is postponed if only counters (connections, history size) have changed. Such writes are limited to
+/// one per `counters::MIN_UPDATE_INTERVAL`.
 pub fn status_to_write(
     old: Option<&ChatRoomStatus>,
     mut new_status: ChatRoomStatus,

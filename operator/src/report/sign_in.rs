@@ -15,10 +15,10 @@ use crate::{apply::FailedWrite, build, observe::Observed, reason::ReasonAndMessa
 /// Returns the `SignInUnrestricted` condition if OIDC sign-in may be open to more users than intended.
 ///
 /// This is the case if:
-/// - the sign-in rules are not enforced at the room's feature level, or
-/// - any user of the provider can get an account name derived from an email address.
+/// - the room's log format is too old for the sign-in rules to be enforced, or
+/// - every user of the identity provider may sign in, and account names may be derived from email addresses.
 ///
-/// `level` is the log's feature level, or `None` if no chat node is serving.
+/// `level` is the room's feature level (log format version), or `None` if no chat node is serving.
 pub(super) fn unrestricted_condition(
     result: ReconcileResult<'_>,
     observed: &Observed,

@@ -173,9 +173,9 @@ impl<'a> ReconcileResult<'a> {
     }
 }
 
-/// Adds two kinds of problems to `readiness`: a sign-in lockout, and errors from writing Kubernetes objects.
+/// Updates `readiness` with any sign-in lockout, and with errors from writing Kubernetes objects.
 ///
-/// `lockout` is the reason why no client can sign in, if there is one. It marks an otherwise ready room as
+/// `lockout` is set if no client can sign in to the room. A room that is otherwise ready is then reported as
 /// stalled.
 fn with_lockout_and_write_errors(
     readiness: Readiness,
@@ -195,10 +195,10 @@ fn with_lockout_and_write_errors(
     }
 }
 
-/// Returns `status.message`.
+/// Returns the text for `status.message`.
 ///
-/// A ready room shows its `Stalled` or `Reconciling` message, if it has one. In all other cases, the `Ready`
-/// message is shown.
+/// This is normally the message of the `Ready` condition. If the room is ready but also `Stalled` or
+/// `Reconciling`, that condition's message is used instead.
 fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> String {
     match stalled.or(readiness.reconciling.as_ref()) {
         Some(detail) if readiness.ready => detail.message.clone(),
@@ -206,7 +206,8 @@ fn status_message(readiness: &Readiness, stalled: Option<&ReasonAndMessage>) -> 
     }
 }
 
-/// Returns the reason why no client can connect to a room that requires accounts, if there is one.
+/// Returns the reason why the room requires an account but no client can sign in, or `None` if clients are
+/// not locked out.
 fn lockout_reason(
     pinned_level: Option<&PinnedFeatureLevel>,
     account_problems: Option<&AccountProblems<'_>>,
@@ -237,9 +238,11 @@ fn mode_name(mode: &Mode) -> &'static str {
     }
 }
 
-/// Returns the `old` conditions, without `Ready` if the room is starting after an intentional stop.
+/// Returns the `old` conditions, but drops `Ready` if the room is resuming after being paused, hibernated or
+/// scaled to zero.
 ///
-/// This restarts the progress deadline, which is measured from the last transition of `Ready`.
+/// The progress deadline is measured from the last transition of `Ready`, so dropping the condition restarts
+/// the deadline.
 fn reset_ready_on_restart(old: &[Condition], readiness: &Readiness, is_hibernating: bool) -> Vec<Condition> {
     let stop_reasons =
         [condition_types::SCALED_TO_ZERO, condition_types::PAUSED, condition_types::HIBERNATING];
@@ -260,9 +263,10 @@ fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCond
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })
 }
 
-/// Copies the warning conditions about the spec from the previous status.
+/// Returns the previous status's warnings about the spec (`SettingsIgnored` and `FailoverLimited`).
 ///
-/// Used while the spec is invalid, because the chat nodes keep running with the last valid spec.
+/// These warnings still apply while the spec is invalid, because the chat nodes keep running with the last
+/// valid spec.
 fn carry_over_spec_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
     let types = [condition_types::SETTINGS_IGNORED, condition_types::FAILOVER_LIMITED];
     types.into_iter().filter_map(move |type_| carry_over_warning(old, type_))
@@ -380,10 +384,10 @@ fn rolled_out_condition(
     }
 }
 
-/// Returns `status.bootstrap` and `status.cluster` of a stateful room.
+/// Returns the new values of `status.bootstrap` and `status.cluster`.
 ///
-/// Both keep their previous values, unless this reconcile has chosen a member to bootstrap the Raft cluster
-/// or has learned the cluster's ID.
+/// They change only when the operator chooses the node that bootstraps a stateful room's Raft cluster, and
+/// when it learns the cluster's ID.
 fn bootstrap_status(
     result: ReconcileResult<'_>,
     observed: &Observed,
@@ -430,8 +434,11 @@ fn scaling_limited_condition(spec_replicas: Option<i32>, stateful: &Stateful) ->
 
 /// Returns the `AutoscalerConflict` condition if a HorizontalPodAutoscaler (HPA) competes with the operator.
 ///
-/// An HPA conflicts if it targets the room's workload directly, or if it targets the ChatRoom while
-/// `spec.autoscaling` is set. `autoscalers` contains the name and target kind of each HPA.
+/// There are two kinds of conflict:
+/// - The HPA targets the room's Deployment or StatefulSet instead of the ChatRoom.
+/// - The HPA targets the ChatRoom, but the built-in autoscaler is enabled too.
+///
+/// `autoscalers` contains the name and target kind of each HPA.
 fn autoscaler_conflict_condition(
     room: &str,
     has_builtin_autoscaler: bool,

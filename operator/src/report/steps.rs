@@ -16,8 +16,9 @@ pub(super) struct StepDescription {
     pub(super) note: String,
 }
 
-/// Returns the condition and event text for a plan step. `desired_nodes` is used only in the message of a
-/// scale-down.
+/// Describes a planned step, for use in the `Reconciling` condition and in a Kubernetes event.
+///
+/// `desired_nodes` is the room's target size, which appears in the message of a scale-down.
 pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
     match step {
         Step::Bootstrap { pod, member, .. } => StepDescription {

@@ -37,8 +37,9 @@ const ROOM: &str = "chatrooms/lounge";
 #[derive(Clone, Default)]
 pub(crate) struct ApiServer {
     store: Arc<Mutex<Store>>,
-    /// Notified when the operator starts watching Jobs, and so has finished listing them. Tests need this
-    /// because reconciles do not wait for the Job cache.
+    /// Notified when the operator has listed the Jobs and starts watching them.
+    ///
+    /// Tests wait for this, because a reconcile does not wait for the Job cache to sync.
     jobs_watched: Arc<Notify>,
 }
 

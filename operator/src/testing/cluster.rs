@@ -14,7 +14,8 @@ pub(crate) struct Disk {
     pub member: String,
     /// ID of the Raft cluster that the disk belongs to. Empty until the node has joined.
     pub cluster: String,
-    /// The message history that this node stores when history is split across nodes. Set by the test.
+    /// The node's share of the message history, in a room where nodes store only some shards' history. Set by
+    /// the test.
     pub history: Option<Box<StoredHistory>>,
     /// The node's last known view of the Raft cluster. A restarted node reports this view until it has caught
     /// up.
@@ -30,7 +31,8 @@ pub(crate) struct RunningNode {
 /// The running chat nodes, keyed by pod name.
 pub(crate) type RunningNodes = BTreeMap<String, RunningNode>;
 
-/// The number of node failures to tolerate, as of a configuration revision. Ordered by revision first.
+/// The number of node failures to tolerate, and the configuration revision that set it. Values are ordered by
+/// revision first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Tolerance {
     revision: u64,
@@ -47,7 +49,7 @@ pub(crate) struct RaftCluster {
     pub groups: Vec<RaftGroup>,
     /// PVC names of the nodes that have caught up with the log.
     caught_up: BTreeSet<String>,
-    /// The failure tolerance from the latest configuration revision.
+    /// Number of node failures to tolerate, according to the latest revision of the nodes' configuration.
     tolerance: Tolerance,
     shards: u16,
     last_id: u32,
@@ -63,7 +65,8 @@ impl RaftCluster {
         2 * usize::from(self.tolerance.node_failures) + 1
     }
 
-    /// Records the failure tolerance from a starting node's configuration. The highest revision wins.
+    /// Records the number of tolerated node failures (`tolerate`) that a starting node is configured with.
+    /// The value from the highest configuration `revision` takes effect.
     pub(crate) fn record_config(&mut self, revision: u64, tolerate: u16) {
         self.tolerance = self.tolerance.max(Tolerance { revision, node_failures: tolerate });
     }

@@ -4,10 +4,10 @@ use contract::feature_level;
 
 use crate::{api::ChatRoom, build, names, observe::Observed};
 
-/// Returns the number of tolerated node failures to write to the nodes' configuration.
+/// Returns the number of tolerated node failures to write to the chat nodes' configuration.
 ///
-/// This is normally `declared`, the value in the spec. If the log's feature level (format version) is too low
-/// to allow a change, the currently configured value is returned.
+/// This is normally `declared`, the value in the spec. Old log formats do not support changing the number, so
+/// a room with such a log keeps its currently configured value.
 pub(super) fn configured_tolerance(chat_room: &ChatRoom, declared: u16, observed: &Observed) -> u16 {
     let is_fixed = chat_room.status.as_ref().is_some_and(|status| {
         status.cluster.is_some() && status.feature_level < Some(feature_level::AGREED_TOLERANCE)

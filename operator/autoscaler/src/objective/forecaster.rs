@@ -15,22 +15,23 @@ use std::{collections::VecDeque, time::Duration};
 use super::{STEP, error_distribution::ErrorDistribution};
 
 const FEATURE_COUNT: usize = 3;
-/// Number of time steps over which the short-term trend of demand is measured.
+/// Number of time steps (of [`STEP`] each) over which the short-term trend of the client count is measured.
 const SHORT_TREND_STEPS: usize = 2;
 /// Maximum number of time steps kept in the history. This is about twice the longest forecast horizon.
 const MAX_HISTORY_STEPS: usize = 400;
-/// Time constant, in steps, of the exponential moving average of demand.
+/// Time constant of the exponential moving average of the client count, in time steps of [`STEP`].
 const MOVING_AVERAGE_STEPS: f64 = 400.0;
 /// Forecast error assumed before any error has been measured, as a fraction of the client count.
 const INITIAL_ERROR_FRACTION: f64 = 0.05;
 /// Time constant of the long-term moving average of the forecast error, as a multiple of the forecast
 /// horizon.
 const LONG_TERM_ERROR_HORIZONS: f64 = 20.0;
-/// Weight of the short-term average when estimating the typical forecast error. The long-term average has the
-/// remaining weight.
+/// Weight of the short-term error average in the estimated forecast error:
+/// `weight * short_term_error + (1 - weight) * long_term_error`.
 const SHORT_TERM_ERROR_WEIGHT: f64 = 0.3;
-/// Fraction of the predicted change in demand that is added to the expected forecast error. This gives large
-/// predicted changes more headroom.
+/// Fraction of the predicted change in the client count that is added to the estimated forecast error.
+///
+/// The headroom grows with that error, so a large predicted change gets more headroom.
 const PREDICTED_CHANGE_WEIGHT: f64 = 0.05;
 /// Lower bound on the expected forecast error, in standard deviations of the client count.
 ///
@@ -38,16 +39,16 @@ const PREDICTED_CHANGE_WEIGHT: f64 = 0.05;
 const MIN_ERROR_SIGMAS: f64 = 1.75;
 /// Maximum ratio of headroom (spare connection slots) to the number of clients.
 const MAX_HEADROOM_RATIO: f64 = 1.1;
-/// Number of recent time steps that are searched for the peak demand.
+/// Length of the window, in time steps, in which the recent peak of the client count is measured.
 ///
-/// This peak limits the maximum headroom, so that an old burst does not keep the headroom high.
+/// The headroom is capped in proportion to this peak, so that an older burst does not keep the headroom high.
 const RECENT_PEAK_STEPS: usize = 150;
 /// Approximate number of time steps that the regression remembers. The forgetting factor is
 /// `1 - 1 / REGRESSION_MEMORY_STEPS`.
 const REGRESSION_MEMORY_STEPS: f64 = 4_000.0;
 /// Scale parameter of the Cauchy weight function, which reduces the influence of outliers on the regression.
 ///
-/// A sample that is this many times the typical forecast error gets half weight.
+/// A sample gets half weight if its magnitude is this many times the typical forecast error.
 const OUTLIER_SCALE: f64 = 5.0;
 /// Ridge (L2) penalty of the regression. The weights stay near zero until there are roughly this many
 /// samples.
@@ -57,7 +58,8 @@ const RIDGE_PENALTY: f64 = 20.0;
 pub(super) struct Prediction {
     /// Predicted net change in the number of clients over the forecast horizon.
     pub(super) change: f64,
-    /// Extra connection slots needed to meet the waiting-time objective despite forecast errors.
+    /// Spare capacity, in connections, that covers forecast errors well enough to meet the objective for
+    /// client waiting time.
     pub(super) headroom: f64,
     /// Typical size of the forecast error, in clients. It is based on the mean absolute error of recent
     /// forecasts.
@@ -88,7 +90,7 @@ pub(super) struct Forecaster {
     errors: ErrorDistribution,
 }
 
-/// The observed demand, regression features and forecast of one time step.
+/// The observed client count, regression features and forecast of one time step.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     clients: f64,
@@ -141,9 +143,10 @@ impl Forecaster {
         self.history.truncate(MAX_HISTORY_STEPS);
     }
 
-    /// Returns the latest forecast and the headroom that it requires, or `None` if the history is empty.
+    /// Returns the latest forecast and the spare capacity that it requires, or `None` if no load has been
+    /// recorded.
     ///
-    /// `allowed_waiting` is the fraction of client time that may be spent waiting for a connection.
+    /// `allowed_waiting` is the fraction of their time that clients may spend waiting for a connection.
     pub(super) fn predict(&self, allowed_waiting: f64) -> Option<Prediction> {
         let Step { clients, predicted_change, error_scale, .. } = *self.history.front()?;
         let headroom = error_scale * self.errors.headroom_multiple(allowed_waiting, error_scale, clients);
@@ -170,7 +173,8 @@ struct RidgeRegression {
 impl RidgeRegression {
     /// Adds one training sample, and decays the weight of earlier samples.
     ///
-    /// `features` and the observed `change` in demand must both be divided by the typical forecast error.
+    /// `change` is the observed change in the client count, which the regression learns to predict from
+    /// `features`. The caller must normalize both by dividing them by the typical forecast error.
     fn add(&mut self, features: [f64; FEATURE_COUNT], change: f64) {
         let decay = 1.0 - 1.0 / REGRESSION_MEMORY_STEPS;
         // Down-weight outliers. Otherwise, one burst after a quiet hour would outweigh all other samples.

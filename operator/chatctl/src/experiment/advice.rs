@@ -70,8 +70,8 @@ fn find_ignored_field(arm: &Arm) -> Option<String> {
     arm.explicit_field_paths().into_iter().find(applies_to_targets).filter(|_| has_only_an_objective)
 }
 
-/// Describes why the arm's autoscaler would not scale up before its chat nodes are full. Returns `None` if
-/// there is no such problem.
+/// Checks whether an experiment arm's autoscaler scales up too late, once its chat nodes are already full, or
+/// never. Returns a description of the problem, if any.
 fn describe_scale_up_problem(arm: &Arm) -> Option<String> {
     let capacity = arm.capacity;
     match &arm.scaler {

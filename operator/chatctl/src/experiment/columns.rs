@@ -4,9 +4,9 @@ use elasticity::{metrics::Summary, statistics};
 
 use super::results::{ArmRuns, Results, Run};
 
-/// Maximum percentage of time in which a run may miss the SLO while it has enough nodes.
+/// Maximum percentage of a run's duration in which the SLO may be missed although the room has enough nodes.
 ///
-/// A higher percentage shows that the configured capacity per node is unrealistic.
+/// Above this limit, the configured capacity per node is considered too high.
 const MAX_MISSED_PERCENT: f64 = 10.0;
 
 /// Legend that explains the symbols used in the metric formulas.
@@ -43,9 +43,9 @@ struct ValueFormat {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum MetricCategory {
     General,
-    /// Compares the number of serving nodes with the number that the load requires.
+    /// Metrics that compare the number of serving nodes with the number that the load requires.
     Provisioning,
-    /// Measures message delivery, and is therefore unavailable in simulations.
+    /// Metrics of message delivery. They are unavailable in simulations.
     Messages,
 }
 
@@ -346,9 +346,9 @@ impl Column {
     }
 }
 
-/// Returns whether the configured capacity per node was too high in `run`.
+/// Returns whether `run` shows that a node can serve fewer clients than its configured capacity.
 ///
-/// That is the case if the run often missed the SLO although it had enough nodes.
+/// This is inferred if the run often missed the SLO although, by that capacity, it had enough nodes.
 pub(crate) fn is_capacity_overstated(run: &Run) -> bool {
     run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
 }

@@ -34,7 +34,8 @@ pub(crate) struct RunConditions {
     ///
     /// `None` if the kernel does not provide pressure stall information (PSI).
     pub(crate) cpu_pressure_percent: Option<f64>,
-    /// Whether any chat node that the experiment should have crashed was shut down gracefully instead.
+    /// Whether a fault injection failed to crash a chat node, so that the node was shut down gracefully
+    /// instead.
     #[serde(rename = "wereKillsStops")]
     pub(crate) had_graceful_kills: bool,
 }
@@ -56,9 +57,9 @@ pub(crate) struct HostMonitor {
 }
 
 impl HostMonitor {
-    /// Starts monitoring the host's CPU pressure. Call this before the load starts.
+    /// Samples the host's background CPU usage for one second, then starts monitoring its CPU pressure.
     ///
-    /// First samples the host's background CPU usage, which takes one second.
+    /// Call this before the load starts. `software_versions` is recorded with the measurements.
     pub(crate) async fn start(mut software_versions: Vec<String>) -> Self {
         let read = || parse_cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
         let before = read();

@@ -23,16 +23,18 @@ pub(crate) struct Point<'a> {
     /// autoscaler type if the arm is not part of a sweep.
     pub(crate) group: &'a str,
     pub(crate) is_on_front: bool,
-    /// Whether a run of this arm failed after earlier runs had completed.
+    /// Whether one of this experiment arm's runs failed. The point then reflects only the runs that
+    /// completed.
     has_failed: bool,
-    /// The arm's parsed configuration, or `None` if this version of chatctl cannot parse it.
+    /// Parsed configuration of the experiment arm, or `None` if this version of chatctl cannot parse it.
     arm: Option<Arm>,
 }
 
 /// A sentence that recommends the configuration of an experiment arm.
 pub(crate) struct Recommendation {
     pub(crate) sentence: String,
-    /// The recommended configuration as YAML, if it is to be shown below the sentence.
+    /// The recommended configuration as YAML, to be shown below the sentence. `None` if only the sentence is
+    /// shown.
     pub(crate) yaml: Option<String>,
 }
 
@@ -117,10 +119,10 @@ impl<'a> ParetoFront<'a> {
         groups
     }
 
-    /// Returns the cheapest arm of each group that stays within `max_waiting_percent`, sorted by ascending
-    /// cost.
+    /// Returns the cheapest experiment arm of each group, sorted by ascending cost. Arms whose client waiting
+    /// time exceeds `max_waiting_percent` are ignored.
     ///
-    /// A group is a parameter sweep or an autoscaler type.
+    /// A group consists of the arms of one parameter sweep, or of the arms with the same type of autoscaler.
     pub(crate) fn cheapest_per_group(&self) -> Vec<&Point<'a>> {
         let order =
             |a: &&Point<'_>, b: &&Point<'_>| a.cost.total_cmp(&b.cost).then(a.waiting.total_cmp(&b.waiting));
@@ -135,16 +137,17 @@ impl<'a> ParetoFront<'a> {
         cheapest
     }
 
-    /// Selects the experiment arms to show in the terminal summary and the charts.
+    /// Selects up to `MAX_HIGHLIGHTED_ARMS` experiment arms to show in the terminal summary and the charts.
     ///
-    /// At most `MAX_HIGHLIGHTED_ARMS` arms are returned, in the order of the manifest. They are selected by
-    /// priority:
+    /// Arms are compared in groups, one for each parameter sweep or autoscaler type. In order of priority,
+    /// this selects:
     ///
-    /// 1. The cheapest arm of each group (a parameter sweep or an autoscaler type).
+    /// 1. The cheapest arm of each group.
     /// 2. Arms that are the only member of their group.
     /// 3. Arms on the Pareto front.
     ///
-    /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`.
+    /// Ties go to the arm whose waiting time is closest to `max_waiting_percent`. The result is in the order
+    /// of the manifest.
     pub(crate) fn points_to_display(&self) -> Vec<&Point<'a>> {
         let cheapest = self.cheapest_per_group();
         let rank = |point: &Point<'_>| {
@@ -161,9 +164,10 @@ impl<'a> ParetoFront<'a> {
         ranked.into_iter().map(|(_, index)| &self.points[index]).collect()
     }
 
-    /// Recommends the cheapest configurations that stay within `max_waiting_percent`.
+    /// Recommends the cheapest configurations whose client waiting time is within `max_waiting_percent`.
     ///
-    /// The list is empty if there are fewer than two deployable configurations to choose from.
+    /// The list is empty if the experiment compares fewer than two configurations that could be used in
+    /// production.
     pub(crate) fn recommendations(&self) -> Vec<Recommendation> {
         let deployable = || self.points.iter().filter(|point| point.is_deployable());
         if deployable().count() < 2 {

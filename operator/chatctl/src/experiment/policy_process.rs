@@ -159,10 +159,10 @@ impl PolicyProcess {
         Ok(())
     }
 
-    /// Reads one reply line from the policy's stdout.
+    /// Reads one reply line from the policy process's stdout.
     ///
-    /// Extra lines that arrive in the same read are included. The reply then fails to parse, which prevents
-    /// the extra lines from being mistaken for the next reply.
+    /// If the same read returns further lines, they are included in the reply. Parsing the reply then fails,
+    /// which is safer than mistaking those lines for the next reply.
     fn read_reply(&mut self, deadline: Instant) -> Result<String, ExchangeError> {
         let (mut bytes, mut length) = ([0; MAX_LINE_BYTES], 0);
         while length < MAX_LINE_BYTES && !bytes[..length].contains(&b'\n') {

@@ -67,8 +67,8 @@ struct Channel {
     departed_records: Vec<Record>,
     /// Total number of reconnects by the clients that have left the channel.
     departed_reconnects: usize,
-    /// Maps each client's name to the number of messages acknowledged in the channel when that client was
-    /// first seen connected.
+    /// Number of messages that had been acknowledged in the channel when each client joined, keyed by client
+    /// name. A client counts as joined when it is first seen connected.
     acknowledged_at_join: BTreeMap<String, usize>,
 }
 
@@ -239,10 +239,11 @@ impl Population {
         self.channels.iter().map(|channel| channel.size).sum()
     }
 
-    /// Adds and removes clients to match one second of the load.
+    /// Adds and removes clients to follow the load profile for one second.
     ///
-    /// Afterwards there are `clients` clients. If `departures` exceeds the net decrease, randomly chosen
-    /// clients are replaced with new ones to make up the difference.
+    /// Afterwards there are `clients` clients. `departures` is the number of clients that should leave in
+    /// this second. If shrinking to `clients` removes fewer than that, randomly chosen clients are replaced
+    /// with new clients.
     pub(crate) fn apply_demand(&mut self, DemandSample { clients, departures }: DemandSample) {
         let before = self.len();
         self.resize(clients.min(before));
@@ -354,12 +355,13 @@ impl Population {
     }
 }
 
-/// Returns a copy of a client's message record that can be compared with the channel history.
+/// Prepares a client's record of messages for comparison with the channel `history`.
 ///
-/// If the client is disconnected, the messages that it would have received on resuming are appended.
+/// A disconnected client would catch up on reconnecting, so the messages that it missed are appended to the
+/// returned copy.
 ///
-/// Returns `None` if the client saw no messages and cannot be expected to have seen any. `expects_messages`
-/// says whether messages were acknowledged after the client joined.
+/// Returns `None` if there is nothing to check: the client saw no messages, and was not expected to.
+/// `expects_messages` is whether any message was acknowledged after the client joined.
 fn comparable_record(record: &Record, history: &[SeenMessage], expects_messages: bool) -> Option<Record> {
     let is_connected =
         record.connection_records.last().is_some_and(|connection| connection.close_reason.is_none());

@@ -236,7 +236,7 @@ pub(crate) mod tests {
     };
 
     /// Returns test results for a single-node room that becomes overloaded after a quarter of the run. The
-    /// results are simulated, but marked as real.
+    /// data comes from a simulation, but is labelled as a real run.
     pub(crate) fn results(name: &str) -> Results {
         let load = "{start: 50, stages: [{duration: 10s, target: 50}, {duration: 0s, target: 300}, {duration: 30s, target: 300}]}";
         let results =

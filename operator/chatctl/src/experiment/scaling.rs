@@ -101,7 +101,8 @@ impl Trial<'_> {
 
     /// Creates the autoscaler for this run, and returns it together with the initial number of chat nodes.
     ///
-    /// That number is `replicas`, unless the room starts under load and a user-defined policy asks for more.
+    /// The initial number is normally `replicas`. If the run starts with clients already connected, a
+    /// user-defined scaling policy is consulted and may raise the number.
     pub(crate) fn start(&self, mut replicas: u32) -> Result<(Scaling, u32), PolicyFailed> {
         let mut scaling = self.scaling()?;
         if let (Scaling::Program(program), InitialState::Warm) =

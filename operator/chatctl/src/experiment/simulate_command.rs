@@ -34,10 +34,10 @@ pub(crate) struct SimulateOptions {
     /// Output directory for the results. It is created if it does not exist.
     #[arg(long, default_value = "simulation")]
     out: PathBuf,
-    /// Results directory of a real experiment, against which the simulation is validated.
+    /// Directory with the results of a real experiment, used to validate the simulation.
     ///
-    /// At least one room must have scaled in that experiment. Its measured node startup time is used unless
-    /// the manifest sets `nodeStart`.
+    /// The real experiment must include at least one room that scaled. Its measured node startup time is used
+    /// in the simulation, unless the manifest sets `nodeStart`.
     #[arg(long)]
     measured: Option<PathBuf>,
     /// Node startup time, such as 90s. Overrides `spec.nodeStart`. Pods start more slowly than local

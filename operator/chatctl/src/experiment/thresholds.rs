@@ -63,7 +63,7 @@ pub(super) fn unsimulated_metrics(spec: &ChatExperimentSpec) -> impl Iterator<It
     columns.filter(|column| !column.can_be_simulated()).map(|column| column.key)
 }
 
-/// The range of a measured value that is compared with a threshold.
+/// The lower and upper bound of a measured metric, which are checked against a threshold's limits.
 struct MetricBounds {
     lower: f64,
     upper: f64,
@@ -71,10 +71,10 @@ struct MetricBounds {
     text: String,
 }
 
-/// Returns the range of a metric over `runs`, or `None` if the metric is unknown.
+/// Returns the bounds to check against a threshold, or `None` if the metric has no value for `runs`.
 ///
-/// Without `versus`, both bounds are the median. With `versus`, they are the confidence interval of the
-/// difference from the experiment arm of that name.
+/// Normally, both bounds are the metric's median. If `versus` names a baseline experiment arm, the bounds are
+/// the confidence interval of the difference from that arm.
 fn metric_bounds(
     results: &Results,
     column: &Column,

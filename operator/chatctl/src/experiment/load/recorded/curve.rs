@@ -11,8 +11,8 @@ use super::{
     times::{Times, format_duration},
 };
 
-/// Minimum ratio of an interval between two rows to the median interval, for it to count as a gap in the
-/// data.
+/// Threshold for detecting a gap in the data: the time between two rows, as a multiple of the median time
+/// between rows.
 const MIN_GAP_FACTOR: f64 = 10.0;
 
 #[derive(Clone, Copy)]

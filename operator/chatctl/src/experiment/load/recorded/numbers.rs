@@ -89,9 +89,10 @@ pub(super) fn has_integers(table: &Table<'_>, column: usize) -> bool {
     table.rows.iter().map(|row| row.cell(column)).any(|cell| !cell.contains('.') && !is_missing_value(cell))
 }
 
-/// Returns `.` as the column's decimal mark, after checking that this assumption is safe.
+/// Falls back to `.` as the decimal mark of a column that does not reveal its mark.
 ///
-/// Fails on an ambiguous number such as `1.250`, unless `uses_decimal_point` returns `true` for it.
+/// Fails if the column has a number whose value depends on the mark, such as `1.250`. The caller can accept
+/// such a cell by returning `true` from `uses_decimal_point`.
 pub(super) fn assume_decimal_point(
     table: &Table<'_>,
     column: usize,

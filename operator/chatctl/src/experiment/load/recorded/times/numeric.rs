@@ -110,8 +110,8 @@ impl NumericFormat {
 
     /// Parses the cell as a date or a time of day.
     ///
-    /// A digits-only date such as `20260131` is accepted only if the whole column was detected to use that
-    /// format.
+    /// A digits-only date such as `20260131` could also be a plain number. It is read as a date only if that
+    /// format was detected for the whole column.
     pub(super) fn parse_date(&self, cell: &str) -> Option<ParsedTime> {
         let digits = || dates::parse_compact(cell).filter(|_| self.meaning == Interpretation::CompactDate);
         digits().or_else(|| dates::parse(cell))
@@ -138,7 +138,8 @@ impl NumericFormat {
     }
 }
 
-/// Parses a number in the time column. Rejects a `K` suffix and negative values.
+/// Parses a number in the time column, with `mark` as the decimal mark. Rejects negative values and the `K`
+/// (thousands) suffix.
 fn parse_plain_number(cell: &str, mark: char) -> Option<f64> {
     let is_plain = !cell.ends_with(['k', 'K']) && !cell.contains(':');
     let number = is_plain.then(|| numbers::parse_number(cell, mark))??;
@@ -147,8 +148,9 @@ fn parse_plain_number(cell: &str, mark: char) -> Option<f64> {
 
 /// Detects the decimal mark (`.` or `,`) of a time column.
 ///
-/// Times often have three decimals, so a point usually counts as a decimal mark. It is ambiguous only in a
-/// round number such as `1.000`, and only if the column also contains integers.
+/// In a value such as `1.250`, the point is read as a decimal mark, because times often have three decimals.
+/// A round value such as `1.000` is rejected as ambiguous if the column also contains integers, because the
+/// point may be a thousands separator.
 fn detect_decimal_mark(table: &Table<'_>, column: usize) -> Result<char> {
     if let Some(mark) = numbers::find_unambiguous_decimal_mark(table, column) {
         return Ok(mark);

@@ -9,11 +9,12 @@ use super::super::{
     table::Table,
 };
 
-/// The times that result from reading a column's dates in one particular order of day, month and year.
+/// A column of ambiguous dates, parsed with one candidate order of day, month and year.
 struct OrderCandidate {
     order: DateOrder,
     seconds: Vec<f64>,
-    /// Sum of the absolute differences between consecutive times, in seconds.
+    /// Sum of the absolute differences between consecutive timestamps, in seconds. A smaller sum makes the
+    /// date order more plausible.
     total_distance: f64,
 }
 

@@ -76,8 +76,10 @@ fn nodes<'a>(room: &str, observed: &'a Observed) -> Vec<ClusterNode<'a>> {
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
     pub nodes: Vec<ClusterNode<'a>>,
-    /// Cluster status reported by the leader of shard 0, whose member list is authoritative. `None` if a
-    /// majority of the voters has not confirmed a leader.
+    /// Cluster status as reported by the leader of the directory shard (shard 0), which stores the
+    /// authoritative member list.
+    ///
+    /// `None` if that shard has no leader that a majority of its voters confirm.
     pub directory_report: Option<&'a Cluster>,
     /// Raft group of each shard as reported by its leader, keyed by shard number. Shards without a
     /// majority-confirmed leader are omitted.
@@ -88,7 +90,8 @@ pub struct ClusterView<'a> {
 
 /// Builds a view of a room's Raft cluster from the status reports of its chat nodes.
 ///
-/// Reports are ignored if the node was removed, or if its cluster ID differs from `cluster_id`.
+/// Ignores the reports of nodes that were removed from the cluster or belong to a cluster other than
+/// `cluster_id`.
 pub fn cluster_view<'a>(room: &str, cluster_id: Option<&str>, observed: &'a Observed) -> ClusterView<'a> {
     let nodes = nodes(room, observed);
     let reports: Vec<(&str, &Cluster)> = nodes
@@ -148,7 +151,8 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the StatefulSet ordinals that the Raft cluster still uses.
     ///
-    /// These are the ordinals of all participating chat nodes, and of every member in their member lists.
+    /// An ordinal is in use if its chat node reports being part of the cluster, or appears in the member list
+    /// of a node that does.
     pub fn referenced_ordinals(&self, cluster_id: Option<&str>) -> BTreeSet<i32> {
         let reported =
             self.nodes.iter().filter_map(|node| Some((node.ordinal, reported_cluster(node, cluster_id)?)));
@@ -160,12 +164,11 @@ impl<'a> ClusterView<'a> {
             .collect()
     }
 
-    /// Returns whether the member with this StatefulSet ordinal has left the Raft cluster.
+    /// Returns whether the chat node with this StatefulSet ordinal is known to have left the Raft cluster.
     ///
-    /// All of the following must hold:
-    /// - Shard 0, which stores the member list, has a confirmed leader.
-    /// - No participating node lists the member.
-    /// - Every voter and learner is a known member.
+    /// This is the case if no node of the cluster lists it as a member. Returns `false` while the member list
+    /// is unreliable: if shard 0, which stores the list, has no confirmed leader, or if a voter or learner is
+    /// missing from the list.
     pub fn is_removed(&self, ordinal: i32, cluster_id: Option<&str>) -> bool {
         let reported = || self.nodes.iter().filter_map(|node| reported_cluster(node, cluster_id));
         let mut voters_and_learners = reported()
@@ -238,19 +241,18 @@ impl<'a> ClusterView<'a> {
         })
     }
 
-    /// Returns the number of voters that each shard should currently have.
+    /// Returns the number of voters that each shard should have: `2f + 1` to tolerate `f` failures.
     ///
-    /// A higher failure tolerance in the spec takes effect only after the first chat node has restarted with
-    /// it.
+    /// If the spec raises `f`, the old value applies until a chat node has restarted with the new one.
     fn expected_voters(&self, stateful: &Stateful) -> usize {
         let agreed = self.directory_report.and_then(|directory| directory.tolerate);
         2 * usize::from(agreed.unwrap_or(stateful.effective_tolerance).min(stateful.effective_tolerance)) + 1
     }
 
-    /// Returns the number of simultaneous host failures that the room can currently survive.
+    /// Returns how many Kubernetes nodes can fail at the same time without making the room unavailable.
     ///
-    /// To survive, every shard must keep a quorum of up-to-date voters and a copy of its message history.
-    /// Returns `None` if a shard has already lost that quorum.
+    /// Every shard must keep a quorum of up-to-date voters and a copy of its message history. Returns `None`
+    /// if a shard already lacks such a quorum.
     pub fn tolerated_failures(&self, stateful: &Stateful) -> Option<i32> {
         if !self.all_shards_have_leader(stateful) {
             return None;
@@ -299,8 +301,8 @@ impl<'a> ClusterView<'a> {
             && self.member(id).is_some_and(|member| self.is_alive(member))
     }
 
-    /// Returns whether a member is alive. The leader of shard 0 determines this from heartbeats, and always
-    /// counts as alive itself.
+    /// Returns whether a Raft member is alive, according to the heartbeats that the leader of shard 0
+    /// receives. That leader itself always counts as alive.
     pub fn is_alive(&self, member: &Member) -> bool {
         member.alive || self.leader(DIRECTORY_SHARD) == Some(member.id.as_str())
     }

@@ -44,8 +44,8 @@ const FIRST_STATUS_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Requeue delay while an object that the room needs has a name conflict with an object that the room does
 /// not own.
 const NAME_CONFLICT_REQUEUE_DELAY: Duration = Duration::from_secs(15);
-/// Requeue delay while a pod waits for a Kubernetes node. Kubernetes nodes are not watched, so a
-/// change of their taints triggers no reconcile.
+/// Requeue delay while a pod waits for an unavailable Kubernetes node. Polling is needed because Node objects
+/// are not watched, so a change of their taints triggers no reconcile.
 const KUBERNETES_NODE_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 /// Requeue delay while Kubernetes fails to create pods or a backup Job, or rejects a write. Polling is needed
 /// because events and quotas are not watched.
@@ -58,8 +58,10 @@ const NEW_PVC_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 const RUNNING_JOB_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Delay before retrying a request that a chat node rejected.
 const REJECTED_REQUEST_REQUEUE_DELAY: Duration = Duration::from_secs(5);
-/// Requeue delay while clients are being rebalanced between chat nodes. It is short because a load balancer
-/// may route a moved client back to the same node.
+/// Requeue delay while clients are being rebalanced between chat nodes.
+///
+/// The delay is short because rebalancing can take several rounds: the load balancer may route a moved client
+/// back to the node that it left.
 const REBALANCING_REQUEUE_DELAY: Duration = Duration::from_secs(1);
 /// Requeue delay after an internal error. A retry can succeed if the state that triggered the bug has
 /// changed.
@@ -230,8 +232,9 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     Ok(Action::requeue(requeue_delay(requested_delay, status_change, now)))
 }
 
-/// Handles a failure to read a room's objects, and returns `error`. Sets the room's status to unknown if the
-/// failure is persistent or an internal error.
+/// Handles a failure to read a room's Kubernetes objects. Always returns an error.
+///
+/// After repeated failures or an internal error, this also sets the room's health conditions to `Unknown`.
 async fn handle_observe_error(room: &ChatRoom, error: Error, context: &Context) -> Result<Action, Error> {
     if matches!(error, Error::Bug(_)) || context.failures.get(&room_key(room)) >= MAX_CONSECUTIVE_FAILURES {
         let now = Timestamp::now();
@@ -247,11 +250,11 @@ async fn handle_observe_error(room: &ChatRoom, error: Error, context: &Context) 
     Err(error)
 }
 
-/// Requests the room's place in the upgrade queue if an operator upgrade changes its pods. Returns the reason
-/// to wait, or `None` if the room may proceed.
+/// Queues the room for a rollout if an operator upgrade changes its pods. Returns why the room must wait, or
+/// `None` if it may proceed.
 ///
 /// A room that is not Ready never waits, because a rollout cannot make it less available. A paused room is
-/// not rolled out, so it is not queued.
+/// not queued, because it is not rolled out.
 fn request_rollout_slot(
     chat_room: &ChatRoom,
     room: &Room,

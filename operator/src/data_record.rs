@@ -32,16 +32,17 @@ impl DataRecord {
         Some(Self { data: status.data.clone(), loss: status.data_loss.clone() })
     }
 
-    /// Returns the identity of the room that created the data, which is normally that room's UID. After a
-    /// data loss, it refers to the lost data.
+    /// Returns the ID of the room that created the data, normally its UID. If a data loss is recorded,
+    /// returns the ID for the lost data.
     pub fn identity(self) -> Option<String> {
         self.loss.map(|loss| loss.data).or(self.data)?.identity
     }
 }
 
-/// Serializes the data record in a room's status, for the copy that is kept in a ConfigMap annotation.
+/// Returns `status.data` and `status.dataLoss` as JSON, for the backup copy in an annotation on the room's
+/// ConfigMap.
 ///
-/// Returns `None` if the room is stateful or its status has no record.
+/// Returns `None` if the room is stateful or `status.data` is not set.
 pub fn desired_annotation(room: &ChatRoom) -> Option<String> {
     let Mode::Stateless(_) = room.spec.mode else { return None };
     let mut record = DataRecord::in_status(room)?;

@@ -9,11 +9,11 @@ pub const OPERATOR: &str = "chatroom-operator";
 /// Default name of the RBAC role for experiment pods. `--experiment-role` overrides it.
 pub const DEFAULT_EXPERIMENT_ROLE: &str = "chatroom-operator-experiments";
 
-/// Name of the leader election Lease of a namespace-scoped operator. The Lease is created in the watched
-/// namespace.
+/// Name of the leader election Lease that a namespace-scoped operator creates in the namespace that it
+/// watches.
 ///
-/// A cluster-wide operator skips that namespace until the Lease is deleted or abandoned. A brief outage of
-/// the namespace-scoped operator therefore causes no takeover.
+/// A cluster-wide operator ignores that namespace until the Lease is deleted or has not been renewed for 10
+/// minutes. It therefore does not take over during a brief outage of the namespace-scoped operator.
 pub const NAMESPACE_LEASE: &str = "chatroom-operator";
 
 /// Name of the leader election Lease of a cluster-wide operator. All cluster-wide operators use the same
@@ -47,16 +47,16 @@ pub const APPLIED_HASH_ANNOTATION: &str = "chatroom.dev/applied";
 /// desired template has a different hash, a rollout is about to start.
 pub const TEMPLATE_HASH_ANNOTATION: &str = "chatroom.dev/template";
 
-/// Annotation on backup Jobs that records where the backup is stored. These Jobs also have
+/// Annotation on a backup Job that records the destination of the backup. The Job also has a
 /// [`TEMPLATE_HASH_ANNOTATION`].
 pub const DESTINATION_ANNOTATION: &str = "chatroom.dev/destination";
 
-/// Annotation on a StatefulSet or Deployment that marks its rollout as caused by an operator upgrade. Its
-/// value is the hash of the pod template.
+/// Annotation on a StatefulSet or Deployment that records that an operator upgrade, not a spec change, caused
+/// its rollout. The value is the hash of the new pod template.
 pub const UPGRADE_ANNOTATION: &str = "chatroom.dev/upgrade";
 
-/// Pod annotation with a hash of the configuration. It is updated only for changes that require a restart,
-/// which triggers a rollout.
+/// Pod annotation with a hash of the configuration. Changing it triggers a rollout, so it is updated only
+/// when the nodes cannot reload the new configuration.
 pub const CONFIG_HASH_ANNOTATION: &str = "chatroom.dev/config";
 
 /// Annotation on a StatefulSet or Deployment with a hash of the settings that chat nodes read only at
@@ -75,7 +75,8 @@ pub const CPU_LIMITED_ANNOTATION: &str = "chatroom.dev/cpu-limited";
 /// the time of the update, in Unix seconds.
 pub const REFRESHED_ANNOTATION: &str = "chatroom.dev/refreshed-at";
 
-/// Annotation on a room's ConfigMap with a hash of the certificate Secrets that the operator last applied.
+/// Annotation on a room's ConfigMap. It holds a hash of the certificate Secrets as the operator last wrote
+/// them.
 pub const CERTIFICATES_HASH_ANNOTATION: &str = "chatroom.dev/control";
 
 /// Annotation that a user sets on a new ChatRoom to take over the data of an earlier room. Its value is the
@@ -84,19 +85,22 @@ pub const CERTIFICATES_HASH_ANNOTATION: &str = "chatroom.dev/control";
 /// The operator also sets this annotation on the PVC of a managed store.
 pub const IDENTITY_ANNOTATION: &str = "chatroom.dev/identity";
 
-/// Pod annotation that identifies the room whose certificate authority the pod trusts. Its value is normally
-/// the room's UID.
+/// Pod annotation with the ID of the pod's room, normally the room's UID. The ID determines which certificate
+/// authority the pod trusts.
 pub const ROOM_UID_ANNOTATION: &str = "chatroom.dev/room-uid";
 
-/// Annotation that a user sets on a ChatRoom to force recovery from a single Raft member. Its value has the
-/// form `MEMBER@CLUSTER`.
+/// Annotation that a user sets on a ChatRoom to rebuild its Raft cluster from a single member, abandoning all
+/// other members.
 ///
-/// All other members are abandoned. The recovery assigns a new cluster ID, so a leftover annotation has no
-/// further effect.
+/// Its value is `MEMBER@CLUSTER`: the member to keep and the current cluster ID. The recovery assigns a new
+/// cluster ID, so a leftover annotation is harmless.
 pub const UNSAFE_RECOVERY_ANNOTATION: &str = "chatroom.dev/rescue";
 
-/// Annotation that a user sets on a ChatRoom to delete data before its grace period ends. Its value is a
-/// comma-separated list of IDs from `status.pendingDeletions`. A leftover ID never matches a later deletion.
+/// Annotation that a user sets on a ChatRoom to carry out pending deletions without waiting for their grace
+/// period.
+///
+/// Its value is a comma-separated list of IDs from `status.pendingDeletions`. IDs are not reused, so a
+/// leftover annotation is harmless.
 pub const DELETE_NOW_ANNOTATION: &str = "chatroom.dev/delete-now";
 
 /// Annotation that a user sets on a ChatRoom to accept a data loss and let the room continue. Its value must
@@ -106,10 +110,11 @@ pub const ACCEPT_DATA_LOSS_ANNOTATION: &str = "chatroom.dev/accept-data-loss";
 /// Annotation on a room's ConfigMap that holds a copy of `status.data` and `status.dataLoss`.
 pub const DATA_RECORD_ANNOTATION: &str = "chatroom.dev/data-record";
 
-/// Annotation on the backup CronJob that records a pending reduction of the backup retention.
+/// Annotation on the backup CronJob that records a reduction of the backup retention while it waits for its
+/// grace period.
 ///
-/// Its value contains the time at which the reduction takes effect, the time since which it has been pending,
-/// and the new settings.
+/// The value has three space-separated parts: when the reduction takes effect, when it became pending, and a
+/// description of the new retention.
 pub const RETENTION_REDUCTION_ANNOTATION: &str = "chatroom.dev/lowered-retention";
 
 /// Annotation that a user sets on a ChatRoom to restart its chat nodes, usually with a timestamp as the
@@ -122,9 +127,10 @@ pub const OPENSHIFT_GROUP: &str = "security.openshift.io";
 /// Label that Velero sets on every object that it restores.
 pub const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 
-/// Annotation that marks a PVC restored by a backup tool, such as Velero, as in use by the room.
+/// Annotation on a PVC that a backup tool such as Velero has restored. The operator sets it once the PVC's
+/// chat node has joined the Raft cluster.
 ///
-/// It is set once the PVC's chat node has joined the Raft cluster. Its value is the PVC's own UID.
+/// Its value is the PVC's own UID, so the annotation does not apply to a restored copy of the PVC.
 pub const PVC_IN_USE_ANNOTATION: &str = "chatroom.dev/used";
 
 /// PVC annotation that records the size that the operator requested. It ensures that the operator cancels
@@ -148,8 +154,8 @@ pub const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletio
 /// reflects the pod's current clients.
 pub const DELETION_COST_TIME_ANNOTATION: &str = "chatroom.dev/ranked-at";
 
-/// Label on pods that temporarily replace unavailable pods of a stateful room. The rules that spread pods
-/// across hosts and zones ignore pods with this label.
+/// Label on an extra pod that temporarily stands in for an unavailable pod of a stateful room. Pods with this
+/// label are ignored when pods are spread across hosts and zones.
 pub const REPLACEMENT_POD_LABEL: &str = "chatroom.dev/additional";
 
 /// Value of `app.kubernetes.io/name` on chat node pods and their related objects.
@@ -223,7 +229,7 @@ pub const CA_CERTIFICATES_KEY: &str = "ca.crt";
 /// Key in the store's Secret that holds the store's URL.
 pub const STORE_URL_KEY: &str = "url";
 
-/// Key in the data store's Secret that holds a configuration file line with the password.
+/// Key in the data store's Secret that holds the password as a snippet of the store's configuration file.
 pub const STORE_AUTH_KEY: &str = "auth.conf";
 
 /// Returns `namespace/name`, the key that identifies a room in maps and logs.
@@ -287,10 +293,10 @@ pub fn store_pvc(room: &str) -> String {
     pvc(&pod(&store(room), 0))
 }
 
-/// Returns the name of the managed store's Secret.
+/// Returns the name of the Secret for the operator-managed data store.
 ///
-/// The name includes part of the room's UID, so that it differs from the Secret of an earlier room with the
-/// same name. The operator never reads the Secret, so it cannot tell the two apart by content.
+/// The name includes part of the room's UID, so that a recreated room does not reuse its predecessor's
+/// Secret. The operator never reads the Secret, so only the name can distinguish the two.
 pub fn store_secret(room: &str, uid: &str) -> String {
     format!("{room}-store-{}", short_uid(uid))
 }
@@ -382,7 +388,7 @@ fn app_selector(room: &str, app: &str) -> BTreeMap<String, String> {
     [(APP_LABEL.into(), app.into()), (ROOM_LABEL.into(), room.into())].into()
 }
 
-/// Returns [`selector`] in the string form that the `/scale` subresource requires.
+/// Returns the label selector for a room's chat node pods as a string, as the `/scale` subresource requires.
 pub fn selector_text(room: &str) -> String {
     selector(room).iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }

@@ -34,8 +34,10 @@ use crate::{
 /// Interval at which an object with an outdated CRD is checked again. Upgrading a CRD modifies no objects, so
 /// it may not produce a watch event.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
-/// Time for which a CRD is still considered outdated after that was last detected. The entry expires if the
-/// CRD's objects were deleted or another leader manages them.
+/// How long a CRD stays marked as outdated after the last detection.
+///
+/// The mark has to expire, because detections also stop when the CRD's objects are deleted or another leader
+/// manages them.
 const DETECTION_TTL: Duration = Duration::from_secs(120);
 /// Interval at which the `CrdOutdated` event is published again for an object, because events expire.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_mins(30);
@@ -55,7 +57,8 @@ impl OutdatedCrds {
     /// Runs `reconcile` if the object's CRD is up to date. Otherwise, reports the outdated CRD and requeues
     /// the object.
     ///
-    /// The object is read again first if an older CRD may have pruned fields from the cached copy.
+    /// If the cached object may have been read through an outdated CRD, which prunes unknown fields, it is
+    /// first read again from the API server.
     pub async fn reconcile_if_current<K: HasCrdRevision, F: Future<Output = Result<Action, Error>>>(
         &self,
         client: &Client,
@@ -133,8 +136,8 @@ impl OutdatedCrds {
     }
 }
 
-/// Reads an object from the API server as untyped JSON, so that it succeeds even if the operator cannot
-/// deserialize the object. Returns `None` if the object does not exist.
+/// Reads an object from the API server as untyped JSON, or returns `None` if it does not exist. This works
+/// even for objects that cannot be deserialized as `K`.
 pub async fn read_untyped<K: HasCrdRevision>(
     client: &Client,
     object: &DeserializeGuard<K>,
@@ -147,9 +150,10 @@ pub async fn read_untyped<K: HasCrdRevision>(
     Ok(found.map_err(|source| Error::read(&K::kind(&()), &name, source))?.items.pop())
 }
 
-/// Queries the API server and returns whether the ChatRoom CRD is up to date.
+/// Queries the API server and returns whether the installed ChatRoom CRD is up to date.
 ///
-/// Call this before a write that an outdated CRD would not reject, such as a write to `/scale`.
+/// An outdated CRD rejects status writes, but not other writes such as those to `/scale`. Call this before
+/// such a write.
 pub async fn is_crd_current(client: &Client, room: &ChatRoom) -> Result<bool, Error> {
     let stored = read_untyped(client, &DeserializeGuard(Ok(room.clone()))).await?;
     Ok(stored

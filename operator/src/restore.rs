@@ -53,10 +53,10 @@ pub fn restore_result(chat_room: &ChatRoom, observed: &Observed) -> Option<Resto
     }
 }
 
-/// Returns the settings for the second restore Job, which sends the message history to the running chat
-/// nodes. Returns `None` if there is no history left to restore.
+/// Returns the settings for restoring the message history, or `None` if no history remains to be restored.
 ///
-/// The settings name the backup that the first Job restored, because a newer backup may exist by now.
+/// The history is restored by a second Job, once the chat nodes are running. The settings pin the backup that
+/// the first Job restored, because a newer backup may exist by now.
 pub fn pending_history_restore(chat_room: &ChatRoom, observed: &Observed) -> Option<Restore> {
     // The first Job must be kept until its result is recorded in the status.
     chat_room.status.as_ref()?.restore.as_ref()?;
@@ -73,10 +73,10 @@ pub fn is_pending(chat_room: &ChatRoom) -> bool {
             .is_none_or(|status| status.restore.as_ref().is_none_or(|result| result.history_pending))
 }
 
-/// Returns whether the room has ever had chat nodes.
+/// Returns whether the room has ever run chat nodes, judging by its workload, status and PVCs.
 ///
-/// Data in a shared store or on the first pod's PVC does not count, because the restore Job checks for that
-/// data itself.
+/// The first pod's PVC and the contents of a shared store are ignored. The restore Job checks those for
+/// existing data itself.
 fn has_had_nodes(chat_room: &ChatRoom, observed: &Observed) -> bool {
     let first_claim = names::pvc(&names::pod(&chat_room.name_any(), 0));
     let mut claims =

@@ -22,13 +22,14 @@ use self::{
 };
 use crate::{Decision, Observation, Policy, SCALE_DOWN_BLOCKED_REASON, window::Window};
 
-/// Length of one sampling interval (a "step"). The load is aggregated into one sample per step.
+/// Length of one sampling interval, called a step. The load is aggregated into one sample per step.
 const STEP: Duration = Duration::from_secs(5);
 /// Half-life of the statistics on forecast errors and waiting time, in 5-second steps. This equals one day.
 const HALF_LIFE_STEPS: f64 = 17_280.0;
-/// Fraction of the allowed client waiting time above which the autoscaler adds extra headroom.
+/// Fraction of the waiting-time budget that clients may use up before the autoscaler adds extra headroom.
 ///
-/// Above this threshold, it aims for a waiting time of `allowed / (actual / (threshold * allowed))^2`.
+/// Above this threshold, the autoscaler divides its waiting-time target by
+/// `(actual / (threshold * budget))^2`.
 const WAITING_BUDGET_THRESHOLD: f64 = 0.8;
 /// Length of the warm-up period after startup, as a multiple of the forecast horizon.
 ///
@@ -42,12 +43,14 @@ const MIN_HEADROOM_FRACTION: f64 = 0.03;
 /// Scale-up factor for a room that is full. The new capacity is at least the connection count times this
 /// factor.
 const FULL_ROOM_GROWTH_FACTOR: f64 = 1.8;
-/// Scale-up factor for a room that has stayed full for longer than a node takes to start. It replaces
-/// [`FULL_ROOM_GROWTH_FACTOR`].
+/// Scale-up factor that is used instead of [`FULL_ROOM_GROWTH_FACTOR`] once a room has been full for longer
+/// than a node's startup time.
 const STILL_FULL_GROWTH_FACTOR: f64 = 2.6;
-/// Maximum scale-down margin (hysteresis) due to forecast error, as a fraction of one node's capacity.
+/// Cap on the spare capacity that a scale-down leaves for forecast errors (hysteresis), as a fraction of one
+/// node's capacity.
 const MAX_HYSTERESIS_NODE_FRACTION: f64 = 0.05;
-/// Minimum scale-down margin (hysteresis), in standard deviations of the client count.
+/// Minimum spare capacity that must remain after a scale-down (hysteresis), in standard deviations of the
+/// client count.
 ///
 /// The count is modelled as Poisson-distributed, so one standard deviation is `sqrt(clients)`.
 const MIN_HYSTERESIS_SIGMAS: f64 = 0.6;
@@ -55,7 +58,8 @@ const MIN_HYSTERESIS_SIGMAS: f64 = 0.6;
 /// The service level objective that the autoscaler must meet for a room.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Objective {
-    /// Maximum percentage of total client time that may be spent waiting for a connection.
+    /// Maximum time that clients may spend waiting for a connection, as a percentage of the time that they
+    /// want to be connected.
     pub waiting_percent: f64,
     /// Number of node failures to tolerate. The remaining nodes must have capacity for all clients.
     pub node_failures: u32,
@@ -72,15 +76,15 @@ impl Objective {
     }
 }
 
-/// The state of objective-based scaling for one room.
+/// Autoscaler state for one room that is scaled to meet a waiting-time [`Objective`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ObjectiveScaler {
     demand: DemandEstimator,
     start_time: StartTimeEstimator,
     forecaster: Forecaster,
     prediction: Option<Prediction>,
-    /// Recently required replica counts, including a margin against flapping. The room does not scale down
-    /// below the highest of these counts.
+    /// Replica counts that the load recently required, including a hysteresis margin. The room does not scale
+    /// down below their maximum.
     scale_down_floors: Window<u32>,
     /// Start and end time of the latest period in which the room was full.
     ///
@@ -173,7 +177,8 @@ impl ObjectiveScaler {
         Decision { replicas, reason: reason + why }
     }
 
-    /// Records that the room is full at `now`, and returns the factor by which to grow its capacity.
+    /// Records that the room is full at `now`, and returns the scale-up factor. The factor is larger if the
+    /// room has been full for longer than a node's startup time.
     fn record_full_and_get_growth_factor(&mut self, now: Duration) -> f64 {
         let first = self
             .full_period

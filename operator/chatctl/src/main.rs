@@ -40,21 +40,22 @@ enum Experiment {
     Run(experiment::RunOptions),
     /// Measure how many clients one chat node can serve while meeting the experiment's SLO.
     Calibrate(experiment::CalibrateOptions),
-    /// Simulate an experiment, which may be larger than one host can run.
+    /// Simulate an experiment. Unlike `run`, this is not limited by the capacity of this host.
     Simulate(experiment::SimulateOptions),
-    /// Print an experiment's manifest for `kubectl apply`, with its recorded load inlined and each parameter
-    /// sweep expanded into arms.
+    /// Print an experiment as a self-contained manifest for `kubectl apply`. The load's CSV file is inlined,
+    /// and parameter sweeps are expanded.
     Manifest {
         /// Path of the experiment file.
         file: PathBuf,
     },
-    /// Run a ChatExperiment of the cluster that this process runs in. The operator uses this command.
+    /// Run a ChatExperiment from inside its cluster. The operator uses this command in the experiment's Job.
     #[command(hide = true)]
     Job(experiment::JobOptions),
     /// Show what changed between two runs of an experiment, such as before and after an upgrade.
     Compare {
-        /// Output directories of the two runs, as written by `run`.
+        /// Output directory of the earlier run, as written by `run`.
         before: PathBuf,
+        /// Output directory of the later run.
         after: PathBuf,
     },
     /// Regenerate an experiment's report from its results.json.

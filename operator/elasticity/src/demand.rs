@@ -46,7 +46,7 @@ impl Curve {
 
     /// Returns the curve's value at the end of each second.
     ///
-    /// A stage of zero duration that falls on a second boundary takes effect in the following second.
+    /// An instantaneous jump exactly at the end of a second first shows in the next second's value.
     fn values_per_second(&self) -> impl Iterator<Item = f64> {
         let mut stages = self.stages.iter().peekable();
         let (mut from, mut begin) = (f64::from(self.start), Duration::ZERO);

@@ -128,9 +128,10 @@ impl Hpa {
     }
 }
 
-/// Returns whether the time `at` lies within the last `window` before `now`.
+/// Returns whether `at` is less than `window` before `now`.
 ///
-/// The bound is exclusive, because the syncs of a real HPA are usually slightly more than one period apart.
+/// An event that is exactly `window` old has expired. This mimics a real HPA, whose syncs are usually
+/// slightly more than one period apart.
 fn is_recent(at: Duration, window: Duration, now: Duration) -> bool {
     now.saturating_sub(at) < window
 }

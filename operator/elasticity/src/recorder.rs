@@ -18,8 +18,8 @@ const MAX_RECORDED_START_TIMES: usize = 100;
 /// The name and connection count of each node.
 type NodeConnections = Vec<(Arc<str>, u32)>;
 
-/// Downsampling intervals, in seconds, for the two time series of a [`Recording`]. One sample is kept per
-/// interval.
+/// Downsampling intervals, in seconds, for [`Recording::samples`] and [`Recording::rows`]. One sample is kept
+/// per interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intervals {
     pub samples: usize,

@@ -141,8 +141,8 @@ pub struct IdentityProvider {
     #[schemars(length(min = 1, max = 100))]
     pub allow: Option<Vec<SignInRule>>,
 
-    /// How long the sign-in rules trust the claims of a user's token, such as 12h. After this time, the user
-    /// must sign in with the provider again. Defaults to 7d.
+    /// Time after which a user must sign in with the provider again, so that the sign-in rules are checked
+    /// against fresh token claims, such as 12h. Defaults to 7d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recheck_after: Option<DurationText>,
 
@@ -151,8 +151,9 @@ pub struct IdentityProvider {
     #[schemars(length(max = 100))]
     pub scopes: Vec<String>,
 
-    /// Token claim with a user ID that stays the same when the client ID changes. It is used in addition to
-    /// `sub`. Users must not be able to choose its value. Defaults to oid for Microsoft Entra.
+    /// Token claim with a user ID that, unlike `sub` at some providers, does not depend on the client ID. It
+    /// identifies users in addition to `sub`, so users must not be able to choose its value. Defaults to oid
+    /// for Microsoft Entra.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub id_claim: Option<String>,

@@ -139,10 +139,10 @@ fn remove_defaults(schema: &mut JSONSchemaProps) {
     schema.properties.iter_mut().flat_map(|properties| properties.values_mut()).for_each(remove_defaults);
 }
 
-/// Returns a CEL rule that requires exactly one key to be set, as a replacement for the schema's `oneOf`.
+/// Returns a CEL rule that requires exactly one of the schema's `oneOf` keys to be set. The rule replaces
+/// `oneOf`, whose error message mentions neither the keys nor a fix.
 ///
-/// Returns `None` unless each `oneOf` alternative requires a single key. The API server's own error for
-/// `oneOf` mentions neither the keys nor a fix.
+/// Returns `None` unless each `oneOf` alternative requires a single key.
 fn exactly_one_key_rule(schema: &JSONSchemaProps) -> Option<ValidationRule> {
     let required = |alternative: &JSONSchemaProps| match alternative.required.as_deref() {
         Some([key]) => Some(key.clone()),

@@ -21,18 +21,21 @@ use crate::build::hash;
 /// Name of the status field that lists the schema revisions that the installed CRD supports.
 pub const CRD_REVISIONS_FIELD: &str = "crdRevisions";
 
-/// Value of `status.crdRevisions`. The keys are the schema hashes that the installed CRD supports, and every
-/// value is `true`.
+/// Type of `status.crdRevisions`: the set of schema hashes that the installed CRD supports, stored as a map
+/// whose values are all `true`.
 pub type CrdRevisions = BTreeMap<String, bool>;
 
-/// A custom resource that lets the operator detect an outdated CRD.
+/// A custom resource for which the operator can detect that the installed CRD is outdated.
 ///
-/// The resource's status contains a hash of the CRD's schema, called the revision.
+/// A "revision" is a hash of the CRD's schema. The CRD adds its revisions to each object's status as default
+/// values.
 pub trait HasCrdRevision:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + CustomResourceExt + Clone + DeserializeOwned
 {
-    /// Schema hashes of the CRDs of released operator versions. The current CRD lists them, so that those
-    /// versions keep working with it. The compatibility tests fail if a hash is missing.
+    /// Schema hashes that released operator versions require.
+    ///
+    /// The current CRD lists these hashes too, so that older operators accept it. The compatibility tests
+    /// fail if a hash is missing.
     const RELEASED_REVISIONS: &[&str];
 
     /// Returns the hash of the CRD schema that this operator version requires.
@@ -41,7 +44,7 @@ pub trait HasCrdRevision:
     /// Returns `status.crdRevisions`, or `None` if the object has no status.
     fn revisions(&self) -> Option<&CrdRevisions>;
 
-    /// Returns whether the object was read through a CRD that has every field known to this operator.
+    /// Returns whether the object's status shows that the CRD was up to date when the object was read.
     fn has_current_revision(&self) -> bool {
         self.revisions().is_some_and(|revisions| revisions.contains_key(Self::revision()))
     }

@@ -8,20 +8,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RoomData {
-    /// Unique ID of the room's data, which is also part of the backup file names. Unset if
-    /// `status.featureLevel` is below 5.
+    /// Unique ID of the room's data, which is also part of the backup file names. Only set if the data format
+    /// version (`status.featureLevel`) is 5 or higher.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 
-    /// Room ID under which the store keeps the data.
+    /// ID of the room that the data belongs to in the store: `status.identity` if set, or otherwise the
+    /// room's UID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
 
-    /// Lower bound on the number of events in the room's log.
+    /// Minimum number of entries that the room's log is known to contain. The operator uses it to detect data
+    /// loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<u64>,
 
-    /// Time at which the room started over with this data after a data loss.
+    /// Time at which this data replaced the room's previous data, which was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_at: Option<Time>,
 }

@@ -54,12 +54,12 @@ pub struct Node {
     #[schemars(range(min = 1, max = 1_000_000))]
     pub commands_per_second: u32,
 
-    /// Pins the feature level (format version) of the room's log, so that an upgrade can be rolled back to
-    /// the previous image. Remove this field once the new image is known to work. `status.featureLevel` shows
-    /// the current level.
+    /// Pins the feature level, which is the format version of the room's stored data. Set it before an
+    /// upgrade to be able to roll back to the previous image, and remove it once the new image is known to
+    /// work. `status.featureLevel` shows the current level.
     ///
-    /// Below level 3, a room has no accounts and does not hide addresses. It also ignores the operators,
-    /// modes, keys and flood limits of its channels.
+    /// Below level 3, accounts and address hiding are unavailable, and the operators, modes, keys and flood
+    /// limits of channels are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub feature_level: Option<u16>,

@@ -11,12 +11,12 @@ struct ObjectRule {
     message: &'static str,
 }
 
-/// Object-level CEL rules of ChatRoom. They check the room's name, and compare the storage size with the
-/// existing volumes.
+/// Object-level CEL validation rules of ChatRoom. They check the room's name and prevent volumes from
+/// shrinking.
 ///
-/// The API server evaluates every rule on every write, including writes to labels, `/scale` and the status. A
-/// rule that compares with `oldSelf` or the status must therefore fail only when its own field changes,
-/// because volumes can also be expanded manually or by an autoscaler.
+/// The API server evaluates every rule on every write, even to labels, `/scale` or the status. Volumes can
+/// also be expanded manually or by an autoscaler. A rule that reads `oldSelf` or the status must therefore
+/// pass when its own field is unchanged, or it would block unrelated writes.
 const CHAT_ROOM_RULES: &[ObjectRule] = &[
     ObjectRule {
         field_path: None,

@@ -19,8 +19,8 @@ pub enum ObjectPurpose {
     /// The object is required to serve chat clients.
     Chat,
     Backup,
-    /// The object only supports cluster operations, as a PodDisruptionBudget does. Clients do not notice if
-    /// it is missing.
+    /// The object is needed only for cluster maintenance, such as a PodDisruptionBudget. Clients do not
+    /// notice if it is missing.
     Maintenance,
 }
 
@@ -64,7 +64,7 @@ pub(super) enum WriteResult {
 }
 
 impl WriteResult {
-    /// Returns the object's kind and name if it was not written and does not exist.
+    /// Returns the object's kind and name if the result is [`Self::Missing`].
     pub(super) fn missing(&self) -> Option<&str> {
         match self {
             Self::Missing(object) => Some(object),
@@ -72,7 +72,7 @@ impl WriteResult {
         }
     }
 
-    /// Returns the object's kind and name if it was not written, and is therefore missing or outdated.
+    /// Returns the object's kind and name if the result is [`Self::Missing`] or [`Self::Outdated`].
     pub(super) fn missing_or_outdated(&self) -> Option<&str> {
         match self {
             Self::Missing(object) | Self::Outdated(object) => Some(object),

@@ -26,13 +26,13 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBud
     }
 }
 
-/// Returns the `unhealthyPodEvictionPolicy` for the room's pods.
+/// Returns the `unhealthyPodEvictionPolicy` for the room's PodDisruptionBudget.
 ///
-/// An unready pod has no clients, so it can normally be evicted at any time (`AlwaysAllow`). This includes a
-/// room with a single Raft voter, whose budget would otherwise never allow the eviction.
+/// It is normally `AlwaysAllow`, because an unready pod has no clients. With a single Raft voter, any other
+/// policy would block the eviction forever.
 ///
-/// Rooms with several voters use `IfHealthyBudget` to protect their quorum. All pods count as unready after
-/// an API server outage, and must not be evicted at once.
+/// Rooms with several voters use `IfHealthyBudget` to protect their quorum. After an API server outage, all
+/// pods appear unready, and `AlwaysAllow` would let them all be evicted at once.
 fn unhealthy_pod_eviction_policy(room: &Room) -> &'static str {
     if room.stateful().is_some_and(|stateful| stateful.voters() > 1) {
         "IfHealthyBudget"

@@ -38,8 +38,8 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the live members that store the complete message history of a shard.
     ///
-    /// A member that is starting or unreachable cannot report its history. Such a member is included if it is
-    /// a voter and the shard's leader has the history.
+    /// A voter that is starting or unreachable cannot report what it stores. It is assumed to have the
+    /// history if the shard's leader does.
     fn members_with_history(&self, group: &'a RaftGroup) -> impl Iterator<Item = &'a Member> {
         self.members().iter().filter(move |member| {
             let status = self.node_by_member_id(&member.id).and_then(ClusterNode::status);
@@ -54,10 +54,10 @@ impl<'a> ClusterView<'a> {
         self.members_with_history(group).map(|member| &member.host).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns the ID of a voter that has not copied the shard's message history yet, for example after a
-    /// restore.
+    /// Returns the ID of a voter that still has to copy the shard's message history from another member, for
+    /// example after a restore.
     ///
-    /// Returns `None` if no member has the history, because there is nothing to copy.
+    /// Returns `None` if there is no such voter, or if no member has the history to copy from.
     pub(super) fn voter_without_history(&self, group: &'a RaftGroup) -> Option<&'a String> {
         let voter = group.voters.iter().find(|id| self.has_incomplete_history(id, group.shard))?;
         self.members_with_history(group).next().map(|_| voter)
@@ -108,9 +108,8 @@ impl<'a> ClusterView<'a> {
         (!copies.is_empty()).then(|| copies.join("; "))
     }
 
-    /// Checks that the message history would fit on the remaining members if `leaving` were removed.
-    ///
-    /// Returns an error message for the user if the history would not fit.
+    /// Returns an error message for the user if the message history would not fit on the members that remain
+    /// after `leaving` are removed.
     pub fn space_shortage_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
@@ -134,8 +133,8 @@ impl<'a> ClusterView<'a> {
         ))
     }
 
-    /// Returns the volume size needed to store the message history, or `None` if the current volumes are
-    /// large enough.
+    /// Returns the volume size needed to store the message history, as a Kubernetes quantity. Returns `None`
+    /// if the current volumes are large enough.
     ///
     /// `shards_of` returns the shards whose history a member would store.
     pub fn required_volume_size(

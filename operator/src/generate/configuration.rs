@@ -145,8 +145,10 @@ impl ConfigKey {
         Some(&self.schema["default"]).filter(|value| ![Value::Null, json!(""), json!([])].contains(value))
     }
 
-    /// Returns the default value of a key that has nested keys. Returns `None` if the defaults of the nested
-    /// keys already imply it.
+    /// Returns the default value to document for a key that has nested keys.
+    ///
+    /// Returns `None` if every nested key is optional, because the nested keys then document their own
+    /// defaults.
     fn mapping_default(&self, root: &Value) -> Option<&Value> {
         self.default_value().filter(|_| self.parse_sample(root, Some(&json!({}))).is_err())
     }
@@ -163,8 +165,8 @@ impl ConfigKey {
         }
     }
 
-    /// Parses a sample configuration in which this key is set to `value`, or omitted if `value` is `None`.
-    /// All other keys have example values.
+    /// Builds an example configuration from the schema `root` and parses it. This key is set to `value`, or
+    /// omitted if `value` is `None`.
     fn parse_sample(&self, root: &Value, value: Option<&Value>) -> serde_json::Result<NodeConfig> {
         serde_json::from_value(build_example("", root, &self.name, value).unwrap_or_default())
     }
@@ -172,7 +174,8 @@ impl ConfigKey {
 
 /// Builds an example value for the key `name`, including its nested keys.
 ///
-/// The key at the path `replaced` is set to `replacement`, or omitted if `replacement` is `None`.
+/// One key can be overridden: the key at `replaced_path` is set to `replacement`, or omitted if `replacement`
+/// is `None`.
 fn build_example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
     if name == replaced {
         return replacement.cloned();
@@ -258,8 +261,10 @@ fn to_flow_yaml(value: &Value) -> String {
 mod tests {
     use super::*;
 
-    /// The schema has no default for a value that `skip_serializing_if` omits, so the reference could wrongly
-    /// document the default as "none".
+    /// Checks that setting a key to its documented default has the same effect as omitting the key.
+    ///
+    /// This catches fields with `skip_serializing_if`: their default is missing from the schema, so the
+    /// reference would wrongly show "none".
     #[test]
     fn documented_default_is_equivalent_to_omitting_the_key() {
         let root = schema();

@@ -54,8 +54,10 @@ fn to_strict_json_schema(schema: &mut Value) {
     }
 }
 
-/// Allows `null` for every optional property. The chart omits null values, so that a parent chart can unset a
-/// value that it sets itself.
+/// Makes every optional property of a schema nullable, recursively.
+///
+/// This lets a parent Helm chart unset a value by setting it to `null`. The chart's templates omit null
+/// values.
 fn make_optional_fields_nullable(schema: &mut Value) {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     if let Some(Value::Object(properties)) = schema.get_mut("properties") {

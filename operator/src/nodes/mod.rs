@@ -50,9 +50,9 @@ pub enum NodeView {
     Reported(Box<NodeStatus>),
 }
 
-/// Channel that receives the rooms to reconcile when a chat node's status changes.
+/// Receives the rooms that need a reconcile because the status of one of their chat nodes changed.
 ///
-/// Messages are dropped when the channel is full. This is safe, because reconciles are then already pending
+/// Triggers are dropped when the channel is full. This is safe, because reconciles are then already pending,
 /// and every room is also reconciled periodically.
 pub type ReconcileTriggers = mpsc::Receiver<ObjectRef<StoredRoom>>;
 
@@ -65,14 +65,16 @@ const TRIGGER_CHANNEL_CAPACITY: usize = 1_024;
 /// many clients are connecting.
 const REBALANCE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
 
-/// Time after a graceful drain during which an unreachable chat node is reported as stopped.
+/// For this long after a chat node last reported that it was draining, it counts as stopped rather than
+/// unreachable.
 ///
 /// After this time, the node should have restarted or its pod should be gone.
 const STOPPED_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Absolute tolerance for changes in a node's client count. Changes up to this size do not delay rebalancing.
 const CLIENT_COUNT_TOLERANCE: u32 = 3;
-/// Relative tolerance for changes in a node's client count, as a divisor: 32 allows a change of 1/32.
+/// A change in a node's client count does not delay rebalancing if it is at most the previous count divided
+/// by this value (about 3 %).
 const CLIENT_COUNT_TOLERANCE_DIVISOR: u32 = 32;
 
 /// Tracks the status of all chat nodes, keyed by pod UID. A background task for each node does the I/O.
@@ -92,7 +94,8 @@ struct MonitoredNode {
     last_rebalance_at: Option<Instant>,
     /// When the node's client count last changed significantly.
     clients_changed_at: Instant,
-    /// When the node last reported that it was draining. `None` if its latest status was not `Draining`.
+    /// When the node last reported the state `Draining`. `None` if it has reported another state since, or
+    /// has never been draining.
     drained_at: Option<Instant>,
     task: AbortHandle,
     /// Whether the pod was seen since the pod watch last started a relist.

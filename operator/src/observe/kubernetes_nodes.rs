@@ -49,11 +49,11 @@ fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.annotations().get(names::SELECTED_NODE_ANNOTATION).map(String::as_str)
 }
 
-/// Returns the Kubernetes node that a volume is pinned to by its node affinity, or `None` if it is not pinned
-/// to one node.
+/// Returns the Kubernetes node that a volume's node affinity pins it to, or `None` if the volume is not
+/// pinned to a single node.
 ///
-/// `selected_node` is the node for which the volume was provisioned. It is used to recognize CSI drivers' own
-/// hostname labels.
+/// `selected_node` is the node for which the volume was provisioned. Some CSI drivers use their own hostname
+/// label, so any label with that value counts as one.
 fn pinned_node(volume: &PersistentVolume, selected_node: Option<&str>) -> Option<String> {
     let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = &affinity.node_selector_terms[..] else { return None };

@@ -60,9 +60,10 @@ pub struct Observed {
     /// The Kubernetes objects that belong to the room.
     pub objects: Objects,
     pub backups: ObservedBackups,
-    /// The room's objects that a mutating admission policy changes on every write.
+    /// Hashes of the room's objects that a mutating admission policy changes on every write.
     pub mutations: Mutations,
-    /// UID of the earlier room whose data this room has adopted. `None` if the room uses its own UID.
+    /// UID of the earlier ChatRoom whose data this room has taken over, or `None` if it has not taken over
+    /// any data.
     pub identity: Option<String>,
     /// Pods of the chat nodes. For a Deployment, pods that have terminated are excluded.
     pub pods: Vec<Arc<Pod>>,
@@ -87,8 +88,8 @@ pub struct Observed {
     pub autoscalers: Vec<(String, String)>,
     /// The last decision of the built-in autoscaler, if this operator made one.
     pub scaling_decision: Option<ScalingDecision>,
-    /// Objects that block the room because they have a name that it needs but do not belong to it. Each entry
-    /// has the form `Kind namespace/name`.
+    /// Objects that do not belong to the room but have a name that it needs, each as `Kind namespace/name`.
+    /// They block the room's reconciliation.
     pub foreign_objects: Vec<String>,
     /// Objects of a deleted room with the same name that are awaiting garbage collection. Each entry has the
     /// form `Kind namespace/name`.
@@ -209,7 +210,8 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
     })
 }
 
-/// Returns whether a pod belongs to a deleted room that had the same name as `room`.
+/// Returns whether a pod belongs to a deleted room that had the same name as `room`. `identity` is the ID
+/// that `room` uses instead of its own UID, if any.
 fn belongs_to_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>) -> bool {
     let room_uid = pod.annotations().get(names::ROOM_UID_ANNOTATION);
     room_uid.is_some() && room_uid != identity.or(room.metadata.uid.as_ref())
@@ -239,10 +241,11 @@ impl ObjectLookup<'_> {
         })
     }
 
-    /// Records a conflict if an orphaned workload called `name` exists. Always returns `None`.
+    /// Records a name conflict if an orphaned StatefulSet or Deployment called `name` exists. Always returns
+    /// `None`.
     ///
-    /// Used for the workload kind that the room's mode does not need. The pods of such an orphan would
-    /// receive the room's clients.
+    /// This is called for the kind of workload that the room does not use, such as a Deployment for a
+    /// stateful room. The room's Service would otherwise route clients to the orphan's pods.
     fn record_conflict_if_orphaned<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,
@@ -260,10 +263,11 @@ impl ObjectLookup<'_> {
         None
     }
 
-    /// Looks up an object of an optional feature, such as backups.
+    /// Looks up an object that belongs to an optional feature, such as backups. `is_wanted` is whether the
+    /// feature is enabled.
     ///
-    /// If `is_wanted` is true, this behaves like [`Self::get_owned`], except that a 403 response returns
-    /// `None`. Otherwise, it only returns a cached object that the room owns.
+    /// If it is enabled, this is like [`Self::get_owned`], but treats 403 Forbidden as "not found". If it is
+    /// disabled, this only searches the cache for a leftover object that the room owns.
     async fn get_optional<K>(
         &mut self,
         cache: &reflector::Store<Packed<K>>,

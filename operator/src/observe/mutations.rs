@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Hashes of the objects that admission policies have mutated, keyed by kind and name.
+/// Hashes of the objects that mutating admission policies have changed, keyed by object kind and name.
 pub type Mutations = BTreeMap<String, String>;
 
 /// The objects that admission policies have mutated, for all rooms.
@@ -16,15 +16,15 @@ pub type Mutations = BTreeMap<String, String>;
 pub struct MutatedObjects(Mutex<BTreeMap<String, Mutations>>);
 
 impl MutatedObjects {
-    /// Returns the mutated objects of a room.
+    /// Returns the hashes of a room's objects that admission policies have changed.
     pub fn for_room(&self, room: &str) -> Mutations {
         self.rooms().get(room).cloned().unwrap_or_default()
     }
 
-    /// Records whether an admission policy mutated an object.
+    /// Records whether an admission policy changed `object` when it was written.
     ///
-    /// `stored_hash` is the hash of the mutated object, or `None` if the object was stored unchanged. Adding
-    /// a new room also removes the entries of rooms for which `room_exists` returns `false`.
+    /// `stored_hash` is the hash of the changed object, or `None` if it was stored unchanged. `room_exists`
+    /// is used to drop the entries of deleted rooms whenever a new room is added.
     pub fn record(
         &self,
         room: &str,

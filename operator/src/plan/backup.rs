@@ -28,7 +28,8 @@ pub struct BackupPlan {
     pub delete_service: Option<Target>,
     pub delete_network_policy: Option<Target>,
     pub delete_backup_job: Option<Target>,
-    /// Job to create in place of the deleted backup Job, because the CronJob does not repeat a scheduled run.
+    /// Job that replaces a deleted backup Job. The operator creates it, because the CronJob does not retry a
+    /// run whose Job was deleted.
     pub replacement_job: Option<Arc<Job>>,
     pub delete_restore_job: Option<Target>,
 }
@@ -140,12 +141,11 @@ fn is_stuck_job(run: &JobRun, room: &Room, now: Timestamp) -> bool {
     !jobs::has_ended(&run.job) && (lingers || is_lost)
 }
 
-/// Returns a new Job to replace a backup Job that was created from an outdated template.
+/// Returns a new Job to replace a backup Job whose template is outdated. Otherwise, the old Job could block
+/// further backups until it times out.
 ///
-/// The outdated Job would otherwise block the schedule until its timeout. Returns `None` if the Job:
-/// - is up to date,
-/// - has finished, or
-/// - is on its first attempt and writes to the current destination.
+/// Returns `None` if the Job is up to date or has finished. A Job that is still on its first attempt is also
+/// left to finish, unless the backup destination has changed.
 fn replacement_job(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     let template = &cron_job.spec.job_template;
     let (old, new) = (&run.job.metadata, template.metadata.as_ref()?);
@@ -165,7 +165,8 @@ fn replacement_job(run: &JobRun, cron_job: &CronJob) -> Option<Job> {
     Some(Job { metadata, spec: template.spec.clone(), status: None })
 }
 
-/// Returns the existing object as a deletion target if it is not desired and not already being deleted.
+/// Returns the existing object `found` if it should be deleted: there is no `desired` object, and its
+/// deletion has not started yet.
 fn deletion_target<K: Resource>(desired: Option<&Arc<K>>, found: Option<&Arc<K>>) -> Option<Target> {
     let found = found.filter(|found| desired.is_none() && found.meta().deletion_timestamp.is_none())?;
     Some(Target::from_object(found.as_ref()))

@@ -26,8 +26,8 @@ pub struct Relocation {
     pub pod: String,
     pub uid: String,
     pub request: MoveClientsRequest,
-    /// Whether the request can be sent now. This is true once all pods have been ready long enough for the
-    /// Service to route to them.
+    /// Whether the request can be sent now. It is delayed until the Service has had time to start routing to
+    /// every ready pod.
     pub is_due: bool,
 }
 
@@ -133,7 +133,7 @@ mod tests {
         observed
     }
 
-    /// Returns a time long after the test pods became ready.
+    /// Returns the current time for these tests, which is long after the pods became ready.
     fn now() -> Timestamp {
         Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24)
     }

@@ -30,7 +30,8 @@ fn unused_restored_claims(observed: &Observed) -> impl Iterator<Item = &Arc<Pers
     observed.claims.iter().filter(move |claim| is_restored_claim(claim) && !is_used(claim))
 }
 
-/// Returns the StatefulSet ordinals of the restored PVCs that no Raft member has used yet.
+/// Returns the StatefulSet ordinals of the PVCs that were restored from a backup and that no Raft member has
+/// used since.
 pub(super) fn unused_restored_ordinals(room: &str, observed: &Observed) -> Vec<i32> {
     unused_restored_claims(observed).filter_map(|claim| names::pvc_ordinal(room, &claim.name_any())).collect()
 }
@@ -46,9 +47,10 @@ pub(super) fn conflicting_claims(observed: &Observed) -> Option<Vec<String>> {
     (is_starting && claims.len() > 1).then_some(claims)
 }
 
-/// Returns a step that marks a PVC restored from a backup as used, once its chat node is a Raft member.
+/// Returns a step that marks a restored PVC as in use, once its chat node has joined the Raft cluster.
 ///
-/// A marked PVC is treated like any other PVC, so it does not prevent the room from restarting later.
+/// A room refuses to start with several unmarked restored PVCs. The mark keeps this check from blocking later
+/// restarts.
 pub(super) fn mark_used_step(
     stateful: &Stateful,
     cluster_view: &ClusterView<'_>,

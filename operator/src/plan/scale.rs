@@ -14,7 +14,7 @@ use crate::{
     validate::{Room, RoomMode},
 };
 
-/// Number of seconds for which a pod deletion cost is considered current.
+/// Number of seconds for which a pod's `pod-deletion-cost` annotation is considered up to date.
 ///
 /// This is long enough for the annotation to reach the Kubernetes controllers and the operator's cache.
 const DELETION_COST_VALID_SECONDS: i64 = 30;
@@ -75,10 +75,10 @@ pub fn current_replicas(observed: &Observed) -> Option<i32> {
     hibernation::replicas_before_hibernation(observed).or(deployment.spec.replicas)
 }
 
-/// Returns the deletion cost of a pod, which is its number of connected clients.
+/// Returns the `pod-deletion-cost` of a pod, which is its number of connected clients.
 ///
-/// An unreachable chat node gets the maximum cost. Kubernetes still removes its pod first if the pod is not
-/// ready.
+/// If the number is unknown, returns the maximum cost. Kubernetes removes unready pods first regardless of
+/// their cost.
 fn deletion_cost(view: Option<&NodeView>) -> i32 {
     match view {
         Some(NodeView::Reported(status)) => i32::try_from(status.connections).unwrap_or(i32::MAX),

@@ -16,9 +16,9 @@ use kube::ResourceExt;
 use super::{ClaimAnnotations, ClaimOwners, RecreateReason, StatefulView, Step, Target, rollout};
 use crate::{api::Retain, names, observe::Observed, quantity, validate::Room};
 
-/// Maximum time to wait for the scheduler to place a new PVC's pod before the operator writes to the PVC.
+/// How long the operator avoids writing to a new PVC, so that it does not conflict with the scheduler.
 ///
-/// After this time, the pod is probably unschedulable.
+/// If the PVC's pod has not been scheduled by then, it is probably unschedulable.
 const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns whether a new PVC is still waiting for the scheduler to select a Kubernetes node.
@@ -95,11 +95,12 @@ fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<
         .then(|| Step::WithdrawExpansion { target: Target::from_object(claim), size })
 }
 
-/// Returns the annotations to add to the room's PVCs so that GitOps tools do not prune them.
+/// Returns the annotations that the room's PVCs still lack.
 ///
-/// The volume claim template cannot carry these annotations, because it must be identical across operator
-/// versions. The Valkey store's PVC is also annotated with the room's identity, so that a recreated room can
-/// find its data.
+/// All PVCs need annotations that stop GitOps tools from pruning them. These cannot be in the volume claim
+/// template, which must be identical across operator versions.
+///
+/// The PVC of a managed Valkey store also records the room's ID, so that a recreated room can find its data.
 pub(super) fn missing_claim_annotations(
     room: &Room,
     observed: &Observed,

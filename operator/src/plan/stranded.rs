@@ -20,7 +20,8 @@ use crate::{
 };
 
 impl MembershipPlanner<'_> {
-    /// Returns the next step for a chat node whose volume is on an unavailable Kubernetes node.
+    /// Returns the next recovery step for a chat node that cannot start because its volume is on an
+    /// unavailable Kubernetes node.
     ///
     /// Returns `Some(Err(message))` if an administrator must intervene, and `None` if there is nothing to do.
     pub(super) fn stranded_node_step(&self) -> Option<Result<Step, String>> {
@@ -96,10 +97,10 @@ impl MembershipPlanner<'_> {
         })
     }
 
-    /// Returns a pod that temporarily replaces an unavailable pod, but is not labelled as a replacement yet.
+    /// Returns a temporary replacement pod that does not have [`names::REPLACEMENT_POD_LABEL`] yet.
     ///
-    /// The label makes the scheduler ignore the pod when spreading the other pods. Without it, two permanent
-    /// pods could share a Kubernetes node, while the replacement's Kubernetes node ends up empty.
+    /// The label excludes the pod from pod spreading. Otherwise, the scheduler would avoid the temporary
+    /// pod's Kubernetes node, and could put two permanent pods on the same Kubernetes node.
     fn unlabelled_replacement_pod(&self) -> Option<&Pod> {
         let nodes =
             self.cluster_view.nodes.iter().filter(|node| node.ordinal >= self.desired && node.is_active());

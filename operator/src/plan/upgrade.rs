@@ -12,8 +12,8 @@ use crate::{build, names, observe::Observed, validate::Room};
 enum UpgradeState {
     /// The new pod template has not been written to the workload yet.
     Planned,
-    /// The new pod template has been written to the workload. An annotation marks it as an upgrade until the
-    /// template changes again.
+    /// The new pod template has been written to the StatefulSet or Deployment. [`names::UPGRADE_ANNOTATION`]
+    /// marks the change as an upgrade until the template changes again.
     Written,
 }
 

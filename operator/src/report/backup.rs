@@ -208,9 +208,10 @@ fn job_failure(chat_room: &ChatRoom, observed: &Observed, now: Timestamp) -> Opt
     })
 }
 
-/// Returns the last error that a backup Job reported before it timed out.
+/// Returns the last error of a backup Job that has timed out.
 ///
-/// Kubernetes deletes the pod on timeout, so the error is parsed from the previous `BackedUp` message.
+/// Kubernetes deletes the Job's pod on timeout, so the error is recovered from the previous message of the
+/// `BackedUp` condition.
 fn error_before_timeout(chat_room: &ChatRoom, run: &JobRun) -> Option<String> {
     let old = condition_types::find(&chat_room.status.as_ref()?.conditions, condition_types::BACKED_UP)?;
     let (cause, _last_backup) =
@@ -356,9 +357,10 @@ fn pod_problem(pod: &Pod, spec_path: &str, now: Timestamp) -> Option<String> {
     pods::find_problem(pod).map(|problem| problem.detail.message).or_else(waits)
 }
 
-/// Extracts the error from a container's termination message.
+/// Returns the error text from a backup or restore container's termination message, if any.
 ///
-/// An unknown subcommand or flag is reported as an outdated chat node image.
+/// If the container did not recognize a subcommand or flag, the text says that the chat node image is too
+/// old.
 fn termination_error(ended: &ContainerStateTerminated) -> Option<String> {
     let text = ended.message.as_deref()?.trim();
     if text.contains("unrecognized subcommand") {

@@ -25,8 +25,8 @@ pub const FAILOVER_LIMITED: &str = "FailoverLimited";
 /// Condition type that is set while a HorizontalPodAutoscaler and the operator both control the replica
 /// count.
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";
-/// Condition type that is set while some settings have no effect because the room is pinned to an older
-/// feature level (log format version).
+/// Condition type that is set while some settings are ignored because `spec.node.featureLevel` pins the room
+/// to an older log format version.
 pub const SETTINGS_IGNORED: &str = "SettingsIgnored";
 /// Condition type that is set while OIDC sign-in may be open to more users than intended.
 pub const SIGN_IN_UNRESTRICTED: &str = "SignInUnrestricted";
@@ -44,8 +44,8 @@ pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
 ///
 /// The condition is removed when the data is recovered or an administrator accepts the loss.
 pub const DATA_LOST: &str = "DataLost";
-/// Condition type that is set while a reduction of the backup retention is delayed. Until it takes effect,
-/// more backups are kept than the spec requests.
+/// Condition type that is set while a reduction of the backup retention waits for its grace period.
+/// Meanwhile, more backups are kept than the spec requests.
 pub const RETENTION_HELD: &str = "RetentionHeld";
 /// Condition type that reports whether the chat nodes can reach the database that stores the room's log. Only
 /// stateless rooms have this condition.
@@ -128,8 +128,8 @@ pub const GRACE_PERIOD: &str = "GracePeriod";
 pub const MOVING_HISTORY: &str = "MovingHistory";
 /// Reason for the `Stalled` condition when no chat node has the older message history of a shard.
 pub const HISTORY_MISSING: &str = "HistoryMissing";
-/// Reason for the `Stalled` condition when `splitHistory` was disabled, but the volumes are too small for
-/// every node to store the full message history.
+/// Reason for the `Stalled` condition when `splitHistory` cannot be turned off, because the volumes are too
+/// small for every node to store the history of all shards.
 pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
 /// Reason for the `HistoryLimited` condition when a shard has used up its share of the history size limit.
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";

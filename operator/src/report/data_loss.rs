@@ -38,10 +38,10 @@ enum DataPresence {
     Unknown,
 }
 
-/// Updates the record that identifies the room's data and tracks its loss.
+/// Returns the room's updated `status.data` and `status.dataLoss`.
 ///
-/// Returns the new record, and whether an administrator's acceptance of a loss took effect in this reconcile.
-/// A stateful room then discards its cluster ID and bootstraps a new cluster.
+/// The returned flag is `true` if an administrator's acceptance of a data loss took effect in this call. A
+/// stateful room then discards its cluster ID and bootstraps a new cluster.
 ///
 /// `volumes_missing` means that all volumes are known to be deleted, which proves a loss even if no node is
 /// running.
@@ -121,11 +121,11 @@ fn event_count(node: &NodeStatus) -> u64 {
     node.shards.iter().map(|shard| shard.position).fold(0, u64::saturating_add)
 }
 
-/// Returns how many of `total_events` log events may disappear in a database failover without counting as
-/// data loss.
+/// Returns how far the log's event count may drop below `total_events` before the drop counts as data loss. A
+/// database failover can lose the most recent events.
 ///
-/// The recorded event count is also updated in steps of this size, so that chat traffic rarely causes an API
-/// write.
+/// The count in the room's status is also updated only in steps of this size, so that chat traffic rarely
+/// causes an API write.
 fn failover_loss_margin(total_events: u64) -> u64 {
     (total_events / 4).min(1_000).max(total_events / 64)
 }
@@ -162,9 +162,9 @@ fn presence_on_volumes(view: &StatefulView<'_>) -> DataPresence {
     }
 }
 
-/// Updates `data` with the data ID and event count that `node` reports.
+/// Updates `data` with the data ID and the number of log events that `node` reports.
 ///
-/// An existing ID is replaced only if `is_lost` is true, meaning that a data loss has been recorded.
+/// `is_lost` is whether a data loss has been recorded. Only then is an existing ID overwritten.
 fn update_from_node(data: &mut RoomData, node: &NodeStatus, is_lost: bool) {
     if is_lost || data.id.is_none() {
         data.id.clone_from(&node.data_id);

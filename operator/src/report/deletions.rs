@@ -19,8 +19,8 @@ use crate::{
 /// Returns `status.pendingDeletions`, and the `DeletionPending` condition if any data is scheduled for
 /// deletion.
 ///
-/// While no chat node reports its status, the previous values are kept, because the deadlines are stored in
-/// the log and still apply.
+/// If no chat node reports a status, the previous values are kept. The deletions are still scheduled, because
+/// they are stored in the room's replicated log.
 pub(super) fn pending_deletions_status(
     room: &ChatRoom,
     observed: &Observed,

@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{reason::ReasonAndMessage, validate::Room};
 
-/// Divisor for the hysteresis that keeps the `FailoverLimited` condition from flapping.
+/// Hysteresis that keeps the `FailoverLimited` condition from flapping.
 ///
-/// The condition clears only once `capacity / HYSTERESIS_DIVISOR` connection slots are free.
+/// The condition clears only once 1/20 (5 %) of the capacity that would remain after a node failure is free.
 const HYSTERESIS_DIVISOR: u64 = 20;
 
 /// Returns the `FailoverLimited` condition if the room could not accept all connected clients after one chat

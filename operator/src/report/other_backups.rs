@@ -9,9 +9,11 @@ use crate::{
     names,
 };
 
-/// Returns a message suffix that lists the other backups that a restore could have used, or an empty string.
+/// Returns text to append to the restore status that lists the other available backups. Empty if there are
+/// none.
 ///
-/// A restore picks the latest backup by default, which may be a backup of an empty room.
+/// A restore uses the latest backup by default. The user may need an older one, because the latest may be a
+/// backup of an empty room.
 pub(super) fn alternatives_suffix(others: &[OtherBackup]) -> String {
     format_suffix(
         "That was the latest backup. The backup location also contains backups of other rooms or other data",

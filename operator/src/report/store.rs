@@ -83,17 +83,19 @@ fn unreachable_reason(status: &NodeStatus) -> Option<String> {
     (waits || is_refused).then(|| status.reason.clone())
 }
 
-/// Returns whether the chat node has not reported a cause in `status.reason` yet.
+/// Returns whether `status.reason` does not contain an error yet.
 ///
-/// Before its first connection attempt, a node reports only a prefix such as "waiting for the store:".
+/// Until its first attempt to connect to the store, a node reports only a prefix such as "waiting for the
+/// store:".
 fn has_no_reason(status: &NodeStatus) -> bool {
     status.reason.is_empty() || status.reason.trim_end().ends_with(':')
 }
 
-/// Returns the exit message of a chat node that exited because its configuration is invalid, typically that
-/// of the store.
+/// Returns the exit message of a chat node that exited because of invalid configuration, typically the
+/// store's settings.
 ///
-/// Returns `None` for listener errors, and once the restarted node reports a more recent result.
+/// Returns `None` if the error concerns a listener, or if the node has since restarted and reported a newer
+/// status.
 pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<String> {
     if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::EXIT_BAD_CONFIGURATION.into()) {
         return None;
@@ -149,8 +151,8 @@ fn least_durable_node(observed: &Observed) -> Option<&NodeStatus> {
         .min_by_key(|status| (Durability::from(status.durability), status.durability_caveat.is_none()))
 }
 
-/// Returns whether the node takes part in acknowledging messages. Nodes that have not joined the room yet, or
-/// were removed from it, do not.
+/// Returns whether the node helps to acknowledge messages. This is `false` for a node that has not joined the
+/// Raft cluster yet or was removed from it.
 fn acknowledges_messages(status: &NodeStatus) -> bool {
     let membership = status.cluster.as_ref().map(|cluster| cluster.membership);
     matches!(membership, None | Some(Membership::Member | Membership::Leaving))

@@ -37,8 +37,8 @@ pub fn deleting_room_status(room: &ChatRoom, now: Timestamp) -> ChatRoomStatus {
 
 /// Returns the status for a ChatRoom that this operator cannot deserialize.
 ///
-/// Unrelated fields of `old` are preserved, because they are the only record of the room's cluster ID,
-/// restore result and data loss.
+/// Fields that do not describe the room's health are copied from `old`, because the status is the only record
+/// of the cluster ID, the restore result and any data loss.
 pub fn malformed_room_status(old: ChatRoomStatus, invalid: &InvalidObject, now: Timestamp) -> ChatRoomStatus {
     let message = format!(
         "this operator cannot read the ChatRoom: {}; upgrade the operator or correct the field",

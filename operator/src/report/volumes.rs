@@ -17,11 +17,12 @@ use crate::{
     validate::Room,
 };
 
-/// Returns `status.volumeSize`, the smallest volume size that the spec may request. Returns `None` if the
-/// room has no PVCs.
+/// Returns the smallest volume size that the spec may request (`status.volumeSize`), or `None` if the room
+/// has no PVCs.
 ///
-/// This is the size of the largest PVC. A PVC's size is the smaller of its request and its capacity, because
-/// an unfulfilled request can be reverted and a volume may be larger than requested.
+/// Volumes cannot shrink, so this is the size of the largest PVC. Each PVC counts with the smaller of its
+/// request and its capacity: a pending expansion can still be cancelled, and a provisioner may allocate more
+/// than was requested.
 pub(super) fn min_allowed_size(observed: &Observed) -> Option<String> {
     let milli = |size: &&Quantity| quantity::parse_milli(&size.0);
     let fulfilled =
@@ -44,7 +45,8 @@ pub(super) fn expansion_rejected(room: &Room, outcome: &Outcome) -> Option<Reaso
     ))
 }
 
-/// Returns a reason for the `Reconciling` condition while a volume is being expanded to the size in the spec.
+/// Returns the reason and message for the `Reconciling` condition while a PVC is being expanded, or `None` if
+/// no expansion is in progress.
 pub(super) fn expansion_progress(room: &Room, observed: &Observed) -> Option<ReasonAndMessage> {
     let size = &room.volume()?.size;
     let mut used =

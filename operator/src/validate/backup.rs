@@ -23,15 +23,16 @@ pub struct Backup {
     /// Label included in the file names of the room's backups. Retention deletes only backups with the same
     /// label.
     pub label: String,
-    /// Whether `label` may be outdated because of an undetected data loss.
+    /// Whether the room may have lost its data without the operator noticing, in which case `label` is
+    /// outdated.
     ///
-    /// This is the case if no node is ready and the room's data has no ID. A new backup could then cause the
-    /// backups of the lost data to be deleted.
+    /// This is possible while no node is ready and the data has no ID. A backup with the outdated label could
+    /// cause retention to delete the backups of the lost data.
     pub may_have_stale_label: bool,
     /// Delay before a reduction of `keep` or `keepFor` takes effect.
     pub grace_period: Span,
-    /// Description and deadline of a pending reduction of `keep` or `keepFor`, or `None` if there is none.
-    /// The planning stage sets it, and it is stored in [`names::RETENTION_REDUCTION_ANNOTATION`].
+    /// Value for [`names::RETENTION_REDUCTION_ANNOTATION`] while a reduction of `keep` or `keepFor` waits for
+    /// its grace period. It is set during planning, not validation.
     pub pending_retention_reduction: Option<String>,
 }
 
@@ -79,10 +80,10 @@ fn parse_recipients(encryption: &api::BackupEncryption, errors: &mut ValidationE
     Vec::new()
 }
 
-/// Returns the label that is included in the file names of the room's backups.
+/// Returns the label that identifies this room's backups in their file names.
 ///
-/// The label is derived from the room's UID, and changes after a data loss. Otherwise, older nodes (below
-/// feature level 5) would mistake the backups of the lost data for their own, and delete them.
+/// The label is derived from the room's UID. It changes after a data loss, so that retention does not delete
+/// the backups of the lost data. This is needed below feature level (log format version) 5.
 fn backup_label(chat_room: &ChatRoom, data: Option<&RoomData>) -> String {
     let room = names::short_uid(chat_room.metadata.uid.as_deref().unwrap_or_default());
     match data.and_then(|data| data.replaced_at.as_ref()) {

@@ -81,8 +81,8 @@ fn lowercase_origins(origins: &[String]) -> Vec<String> {
     origins.iter().map(|origin| origin.to_ascii_lowercase()).collect()
 }
 
-/// Returns `spec.node.stopDelay` in seconds. Defaults to the time that a typical load balancer for the
-/// Service's type needs to deregister a deleted pod.
+/// Returns `spec.node.stopDelay` in seconds. The default depends on the Service type, and covers the time
+/// that a typical load balancer needs to deregister a deleted pod.
 pub(super) fn stop_delay_seconds(
     node: &api::Node,
     service: &api::Service,

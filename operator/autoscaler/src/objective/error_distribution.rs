@@ -16,22 +16,24 @@ const BUCKET_COUNT: usize = 96;
 ///
 /// The rest is a safety margin, because past forecast errors predict future errors only roughly.
 const PLANNED_BUDGET_FRACTION: f64 = 0.7;
-/// Minimum weight of the prior distribution of forecast errors. The prior is heavy-tailed, to allow for
-/// errors larger than any observed so far.
-const MIN_PRIOR_WEIGHT: f64 = 0.1;
-/// Number of samples after which the prior distribution has lost half of its initial extra weight.
+/// Minimum weight of the prior distribution of forecast errors, relative to the weight of the observed
+/// samples.
 ///
-/// The extra weight is `PRIOR_DECAY_STEPS / (PRIOR_DECAY_STEPS + steps)`, with one sample per step.
+/// The prior is heavy-tailed, to allow for errors larger than any observed so far.
+const MIN_PRIOR_WEIGHT: f64 = 0.1;
+/// Controls how quickly the prior distribution loses weight as forecast errors are observed.
+///
+/// After `n` samples, the prior's weight is `MIN_PRIOR_WEIGHT + PRIOR_DECAY_STEPS / (PRIOR_DECAY_STEPS + n)`.
 const PRIOR_DECAY_STEPS: f64 = 100.0;
 
-/// A histogram of how far the actual demand exceeded the forecast.
+/// An exponentially decaying histogram of forecast errors, that is, of how far the actual demand exceeded the
+/// forecast.
 ///
-/// Errors are measured relative to the typical error at the time (the error scale). Buckets are logarithmic,
-/// and old samples decay exponentially.
+/// Each error is divided by the typical error at the time of its forecast. Buckets are log-scaled.
 #[derive(Clone, Debug)]
 pub(super) struct ErrorDistribution {
-    /// Weight of each histogram bucket. Each sample adds the typical forecast error at its time, and old
-    /// samples decay.
+    /// Exponentially decaying weight of each histogram bucket. A sample's weight is the typical forecast
+    /// error at the time of its forecast.
     weights: [f64; BUCKET_COUNT],
     /// Exponentially weighted sum of the typical forecast error (the error scale) over all samples.
     scale_sum: f64,
@@ -50,7 +52,7 @@ impl ErrorDistribution {
     /// Records a forecast error.
     ///
     /// `error` is the actual minus the predicted client count. `scale` is the typical error at the time of
-    /// the forecast.
+    /// the forecast, and `clients` is the sample's client count.
     pub(super) fn add(&mut self, error: f64, scale: f64, clients: f64) {
         let decay = 1.0 - std::f64::consts::LN_2 / HALF_LIFE_STEPS;
         for sum in self.weights.iter_mut().chain([&mut self.scale_sum, &mut self.client_sum, &mut self.steps])
@@ -67,14 +69,18 @@ impl ErrorDistribution {
         }
     }
 
-    /// Returns the headroom needed to meet the waiting-time objective, as a multiple of the typical forecast
-    /// error (`scale`).
+    /// Returns the spare capacity needed to meet the waiting-time objective, as a multiple `k` of the typical
+    /// forecast error `scale`.
     ///
-    /// `allowed_waiting` is the fraction of client time that may be spent waiting for a connection.
+    /// `allowed_waiting` is the fraction of time that clients may spend waiting for a connection. `clients`
+    /// is the current client count.
     ///
-    /// The result is the smallest `k` whose expected shortfall is at most `PLANNED_BUDGET_FRACTION *
-    /// allowed_waiting * sum(clients)`. The expected shortfall is `sum(max(0, error - k * scale))` over past
-    /// samples, plus a term for a heavy-tailed prior.
+    /// The result is the smallest `k` that satisfies the following, where the sums run over past samples and
+    /// `prior` is the contribution of a heavy-tailed prior:
+    ///
+    /// ```text
+    /// sum(max(0, error - k * scale)) + prior <= PLANNED_BUDGET_FRACTION * allowed_waiting * sum(clients)
+    /// ```
     pub(super) fn headroom_multiple(&self, allowed_waiting: f64, scale: f64, clients: f64) -> f64 {
         let (total_scale, all_clients) = (self.scale_sum + scale, self.client_sum + clients);
         let allowed = PLANNED_BUDGET_FRACTION * allowed_waiting * all_clients;

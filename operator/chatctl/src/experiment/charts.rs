@@ -31,7 +31,8 @@ pub(crate) struct ArmCharts<'a> {
     pub(crate) charts: Vec<Chart>,
 }
 
-/// Renders time-series charts for the first run of each experiment arm that is selected for display.
+/// Renders time-series charts for the experiment arms that the report displays, using the first run of each
+/// arm.
 pub(crate) fn arm_charts<'a>(results: &Results, front: &ParetoFront<'a>) -> Vec<ArmCharts<'a>> {
     let runs: Vec<_> = front.points_to_display().into_iter().map(|point| point.runs.all[0]).collect();
     let scale = time_series::Scale::for_runs(results, &runs);

@@ -15,7 +15,8 @@ pub(crate) const MAX_CLIENTS: u32 = 20_000;
 
 /// Paths of the ChatRoom fields that an experiment may set when it runs without Kubernetes.
 ///
-/// A trailing dot matches all nested fields. Fields that only configure pods are accepted but have no effect.
+/// A path that ends in a dot matches all nested fields. The list includes pod settings, which are accepted
+/// but ignored.
 const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
     "replicas",
     "autoscaling.",

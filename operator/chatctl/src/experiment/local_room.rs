@@ -162,8 +162,8 @@ impl LocalRoom {
         Ok(())
     }
 
-    /// Requests the removal of one leaving node from the Raft membership. Terminates the node once the
-    /// removal has completed.
+    /// Asks the Raft cluster to remove one node that is being scaled down, and terminates the node once it is
+    /// no longer a member.
     async fn remove_leaving_member(&mut self) -> Result<()> {
         let peer_admin = self.nodes.iter().find(|node| node.is_serving() && node.phase == Phase::Active);
         let peer_admin = peer_admin.map(|node| node.spec.admin);

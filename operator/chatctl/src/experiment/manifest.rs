@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{file::Experiment, limits};
 
-/// Maximum number of arms that the ChatExperiment CRD accepts.
+/// Maximum number of arms (compared configurations) in a ChatExperiment, as enforced by the CRD.
 const MAX_ARMS: usize = 50;
 /// Maximum length of an arm's name that the ChatExperiment CRD accepts.
 const MAX_ARM_NAME_CHARS: usize = 100;

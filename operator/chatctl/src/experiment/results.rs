@@ -16,8 +16,8 @@ use super::{
 };
 
 pub(crate) const FILE: &str = "results.json";
-/// Length of the period at the end of a run that is checked to detect a room that did not recover from
-/// overload, in seconds.
+/// Number of seconds at the end of a run that are inspected to decide whether the room recovered from
+/// overload.
 const COLLAPSE_WINDOW_SECONDS: f64 = 10.0;
 /// Minimum fraction of clients that must be connected for a room to count as recovered. Clients beyond the
 /// capacity of the serving nodes are not counted.
@@ -58,8 +58,8 @@ pub(crate) struct Results {
     pub(crate) runs: Vec<Run>,
 }
 
-/// Returns the initial state for result files that have no `begin` key. The chatctl versions that wrote such
-/// files always started rooms cold.
+/// Returns the default for older result files, which have no `begin` key. Their runs always started cold: at
+/// the room's minimum size and with no clients.
 fn default_initial_state() -> InitialState {
     InitialState::Cold
 }
@@ -94,8 +94,9 @@ pub(crate) struct Run {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_seconds: Option<Vec<f64>>,
     pub(crate) samples: Vec<Sample>,
-    /// Samples of this run for `samples.csv`, which can have a higher resolution than `samples`. Empty if the
-    /// run was read from `results.json`.
+    /// Rows of `samples.csv` for this run. They can have a finer time resolution than `samples`.
+    ///
+    /// Empty if the run was loaded from `results.json`.
     #[serde(skip)]
     pub(crate) csv_rows: Vec<Totals>,
 }
@@ -106,8 +107,8 @@ pub(crate) struct ArmRuns<'a> {
     pub(crate) all: Vec<&'a Run>,
 }
 
-/// Returns the intervals, in seconds, at which samples are stored so that the result files stay within their
-/// size limits. `run_count` is the total number of runs.
+/// Returns the downsampling intervals, in seconds, that keep the result files of `run_count` runs within
+/// their size limits.
 pub(crate) fn sampling_intervals(experiment: &Experiment, run_count: usize) -> Intervals {
     let seconds = experiment.load.curve.duration().as_secs_f64().ceil() as usize;
     let samples = (TOTAL_SAMPLE_BUDGET / run_count).clamp(MIN_SAMPLES_PER_RUN, MAX_SAMPLES_PER_RUN);
@@ -176,8 +177,10 @@ impl Results {
             .collect()
     }
 
-    /// Returns an error message if messages were lost, a channel's history could not be read, or an arm
-    /// failed.
+    /// Returns an error message if the experiment failed, or `None` if it passed.
+    ///
+    /// It fails if messages were lost, duplicated or reordered, if a channel's history could not be checked,
+    /// or if one of the compared configurations (arms) failed to run.
     pub(crate) fn failure_message(&self) -> Option<String> {
         let violations: usize = self.runs.iter().map(|run| run.violations.len()).sum();
         let unread: usize = self.runs.iter().map(|run| run.unread_channels).sum();

@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 use super::yaml;
 
 const MAX_ARMS: usize = 1_000;
-/// Separator between a sweep's name and the parameter values in a generated arm name.
+/// Text that separates the base name from the parameter list in a generated name, such as
+/// `HPA (connectionsPerNode 600)`.
 const PARAMETERS_SEPARATOR: &str = " (";
 
 /// One combination of values in a parameter sweep.
 #[derive(Clone)]
 struct Variant {
-    /// The JSON value in which each swept list is replaced with one of its items.
+    /// The input JSON, with each list of values to sweep replaced by the value chosen for this combination.
     value: Value,
     choices: Vec<Choice>,
 }
@@ -27,10 +28,10 @@ struct Choice {
     label: String,
 }
 
-/// Extracts the name of the parameter sweep from the name of an arm that the sweep generated.
+/// Returns the base name of an experiment arm that a parameter sweep generated, such as `HPA` for
+/// `HPA (connectionsPerNode 600)`.
 ///
-/// For example, returns `HPA` for `HPA (connectionsPerNode 600)`. Returns `None` if the name has no parameter
-/// suffix.
+/// Returns `None` if the name does not end with a parameter list.
 pub(crate) fn sweep_name(arm: &str) -> Option<&str> {
     Some(arm.strip_suffix(')')?.rsplit_once(PARAMETERS_SEPARATOR)?.0)
 }
@@ -122,9 +123,10 @@ fn cartesian_product(
     Ok(wholes.iter().flat_map(|whole| parts.iter().map(|part| with(whole, part))).collect())
 }
 
-/// Converts a sweep variant into an experiment arm whose name lists the chosen values.
+/// Converts one combination of a parameter sweep into an experiment arm (a configuration to run).
 ///
-/// An example of such a name is `HPA (connectionsPerNode 600, scaleUp.tolerance 0.05)`.
+/// The chosen values are appended to the arm's name, as in `HPA (connectionsPerNode 600, scaleUp.tolerance
+/// 0.05)`.
 fn into_named_arm(Variant { mut value, choices }: Variant) -> Value {
     let suffix = |path: &str, keys: usize| {
         path.rmatch_indices('.').nth(keys - 1).map_or(path, |(dot, _)| &path[dot + 1..]).to_owned()

@@ -9,7 +9,7 @@ use super::{
     warnings,
 };
 
-/// Explains how to read a table of differences between experiment arms.
+/// Legend that is printed with a table of differences between the experiment's configurations (arms).
 pub(crate) const DIFFERENCES: &str = "Values are mean differences between runs with the same seed, with 95% confidence \
     intervals (Student's t). * marks a significant difference, whose interval excludes 0.";
 

@@ -26,7 +26,7 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for a pod that is unschedulable for lack of capacity. This gives a cluster autoscaler
 /// time to add a Kubernetes node.
 const UNSCHEDULABLE_TIMEOUT: Duration = Duration::from_mins(5);
-/// Path of the ChatRoom field that error messages refer to.
+/// Path of the ChatRoom's backup settings, for use in error messages.
 const SPEC_FIELD: &str = "spec.backup";
 
 /// Error for a Job that has failed or is not making progress.

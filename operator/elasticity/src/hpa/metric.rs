@@ -50,11 +50,10 @@ fn tolerance_range(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
     1.0 - round_like_quantity(down)..=1.0 + round_like_quantity(up)
 }
 
-/// Returns `tolerance` with the rounding error that Kubernetes introduces when it converts a `Quantity` to a
-/// float.
+/// Applies the floating-point error that Kubernetes introduces when it parses `tolerance` as a `Quantity`.
 ///
-/// For example, the controller reads 0.7 as `700 * 0.001`, which is slightly larger. This changes the
-/// decision for a load exactly at the tolerance.
+/// For example, the HPA controller reads 0.7 as `700 * 0.001`, which is slightly larger. This matters when
+/// the load is exactly at the tolerance.
 fn round_like_quantity(tolerance: f64) -> f64 {
     let thousandths = (tolerance * 1000.0).round();
     if thousandths / 1000.0 == tolerance { thousandths * 0.001 } else { tolerance }

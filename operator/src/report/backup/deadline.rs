@@ -16,13 +16,14 @@ use crate::{
 
 /// Time that Kubernetes is given to create a backup Job after its scheduled time.
 const JOB_START_ALLOWANCE: SignedDuration = SignedDuration::from_mins(1);
-/// Maximum time by which a backup may precede a scheduled run and still count for that run. This allows for a
-/// slow clock in the backup pod.
+/// Allowance for a slow clock in the backup pod. A backup whose timestamp is up to this long before a
+/// scheduled run still counts as that run's backup.
 const EARLY_BACKUP_TOLERANCE: SignedDuration = SignedDuration::from_secs(30);
 
-/// Returns the time at which the backup after `last` becomes overdue.
+/// Returns the time at which the next backup becomes overdue, given the `last` successful backup.
 ///
-/// A running backup Job extends the deadline by the Job's timeout, unless the deadline was already missed.
+/// While a backup Job is running, the deadline is extended by the Job's timeout. A deadline that was already
+/// missed is not extended.
 pub(super) fn overdue_at(
     chat_room: &ChatRoom,
     cron: &Cron,

@@ -138,7 +138,8 @@ fn node_pods(all: &[Value]) -> Vec<Pod> {
     all.filter(|pod| !pods::has_ended(pod)).collect()
 }
 
-/// Writes the archive with mode 0600. Fails if the file already exists.
+/// Writes `parts` to a new `.tar.gz` file with mode 0600, under the top-level directory `directory`. Fails if
+/// `path` already exists.
 fn write_archive(path: &Path, directory: &str, parts: &ArchiveFiles, now: Timestamp) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in parts {

@@ -120,9 +120,9 @@ pub(super) fn redact(value: &mut Value, redactor: &mut Redactor) {
     }
 }
 
-/// Redacts private data in an object's status messages, and credentials in any URL.
+/// Recursively redacts private data in `value`'s status messages, and the credentials in any URL.
 ///
-/// Status messages may quote private values or logs.
+/// Status messages need redaction because they may quote private values or logs.
 pub(super) fn redact_strings(value: &mut Value, redactor: &Redactor) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, redactor)),

@@ -53,9 +53,9 @@ struct Column<'a> {
     heading: &'a str,
     kind: ValueKind,
     has_distinct_values: bool,
-    /// Whether two consecutive cells in the first 16 rows are equal.
+    /// Whether the column has equal values in two adjacent rows. Only the first 16 rows are checked.
     has_repeats: bool,
-    /// The numeric values in the first 16 rows.
+    /// The column's numeric values, taken from the first 16 rows only.
     numbers: Vec<f64>,
 }
 
@@ -94,7 +94,8 @@ impl<'a> Column<'a> {
         self.kind == ValueKind::Number && self.numbers.iter().all(|number| *number >= MIN_UNIX_SECONDS)
     }
 
-    /// Returns whether the values increase by one in each row and start at 1 or below, like row numbers.
+    /// Returns whether the column looks like row numbers: its values start at 1 or less, and increase by one
+    /// per row.
     fn has_row_numbers(&self) -> bool {
         self.numbers.first().is_some_and(|first| *first <= 1.0)
             && self.numbers.windows(2).all(|pair| pair[1] - pair[0] == 1.0)
@@ -161,7 +162,8 @@ fn ensure_numbers_not_split(table: &Table<'_>, column: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the index of the column that `selector` refers to, by heading or by 1-based number.
+/// Returns the index of the column that `selector` refers to, by heading or by 1-based number. `width` is the
+/// number of columns.
 fn find_column(table: &Table<'_>, selector: &str, width: usize) -> Result<usize> {
     let matching = |matches: &dyn Fn(&str) -> bool| -> Vec<usize> {
         (0..table.headings.len()).filter(|at| matches(table.heading(*at))).collect()
@@ -227,10 +229,9 @@ fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
         .then_some(DateAndTimeColumns { date: date.index, time_of_day: time_of_day.index })
 }
 
-/// Searches the columns after the first one for the time column, and returns its index.
+/// Returns the index of the time column if it is not the first column.
 ///
-/// Returns `None` if the first column should be used, because it clearly contains the time or because no
-/// other column does.
+/// Returns `None` if the first column clearly contains the time, or if no other column does.
 fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
     let first_is_clearly_time = match first.kind {

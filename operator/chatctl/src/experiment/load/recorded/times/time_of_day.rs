@@ -21,9 +21,10 @@ pub(super) fn parse_time_of_day(cell: &str) -> Option<ParsedTime> {
     dates::parse(cell).or_else(hour).filter(|parsed| parsed.date.is_none() && parsed.seconds_of_day <= DAY)
 }
 
-/// Adjusts times of day in place so that they keep increasing past midnight.
+/// Converts the times of day in `seconds` to increasing times, by adding a day at each midnight rollover.
 ///
-/// If the column contains elapsed times (`mm:ss`) instead, converts them and returns `true`.
+/// If the column turns out to hold elapsed times (`mm:ss`), converts those to seconds instead and returns
+/// `true`.
 pub(super) fn normalize_times(
     table: &Table<'_>,
     column: usize,

@@ -27,7 +27,8 @@ use crate::{
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct NodeConfig {
-    /// IRC network name, advertised to clients as `NETWORK=`. The operator sets it to the ChatRoom's name.
+    /// IRC network name, advertised to clients as `NETWORK=`. The Kubernetes operator sets it to the
+    /// ChatRoom's name.
     pub network: String,
     /// IRC server name, used as the source of the lines that the node sends. It must be a host name without
     /// spaces.
@@ -130,18 +131,19 @@ pub enum LogConfig {
 pub struct RaftLog {
     /// Number of channel shards. It cannot be changed after the room is bootstrapped.
     pub shards: u16,
-    /// Number of simultaneous node failures to tolerate, f. Each shard has 2f + 1 voters if there are enough
-    /// nodes. If the nodes' values differ, the value with the highest `revision` applies, or otherwise the
-    /// value of the node that started last.
+    /// Number of simultaneous node failures to tolerate. To tolerate f failures, each shard has 2f + 1 Raft
+    /// voters if there are enough nodes. If the nodes are configured with different values, the highest
+    /// `revision` wins. If the revisions are equal or omitted, the node that started last wins.
     #[serde(default = "default_tolerated")]
     pub tolerate: u16,
-    /// Whether each shard's message history is stored only on that shard's voters. This lets the room keep
-    /// more history than fits on one disk.
+    /// Whether to partition the message history across the nodes. If set, a node stores history only for the
+    /// shards in which it is a Raft voter, so the room can keep more history than fits on one disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub split_history: bool,
-    /// Accepts the loss of any message history that no member has, after an unsafe recovery or an incomplete
-    /// restore. To confirm the loss, set it to the `cluster.id` from the node's status.
+    /// Confirms that message history which no node has any more may be given up. This can be necessary after
+    /// an unsafe recovery (from the loss of a quorum) or an incomplete restore. To confirm, set it to the
+    /// `cluster.id` from the node's status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandon_history_of: Option<String>,
     /// Name of this node, unique within the room. It must be set here or with `--name`.
@@ -188,8 +190,8 @@ pub struct StoreLog {
     /// or newer), use `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
     pub url_file: PathBuf,
     /// File with the CA certificates (PEM) for verifying the store's certificate. It is read for every new
-    /// connection. If omitted, the system's CAs are used, but for PostgreSQL only if the URL has
-    /// `sslmode=verify-full`.
+    /// connection. If omitted, the system's CAs are used. PostgreSQL uses the system's CAs only if the URL
+    /// has `sslmode=verify-full`.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
 }
@@ -255,8 +257,9 @@ pub struct Accounts {
     /// the account name, and the content is the password. The files are reloaded when they change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<PathBuf>,
-    /// Name of a managed account whose password lets guests connect when `required` is set. Guests send that
-    /// password as the IRC server password.
+    /// Name of an account that provides a shared guest password. When `required` is set, guests can still
+    /// connect by sending this account's password as the IRC server password. The account must be defined in
+    /// `directory`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guests: Option<String>,
     /// OpenID Connect (OIDC) provider that users can sign in with. A user's account is created at the first
@@ -313,24 +316,25 @@ pub struct IdentityProvider {
     /// the provider may sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow: Option<Vec<SignInRule>>,
-    /// How long the claims from a sign-in remain valid for the `allow` and operator rules. After this time,
-    /// the user must sign in with the provider again. Defaults to 7d.
+    /// How long the provider's claims about a user remain valid after a sign-in. The claims are used by
+    /// `allow` and `operatorRules`. After this time, the user must sign in with the provider again. Defaults
+    /// to 7d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recheck_after: Option<Span>,
     /// Additional scopes that the web client requests, such as `groups`. It always requests `openid`,
     /// `profile` and `email`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
-    /// Claim that identifies a user in addition to `sub`, and stays the same when the client ID changes.
-    /// Users must not be able to choose its value. Defaults to `oid` for Microsoft Entra.
+    /// Name of a claim that identifies a user in addition to `sub`. Its value must stay the same when the
+    /// client ID changes, and users must not be able to choose it. Defaults to `oid` for Microsoft Entra.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_claim: Option<String>,
     /// Previous issuer URLs of the same provider. Users keep the accounts that they created under these
     /// issuers, but tokens from these issuers are not accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous_issuers: Vec<String>,
-    /// Map from account name to a user's `sub` (or `idClaim`) value. The account is linked to that user at
-    /// the user's next sign-in.
+    /// Assigns accounts to users of the provider. Each key is an account name, and its value is the user's
+    /// `sub` (or `idClaim`) claim. The account is linked at the user's next sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub links: Option<BTreeMap<String, String>>,
 }
@@ -423,9 +427,9 @@ pub struct ChatSettings {
     #[serde(skip_serializing_if = "is_default_grace_period")]
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub deletion_grace_period: Span,
-    /// IDs of pending deletions to carry out immediately, without waiting for the grace period. The node's
-    /// log output and status show the IDs. An ID never matches a later deletion, so it is safe to leave it in
-    /// the file.
+    /// IDs of scheduled deletions to carry out immediately, without waiting for `deletionGracePeriod`. The
+    /// IDs appear in the node's log output and status. An ID never matches a later deletion, so it is safe to
+    /// leave it in the file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]
     pub delete_now: Vec<DeletionId>,
@@ -464,7 +468,8 @@ pub enum LogFormat {
     Json,
 }
 
-/// Upper bound for `tolerate`. A higher value would make commits wait for too many voters.
+/// Upper bound for `log.raft.tolerate`, the number of node failures to tolerate. A higher value would make
+/// commits wait for too many voters.
 pub const MAX_TOLERATED: u16 = 3;
 
 /// Maximum number of channel shards. It is enough for any expected number of nodes, and low enough for every

@@ -21,17 +21,21 @@ const COMPRESSION_LEVEL: i32 = 1;
 /// A stored message and the key of its conversation.
 pub(crate) type Row = (ConversationKey, Record);
 
-/// The metadata of a block's messages, stored by column. `at`, `number` and `time_ms` are delta-encoded.
+/// The metadata of a block's messages, stored by column.
+///
+/// The columns `at` (position in the shard), `number` (sequence number in the conversation) and `time_ms` are
+/// delta-encoded.
 #[derive(Default, Serialize, Deserialize)]
 struct Columns {
     /// The block's conversations in order, each with its message count.
     conversations: Vec<(ConversationKey, u32)>,
-    /// The distinct envelopes of the block's messages.
+    /// The distinct sets of sender and recipient metadata in this block. Messages refer to them by index.
     envelopes: Vec<Envelope>,
-    /// The index into `envelopes` of each message.
+    /// For each message, the index of its metadata in `envelopes`.
     envelope_indexes: Vec<u32>,
     at: Vec<i64>,
-    /// The offset of each message's event position from its `at` position. Zero unless the message is a copy.
+    /// For each message, the position of its event minus its position in this shard (`at`). The difference is
+    /// zero unless the message was copied from another shard.
     position: Vec<i64>,
     number: Vec<i64>,
     time_ms: Vec<i64>,
@@ -39,13 +43,14 @@ struct Columns {
     lengths: Vec<(u32, u32)>,
 }
 
-/// The message fields that usually repeat between messages of one sender. Stored once per block.
+/// The metadata that is usually the same for all messages of one sender. Each distinct value is stored only
+/// once per block.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Envelope {
     kind: MessageKind,
     sender: Option<UserId>,
     prefix: Arc<str>,
-    /// Whether the sender is a bot, or `None` if the message has no `Attribution`.
+    /// Whether the sender is a bot. `None` for a message in the older format, which has no `Attribution`.
     is_bot: Option<bool>,
     account: Option<(AccountNumber, Arc<str>)>,
     recipient: Option<(UserId, Option<AccountNumber>, String)>,

@@ -4,7 +4,7 @@
 use chat_log::snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta};
 use chat_state::{channels, ids::Position};
 
-/// Number of small chunks at which a shard's whole history is rewritten into full-size chunks.
+/// Number of small chunks that triggers a rewrite of a shard's whole history into full-size chunks.
 const MAX_SMALL_CHUNKS: usize = 32;
 
 /// Target size of a chunk.
@@ -13,7 +13,8 @@ const MAX_SMALL_CHUNKS: usize = 32;
 /// the size of a value.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// The amount of obsolete data that is always tolerated, so that a small history is not rewritten.
+/// Amount of obsolete data that never triggers a rewrite of the history, so that small histories are not
+/// rewritten needlessly.
 const TOLERATED_GARBAGE_BYTES: u64 = 4 << 20;
 
 /// Builds a snapshot of a channel shard in the legacy format.

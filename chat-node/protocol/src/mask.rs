@@ -111,10 +111,11 @@ impl fmt::Debug for Mask {
     }
 }
 
-/// Returns the account pattern of a mask that starts with [`ACCOUNT_PREFIX`], or `None` for any other mask.
+/// Returns the account name pattern that follows [`ACCOUNT_PREFIX`] in `mask`, or `None` if `mask` is not an
+/// account mask.
 ///
-/// A mask that contains `!` is an ordinary nick mask. Earlier versions stored such masks even with this
-/// prefix.
+/// A mask that contains `!` is never an account mask, because earlier versions stored ordinary
+/// `nick!user@host` masks that start with this prefix.
 pub fn account_pattern(mask: &str) -> Option<&str> {
     mask.strip_prefix(ACCOUNT_PREFIX).filter(|name| !name.is_empty() && !name.contains('!'))
 }
@@ -140,8 +141,8 @@ pub fn matches_user<'a>(
     }
 }
 
-/// Returns whether `mask` matches `prefix`, a user's `nick!user@host`. The mask's host may be a CIDR network,
-/// as in `*!*@192.0.2.0/24`.
+/// Returns whether `mask` matches `prefix`, a user's `nick!user@host`. In addition to wildcards, the mask's
+/// host may be a CIDR network, as in `*!*@192.0.2.0/24`.
 pub fn matches_network(mask: &str, prefix: &str) -> bool {
     let in_network = || {
         let ((names, network), (who, host)) = (mask.rsplit_once('@')?, prefix.rsplit_once('@')?);

@@ -17,24 +17,25 @@ use crate::{runtime::Instant, types::TypeConfig};
 
 /// Interval between the heartbeats of a busy group.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval between the heartbeats of an idle group. It is one `HEARTBEAT_INTERVAL` shorter than the leader's
-/// lease.
+/// Interval between the heartbeats of an idle Raft group.
 ///
-/// A group never becomes idle if responses take longer than `HEARTBEAT_INTERVAL`.
+/// It equals openraft's leader lease (the maximum election timeout) minus `HEARTBEAT_INTERVAL`, which leaves
+/// that much time for the responses to renew the lease. A group with slower responses never becomes idle.
 pub(crate) const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 /// How long a group must have no new entries and no missed responses before it counts as idle.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Number of heartbeats without a response from a quorum after which a leader pauses its heartbeats.
+/// Number of heartbeats that may go unacknowledged by a quorum before the leader pauses its heartbeats.
 ///
-/// This is a count and not a duration, because a leader whose process was stalled has not sent any
-/// heartbeats.
+/// The limit is a count rather than a duration, so that it excludes time in which the leader's process was
+/// stalled and sent nothing.
 const MAX_UNCONFIRMED_HEARTBEATS: u32 = 4;
-/// Number of heartbeats that a leader without a quorum skips. The pause covers a follower's longest wait
-/// before an election.
+/// Number of heartbeats that a leader skips when it has lost its quorum. The pause is long enough for every
+/// follower's election timeout to expire.
 const HEARTBEATS_PER_PAUSE: u32 = 10;
 
-/// A leader's view of replication in its group. Each timestamp is the time at which the acknowledged request
-/// was sent.
+/// A leader's view of how far its followers have replicated the log.
+///
+/// The timestamps record when an acknowledged request was sent, not when its response arrived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicationProgress {
     term: u64,
@@ -60,7 +61,8 @@ impl From<&RaftMetrics<TypeConfig>> for ReplicationProgress {
     }
 }
 
-/// The next heartbeat times for busy and for idle groups. All groups of a node share these times.
+/// The times of the next heartbeat for busy and for idle Raft groups. All groups of a node send their
+/// heartbeats at these shared times.
 #[derive(Clone, Copy)]
 pub(crate) struct NextHeartbeats {
     pub(crate) busy: Instant,
@@ -145,8 +147,10 @@ mod tests {
 
     use super::*;
 
-    /// Simulates an idle group for one heartbeat interval per character. Returns `!` for each interval with a
-    /// heartbeat, and `.` otherwise.
+    /// Simulates an idle Raft group, and returns the heartbeats that its leader sends: `!` for each interval
+    /// with a heartbeat, and `.` for each interval without.
+    ///
+    /// Each character of `script` describes one heartbeat interval:
     ///
     /// - `a`: all members respond.
     /// - `m`: only a majority responds.

@@ -46,20 +46,23 @@ use crate::{
 /// Timeout for asking a member whether it would accept a leadership transfer. A member that does not respond
 /// in time is skipped.
 const CAN_LEAD_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long a node declines leadership transfers after it was asked to give up its own leadership.
+/// How long a node declines to take over the leadership of a group after it was asked to give up all
+/// leadership.
 ///
-/// By then, the requester has either stopped the node or no longer intends to.
+/// Such a request precedes a planned stop. After this period, the node has either been stopped or the plan
+/// was dropped.
 const DECLINE_LEADERSHIP_PERIOD: Duration = Duration::from_secs(30);
 /// How long a write may take before the disk counts as stalled.
 const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// Maximum total size of the appends that are buffered in memory while the disk is full or stalled.
 const MAX_BLOCKED_APPEND_BYTES: usize = 4 << 20;
 
-/// A node that has announced its name and address to the leader of the directory shard.
+/// A node that has sent its name and address to the Raft leader of the directory shard (shard 0), which
+/// manages the cluster's membership.
 pub(crate) struct AnnouncedNode {
     pub(crate) node: PeerNode,
-    /// Whether the node has been a member since its announcement. This distinguishes a removed node from one
-    /// that is waiting to be added.
+    /// Whether the node has been a member of the Raft cluster at any time since it announced itself. This
+    /// distinguishes a removed node from a node that is still waiting to join.
     pub(crate) was_member: bool,
 }
 
@@ -68,8 +71,8 @@ pub struct NodeSettings {
     pub node: PeerNode,
     pub clock: Arc<dyn Clock>,
     pub threads: Arc<dyn Threads>,
-    /// Maximum size of the entries that are kept in memory for a lagging member, across all shards. Purges do
-    /// not wait for a member that lags further.
+    /// Maximum total size of the log entries that are kept in memory so that a lagging member can catch up,
+    /// across all shards. If a member lags further, the log is purged without waiting for it.
     pub lag_limit_bytes: usize,
     pub split: watch::Receiver<SplitOptions>,
 }
@@ -85,8 +88,8 @@ pub struct Node {
     pub disk_health: Arc<DiskHealth>,
     /// Notified whenever any group has applied entries or installed a snapshot.
     pub applied_notify: Arc<Notify>,
-    /// The nodes that have announced themselves to this node as the directory shard's leader, by member ID.
-    /// New nodes stay here while they wait to be added to the membership.
+    /// The nodes that have sent their name and address to this node while it led the directory shard (shard
+    /// 0), by member ID. New nodes are listed here while they wait to be added to the Raft cluster.
     announced_nodes: Mutex<BTreeMap<u64, AnnouncedNode>>,
     /// The snapshot receiver of each shard. Each has its own lock, so that a large snapshot does not block
     /// other shards.
@@ -103,7 +106,7 @@ pub struct Node {
     shutting_down: AtomicBool,
     /// The monotonic time, in milliseconds, until which the node declines leadership transfers.
     decline_leadership_until_ms: AtomicU64,
-    /// Total size of the appends received since the disk became full or stalled.
+    /// Total size in bytes of the Raft append requests received since the disk became full or stalled.
     blocked_append_bytes: AtomicUsize,
     /// The writer of the write-ahead log. Dropping the last reference stops its thread and unlocks the data
     /// directory.
@@ -253,8 +256,9 @@ impl Node {
         self.shutting_down.load(Ordering::Relaxed)
     }
 
-    /// Returns the room's members by ID, according to this node's copy of the directory shard's membership.
-    /// Leaving members are included.
+    /// Returns the members of the Raft cluster by ID, including members that are being removed.
+    ///
+    /// The list is this node's copy of the membership of the directory shard (shard 0).
     pub fn members(&self) -> BTreeMap<u64, PeerNode> {
         self.directory().members()
     }
@@ -273,10 +277,11 @@ impl Node {
         !self.disk_health.is_full() && !self.is_disk_stalled()
     }
 
-    /// Returns whether to accept an append of `bytes` bytes, and counts it against a memory limit if the disk
-    /// is full or stalled.
+    /// Returns whether to accept a Raft append request of `bytes` bytes.
     ///
-    /// Leaders retry appends that time out, and without this limit Raft would queue every copy.
+    /// While the disk is full or stalled, requests are accepted only up to [`MAX_BLOCKED_APPEND_BYTES`] in
+    /// total. Leaders retry requests that time out, and without the limit every retry would be queued in
+    /// memory.
     pub(crate) fn try_admit_append(&self, bytes: usize) -> bool {
         if self.is_disk_healthy() {
             self.blocked_append_bytes.store(0, Ordering::Relaxed);
@@ -316,11 +321,11 @@ impl Node {
         }
     }
 
-    /// Transfers the leadership of all groups to other members, and returns whether that finished within
+    /// Transfers the leadership of all Raft groups to other members, and returns whether that finished within
     /// `timeout`.
     ///
-    /// The node then declines leadership transfers for a while. It can still be elected if no other member
-    /// can lead.
+    /// For [`DECLINE_LEADERSHIP_PERIOD`], the node declines transfers back to itself. It can still be elected
+    /// if no other member can lead.
     pub async fn transfer_leadership(&self, timeout: Duration) -> bool {
         let until = u64::try_from((self.now() + DECLINE_LEADERSHIP_PERIOD).as_millis()).unwrap_or(u64::MAX);
         self.decline_leadership_until_ms.store(until, Ordering::Relaxed);

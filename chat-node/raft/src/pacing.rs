@@ -21,16 +21,21 @@ use openraft::{EntryPayload, LogIdOptionExt, raft::AppendEntriesRequest};
 
 use crate::types::{Entry, TypeConfig};
 
-/// Number of proposals per heartbeat interval at which a shard counts as busy and starts to delay appends.
-/// Only proposals that list their recipients are counted.
+/// Number of proposals per heartbeat interval at which a shard counts as busy, and its leader starts to batch
+/// appends.
+///
+/// A proposal counts only if it lists the members that need it promptly.
 const BUSY_PROPOSAL_THRESHOLD: u32 = 2;
-/// Maximum number of entries that are held back from a learner, so that it still counts as caught up.
+/// Maximum number of entries that may be delayed for a learner. The limit is low enough for the learner to
+/// still count as caught up.
 const MAX_HELD_ENTRIES: u64 = 64;
-/// Maximum number of consecutive lazy appends. Their responses are delayed, so more of them could fill the
-/// append pipeline.
+/// Maximum number of consecutive appends that are sent with [`Urgency::Lazy`].
+///
+/// A follower may delay acknowledging these appends, so too many of them could fill the replication pipeline.
 const MAX_CONSECUTIVE_LAZY_APPENDS: u32 = 24;
-/// Number of appends at the start of each stream that are never delayed. This exempts heartbeats and probes,
-/// whose streams are shorter.
+/// Number of appends at the start of each replication stream that are never delayed.
+///
+/// Heartbeats and probes use streams that end within this many appends, so they are never delayed either.
 const INITIAL_UNDELAYED_APPENDS: u64 = 2;
 
 /// Whether a follower must flush and acknowledge an append immediately, or may delay doing so.
@@ -55,12 +60,13 @@ struct State {
     members: BTreeMap<u64, MemberState>,
 }
 
-/// Counts of committed proposals that had a hint, which is a list of the members that need them promptly.
+/// Counts recently committed proposals, to detect whether the shard is busy. A proposal counts only if it has
+/// a hint (a list of the members that need it promptly).
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct HintedProposals {
-    /// The count in the previous heartbeat interval.
+    /// Number of proposals committed in the previous heartbeat interval.
     previous: u32,
-    /// The count so far in the current heartbeat interval.
+    /// Number of proposals committed so far in the current heartbeat interval.
     current: u32,
 }
 
@@ -100,8 +106,9 @@ impl AppendPacer {
         state.members.values_mut().for_each(MemberState::wake);
     }
 
-    /// Lets the next append to each of `members` be sent immediately. Called after a proposal that their
-    /// clients are waiting for is committed.
+    /// Lets the next append to each of `members` be sent without delay.
+    ///
+    /// Called after a proposal is committed, with the members whose clients are waiting for that proposal.
     pub(crate) fn release_for(&self, members: &[u64]) {
         let mut state = self.state();
         state.hinted.current = state.hinted.current.saturating_add(1);
@@ -116,14 +123,16 @@ impl AppendPacer {
         self.state().members.values_mut().for_each(|member| member.release(Urgency::Prompt));
     }
 
-    /// Returns whether any appends may be delayed until the next heartbeat interval.
+    /// Returns whether there may be delayed appends, which the start of the next heartbeat interval must
+    /// release.
     pub(crate) fn may_have_delayed_appends(&self) -> bool {
         self.state().hinted != HintedProposals::default()
     }
 
-    /// Releases all delayed appends and starts a new heartbeat interval.
+    /// Sends all delayed appends and starts a new heartbeat interval.
     ///
-    /// `learners` returns the group's current learners, and is called only if the shard was active.
+    /// `learners` returns the group's current learners. It is called only if proposals were counted in the
+    /// interval that just ended.
     pub(crate) fn start_interval(&self, learners: impl FnOnce() -> BTreeSet<u64>) {
         self.release_all();
         let mut state = self.state();
@@ -171,8 +180,9 @@ impl State {
         self.hinted.previous >= BUSY_PROPOSAL_THRESHOLD || self.hinted.current >= BUSY_PROPOSAL_THRESHOLD
     }
 
-    /// Returns whether member `id` should be sent an append now, given that it has been sent `sent_length`
-    /// entries. If not, registers `waker`.
+    /// Returns whether the next append to member `id` should be sent now. If not, registers `waker`.
+    ///
+    /// `sent_length` is the number of log entries that the member has been sent so far.
     fn poll_append_due(&mut self, id: u64, sent_length: u64, waker: &Waker) -> bool {
         let allowed_lag = if self.learners.contains(&id) { MAX_HELD_ENTRIES } else { 0 };
         let is_due = !self.is_busy() || self.log_length > sent_length + allowed_lag;
@@ -201,9 +211,10 @@ mod tests {
         pacing
     }
 
-    /// Returns a closure that polls the next append for member `id`, and returns its urgency if it is due.
+    /// Returns a closure that polls for the next append to member `id`. The closure returns the append's
+    /// urgency, or `None` if the append is delayed.
     ///
-    /// The simulated Raft always has an append ready, which extends to the end of the log.
+    /// The mocked Raft stream always has an append ready, with all entries up to the end of the log.
     fn append_poller(pacing: &AppendPacer, id: u64) -> impl FnMut() -> Option<Urgency> {
         let appends = stream::repeat_with(|| AppendEntriesRequest {
             vote: Vote::new_committed(1, 1),

@@ -20,16 +20,17 @@ use crate::replicas::Replicas;
 /// A participant of a direct conversation, resolved to the current account if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Participant<'a> {
-    /// An account, identified by name because older feature levels have no account numbers.
+    /// An account, identified by its name. Older versions of the log format have no numeric account IDs.
     Account(&'a str),
-    /// A guest, or an account whose name no longer exists.
+    /// A guest, or an account that no longer exists.
     Other(PersonId),
 }
 
 /// All direct messages between a user and one peer.
 #[derive(Default)]
 pub(crate) struct DirectHistory<'a> {
-    /// The stored parts of the conversation, each with the peer's ID in that part.
+    /// The conversation's messages, split into parts by shard and by participant ID. Each part is paired with
+    /// the ID that the peer has in it.
     parts: Vec<(PersonId, ConversationPart<'a>)>,
 }
 
@@ -68,10 +69,11 @@ impl Replicas {
         listed
     }
 
-    /// Returns the direct conversation between `user` and `nick`, along with the peer's display nick.
+    /// Returns the direct conversation between `user` and the peer called `nick`, along with the nick to
+    /// display for that peer.
     ///
-    /// Returns `None` if the nick is not in use and `user` has no conversation with a previous owner of the
-    /// nick.
+    /// If `nick` is not in use, looks for a conversation with a previous owner of the nick. Returns `None` if
+    /// there is none.
     pub(crate) fn direct_history<'a>(
         &'a self,
         user: UserId,
@@ -97,10 +99,11 @@ impl Replicas {
         name.map(|name| (name, found)).or(by_earlier_nick)
     }
 
-    /// Returns the time of the latest direct message between two participants in any shard except `shard`.
+    /// Returns the timestamp of the latest direct message between two participants that is stored outside
+    /// `shard`, or 0 if there is none.
     ///
-    /// Only times within `MAX_TIMESTAMP_LEAD_MS` of `now_ms` count, since only those can be ahead of the clock of
-    /// `shard`. Returns 0 if there is no such message.
+    /// Ignores messages that are more than `MAX_TIMESTAMP_LEAD_MS` away from `now_ms`. Only messages within
+    /// that range can be ahead of the clock of `shard`, and so affect the order of a new message.
     pub(crate) fn latest_time_in_other_shards_ms(
         &self,
         (one, other): (PersonId, PersonId),
@@ -113,7 +116,8 @@ impl Replicas {
         times.filter(|time_ms| time_ms.abs_diff(now_ms) <= MAX_TIMESTAMP_LEAD_MS).max().unwrap_or(0)
     }
 
-    /// Returns the connected users who can read the direct messages of an account or guest.
+    /// Returns the users who can read the direct messages of `person`: all users signed in to the account, or
+    /// the guest itself.
     pub(crate) fn users_of_person(&self, person: PersonId) -> Vec<UserId> {
         match self.resolve_participant(person) {
             Participant::Account(name) => self.directory().users_of_account(name),
@@ -121,7 +125,8 @@ impl Replicas {
         }
     }
 
-    /// Returns whether `person` (a message's author or recipient) is the same account or guest as `user`.
+    /// Returns whether `person` and `user` refer to the same account, or to the same guest. `person` is the
+    /// stored ID of a message's sender or recipient.
     pub(crate) fn is_same_person(&self, user: UserId, person: PersonId) -> bool {
         self.resolve_participant(person) == self.resolve_participant(PersonId::Guest(user))
     }

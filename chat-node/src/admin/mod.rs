@@ -71,8 +71,10 @@ pub(crate) enum Routes {
     Control,
 }
 
-/// Returns a 404 response that points to the correct port if `path` belongs to another port. Returns `None`
-/// otherwise, even for an unknown path.
+/// Returns a 404 response that names the correct port if `path` is served on the node's other HTTP port.
+/// Returns `None` for all other paths, including unknown ones.
+///
+/// `routes` is the set of routes that this port serves.
 pub(crate) fn wrong_port_response(routes: Routes, path: &str) -> Option<Response<Body>> {
     let is_control_route = path.starts_with("/v1/");
     let text = match routes {
@@ -148,8 +150,8 @@ struct RejectedConnections {
 }
 
 impl RejectedConnections {
-    /// Records a rejected connection. If a warning is due, returns the number of rejections since the
-    /// previous warning.
+    /// Records a rejected connection. If it is time to log another warning, returns the number of rejections
+    /// since the previous warning.
     fn record(&mut self, now: Instant) -> Option<u64> {
         self.since_logged += 1;
         if self

@@ -460,8 +460,8 @@ impl StartupProgress {
     }
 }
 
-/// Waits until this node has been drained for removal from the Raft cluster. Never returns if `cluster` is
-/// `None`.
+/// Waits until this node is leaving the Raft cluster and is no longer a voter in any group. Never returns if
+/// `cluster` is `None`.
 async fn wait_for_removal(cluster: Option<&Control>) {
     let Some(cluster) = cluster else { return std::future::pending().await };
     while !cluster.is_drained() {
@@ -469,8 +469,8 @@ async fn wait_for_removal(cluster: Option<&Control>) {
     }
 }
 
-/// Permanently transfers leadership of this node's shards to other nodes. Does nothing if the whole room is
-/// shutting down for hibernation.
+/// Transfers the leadership of this node's Raft groups to other nodes, and stops this node from being elected
+/// again. Does nothing if all nodes are shutting down (hibernation).
 async fn prepare_shutdown(shared_state: &SharedState) {
     if let Some(cluster) = shared_state.cluster.as_ref().filter(|_| !shared_state.expects_hibernation()) {
         cluster.prepare_shutdown().await;

@@ -300,10 +300,10 @@ pub(crate) async fn raft(
     .await
 }
 
-/// Runs `open` on a new thread with a new Tokio runtime.
+/// Opens the log by running `open` on a new thread with its own Tokio runtime.
 ///
-/// The log's thread takes over that runtime afterwards, because connections are tied to the runtime that
-/// created them.
+/// The log keeps using that runtime afterwards, because connections are tied to the runtime that created
+/// them.
 async fn open_on_own_thread<F>(open: F) -> Result<OpenLog, NodeError>
 where
     F: FnOnce(runtime::Runtime) -> Result<OpenLog, NodeError> + Send + 'static,

@@ -66,14 +66,15 @@ const LOAD_REPORTING_DELAY_MS: u64 = 20_000;
 
 const WAKER_TOKEN: Token = Token(usize::MAX);
 const MAX_EVENTS_PER_ITERATION: usize = 1024;
-/// Maximum number of log deliveries processed per event loop iteration, so that sockets are not starved.
+/// Maximum number of messages from the log that one event loop iteration processes, so that sockets are not
+/// starved.
 const MAX_DELIVERIES_PER_ITERATION: usize = 256;
-/// Time after which an event loop iteration stops processing log deliveries.
+/// Maximum time that one event loop iteration spends processing messages from the log.
 const DELIVERY_TIME_BUDGET: Duration = Duration::from_millis(20);
-/// Time budget per event loop iteration for registering new clients. Replaying missed messages has a separate
-/// budget of the same size.
+/// Maximum time that one event loop iteration spends on registering new clients, and separately on replaying
+/// missed messages.
 ///
-/// Both tasks add latency for clients that are already connected.
+/// Both tasks are limited because they add latency for clients that are already connected.
 const LOW_PRIORITY_TIME_BUDGET: Duration = Duration::from_millis(5);
 const TICK_MS: u64 = 100;
 /// Delay before retrying an append that the log rejected as overloaded.
@@ -144,8 +145,8 @@ pub(crate) struct WorkerThread {
     ready_to_write: Vec<ConnectionId>,
     /// Connections that are closing. Each is dropped at its deadline at the latest.
     closing: Vec<ConnectionId>,
-    /// Requests to retry because the log was overloaded, in order per shard. Reading from clients is paused
-    /// until the log accepts them.
+    /// Requests that the log rejected because it was overloaded, queued per shard for a retry. Reading from
+    /// clients is paused until the log accepts them.
     unsent_requests: BTreeMap<ShardId, Vec<Request>>,
     /// Connections whose reads are paused until the log accepts the unsent requests.
     stalled: Vec<ConnectionId>,
@@ -156,10 +157,11 @@ pub(crate) struct WorkerThread {
     delivery_rate: RateMeter,
     cpu: RateMeter,
     loop_lag: LoopLagMeter,
-    /// Whether the last iteration stopped processing log deliveries at its limit, so that more may be
-    /// pending.
+    /// Whether more messages from the log may be waiting, because the last event loop iteration reached its
+    /// count or time limit.
     has_pending_deliveries: bool,
-    /// Whether the next batch of log entries was discovered by a fallback timer instead of a notification.
+    /// Whether the next batch of log entries was found by periodic polling, because no notification arrived.
+    /// Used to count late deliveries.
     is_next_batch_late: bool,
     /// Whether any clients are still waiting for a replay of the messages that they missed.
     has_pending_replays: bool,
@@ -470,7 +472,8 @@ impl WorkerThread {
         move |shard| shard.0 % workers == number
     }
 
-    /// Drops stored messages from memory, and starts the next snapshot if one is due.
+    /// Frees the in-memory messages that a snapshot has already saved, and starts the next snapshot if one is
+    /// due.
     fn trim_and_snapshot(&mut self, now: Now) -> Result<(), WorkerError> {
         // Check for a running snapshot before trimming. If it finished after the trim, the tails would still
         // be large and would trigger another snapshot.

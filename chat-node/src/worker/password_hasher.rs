@@ -13,8 +13,8 @@ use crate::worker::{pool::WorkerCommand, waker::WorkerWaker};
 
 /// Number of PBKDF2 iterations for a new password. Hashing takes about 20 ms on a server core.
 ///
-/// After a restart, all clients that cannot resume their session sign in again. Ten times as many iterations
-/// would keep them waiting for minutes.
+/// The count is limited by restarts, after which all clients that cannot resume their session sign in at
+/// once. With ten times as many iterations, they would wait for minutes.
 pub(crate) const PBKDF2_ITERATIONS: u32 = 100_000;
 
 /// A handle for sending a job's result back to the worker that submitted the job.

@@ -12,11 +12,11 @@ use crate::{
     },
 };
 
-/// A state change in a shard, produced by applying a proposal.
+/// A state change in a shard, produced by applying a proposal from the log.
 ///
-/// Events are retained for clients that resume, so they include the actor's `nick!user@host` prefix at the
-/// time of the event. Lines for connected clients take the prefix from the receiver's replica of the
-/// directory instead.
+/// Events are retained so that they can be replayed to clients that resume a session. They therefore include
+/// the acting user's `nick!user@host` at the time of the event. Live delivery looks up the user's current
+/// `nick!user@host` instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
     /// Sequence number of the event within its shard. Starts at 1 and has no gaps.
@@ -24,10 +24,11 @@ pub struct Event {
     /// Time of the event, in Unix milliseconds. It does not decrease within a shard, except when a clock jump
     /// is corrected.
     ///
-    /// A message may be up to [`MAX_TIMESTAMP_LEAD_MS`](crate::channels::MAX_TIMESTAMP_LEAD_MS) ahead of the
-    /// log time, so that timestamps are unique within its conversation.
+    /// Chat messages need unique timestamps within their conversation. A message's time may therefore be up
+    /// to [`MAX_TIMESTAMP_LEAD_MS`](crate::channels::MAX_TIMESTAMP_LEAD_MS) ahead of the shard's clock.
     pub time_ms: u64,
-    /// Position in the directory shard up to which events must be delivered before this event.
+    /// The position in the directory shard (which stores users and accounts) that this event depends on. That
+    /// shard's events up to this position must be delivered first.
     pub directory_position: Position,
     /// The user who caused the event, or `None` if a background job caused it.
     pub actor: Option<UserId>,
@@ -101,8 +102,8 @@ pub enum EventKind {
         user: UserId,
         session: SessionId,
     },
-    /// The user's last session was closed. The nick stays reserved until all shards in `reach` have removed
-    /// the user.
+    /// A user's last session was closed, so the user is quitting. `reach` lists the shards that must remove
+    /// the user. The nick stays reserved until all of them have done so.
     Closing {
         user: UserId,
         sessions: Vec<SessionId>,
@@ -110,10 +111,10 @@ pub enum EventKind {
         reason: String,
         reach: Vec<ShardId>,
     },
-    /// The nick of a departed user was released. Clients see this event as the user's QUIT.
+    /// The nick of a user who has quit became available again. Clients see this event as the user's QUIT.
     ///
-    /// It is delivered only after the shard events listed in `forgotten`, which removed the user from its
-    /// channels.
+    /// `forgotten` lists the events that removed the user from the channels of each shard. This event is
+    /// delivered only after them.
     NickReleased {
         user: UserId,
         prefix: Arc<str>,
@@ -176,7 +177,7 @@ pub enum EventKind {
         number: u64,
         session: SessionId,
     },
-    /// The shard removed a departed user from its state, including from the listed channels.
+    /// A user who has quit was removed from this shard, including from the listed channels.
     Forgotten {
         user: UserId,
         channels: Vec<ChannelId>,
@@ -195,13 +196,13 @@ pub enum EventKind {
     ToleranceChanged {
         node_failures: u16,
     },
-    /// An additional session was opened for an existing signed-in user.
+    /// A user who is already in the room and signed in to an account opened another session.
     SessionOpened {
         user: UserId,
         session: SessionId,
         request: u64,
-        /// Time since which the user had been without a session, or `None` if the user already had a session.
-        /// It is 0 if the user was a mailbox, the placeholder for an offline account.
+        /// Time at which the user's last session ended, or `None` if the user already had a session. It is 0
+        /// if the user was only a placeholder that received messages for an offline account.
         absent_since_ms: Option<u64>,
     },
     /// The user signed in to an account, or was signed out if `account` is `None`.
@@ -244,17 +245,18 @@ pub enum EventKind {
         account: String,
         signs_in: bool,
     },
-    /// Messages of deleted accounts were erased.
+    /// The messages of deleted accounts were erased.
     ///
-    /// In a channel shard, the event covers that shard. In the directory, it confirms that all shards are
-    /// done. Replay buffers also use it as the placeholder for an erased message.
+    /// A channel shard emits this event after erasing its own messages. The directory shard (which stores
+    /// users and accounts) emits it once all channel shards are done. The event also replaces an erased
+    /// message in the buffers from which missed events are replayed.
     Erased,
     /// A server operator sent an announcement to all connected users.
     Announced {
         prefix: Arc<str>,
         text: String,
     },
-    /// A device token was added to or removed from an account.
+    /// A token that keeps a device signed in was added to or removed from an account.
     DevicesChanged,
     /// The owner of an account signed out on all devices, which closed the listed sessions.
     SignedOut {
@@ -268,26 +270,27 @@ pub enum EventKind {
         account: String,
         request: u64,
     },
-    /// New claims from the identity provider about an account's owner were recorded.
+    /// The identity provider's latest claims about a user were stored for that user's account.
     Attested,
-    /// A managed account was locked because administrators removed it from the configuration. The listed
-    /// sessions were closed.
+    /// An account that was defined in the configuration has been removed from it, and is now locked. The
+    /// listed sessions were closed.
     AccountLocked {
         account: String,
         sessions: Vec<SessionId>,
     },
 
     // Every shard.
-    /// The grace period changed, or a pending deletion was carried out. Clients are not notified.
+    /// The grace period before removed data is deleted has changed, or a scheduled deletion was carried out.
+    /// Clients are not notified.
     DeletionsChanged,
-    /// The state changed in a way that other clients are not notified of.
+    /// A generic event for a state change that other clients are not notified of.
     Noted,
 
     // Channel shards.
-    /// An account's messages were erased from the listed channels and from its direct conversations.
+    /// An account's messages were erased from `channels` and from its direct conversations.
     ///
-    /// `readers` lists the other party of each direct conversation, with the nick under which that party knew
-    /// the account.
+    /// `readers` has one entry per direct conversation: the other participant, and the nick by which that
+    /// participant knew the account.
     MessagesErased {
         channels: Vec<ChannelId>,
         readers: Vec<(PersonId, Arc<str>)>,

@@ -14,7 +14,10 @@ use crate::{
 /// Maximum size of a stored reaction in bytes, measured as it is sent on the wire.
 pub const MAX_REACTION_BYTES: usize = 128;
 
-/// The content of a chat message. Only `text` can differ between the proposal and the resulting event.
+/// The content of a chat message.
+///
+/// The same type is used in the log entry and in the event that results from applying it. Only `text` can
+/// differ between the two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub kind: MessageKind,
@@ -24,16 +27,18 @@ pub struct Message {
     pub to_nick: String,
     /// The message text. It is empty for a TAGMSG, and contains the reason for a REDACT.
     ///
-    /// A proposal contains the text as the client sent it. In an event, the text is truncated so that the
-    /// line fits for every recipient, unless it is [multiline](chat_protocol::multiline).
+    /// The log stores the text as the client sent it. When the entry is applied, the text is truncated so
+    /// that the IRC line fits the length limit for every recipient. [Multiline](chat_protocol::multiline)
+    /// messages are not truncated.
     pub text: String,
     /// Client-only tags in wire format, for example `+typing=active;+draft/reply=…`.
     ///
-    /// For a REDACT, this contains the chat node's description of the deleted message instead.
+    /// For a REDACT, this field instead identifies the deleted message, and is written by the server.
     pub tags: String,
     /// Value of the `chatroom.dev/id` tag, which the client sets so that retries can be deduplicated.
     pub id: Option<u64>,
-    /// The accounts of the sender and recipient. `None` below feature level [`AccountNumber::SINCE`].
+    /// The accounts of the sender and recipient. `None` in log format versions before
+    /// [`AccountNumber::SINCE`].
     pub attribution: Option<Attribution>,
 }
 
@@ -43,14 +48,18 @@ pub struct Attribution {
     pub author: Option<NamedAccount>,
     pub is_bot: bool,
     pub recipient: Option<AccountNumber>,
-    /// Timestamp of a recent message of the same conversation in another shard, or 0 if there is none. This
-    /// message gets a later timestamp, which keeps the conversation in order.
+    /// Timestamp of the conversation's previous message if that message is recent and stored in another
+    /// shard, or 0 otherwise.
+    ///
+    /// This message is given a later timestamp, so that the conversation stays in order across shards.
     pub previous_message_ms: u64,
 }
 
 impl Message {
-    /// Lowest feature level that supports multiline messages, stored reactions and redactions. These messages
-    /// always have an [`Attribution`].
+    /// Lowest feature level (log format version) that supports multiline messages, stored reactions and
+    /// redactions.
+    ///
+    /// Messages of these kinds always have an [`Attribution`].
     pub const RICH_MESSAGES_SINCE: FeatureLevel = FeatureLevel(5);
 
     /// Returns whether this is a CTCP request or reply. `ACTION` (`/me`) does not count, although it has the
@@ -70,8 +79,8 @@ impl Message {
         self.attribution.is_some() && is_multiline(&self.text)
     }
 
-    /// Returns whether the message is worth storing after delivery. A TAGMSG qualifies only if it is a
-    /// reaction.
+    /// Returns whether the message should be kept after delivery. This is true for all messages except a
+    /// TAGMSG that is not a reaction.
     pub fn is_persistent(&self) -> bool {
         self.kind != MessageKind::Tagmsg
             || (self.attribution.is_some()
@@ -111,10 +120,10 @@ impl MessageKind {
     }
 }
 
-/// The last field of an encoded message.
+/// The last field of a serialized [`Message`], which holds its optional ID and attribution.
 ///
-/// The first format ended with an `Option<u64>` ID. The first two variants have the same encoding, so old
-/// messages still decode.
+/// In the original format, this field was an `Option<u64>` with the ID. The first two variants serialize
+/// exactly like `None` and `Some`, so old messages can still be decoded.
 #[derive(Serialize, Deserialize)]
 enum Trailer<A> {
     Empty,

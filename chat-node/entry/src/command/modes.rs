@@ -25,7 +25,7 @@ impl MemberRank {
     /// All ranks, from highest to lowest.
     pub const ALL: [Self; 5] = [Self::Founder, Self::Admin, Self::Operator, Self::HalfOperator, Self::Voice];
 
-    /// Returns the lowest feature level that supports this rank.
+    /// Returns the lowest feature level (log format version) that supports this rank.
     pub fn min_feature_level(self) -> FeatureLevel {
         match self {
             Self::Voice | Self::Operator => FeatureLevel::FIRST,
@@ -102,7 +102,7 @@ pub struct FloodLimit {
 }
 
 impl FloodLimit {
-    /// Lowest feature level that supports flood limits.
+    /// Lowest feature level (log format version) that supports flood limits.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 }
 
@@ -133,7 +133,7 @@ pub enum ChannelFlag {
 }
 
 impl ChannelFlag {
-    /// Returns the lowest feature level that supports this flag.
+    /// Returns the lowest feature level (log format version) that supports this flag.
     pub const fn min_feature_level(self) -> FeatureLevel {
         match self {
             Self::InviteOnly | Self::Moderated | Self::NoExternal | Self::Secret | Self::OpTopic => {

@@ -9,32 +9,34 @@ use crate::{
     ids::{FeatureLevel, UserId},
 };
 
-/// SHA-256 hash of a claim about a user, such as "is in the group staff". Sign-in rules list the facts that
-/// they require.
+/// SHA-256 hash of one claim that the identity provider makes about a user, such as "is in the group staff".
+/// Sign-in rules are checked by comparing these hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fact(pub [u8; 32]);
 
-/// The hashed claims (facts) from one token of the identity provider.
+/// The claims that one identity provider token makes about a user, each stored as a hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attestation {
     pub facts: BTreeSet<Fact>,
-    /// Time at which the token was issued, in Unix seconds. It prevents an older token from restoring facts
-    /// that a newer token no longer has.
+    /// Time at which the token was issued, in Unix seconds. Used to ignore older tokens, which could
+    /// otherwise restore claims that the user has since lost.
     pub issued_at_s: u64,
 }
 
 impl Attestation {
-    /// Lowest feature level that supports attestations and the other types in this module.
+    /// Lowest feature level (log format version) that supports storing an identity provider's claims. It
+    /// applies to all types in this module.
     pub const SINCE: FeatureLevel = FeatureLevel(5);
 }
 
 /// A user who has presented a valid token from the identity provider.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AttestedUser {
-    /// The identity by which the account is looked up, as in
+    /// Hash of the token's issuer and subject. It is used to look up the user's account, as in
     /// [`SignInProof::Identity`](super::SignInProof::Identity).
     pub identity: IdentityHash,
-    /// Other identities of the same user. Each is linked to the account, unless it is already linked to one.
+    /// Additional identifiers that the provider has for this user. Signing in links each alias to the user's
+    /// account, unless the alias already belongs to an account.
     pub aliases: Vec<IdentityHash>,
     pub name_source: NameSource,
     pub attestation: Attestation,
@@ -44,18 +46,18 @@ pub struct AttestedUser {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NameSource {
     Username,
-    /// The local part of an email address. It is not unique, because anyone can get the same local part in
-    /// another domain.
+    /// The name is the part of the user's email address before the `@`. It is not unique, because anyone can
+    /// get the same name in another domain.
     EmailAddress,
-    /// A link configured by an administrator. It assigns the account to the user even if the account belongs
-    /// to another identity.
+    /// An administrator has assigned the account to this user in the configuration. The assignment applies
+    /// even if the account currently belongs to another user of the provider.
     Link,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ProviderCommand {
-    /// Records the claims of a user whose sign-in was rejected, which revokes the permissions granted by
-    /// earlier tokens.
+    /// Records the identity provider's latest claims about a user whose sign-in was rejected. They replace
+    /// the claims of earlier tokens, so the user loses the permissions that those tokens granted.
     Attest { identity: IdentityHash, attestation: Attestation },
     /// Makes the requesting user a server operator, based on the identity provider's claims for `account`.
     GrantServerOperator { account: String },

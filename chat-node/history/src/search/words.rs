@@ -150,8 +150,8 @@ impl<'a> Pattern<'a> {
         Self { phrases, from: request.from.as_deref(), text_buffer: String::new() }
     }
 
-    /// Returns the term prefixes to look up in the word index. Every matching message has a term for each
-    /// prefix.
+    /// Returns the prefixes to look up in the search index. A message can only match if each prefix starts
+    /// one of its indexed terms.
     ///
     /// The longest prefixes come first, because they are likely to be the most selective.
     pub(super) fn prefixes(&self) -> Vec<String> {
@@ -193,8 +193,8 @@ fn contains_phrase(text: &str, phrase: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Returns whether `phrase` matches `text`. For a match, also asserts that an index lookup would find the
-    /// text.
+    /// Returns whether `text` contains `phrase`. If it does, also asserts that the search index would return
+    /// `text` for this phrase.
     fn is_found(text: &str, phrase: &str) -> bool {
         let (mut folded, mut wanted) = (String::new(), String::new());
         normalize(text, &mut folded);

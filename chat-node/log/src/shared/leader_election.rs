@@ -19,8 +19,8 @@ pub struct LeaderElection {
 /// The changes that a heartbeat asks the store to make, in addition to incrementing the sender's counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatRequest {
-    /// The leader that this node wants to replace, or `None` to leave the leader unchanged. An empty string
-    /// claims the leadership when there is no leader.
+    /// The current leader's ID if this node wants to replace that leader, or `None` to leave the leader
+    /// unchanged. The ID is an empty string if there is currently no leader.
     pub take_over_from: Option<String>,
     /// Dead nodes whose heartbeat counters the store should remove.
     pub expired_peers: Vec<Incarnation>,

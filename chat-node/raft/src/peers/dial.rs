@@ -27,8 +27,10 @@ use super::{
 const MAX_RESOLVED_ADDRESSES: usize = 16;
 /// Maximum time to wait for "connection refused" when probing whether a peer's process has exited.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
-/// Initial delay between probes of whether a peer's process has exited. A dying process closes its sockets
-/// one by one, so it may briefly still accept connections.
+/// Initial delay between the connection attempts that check whether a peer's process has exited.
+///
+/// Several attempts are needed because an exiting process closes its sockets one by one, and may briefly
+/// still accept connections.
 const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(1);
 
 /// Opens connections to other nodes, using this node's identity, TLS configuration and timeouts.
@@ -39,9 +41,11 @@ pub(super) struct Dialer {
     pub(super) tls: Option<Tls>,
     pub(super) options: Arc<PeerOptions>,
     pub(super) cluster: watch::Receiver<Option<u64>>,
-    /// The error message that is set when a peer reports that a newer cluster replaced this node's cluster.
+    /// The error message to report if a newer Raft cluster has replaced this node's cluster. It is set when a
+    /// peer first reports the replacement.
     pub(super) superseded_reason: Arc<OnceLock<String>>,
-    /// The members that have reported that their cluster replaced this node's cluster.
+    /// The peers that reported belonging to a newer Raft cluster, which replaced this node's cluster in a
+    /// recovery from quorum loss.
     pub(super) superseded_by: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
@@ -130,7 +134,10 @@ impl Dialer {
         in_time.unwrap_or_else(|_| Err(CallError::Unreachable("timed out while connecting".into())))
     }
 
-    /// Records the peer and the `rejection` message if the peer's cluster has replaced this node's cluster.
+    /// Checks whether the peer belongs to a newer Raft cluster that has replaced this node's cluster. If so,
+    /// records the peer's ID and the `rejection` message.
+    ///
+    /// `ours` and `theirs` are the handshake messages of this node and the peer.
     pub(super) fn record_if_superseded(&self, ours: &Hello, theirs: &Hello, rejection: &str) {
         if ours.is_superseded_by(theirs) {
             self.superseded_reason.get_or_init(|| rejection.to_owned());

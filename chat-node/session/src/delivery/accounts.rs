@@ -24,8 +24,8 @@ const ALWAYS_ON_NOTICE: &str =
 const ALWAYS_ON_DISABLED_NOTICE: &str = "From now on, you leave your channels when you disconnect.";
 
 impl Worker {
-    /// Notifies the affected clients of an account event. `is_from_this_node` is whether this node submitted
-    /// the proposal.
+    /// Notifies the affected clients of an account event, such as a sign-in. `is_from_this_node` is true if
+    /// this node submitted the `proposal` that caused the event.
     pub(super) fn handle_account_event(
         &mut self,
         shard: ShardId,
@@ -110,10 +110,10 @@ impl Worker {
         }
     }
 
-    /// Closes this worker's connections of `account` if the account is locked.
+    /// Closes this worker's connections that are signed in to `account`, if the account is locked.
     ///
-    /// This is needed at feature levels without a grace period, where locking removes only the credentials
-    /// and keeps the sessions.
+    /// This is needed for older log format versions, which have no deletion grace period. In those versions,
+    /// locking an account only removes its credentials and leaves its sessions open.
     fn disconnect_if_locked(&mut self, account: &str) {
         if !self.replicas.directory().is_locked(account) {
             return;

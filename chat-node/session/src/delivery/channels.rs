@@ -110,9 +110,10 @@ impl Worker {
         }
     }
 
-    /// Returns the current `nick!user@host` of the event's actor, or `stored` if the actor is gone.
+    /// Returns the current `nick!user@host` of the user who caused `event`, or `fallback` if that user no
+    /// longer exists.
     ///
-    /// A user who is quitting keeps its last prefix.
+    /// A user who is in the process of quitting still has a prefix.
     fn current_prefix(&self, event: &Event, stored: &Arc<str>) -> Arc<str> {
         let current = event.actor.and_then(|actor| self.replicas.directory().prefix(actor));
         Arc::clone(current.unwrap_or(stored))
@@ -202,9 +203,10 @@ impl Worker {
         }
     }
 
-    /// Returns the connections of all users of a direct message's sender and recipient accounts.
+    /// Returns all connections of the sender and recipient accounts of the direct message in `event`.
     ///
-    /// Any of these users may have read the message from history.
+    /// Used to deliver a redaction, since any of these clients may have read the original message from
+    /// history.
     fn direct_message_readers(&self, event: &Event) -> Vec<ConnectionId> {
         let EventKind::Message { target: Target::User { .. }, message, .. } = &event.kind else {
             return Vec::new();
@@ -225,9 +227,10 @@ impl Worker {
         member.is_some_and(|member| member.is_at_least(Some(rank)))
     }
 
-    /// Unsubscribes a quitting user from `channels`, and records which members must receive its QUIT.
+    /// Unsubscribes a quitting user from `channels`, and records which channel members must receive the
+    /// user's QUIT.
     ///
-    /// The QUIT is sent once the directory shard releases the nick.
+    /// The QUIT is sent later, when the user's nick is released.
     fn on_user_forgotten(&mut self, user: UserId, channels: &[ChannelId]) {
         let mut watchers = Vec::new();
         for channel in channels {

@@ -116,8 +116,8 @@ impl Worker {
         Some(Requester { id, pending: connection.pending.remove(at) })
     }
 
-    /// Records that one request of a labelled command has finished. Ends the labelled response after the last
-    /// one.
+    /// Records that one of the requests started by an IRC command has finished. After the last request,
+    /// completes the command's IRCv3 `labeled-response`.
     pub(crate) fn complete_label(&mut self, id: ConnectionId, label: u32) {
         let Some(connection) = self.connections.find_mut(id) else { return };
         let mut lines = Vec::new();
@@ -127,7 +127,8 @@ impl Worker {
         }
     }
 
-    /// Finishes a pending command after its reply was sent, and lets the connection's queued lines run.
+    /// Marks a client's pending command as finished after its reply was sent, and resumes processing the
+    /// client's queued input.
     pub(crate) fn complete_request(&mut self, requester: Requester) {
         let Requester { id, pending } = requester;
         let label = pending.as_ref().and_then(|pending| pending.label);

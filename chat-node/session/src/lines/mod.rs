@@ -22,7 +22,8 @@ use chat_state::{
 
 use crate::lines::{encode::LineFormat, label::LabelTag, redaction::Redaction};
 
-/// Message tag with an additional msgid that the client should treat as seen once it receives the line.
+/// Message tag that advances the client's resume position. Its value is the msgid of another event, which the
+/// client should treat as already received.
 const SEEN_TAG: &str = "chatroom.dev/seen";
 
 /// Message tag on a search result that identifies its direct conversation by the other user's nick.
@@ -56,8 +57,8 @@ struct TagContext<'a> {
 }
 
 impl TagContext<'_> {
-    /// Starts a line with the tags that every line of an event carries: `tag` (if given), `time` and
-    /// `account`.
+    /// Starts a line with the message tags that all lines of an event share: `time`, `account`, and
+    /// `label_tag` if it is given.
     fn begin_with_common_tags<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
         let mut line = LineWriter::begin(out);
         if let Some(tag) = tag {
@@ -94,8 +95,8 @@ pub(crate) enum Body<'a> {
         prefix: &'a str,
         text: &'a str,
     },
-    /// A JOIN. `seen` is a msgid of the directory shard that the client should also treat as seen
-    /// ([`SEEN_TAG`]).
+    /// A JOIN line. If `seen` is set, it is sent in [`SEEN_TAG`] so that the client is not replayed earlier
+    /// nick changes when it resumes.
     Join {
         prefix: &'a str,
         name: &'a str,
@@ -273,8 +274,8 @@ impl<'a> Body<'a> {
         self
     }
 
-    /// Sets the additional msgid that a JOIN line reports in [`SEEN_TAG`]. Other lines are returned
-    /// unchanged.
+    /// Sets the msgid that a JOIN line sends in [`SEEN_TAG`] to advance the client's resume position. Other
+    /// lines are returned unchanged.
     pub(crate) fn with_seen(mut self, msgid: Option<MsgId>) -> Self {
         if let Self::Join { seen, .. } = &mut self {
             *seen = msgid;
@@ -294,8 +295,8 @@ impl<'a> Body<'a> {
     }
 }
 
-/// Returns the line for a past event, for replay to a resumed session. Returns `None` if the event has no
-/// line.
+/// Converts a past event into the IRC line that is replayed to a resumed session. Returns `None` if the event
+/// is not shown to clients as a line.
 ///
 /// The line uses the names that were current at the time of the event.
 pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Option<Body<'a>> {

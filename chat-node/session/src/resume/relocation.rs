@@ -16,9 +16,10 @@ use crate::{
 /// Maximum random reconnect delay in seconds. It spreads the reconnects when many clients are
 /// drained at a time.
 const MAX_RECONNECT_JITTER_S: u32 = 5;
-/// Reconnect rate per worker that other nodes can absorb without jitter.
+/// Number of reconnects per second from one worker that the other nodes can handle without a random delay
+/// (jitter).
 ///
-/// The maximum jitter is the drain rate divided by this value, in seconds.
+/// For a faster drain, the maximum jitter in seconds is the drain rate divided by this value.
 const JITTER_FREE_RECONNECTS_PER_SECOND: u32 = 200;
 
 impl Worker {
@@ -31,22 +32,24 @@ impl Worker {
         self.drain_clients(now);
     }
 
-    /// Marks the whole room as shutting down. The next drain then tells clients that there is no other node
-    /// to reconnect to.
+    /// Records that all of the room's nodes are shutting down (hibernation). The next drain then tells
+    /// clients that there is no other node to reconnect to.
     pub fn set_hibernating(&mut self) {
         self.resumes.relocation.is_hibernating = true;
     }
 
-    /// Cancels a rebalance started by [`Self::move_clients`]. Used during a surge of new connections, which
-    /// moved clients would add to.
+    /// Cancels a rebalance started by [`Self::move_clients`].
+    ///
+    /// Called during a surge of new connections, because moving clients would make the surge worse.
     pub fn cancel_rebalance(&mut self) {
         self.resumes.relocation.rebalance = None;
     }
 
     /// Advances a drain or rebalance by disconnecting as many clients as the rate limit allows.
     ///
-    /// Each tick scans a part of the connections. `movable` is the number of movable clients in this part,
-    /// and `is_scan_complete` is set for the last part.
+    /// Also updates the count of clients that can move to another node. The caller scans one slice of the
+    /// connections per tick, and passes the count for that slice as `movable_count`. `is_scan_complete` is
+    /// set for the last slice.
     pub(crate) fn tick_relocation(&mut self, movable: usize, is_scan_complete: bool, now: Now) {
         self.resumes.relocation.count_movable(movable, is_scan_complete);
         self.drain_clients(now);
@@ -74,12 +77,12 @@ impl Worker {
         }
     }
 
-    /// Starts moving clients to other nodes, at a rate of `per_second`, until at most `keep` movable clients
-    /// remain.
+    /// Starts a rebalance, which moves clients to other nodes at a rate of `per_second`. It replaces any
+    /// rebalance in progress.
     ///
-    /// Only clients that can resume their session are moved, because they lose no messages. The oldest
-    /// connections go first, so that no client is moved twice in a row. This call replaces any rebalance in
-    /// progress.
+    /// Only clients that can resume their session are moved, because they lose no messages. At most `keep` of
+    /// these clients remain. The oldest connections are moved first, so that no client is moved twice in a
+    /// row.
     pub fn move_clients(&mut self, keep: usize, per_second: u32, now: Now) {
         self.now = now;
         if self.resumes.is_draining() {
@@ -122,8 +125,8 @@ impl Worker {
 
     /// Closes a connection so that the client reconnects to another node.
     ///
-    /// A client that can resume its session is first told to reconnect after `delay_secs`. The server imposes
-    /// no other delay on its return.
+    /// If the client can resume its session, it is first sent a `RECONNECT` with a delay of `delay_secs`
+    /// seconds. The server imposes no other delay.
     fn close_for_reconnect(&mut self, id: ConnectionId, delay_secs: u32, reason: CloseReason) {
         self.connections.get_mut(id).is_drained = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 /// Length of the rate limit window. A counter resets this long after its first attempt.
 const WINDOW_MS: u64 = 300_000;
-/// Number of counters at which expired counters are removed.
+/// Number of stored counters that triggers the removal of expired counters.
 const COUNTER_CLEANUP_THRESHOLD: usize = 10_000;
 
 /// Per-worker rate limiter for failed sign-ins and account registrations.
@@ -61,8 +61,8 @@ impl SignInLimits {
 
     /// Records a failed sign-in from `host` to `account`.
     ///
-    /// `is_shared` marks the shared guest account. Its per-account counter is skipped, so that a few clients
-    /// cannot lock out all guests.
+    /// If `is_shared_account` is set, `account` is the account that all guests share. Its per-account counter
+    /// is then not incremented, so that a few clients cannot lock out all guests.
     pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
         if self.counters.len() >= COUNTER_CLEANUP_THRESHOLD {
             self.counters.retain(|_, failures| failures.is_current(now_ms));

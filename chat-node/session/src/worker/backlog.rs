@@ -13,8 +13,8 @@ use contract::status::OUT_OF_MEMORY_REASON;
 
 use crate::worker::Worker;
 
-/// How long senders are delayed by a shard's backlog before their messages are rejected. A snapshot takes
-/// less time, even under load.
+/// Maximum time for which a shard delays new messages before it starts to reject them. It is longer than a
+/// snapshot takes, even under load.
 const MAX_WAIT_MS: u64 = 5_000;
 
 const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
@@ -24,7 +24,7 @@ const CANNOT_STORE: &str = "this node cannot store history fast enough, or not a
 pub enum MemoryPressure {
     #[default]
     Low,
-    /// Memory is low. The node accepts no new connections and disconnects slow readers.
+    /// Little memory is left. The node accepts no new connections and disconnects slow readers.
     High,
     /// Memory is nearly exhausted. New messages are delayed, and eventually rejected.
     Critical,
@@ -39,14 +39,15 @@ pub(crate) struct Backlog {
 }
 
 impl Worker {
-    /// Sets the maximum size of a shard's tail (messages held only in memory). At this size, new messages are
-    /// delayed.
+    /// Sets the maximum size of the messages that a shard holds only in memory. At this size, new messages
+    /// are delayed until a snapshot has saved the existing ones.
     pub fn set_max_tail_bytes(&mut self, bytes: u64) {
         self.backlog.limit_bytes = Some(bytes);
     }
 
-    /// Frees a shard's in-memory messages up to `through`, after a durable snapshot has stored them in
-    /// history segments.
+    /// Frees a shard's in-memory messages up to position `through`, after a durable snapshot has saved them.
+    ///
+    /// `lineage` is the generation of the log from which the snapshot was taken.
     pub fn on_history_stored(&mut self, shard: ShardId, lineage: Lineage, through: Position) {
         // A snapshot from a diverged lineage of the log does not contain this replica's messages.
         if matches!(self.replicas.position_status(shard, lineage, through), PositionStatus::Current(_)) {
@@ -83,7 +84,8 @@ impl Worker {
         self.backlog.waiting_since_ms.keys().find_map(|shard| self.shard_overload_reason(*shard))
     }
 
-    /// Returns the error message if `shard` is rejecting messages because its backlog has lasted too long.
+    /// Returns the error message for senders if `shard` is rejecting messages. A shard starts to reject
+    /// messages after it has delayed them for [`MAX_BACKLOG_WAIT_MS`].
     pub(crate) fn shard_overload_reason(&self, shard: ShardId) -> Option<&'static str> {
         let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
         (self.now.monotonic_ms >= since_ms + MAX_WAIT_MS)
@@ -94,8 +96,8 @@ impl Worker {
         (self.backlog.pressure == MemoryPressure::Critical).then_some(OUT_OF_MEMORY_REASON)
     }
 
-    /// Returns whether new messages to `shard` must be delayed, because memory is exhausted or a snapshot is
-    /// overdue.
+    /// Returns whether new messages to `shard` must be delayed. This is the case if the node is out of
+    /// memory, or if too many of the shard's messages are waiting to be saved by a snapshot.
     pub(crate) fn has_backlog(&self, shard: ShardId) -> bool {
         let is_full = |limit| self.replicas.shard(shard).tail_bytes_since_upgrade() >= limit;
         self.out_of_memory_reason().is_some() || self.backlog.limit_bytes.is_some_and(is_full)

@@ -32,8 +32,8 @@ pub(super) fn split_tokens(tokens: &str) -> (&str, Option<&str>) {
     tokens.split_once(SEPARATOR).map_or((tokens, None), |(id, access)| (id, Some(access)))
 }
 
-/// Fetches the user's claims from the UserInfo endpoint and merges them into `claims`. An error is a message
-/// for the client.
+/// Fetches the user's claims from the OIDC UserInfo endpoint and merges them into `claims`. On failure,
+/// returns an error message for the client.
 pub(super) fn fetch_and_merge(
     claims: &mut Claims,
     provider: &ProviderMetadata,

@@ -17,7 +17,8 @@ use crate::{
 /// Maximum number of server bans.
 const MAX_BANS: usize = 10_000;
 
-/// The server bans, keyed by case-folded mask. Stored from the feature level that introduced accounts.
+/// The server-wide bans, keyed by case-folded mask. They are stored only in log format versions that support
+/// accounts.
 pub type ServerBans = BTreeMap<String, Arc<ServerBan>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +59,9 @@ impl Directory {
         }
     }
 
-    /// Returns a server ban that matches a client with this nick and address, regardless of its user name.
-    /// Used before the client has a user.
+    /// Returns a server ban that matches `nick` and `address`, regardless of the user name.
+    ///
+    /// Used for clients that have not completed IRC connection registration yet.
     pub fn find_ban_for_client(&self, nick: &str, address: &str) -> Option<&ServerBan> {
         let shown = self.host_key().map(|key| self.hidden_hosts.hidden_host_for(address, key));
         let prefixes = [address, shown.as_deref().unwrap_or(address)].map(|host| format!("{nick}!*@{host}"));

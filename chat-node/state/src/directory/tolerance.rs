@@ -17,13 +17,13 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tolerance {
     pub revision: u64,
-    /// The node that proposed this value.
+    /// The run of the node process that proposed this value. A process that started later compares greater.
     pub proposed_by: Incarnation,
     pub node_failures: u16,
 }
 
 impl Tolerance {
-    /// The lowest feature level that supports setting the failure tolerance.
+    /// Lowest feature level (log format version) that supports setting the failure tolerance.
     pub const SINCE: FeatureLevel = FeatureLevel(3);
 
     /// Returns whether this value takes precedence over `current`.

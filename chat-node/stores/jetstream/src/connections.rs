@@ -103,11 +103,11 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct VerifiedConnection {
     pub(crate) connection: Arc<Connection>,
-    /// Identifies the server process that led the stream at the time of the verification.
+    /// Identifies the NATS server process that was the stream's leader when the stream was verified.
     pub(crate) leader_term: String,
     pub(crate) lineage: Lineage,
-    /// The connection's invalidation count when the verification started. The verification is stale once the
-    /// count changes.
+    /// The value of [`Connection::invalidation_count`] when the verification started. If that counter has
+    /// changed since, the stream must be verified again.
     pub(crate) invalidation_count: u64,
 }
 
@@ -146,7 +146,8 @@ impl Connections {
 
     /// Connects if necessary, then validates the server and the stream.
     ///
-    /// Returns the connection, its invalidation count from before the validation, and the stream.
+    /// Returns the connection, the value of [`Connection::invalidation_count`] before the validation, and the
+    /// stream. If that counter has changed since, the validation is out of date.
     pub(crate) async fn connect(
         &self,
         if_missing: IfStreamMissing,
@@ -286,28 +287,30 @@ impl Connections {
         self.processed_sequence.send_replace(sequence);
     }
 
-    /// Waits until the JetStream consumer is reported as stuck on the message `next_sequence` or a later
-    /// message.
+    /// Waits until [`Self::mark_overdue`] reports that the JetStream consumer has failed to deliver a message
+    /// with a sequence number of at least `next_sequence`.
     pub(crate) async fn wait_until_consumer_stuck(&self, next_sequence: u64) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.overdue_sequence.subscribe().wait_for(|overdue| *overdue >= next_sequence).await;
     }
 
-    /// Reports the message `sequence` as overdue. The reader then replaces its JetStream consumer, unless the
-    /// message has arrived in the meantime.
+    /// Reports that the message with the given `sequence` number was not delivered in time. The reader then
+    /// replaces its JetStream consumer, unless the message has arrived in the meantime.
     pub(crate) fn mark_overdue(&self, sequence: u64) {
         self.overdue_sequence.send_replace(sequence);
     }
 
-    /// Clears the overdue message, so that a newly created consumer is not immediately considered stuck.
+    /// Resets the report made by [`Self::mark_overdue`], so that a new JetStream consumer is not immediately
+    /// considered stuck.
     pub(crate) fn clear_overdue(&self) {
         self.overdue_sequence.send_replace(0);
     }
 
-    /// Waits until the reader has read back an appended entry, and returns the entry's log index.
+    /// Waits until the reader has received the appended entry with the stream sequence number `sequence`, and
+    /// returns the entry's log index.
     ///
-    /// The JetStream consumer may run on a lagging or stuck server even though the stream's leader responds.
-    /// If the consumer delivers nothing before the timeout, the reader is told to replace it.
+    /// The reader's JetStream consumer may run on a lagging or stuck server, even though the stream's leader
+    /// responds. If the consumer delivers nothing before the timeout, the reader is told to replace it.
     pub(crate) async fn wait_for_entry_index(
         &self,
         connection: &Connection,

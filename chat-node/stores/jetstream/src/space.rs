@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::{api::PurgeScope, connection::Connection, error::ApiError, names::Names};
 
-/// Denominator of the free-space thresholds, which are expressed in 32nds of a storage limit.
+/// Denominator of the free-space thresholds. A threshold of 4 means 4/32 of the storage limit.
 const THRESHOLD_DENOMINATOR: i64 = 32;
 /// Free space below which the log is reported as full, in 32nds of the storage limit.
 const LOW_SPACE_THRESHOLD: i64 = 4;
@@ -22,10 +22,10 @@ const LOW_SPACE_THRESHOLD: i64 = 4;
 const RECOVERY_THRESHOLD: i64 = 6;
 /// Space that is reserved for snapshots and unavailable to appends, in 32nds of the storage limit.
 const SNAPSHOT_RESERVE: i64 = 2;
-/// Space that is reserved for snapshots while the log is reported as full, in 32nds of the storage limit.
+/// Replaces [`SNAPSHOT_RESERVE`] while the log is reported as full. Expressed in 32nds of the storage limit.
 ///
-/// A full log accepts only essential entries, such as message deletions. The smaller reserve leaves room for
-/// them after fast writers have reached the normal reserve.
+/// A full log accepts only essential entries, such as message deletions. Fast writers may already have used
+/// all space outside the normal reserve, so the reserve shrinks to make room for these entries.
 const SNAPSHOT_RESERVE_WHEN_FULL: i64 = 1;
 
 /// Approximate storage overhead of a message in bytes, in addition to its payload.
@@ -98,16 +98,16 @@ impl SpaceTracker {
         self.appendable_bytes.load(Ordering::Relaxed) <= 0
     }
 
-    /// Returns whether an upload of `bytes` bytes fits into the free space.
+    /// Returns whether a snapshot upload of `bytes` bytes fits into the free space.
     ///
-    /// Callers check this first, because the parts of a failed upload stay in the stream and use up the space
-    /// reserved for snapshots.
+    /// Check this before uploading. A failed upload leaves its parts in the stream, where they use up the
+    /// space reserved for snapshots.
     pub(crate) fn has_space_for(&self, bytes: usize) -> bool {
         i64::try_from(bytes + UPLOAD_OVERHEAD_BYTES)
             .is_ok_and(|bytes| bytes <= self.free_bytes.load(Ordering::Relaxed))
     }
 
-    /// Subtracts the size of a newly read entry from the estimated space for appends.
+    /// Subtracts the size of a new log entry from the estimated space that is left for appends.
     pub(crate) fn record_entry(&self, payload_bytes: usize) {
         let bytes = i64::try_from(payload_bytes + MESSAGE_OVERHEAD_BYTES).unwrap_or(i64::MAX);
         self.appendable_bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -24,8 +24,8 @@ const MIN_SERVER_VERSION: (u32, u32) = (2, 9);
 /// elected.
 const MIN_CLUSTER_VERSION: (u32, u32) = (2, 12);
 
-/// Payload size in bytes that the server must accept. It equals both the size limit of an append and the
-/// server's default `max_payload`.
+/// Minimum `max_payload` in bytes that the NATS server must allow. It is the maximum size of an append, and
+/// also the server's default.
 const REQUIRED_PAYLOAD_BYTES: usize = 1 << 20;
 
 /// Default number of stream replicas, used if the NATS cluster is large enough.
@@ -34,8 +34,8 @@ const DEFAULT_REPLICAS: usize = 3;
 /// The configuration and state of the room's stream, as reported by the stream's leader.
 pub(crate) struct Stream {
     pub(crate) info: Info,
-    /// Identifies the server process that leads the stream. A change means that the latest messages may have
-    /// been lost.
+    /// Identifies the NATS server process that is the stream's leader. If it changes, the latest messages may
+    /// have been lost.
     pub(crate) leader_term: String,
 }
 
@@ -44,16 +44,17 @@ impl Stream {
         Self { leader_term: leader_term(&info, connection), info }
     }
 
-    /// Returns whether the stream's server can restart without changing [`Self::leader_term`].
+    /// Returns whether the NATS server that stores the stream can restart without this node noticing.
     ///
-    /// This is the case for a single-replica stream in a cluster. No leader is elected for it, so no election
-    /// time is reported.
+    /// Restarts are detected through [`Self::leader_term`], which in a cluster depends on the time of the
+    /// last leader election. A stream with a single replica holds no elections.
     pub(crate) fn can_restart_undetected(&self, connection: &Connection) -> bool {
         self.info.config.num_replicas == 1 && connection.server_info().cluster.is_some()
     }
 
-    /// Returns the durability of acknowledged entries, and a warning that describes how they can still be
-    /// lost.
+    /// Returns the durability of acknowledged entries, and a warning if they can still be lost.
+    ///
+    /// `flushes_always` is whether the NATS servers are configured with `sync_interval: always`.
     pub(crate) fn durability(&self, flushes_always: bool) -> (Durability, Option<String>) {
         let Config { storage, num_replicas, ref persist_mode, .. } = self.info.config;
         // In async persistence mode, messages are acknowledged before they are written, regardless of the
@@ -91,8 +92,8 @@ impl Stream {
     }
 }
 
-/// Returns a string that identifies the server process leading the stream. In a cluster, it includes the time
-/// of the leader's election.
+/// Returns a string that identifies the NATS server process that is the stream's leader. In a cluster, the
+/// string includes the time of the election, so it changes with every new term.
 pub(crate) fn leader_term(info: &Info, connection: &Connection) -> String {
     let created = info.created.unix_timestamp_nanos();
     match info.cluster.as_ref().and_then(|cluster| Some((cluster, cluster.leader.as_ref()?))) {

@@ -84,8 +84,8 @@ impl Keys {
         self.shard_key(shard, &format!("chunk:{}-{}-{:08x}", chunk.first, chunk.last, chunk.crc))
     }
 
-    /// Returns the key of an empty value that is touched before `WAIT`, so that the connection has a write to
-    /// wait for.
+    /// Returns the key of a dummy value that is written before each `WAIT`. `WAIT` only waits for the
+    /// connection's own writes to be replicated, so it needs a preceding write.
     pub(crate) fn replication_marker(&self) -> String {
         self.shard_key(ShardId::DIRECTORY, "marker")
     }

@@ -42,10 +42,10 @@ pub struct ValkeyReader {
     connection: Option<(Connection, u64)>,
     /// The key of each shard's stream.
     log_keys: Vec<String>,
-    /// Read position in the streams that notify this chat node of new entries. It is reset on reconnect,
-    /// because stream IDs differ between servers.
+    /// Read position in the Valkey streams that carry hints (notifications of new log entries) for this chat
+    /// node. It is reset on reconnect, because stream IDs differ between servers.
     hint_cursor: Option<HintCursor>,
-    /// Whether the store may contain unread entries for which no further notification will arrive.
+    /// Whether the store may contain unread entries that must be fetched without waiting for a notification.
     is_behind: bool,
 }
 
@@ -114,10 +114,11 @@ impl ValkeyReader {
         Ok(())
     }
 
-    /// Loads each shard's lineage, and starts a new lineage if the server has restarted or failed over.
+    /// Loads each shard's lineage (the generation number of its log), and starts a new lineage if the Valkey
+    /// server has restarted or failed over.
     ///
-    /// Such a server may have lost entries that no running chat node has read. The new lineage ensures that
-    /// positions in the lost part of the log are never confused with new positions.
+    /// Such a server may have lost entries without any running chat node noticing. The new lineage ensures
+    /// that the positions of lost entries are never confused with those of new entries.
     async fn resolve_lineages(
         &self,
         connection: &mut Connection,
@@ -157,10 +158,11 @@ impl ValkeyReader {
         Ok(())
     }
 
-    /// Returns an unused number for the log's next lineage, which starts after possible data loss.
+    /// Returns an unused lineage number. A lineage is a generation of the log, and a new one starts whenever
+    /// entries may have been lost.
     ///
-    /// The number is based on the server's time in seconds, so it also differs from lineages that the store
-    /// has lost.
+    /// The number is based on the server's time in seconds, so it is unique even if the store has lost its
+    /// record of earlier lineages.
     async fn next_lineage(&self, connection: &mut Connection, current: u32) -> Result<u32, StoreError> {
         let time: Vec<u64> = redis::cmd("TIME")
             .query_async(connection)
@@ -261,8 +263,8 @@ impl ValkeyReader {
         self.connections.confirmations.record_disconnect();
     }
 
-    /// Waits until the required replicas have confirmed the entries up to `last_read`. Returns immediately if
-    /// the URL requires no confirmation.
+    /// Waits until enough Valkey replicas have acknowledged all entries read so far. The store URL sets the
+    /// required number of replicas. Returns immediately if it requires none.
     ///
     /// On failure, the entries are not delivered and will be read again.
     async fn wait_for_replicas(

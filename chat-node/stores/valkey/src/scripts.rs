@@ -49,8 +49,9 @@ impl Script {
         call
     }
 
-    /// Returns whether this script is in the server's script cache. The check runs the script if it is
-    /// cached.
+    /// Returns whether this script is in the server's script cache.
+    ///
+    /// The check uses `EVALSHA`, so it executes the script if the script is cached.
     pub(crate) async fn is_cached(&self, connection: &mut Connection) -> Result<bool, RedisError> {
         match self.call().run::<redis::Value>("EVALSHA", &self.hash, connection).await {
             Ok(_) => Ok(true),

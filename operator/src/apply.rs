@@ -46,7 +46,7 @@ use steps::needs_no_new_pod;
 
 pub use failed_write::{FailedWrite, FailureCause, ObjectPurpose};
 
-/// Result of applying a plan.
+/// Result of applying the changes that one reconcile planned.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
     /// Kind and name of each object that was written, in the order of the writes.
@@ -61,8 +61,8 @@ pub struct Outcome {
     /// The action that was executed, such as restarting a pod. `None` if no action was planned, or if it
     /// failed or was skipped.
     pub step_taken: Option<Step>,
-    /// Whether the request that was sent to a chat node repeated a request that the node had already
-    /// accepted.
+    /// Whether the request sent to a chat node had no effect, because the node had already accepted the same
+    /// request.
     pub is_duplicate_request: bool,
     /// Writes that failed or were skipped, each with its cause.
     pub failed_writes: Vec<FailedWrite>,
@@ -198,8 +198,8 @@ struct Writer<'a> {
     metrics: &'a Metrics,
     chat_room: &'a ChatRoom,
     namespace: &'a str,
-    /// Existing objects that this room does not own, but whose names it needs. See
-    /// [`Observed::foreign_objects`].
+    /// Existing objects that have the same name as one of the room's objects, but are not owned by the room.
+    /// See [`Observed::foreign_objects`].
     foreign_objects: &'a [String],
     outcome: Outcome,
     error: Option<Error>,
@@ -351,8 +351,8 @@ impl Writer<'_> {
 
     /// Merge-patches the metadata of an object and returns whether the patch succeeded.
     ///
-    /// The resource version is checked only if `metadata` contains it, because a pod's frequent status
-    /// updates would cause needless conflicts.
+    /// The patch always requires the UID in `target`. It requires a resource version only if `metadata`
+    /// contains one, because frequent pod status updates would otherwise cause needless conflicts.
     async fn patch_metadata<K>(
         &mut self,
         kind: &str,

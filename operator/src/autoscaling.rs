@@ -30,15 +30,16 @@ use crate::{
 };
 
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum interval between two dry-run recommendations for a room that sets `spec.autoscaling.objective`.
+/// Minimum interval between two recommendations of the autoscaler in dry-run mode, if
+/// `spec.autoscaling.objective` is set.
 ///
-/// A dry run never adds the recommended node. Near a capacity threshold, the recommendation would otherwise
-/// change whenever a client connects or disconnects.
+/// A dry run does not scale the room, so the load can stay near a scaling threshold. Without this interval,
+/// the recommendation would change whenever a client connects or disconnects.
 const MIN_DRY_RUN_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum time between a scale-up and the next scale-down of a room that partitions its message history
-/// across chat nodes (`splitHistory`).
+/// Minimum time between a scale-up and the next scale-down of a room with `splitHistory`.
 ///
-/// It prevents a fluctuating load from moving history back and forth.
+/// Such a room partitions its message history across the chat nodes, so scaling moves history between them.
+/// The cooldown keeps a fluctuating load from doing that repeatedly.
 const SPLIT_HISTORY_SCALE_DOWN_COOLDOWN: Duration = Duration::from_mins(30);
 
 /// Autoscaler state of every autoscaled room, keyed by `namespace/name`.
@@ -152,11 +153,11 @@ async fn autoscale_room(context: &Context, room: &ChatRoom, nodes: Vec<Option<Lo
     events::publish(&context.client, room, vec![event]).await;
 }
 
-/// Returns whether the room was scaled up too recently to be scaled down. The cooldown applies only to rooms
-/// with `splitHistory`.
+/// Returns whether the room was scaled up too recently to be scaled down. Only rooms that partition their
+/// message history across nodes (`splitHistory`) have this cooldown.
 ///
-/// If `last_decision` is `None`, the decision in the room's status is used, which survives an operator
-/// restart.
+/// `last_decision` is the autoscaler's last scaling decision. If it is `None`, as after an operator restart,
+/// the decision is read from the room's status.
 fn is_in_scale_down_cooldown(
     room: &ChatRoom,
     last_decision: Option<&ScalingDecision>,
@@ -260,8 +261,8 @@ pub fn with_scheduled_minimum(mut policy: Policy, spec: &ChatRoomSpec, now: Time
 
 /// Returns whether the room is Ready and the operator has no changes in progress for it.
 ///
-/// Lost and unschedulable pods are ignored, because they can remain for weeks while replacement pods serve
-/// the clients.
+/// A lost or unschedulable pod does not count as a change in progress. Such a pod can remain for weeks while
+/// a replacement pod serves the clients.
 pub(crate) fn is_stable(room: &ChatRoom) -> bool {
     let Some(status) = &room.status else { return false };
     let true_condition = |type_| {

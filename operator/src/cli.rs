@@ -46,19 +46,19 @@ pub struct RunOptions {
     /// in each watched namespace.
     #[arg(long, env = "EXPERIMENT_ROLE", value_name = "NAME", default_value = names::DEFAULT_EXPERIMENT_ROLE)]
     pub experiment_role: String,
-    /// Time to wait between rooms when an operator upgrade rolls them out one at a time, such as 5m. Changes
-    /// to a room's own spec are not delayed.
+    /// Pause between the rollouts of two rooms after an operator upgrade, such as 5m. An upgrade rolls out
+    /// one room at a time. Changes to a room's own spec are not delayed.
     #[arg(long, env = "ROLLOUT_PAUSE", value_name = "DURATION", default_value = "0s")]
     pub rollout_pause: Span,
     /// Maximum feature level (log format version) for rooms that do not set `spec.node.featureLevel`. Set it
-    /// to keep a rollback to an earlier version possible.
+    /// before an upgrade so that the rooms can still be rolled back to the earlier version.
     #[arg(long, env = "FEATURE_LEVEL", value_name = "LEVEL", value_parser = clap::value_parser!(u16).range(1..))]
     pub feature_level: Option<u16>,
     /// Image pull Secret for the pods of all rooms. It must exist in each room's namespace. Can be repeated.
     #[arg(long = "image-pull-secret", env = "IMAGE_PULL_SECRETS", value_name = "NAME", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub image_pull_secrets: Vec<String>,
-    /// Whether the cluster assigns the user ID that a pod runs as. If false, the rooms' pods run as
-    /// user 65532. Default: true on OpenShift, otherwise false.
+    /// Whether Kubernetes assigns the user ID that pods run as. If false, the rooms' pods run as user 65532.
+    /// Default: true on OpenShift, otherwise false.
     #[arg(long, env = "CLUSTER_ASSIGNS_USERS", value_name = "BOOL")]
     pub cluster_assigns_users: Option<bool>,
     /// Watch only this namespace. Can be repeated. Default: all namespaces.

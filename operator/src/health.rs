@@ -39,7 +39,8 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Marks a watch scope as ready, which means that this operator is its leader or a standby.
+    /// Marks a watch scope (a namespace or the whole cluster) as ready. A scope is ready while this process
+    /// is its leader or a standby.
     pub fn set_ready(&self, scope: &WatchScope) {
         self.lock().insert(scope.clone(), None);
     }
@@ -86,8 +87,8 @@ impl Health {
 
     /// Returns the response to the readiness probe.
     ///
-    /// The operator is ready if at least one watch scope is ready. One missing namespace thus does not block
-    /// the rollout of an operator that watches several.
+    /// The operator is ready if at least one watch scope (a namespace or the whole cluster) is ready. If it
+    /// watches several namespaces, one missing namespace therefore does not block its own rollout.
     fn readyz(&self) -> (StatusCode, String) {
         let scopes = self.lock();
         let reasons: String = scopes.values().flatten().map(|why| format!("{why}\n")).collect();

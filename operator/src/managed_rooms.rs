@@ -65,7 +65,8 @@ impl ManagedRooms {
         self.lock().values().flat_map(|caches| caches.node_monitor.connections_by_room()).collect()
     }
 
-    /// Returns `true` if this process is not the leader of any watch scope.
+    /// Returns `true` if no rooms are registered, because this process is not the leader for any watched
+    /// namespace.
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }

@@ -11,8 +11,8 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Time after the end of its grace period at which a terminating pod is considered lost. A healthy kubelet
-/// removes the pod well before that.
+/// How long a terminating pod may outlive its grace period before its Kubernetes node is assumed to have
+/// failed. A healthy kubelet removes the pod much sooner.
 const LOST_POD_TIMEOUT: SignedDuration = SignedDuration::from_secs(20);
 
 /// Condition reason for a pod whose container is in a crash loop.
@@ -54,9 +54,9 @@ pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
     ready.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Returns whether the pod is still starting: neither the pod nor all of its containers are ready.
+/// Returns whether the pod is still starting, which means that neither `Ready` nor `ContainersReady` is true.
 ///
-/// Returns `false` for a pod that became unready because its Kubernetes node is gone.
+/// A ready pod whose Kubernetes node fails does not count as starting, because it loses only `Ready`.
 pub fn is_starting(pod: &Pod) -> bool {
     !is_ready(pod) && condition(pod, "ContainersReady").is_none_or(|condition| condition.status != "True")
 }
@@ -75,7 +75,8 @@ pub fn is_waiting_for_volumes(pod: &Pod) -> bool {
         && !all_containers(pod).any(started)
 }
 
-/// Returns the most recent exit code of the first container that has terminated or been restarted.
+/// Returns the exit code of the first container in the pod that has exited at least once, even if it has
+/// restarted since.
 pub fn exit_code(pod: &Pod) -> Option<i32> {
     containers(pod).find_map(|status| {
         let current = status.state.as_ref().and_then(|state| state.terminated.as_ref());
@@ -100,7 +101,8 @@ pub fn is_running_without_restarts(pod: &Pod) -> bool {
 
 /// Returns the time at which a terminating pod is considered lost, or `None` if the pod is not terminating.
 ///
-/// A pod that still exists shortly after its grace period is assumed to be on a failed Kubernetes node.
+/// If the pod still exists [`LOST_POD_TIMEOUT`] after its grace period has ended, its Kubernetes node is
+/// assumed to have failed.
 pub fn lost_at(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.deletion_timestamp.as_ref().map(|end| end.0 + LOST_POD_TIMEOUT)
 }
@@ -109,10 +111,11 @@ pub fn is_lost(pod: &Pod, now: Timestamp) -> bool {
     lost_at(pod).is_some_and(|at| at <= now)
 }
 
-/// Returns the time at which an unavailable pod should be replaced.
+/// Returns the time at which to replace a pod that is stuck terminating or unschedulable, or `None` if the
+/// pod is neither.
 ///
-/// This is `replace_after` after the pod's deletion was requested or the pod became unschedulable. Returns
-/// `None` if neither has happened.
+/// The deadline is `replace_after` past the deletion request, or past the time at which the pod became
+/// unschedulable.
 pub fn replacement_due_at(pod: &Pod, replace_after: SignedDuration) -> Option<Timestamp> {
     let deletion_requested = pod.metadata.deletion_timestamp.as_ref().map(|end| {
         end.0 - SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default())
@@ -186,7 +189,8 @@ const READY_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns the time at which an unready pod is considered failed, or `None` if the pod is ready.
 ///
-/// A pod whose container cannot start is considered failed as soon as it is unready.
+/// This is normally [`READY_TIMEOUT`] after the pod became unready. The timeout is skipped if a container
+/// cannot start.
 pub fn ready_deadline(pod: &Pod) -> Option<Timestamp> {
     if is_ready(pod) {
         return None;
@@ -219,8 +223,8 @@ fn image_pull_advice(status: &ContainerStatus, detail: &str) -> &'static str {
     }
 }
 
-/// Returns a problem that describes the previous run of a restarted container, if that run exited with a
-/// non-zero code.
+/// Returns a `Crashed` problem if one of the pod's containers exited with a non-zero code before its last
+/// restart.
 pub fn previous_crash(pod: &Pod) -> Option<PodProblem> {
     containers(pod).find_map(|status| {
         let ended = status.last_state.as_ref()?.terminated.as_ref()?;

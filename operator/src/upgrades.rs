@@ -10,7 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Requeue delay per room in the queue. A longer queue is polled less often.
+/// Amount by which the requeue delay of a waiting room grows for each room in the queue, so that a longer
+/// queue is polled less often.
 const REQUEUE_DELAY_PER_ROOM: Duration = Duration::from_secs(2);
 const REQUEUE_DELAY_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(4)..=Duration::from_secs(60);

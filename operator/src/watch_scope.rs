@@ -34,8 +34,8 @@ impl WatchScope {
         }
     }
 
-    /// Formats an error message for a failed request. If the namespace is missing or access is forbidden, the
-    /// message explains how to fix that.
+    /// Formats an error message for a failed API request, prefixed with `what`. If the watched namespace is
+    /// missing or access to it is forbidden, the message explains how to fix that.
     pub fn describe_failure(&self, what: &str, error: &kube::Error) -> String {
         match (self, error) {
             (Self::Namespace(namespace), kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {

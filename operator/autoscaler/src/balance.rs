@@ -23,29 +23,30 @@ const SHED_DURATION_SECS: u32 = 4;
 /// room's settings takes precedence.
 const MIN_SHED_RATE: u32 = 50;
 
-/// One round of rebalancing.
+/// The plan for one round of rebalancing, in which overloaded nodes disconnect some of their clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rebalance {
-    /// Maximum number of clients that each node keeps.
+    /// Maximum number of clients that a node keeps in this round. It disconnects the rest.
     pub keep: u32,
-    /// The clients that each node disconnects, in the order of the nodes.
+    /// How many clients each node disconnects, and at what rate. There is one entry per node, in input order.
     pub moves: Vec<ClientMove>,
 }
 
-/// The clients that one node disconnects, so that they reconnect to other nodes.
+/// The number of clients that one node disconnects in a rebalancing round, and at what rate. The clients then
+/// reconnect through the load balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientMove {
-    /// Number of clients to disconnect. It is 0 if the node is not overloaded.
+    /// Number of clients to disconnect, or 0 if the node is not overloaded.
     pub surplus: u32,
     /// Number of clients to disconnect per second.
     pub per_second: u32,
 }
 
 impl Rebalance {
-    /// Plans a round for nodes with the given client counts, or returns `None` if the load is balanced.
+    /// Plans a rebalancing round for nodes with the given client counts, or returns `None` if none is needed.
     ///
-    /// `has_new_node` is whether a node has just started serving. No node disconnects more than `max_rate`
-    /// clients per second.
+    /// `has_new_node` indicates that a node has just started serving. No node disconnects more than
+    /// `max_rate` clients per second.
     pub fn plan(clients: &[u32], saturation: Saturation, has_new_node: bool, max_rate: u32) -> Option<Self> {
         let keep = clients_to_keep(clients, saturation, has_new_node)?;
         let surpluses = clients.iter().map(|clients| clients.saturating_sub(keep));
@@ -65,13 +66,12 @@ fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
 /// `clients` is the current client count of each node. The result is the highest limit that brings the
 /// fullest node within 10% of the average.
 ///
-/// Underloaded nodes do not trigger rebalancing, because the load balancer sends a disconnected client to any
-/// node. Filling one new node among a hundred would make nearly all clients reconnect, for a gain of only one
-/// percent.
+/// Only overloaded nodes trigger rebalancing. A disconnected client may reconnect to any node, so filling an
+/// underloaded node is expensive. With a hundred nodes, nearly all clients would have to reconnect to fill
+/// one new node, which lowers the load of the others by only 1%.
 ///
-/// If some nodes are full while others have capacity, a smaller imbalance triggers rebalancing. In that
-/// state, nothing is rebalanced while `has_new_node` is true, because rejected clients may be about to
-/// connect to the new node.
+/// If some nodes are full while others have capacity, a smaller imbalance triggers rebalancing. The exception
+/// is when `has_new_node` is true, because rejected clients may be about to connect to the new node.
 fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) -> Option<u32> {
     let nodes = u64::try_from(clients.len()).ok().filter(|nodes| *nodes > 1)?;
     let total: u64 = clients.iter().copied().map(u64::from).sum();

@@ -23,7 +23,8 @@ const SCALE_DOWN_PERIOD: Duration = Duration::from_secs(60);
 /// the new nodes take over load first.
 const DELAY_SCALE_UP_COOLDOWN: Duration = Duration::from_secs(30);
 
-/// The state of target-based scaling for one room.
+/// Per-room state of the target-tracking autoscaler, which scales the room to keep the load per node near a
+/// target.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TargetScaler {
     samples: Window<Sample>,
@@ -97,9 +98,11 @@ impl TargetScaler {
         self.samples.values_within(policy.scale_down_window, now).any(|sample| sample.needed > policy.min)
     }
 
-    /// Recommends 25% more replicas if most nodes exceed the maximum processing delay.
+    /// Raises `recommended` to 25% above the current replica count if more than half of the nodes exceed the
+    /// policy's maximum processing delay.
     ///
-    /// During the cooldown after a scale-up, recommends the current replica count instead.
+    /// Shortly after a scale-up, it recommends the current replica count instead. Does nothing if
+    /// `recommended` is already a scale-up.
     fn adjust_for_delay(
         &self,
         policy: &Policy,

@@ -7,7 +7,7 @@ use crate::demand::Demand;
 
 #[derive(Clone, Debug)]
 pub struct Hindsight {
-    /// Number of running nodes in each second of the run.
+    /// Ideal number of replicas for each second of the run.
     replicas: Vec<u32>,
 }
 

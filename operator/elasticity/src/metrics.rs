@@ -18,13 +18,14 @@ pub struct SloSummary {
     /// Highest connection count of any node while the SLO was met.
     #[serde(rename = "keptWith")]
     pub max_connections_within_slo: u32,
-    /// Percentage of time in which message latency exceeded the SLO although enough nodes were serving.
+    /// Percentage of time in which message latency exceeded the SLO, out of the time in which enough nodes
+    /// were serving.
     ///
-    /// Only time with enough nodes is counted, excluding the first seconds after a node is added. Clients
-    /// that are still connecting do not count as a miss.
+    /// The first seconds after a node is added are excluded. Clients that are still connecting do not count
+    /// as an SLO miss.
     ///
-    /// A high value means that a node accepts more clients than it can serve. The number of nodes really
-    /// needed is then unknown.
+    /// A high value means that the configured capacity per node is too high. The number of nodes that the
+    /// load really needs is then unknown.
     pub missed_with_enough_nodes_percent: f64,
 }
 
@@ -36,23 +37,23 @@ pub struct Summary {
     pub waiting_percent: f64,
     /// Percentage of time in which fewer nodes were serving than needed.
     ///
-    /// SPEC's elasticity metrics call this the under-provisioning timeshare, τU.
+    /// This is the under-provisioning timeshare (τU) of the SPEC Research Group's elasticity metrics.
     pub under_percent: f64,
     /// Percentage of time in which more nodes were serving than needed.
     ///
-    /// SPEC's elasticity metrics call this the over-provisioning timeshare, τO.
+    /// This is the over-provisioning timeshare (τO) of the SPEC Research Group's elasticity metrics.
     pub over_percent: f64,
     /// Longest continuous period of under-provisioning, in seconds.
     pub longest_under_seconds: f64,
     /// Average shortfall of nodes, as a percentage of the needed nodes.
     ///
-    /// SPEC's elasticity metrics call this the under-provisioning accuracy, θU.
+    /// This is the under-provisioning accuracy (θU) of the SPEC Research Group's elasticity metrics.
     pub missing_percent: f64,
     /// Average surplus of nodes, as a percentage of the serving nodes.
     pub spare_percent: f64,
     /// Average surplus of nodes, as a percentage of the needed nodes. `None` in older result files.
     ///
-    /// SPEC's elasticity metrics call this the over-provisioning accuracy, θO.
+    /// This is the over-provisioning accuracy (θO) of the SPEC Research Group's elasticity metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excess_percent: Option<f64>,
     /// Number of times that the desired replica count changed. `None` in older result files.
@@ -79,7 +80,7 @@ pub struct Summary {
     pub slo: Option<SloSummary>,
 }
 
-/// The reference values against which a run's metrics are computed: node capacity, SLO and ideal cost.
+/// Parameters for computing a run's metrics: the node capacity, the SLO, and the baseline for the cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MetricsConfig {
     /// Maximum number of clients per chat node.

@@ -9,14 +9,13 @@ use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 use crate::{sample::Node, saturating_u32};
 
 const ATTEMPTS_PER_SECOND: usize = 5;
-/// Number of seconds for which a node keeps reporting that it has rejected a client.
+/// Number of seconds for which a simulated node reports itself as overloaded after it has rejected a client.
 const OVERRUN_REPORT_SECS: u64 = 3;
-/// Divisor that gives the number of extra connection slots reserved for reconnecting clients. A node has
-/// `ceil(capacity / 10)` such slots.
+/// Each node reserves `ceil(capacity / RECONNECT_RESERVE_DIVISOR)` connection slots beyond its capacity for
+/// clients that are reconnecting.
 const RESUME_RESERVE_DIVISOR: u32 = 10;
-/// Divisor that defines when a node is nearly full: at most `capacity / 10` connection slots are free.
-///
-/// Only a nearly full node reports that it is rejecting clients.
+/// A node counts as nearly full if at most `capacity / NEARLY_FULL_MARGIN_DIVISOR` of its connection slots
+/// are free. Only a nearly full node reports that it is rejecting clients.
 const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
 /// A simulated room: its chat nodes, its clients and the load balancer between them.
 pub(crate) struct Room {
@@ -196,7 +195,7 @@ impl Room {
         }
     }
 
-    /// Lets `clients` waiting clients try once to connect, and returns how many succeeded.
+    /// Simulates one connection attempt by each of `clients` waiting clients, and returns how many succeeded.
     ///
     /// `limit` is the maximum number of connections per node, and `serving_nodes` is the number of nodes that
     /// accept clients.

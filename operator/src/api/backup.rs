@@ -258,14 +258,14 @@ pub struct LastBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_deleted: Option<String>,
 
-    /// Backups in the same directory that belong to another room, or to earlier data of this room. Only the
-    /// latest backup of each is listed.
+    /// Backups in the same directory that come from another room, or from data that this room held earlier.
+    /// Only the latest backup from each source is listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 }
 
-/// A backup that is in the room's backup directory, but belongs to another room or to earlier data of this
-/// room.
+/// A backup that was found in the room's backup directory, but is not a backup of the room's current data. It
+/// comes from another room, or from data that this room held earlier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherBackup {
@@ -301,8 +301,8 @@ pub struct RestoreResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
 
-    /// Backups in the same directory that belong to another room or to other data; only the latest of each is
-    /// listed. Set only if `spec.restore.backup` was omitted.
+    /// Backups in the same directory that come from a different room or data set than the restored backup.
+    /// Only the latest backup from each source is listed. Set only if `spec.restore.backup` was omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<OtherBackup>,
 
@@ -310,8 +310,8 @@ pub struct RestoreResult {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub began_empty: bool,
 
-    /// Whether the message history from the backup still has to be sent to the nodes. Applies only with
-    /// `splitHistory`.
+    /// Whether the backup's message history still has to be transferred to the nodes. Applies only to rooms
+    /// with `splitHistory`, in which each node stores part of the history.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history_pending: bool,
 }

@@ -47,11 +47,11 @@ pub struct Stateful {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub split_history: bool,
 
-    /// Confirms that message history missing from all nodes is permanently lost. History can be missing after
-    /// an unsafe recovery or an incomplete restore.
+    /// Accepts the permanent loss of message history that no node has. History can be missing after an unsafe
+    /// recovery or an incomplete restore.
     ///
-    /// To confirm, set this field to the room's `status.cluster.id`. The next recovery or restore changes
-    /// that ID, so the confirmation does not carry over.
+    /// To accept the loss, set this field to the room's `status.cluster.id`. That ID changes with every
+    /// recovery or restore, so the setting never applies to a later loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = "^[0-9a-f]{16}$"))]
     pub abandon_history_of: Option<String>,

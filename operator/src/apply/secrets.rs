@@ -9,7 +9,8 @@ use kube::{
 use super::{ObjectPurpose, Writer};
 use crate::{names, plan::CertificateWrite, validate::Room};
 
-/// The certificate Secrets that could not be written, by kind and name.
+/// The certificate Secrets that could not be written. Each field is `Secret <name>` if the write failed, and
+/// `None` otherwise.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MissingCertificates {
     pub(super) node_secret: Option<String>,

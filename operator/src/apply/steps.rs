@@ -14,9 +14,10 @@ use crate::{
     plan::{ClaimOwners, DeletionCost, Step, Target},
 };
 
-/// Returns whether a step can run without creating a pod.
+/// Returns whether `step` can be executed without causing a pod to be created.
 ///
-/// Only such steps are safe while the StatefulSet or Deployment is outdated.
+/// While the StatefulSet or Deployment is outdated, only such steps are safe, because a new pod would get the
+/// outdated template.
 pub(super) fn needs_no_new_pod(step: &Step) -> bool {
     matches!(
         step,

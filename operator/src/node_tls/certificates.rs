@@ -65,8 +65,8 @@ impl Authority {
 
     /// Returns the TLS files with which backup pods connect to a chat node's admin API.
     ///
-    /// The client certificate is issued by the previous CA. Chat nodes trust that CA both before and after
-    /// they receive their renewed files.
+    /// The CA is rotated periodically, and chat nodes learn of a new CA with a delay. The client certificate
+    /// is therefore issued by the previous CA, which the nodes trust both before and after the update.
     pub fn backup_files(&self, now: Timestamp) -> TlsFiles {
         let window = self.window(now);
         let previous = window.previous();
@@ -82,7 +82,7 @@ impl Authority {
         }
     }
 
-    /// Issues the operator's client certificate for the given rotation window.
+    /// Issues the operator's client certificate for one period of the CA rotation schedule.
     ///
     /// The certificate is valid for client authentication only, so it cannot be used to impersonate a chat
     /// node.

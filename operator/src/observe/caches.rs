@@ -161,9 +161,10 @@ impl Caches {
         (caches, changes)
     }
 
-    /// Records whether an admission policy mutated one of the room's objects.
+    /// Records whether the API server modified one of the room's objects when it was applied, for example
+    /// through a mutating webhook.
     ///
-    /// `stored_hash` is the hash of the mutated object, or `None` if the object was stored unchanged.
+    /// `stored_hash` is a hash of the modified object, or `None` if the object was stored unchanged.
     pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored_hash: Option<String>) {
         self.mutated_objects
             .record(&names::room_key(room), object, stored_hash, |room| has_room(&self.rooms, room));
@@ -175,8 +176,8 @@ impl Caches {
 
     /// Waits until the caches that a reconcile needs have synced.
     ///
-    /// A cache whose watch has stopped counts as synced, because the operator is then about to give up
-    /// leadership.
+    /// Does not wait for a cache whose watch has stopped. In that case, the operator is about to give up
+    /// leadership anyway.
     pub async fn wait_until_ready(&self) {
         self.ready.clone().await;
     }
@@ -222,8 +223,8 @@ impl CacheBuilder<'_> {
         (reader, reflector::reflector(writer, watch).default_backoff())
     }
 
-    /// Creates a cache of the objects that have the room label. Also returns a stream of the rooms whose
-    /// objects change.
+    /// Creates a cache of the objects with the `chatroom.dev/room` label. Also returns a stream of the rooms
+    /// whose objects change.
     fn build_labelled_cache<K>(
         &self,
         on_event: impl Fn(&watcher::Event<K>) + Send + 'static,
@@ -249,8 +250,8 @@ impl CacheBuilder<'_> {
         )
     }
 
-    /// Creates a cache of the objects that have the room label, indexed by room. Also returns a stream of the
-    /// rooms whose objects change.
+    /// Creates a cache of the objects with the `chatroom.dev/room` label, indexed by room. Also returns a
+    /// stream of the rooms whose objects change.
     fn build_indexed_cache<K>(
         &self,
         on_event: impl Fn(&watcher::Event<K>) + Send + 'static,
@@ -322,8 +323,10 @@ pub(super) fn strip_unused_fields(object: &mut impl Resource) {
     object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
 }
 
-/// Returns the namespace whose Lease was created or deleted by `event`, and updates `leased_namespaces`.
-/// Returns `None` for other events, such as renewals.
+/// Updates `leased_namespaces`, the set of namespaces that have a Lease, from a watch event.
+///
+/// Returns the namespace if it was added to or removed from the set. Returns `None` for other events, such as
+/// Lease renewals.
 fn changed_namespace(
     leased_namespaces: &mut BTreeSet<String>,
     event: &watcher::Event<Lease>,

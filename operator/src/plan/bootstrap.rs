@@ -39,7 +39,8 @@ pub enum VolumeFault {
     VolumesLost { id: String },
     /// The member that was chosen to bootstrap the Raft cluster has lost its volume.
     BootstrapMemberLost { member: String },
-    /// Several PVCs were restored from backups, which may have been taken at different times.
+    /// Several PVCs were restored from backups. Their data may be inconsistent, because the backups may have
+    /// been taken at different times.
     SeveralRestored { claims: Vec<String> },
     /// The volumes of `pods` contain data of another Raft cluster. `ids` lists all cluster IDs that were
     /// found.
@@ -81,8 +82,9 @@ pub(super) fn plan_bootstrap(
     }
 }
 
-/// Returns the ID of the Raft cluster whose data is on a chat node's volume. Returns `None` if the node
-/// reports no cluster or was removed from it.
+/// Returns the ID of the Raft cluster that a chat node belongs to, according to the data on its volume.
+///
+/// Returns `None` if the node reports no cluster, or has been removed from the cluster.
 fn stored_cluster_id<'a>(node: &ClusterNode<'a>) -> Option<&'a str> {
     let cluster = node.cluster()?;
     (cluster.membership != Membership::Removed && !cluster.id.is_empty()).then_some(cluster.id.as_str())

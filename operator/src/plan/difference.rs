@@ -23,12 +23,13 @@ where
     object
 }
 
-/// Returns a hash that identifies how `stored` differs from `desired`, or `None` if there is no difference.
+/// Detects changes that the API server made to an applied object, for example through a mutating webhook.
 ///
-/// Only the fields in `desired` are compared. `desired` must come from [`with_applied_hash`].
+/// Returns `None` if `stored` matches every field that is set in `desired`. Otherwise, returns a hash of the
+/// stored values. While that hash is the same as right after the previous apply, applying the object again
+/// would change nothing.
 ///
-/// If the hash is the same as right after the previous apply, the API server caused the difference, for
-/// example through a mutating webhook. Applying the object again would then change nothing.
+/// `desired` must come from [`with_applied_hash`].
 pub fn mutation_hash<K: Resource + serde::Serialize>(desired: &K, stored: &K) -> Option<String> {
     let applied = desired.annotations().get(names::APPLIED_HASH_ANNOTATION);
     let json = |object: &K| serde_json::to_value(object).expect("objects have string keys");

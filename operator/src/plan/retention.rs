@@ -15,10 +15,10 @@ use crate::{
     validate::Backup,
 };
 
-/// Returns the backup settings to use for the CronJob.
+/// Returns the backup settings to use for the CronJob. `found` is the existing CronJob, if any.
 ///
-/// If `desired` reduces the retention, the existing CronJob's retention is kept until the grace period
-/// expires.
+/// If `desired` lowers `keep` or `keepFor`, the existing CronJob's higher values stay in effect until the
+/// deletion grace period has passed.
 pub(super) fn effective_backup(desired: &Backup, found: Option<&CronJob>, now: Timestamp) -> Backup {
     let mut backup = desired.clone();
     let Some(found) = found else { return backup };
@@ -43,7 +43,8 @@ pub(super) fn effective_backup(desired: &Backup, found: Option<&CronJob>, now: T
     backup
 }
 
-/// A reduction of the backup retention that is waiting for its grace period to expire.
+/// A change that lowers the backup retention (`keep` or `keepFor`). It takes effect only after a grace
+/// period, so that a mistake can be reverted before backups are deleted.
 pub struct PendingReduction<'a> {
     pub deadline: Timestamp,
     since: Timestamp,

@@ -29,9 +29,9 @@ use crate::{
 
 /// Returns a step that unblocks a stalled StatefulSet rollout, if one is needed.
 ///
-/// Usually, the step deletes an outdated pod that is not ready. Some versions of the StatefulSet controller
-/// wait for such a pod instead of replacing it. The pod serves no clients, and deleting it lets users recover
-/// from a bad image by fixing the spec. Deployments do not have this problem.
+/// Some versions of the StatefulSet controller wait for an outdated pod to become ready instead of replacing
+/// it. A bad image would then block the rollout even after the spec is fixed. The usual step is to delete
+/// such a pod, which serves no clients. Deployments do not have this problem.
 pub(super) fn unblock_step(
     view: Option<&StatefulView<'_>>,
     observed: &Observed,
@@ -84,9 +84,9 @@ fn delete_stuck_pod(
 
 /// Returns a step that recreates the StatefulSet if its rollout is deadlocked.
 ///
-/// A deadlock occurs when a pod cannot become ready with the previous template. Pods with higher ordinals
-/// must be updated first, but they wait for that pod. Recreating the StatefulSet discards the previous
-/// template.
+/// A rollout updates pods from the highest ordinal down, and waits while any pod is unready. It deadlocks if
+/// a pod with a lower ordinal cannot become ready with the old template. Recreating the StatefulSet discards
+/// the old template.
 fn recreate_if_deadlocked(set: &StatefulSet, cluster_view: &ClusterView<'_>, now: Timestamp) -> Option<Step> {
     let update = set.status.as_ref()?.update_revision.as_deref()?;
     if set.metadata.deletion_timestamp.is_some() || !is_generation_observed(set) || is_rolled_out(set) {
@@ -103,7 +103,8 @@ fn recreate_if_deadlocked(set: &StatefulSet, cluster_view: &ClusterView<'_>, now
 
 /// Returns a step that continues a rollout by deleting the next outdated pod.
 ///
-/// This is only needed while the StatefulSet controller is stuck waiting for a pod on a dead Kubernetes node.
+/// Normally, the StatefulSet controller deletes that pod. The operator does so only while the controller is
+/// stuck waiting for another pod on a dead Kubernetes node.
 fn continue_rollout_despite_lost_pod(set: &StatefulSet, view: &StatefulView<'_>) -> Option<Step> {
     let Rollout::Next { ordinal } = view.rollout else { return None };
     // The pod is recreated from the new template only if the partition includes it.
@@ -119,8 +120,8 @@ fn continue_rollout_despite_lost_pod(set: &StatefulSet, view: &StatefulView<'_>)
 
 /// Returns whether the StatefulSet can be recreated safely, which requires that no pod is terminating.
 ///
-/// A new StatefulSet does not adopt a terminating pod, and creates no pod with a higher ordinal while that
-/// pod exists. On a dead Kubernetes node, the pod never disappears.
+/// A new StatefulSet would wait for a terminating pod to disappear before creating pods with higher ordinals.
+/// If that pod is on a dead Kubernetes node, it would wait forever.
 pub(super) fn can_recreate(pods: &[Arc<Pod>]) -> bool {
     pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_none())
 }
@@ -148,8 +149,8 @@ pub(super) fn is_rolled_out_except_lost_pods(set: &StatefulSet, pods: &[Arc<Pod>
 
 /// Returns whether the pod template `revision` is known to work, or has not been tried yet.
 ///
-/// A revision works if a chat node runs successfully with it. Unschedulable pods are ignored, because they
-/// say nothing about the template.
+/// A revision works if at least one chat node runs successfully with it. An unschedulable pod does not count
+/// as a try, because it has never run.
 fn is_revision_viable(cluster_view: &ClusterView<'_>, revision: &str) -> bool {
     let has_tried =
         |node: &&ClusterNode<'_>| node.is_active() && pods::unschedulable_since(node.pod).is_none();
@@ -195,8 +196,10 @@ pub fn partition(set: &StatefulSet) -> i32 {
 /// Progress of the rolling update of a stateful room's pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rollout {
-    /// All pods have the current template. The partition is set to the replica count, so that the next
-    /// template change replaces no pod until the operator allows it.
+    /// All pods have the current template.
+    ///
+    /// The StatefulSet's rolling update partition is set to the replica count. The next template change thus
+    /// replaces no pod until the operator lowers the partition.
     Complete,
     /// All pods have the current template, except for pods that are stuck on dead Kubernetes nodes.
     /// Kubernetes still considers the rollout unfinished.
@@ -205,8 +208,8 @@ pub enum Rollout {
     Unknown,
     /// The pod with this ordinal is being replaced.
     Replacing { ordinal: i32 },
-    /// The pod with this ordinal is the next to be replaced, and nothing blocks it. The state can return to
-    /// `Blocked` until Kubernetes replaces the pod.
+    /// The pod with this ordinal can be replaced now. Until Kubernetes has done so, the state can still
+    /// change back to `Blocked`.
     Next { ordinal: i32 },
     /// The pod with this ordinal is next, but must wait for the reason given in `blocked_by`.
     Blocked { ordinal: i32, blocked_by: String },
@@ -323,11 +326,11 @@ pub(super) fn rollout_state(
     }
 }
 
-/// Returns a step that restarts one chat node to apply a changed `nodeFailures` setting.
+/// Returns a step that restarts one chat node, so that it reads a changed `nodeFailures` setting.
 ///
-/// This is only needed if the nodes cannot reload their configuration, and none has started since the change.
-/// That happens when the setting is changed and quickly reverted. The nodes that read the first change are
-/// gone, and the remaining pods already have the final template.
+/// Nodes that cannot reload their configuration read the setting only at startup. A change normally causes a
+/// rollout, but not if it reverts a recent change: the remaining pods may still have the original template.
+/// The step is returned only if no node has started since the setting last changed.
 pub(super) fn restart_to_apply_node_failures(view: &StatefulView<'_>, observed: &Observed) -> Option<Step> {
     let StatefulView { stateful, cluster, .. } = view;
     let agreed = cluster.directory_report?.tolerate?;
@@ -352,8 +355,8 @@ pub(super) fn restart_to_apply_node_failures(view: &StatefulView<'_>, observed: 
 
 /// Returns whether a chat node can be restarted safely outside of a rollout.
 ///
-/// No rollout or blocked membership change may be pending. In a room with several nodes, every shard must
-/// also be fully replicated.
+/// This requires that the last rollout is complete and that no Raft membership change is waiting. If the room
+/// has several nodes, every shard must also be fully replicated.
 pub(super) fn can_restart(view: &StatefulView<'_>, observed: &Observed) -> bool {
     let StatefulView { stateful, cluster, scale_plan, rollout, .. } = view;
     let Some(replicas) = observed.objects.stateful_set.as_ref().and_then(|set| set.spec.replicas) else {

@@ -12,7 +12,8 @@ use super::{StatefulView, Step, Target, rollout, storage};
 use crate::{build, names, nodes::NodeView, observe::Observed, pods, validate::Room};
 
 pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after a configuration change during which the kubelet is repeatedly prompted to refresh the file.
+/// How long after a configuration change the operator keeps annotating the pods, which makes the kubelet
+/// refresh their mounted ConfigMap.
 const REFRESH_WINDOW: Duration = Duration::from_secs(30);
 /// Time after which a chat node that has not loaded a new configuration is restarted.
 ///
@@ -59,11 +60,11 @@ pub fn pods_with_stale_config(observed: &Observed) -> impl Iterator<Item = (&Pod
     })
 }
 
-/// Returns the pods to annotate so that the kubelet refreshes their configuration file.
+/// Returns the pods on which to update an annotation, to make the kubelet refresh their mounted ConfigMap.
 ///
-/// The kubelet can take over a minute to refresh a mounted ConfigMap, but does so immediately when the pod
-/// changes. The annotation is updated repeatedly for a short time, because the kubelet may not have seen the
-/// new ConfigMap yet.
+/// The kubelet can take over a minute to refresh a ConfigMap volume, but does so immediately when the pod
+/// changes. It may not have seen the new ConfigMap at the first attempt, so the annotation is updated
+/// repeatedly during [`REFRESH_WINDOW`].
 pub(super) fn due_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRefresh> {
     let now = u64::try_from(now.as_second()).unwrap_or_default();
     let refresh = |(pod, revision): (&Pod, u64)| {
@@ -77,10 +78,11 @@ pub(super) fn due_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRe
     pods_with_stale_config(observed).filter_map(refresh).collect()
 }
 
-/// Returns a step that restarts a chat node that has failed to reload its configuration in time.
+/// Returns a step that restarts a chat node that has not loaded the latest configuration within
+/// [`RELOAD_TIMEOUT`].
 ///
-/// A rollout would not always replace the node, because it may have started with a change that was later
-/// reverted.
+/// A rollout cannot be relied on for this. If the node started with a change that was later reverted, its pod
+/// may already match the current template.
 pub(super) fn restart_stale_node(
     view: Option<&StatefulView<'_>>,
     observed: &Observed,

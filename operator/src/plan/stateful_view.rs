@@ -23,7 +23,8 @@ pub struct StatefulView<'a> {
     pub stateful: Stateful,
     pub cluster: ClusterView<'a>,
     pub bootstrap: Bootstrap,
-    /// The chat node to use for an unsafe recovery, if a shard has permanently lost its quorum.
+    /// The chat node from which to force a recovery, possibly losing data, if a shard has permanently lost
+    /// its quorum.
     pub recovery: Option<RecoveryCandidate>,
     pub scale_plan: ScalePlan,
     pub rollout: Rollout,
@@ -46,8 +47,8 @@ impl<'a> StatefulView<'a> {
         })
     }
 
-    /// Returns whether the chat nodes must not start, because several of their volumes were restored from
-    /// backups that may be inconsistent.
+    /// Returns whether several of the room's volumes were restored from backups. Their data may be
+    /// inconsistent, so the chat nodes must not start.
     pub(super) fn must_not_start(&self) -> bool {
         matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralRestored { .. }))
     }

@@ -18,8 +18,8 @@ use crate::{
     reason::{ReasonAndMessage, kubectl_command},
 };
 
-/// Reasons of the `Stalled` condition that also apply while no pod is running, because they concern the spec
-/// or the room's Kubernetes objects.
+/// Reasons of the `Stalled` condition that are still reported while the room is hibernated. They concern the
+/// spec or the room's Kubernetes objects, not its pods.
 const OBJECT_ERROR_REASONS: [&str; 3] =
     [condition_types::INVALID_SPEC, condition_types::NAME_TAKEN, condition_types::REFUSED];
 
@@ -67,7 +67,7 @@ impl<'a> Hibernation<'a> {
 
     /// Adjusts the room's readiness so that pods stopped for hibernation are not reported as a failure.
     ///
-    /// `awake` is the readiness that was computed without regard to hibernation.
+    /// `awake` is the readiness that the room would report if it were not hibernating.
     pub(super) fn adjust_readiness(&self, awake: Readiness) -> Readiness {
         let stalled_by = awake.stalled.as_ref().map(|stalled| stalled.reason.as_str());
         let is_mixed =

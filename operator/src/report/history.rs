@@ -80,7 +80,8 @@ struct StorageCapacity {
 }
 
 /// Returns a `LimitDoesNotFit` reason if the room's storage is too small for `spec.chat.history.maxBytes`.
-/// The default limit is not checked, because most rooms never come close to it.
+///
+/// The check is skipped if `maxBytes` is not set, because most rooms never come close to the default limit.
 fn limit_exceeds_storage(room: &Room) -> Option<ReasonAndMessage> {
     let written = room.config.chat.history.max_bytes.as_ref()?;
     let mut limit = history_size::parse(written).ok()?;

@@ -15,16 +15,17 @@ pub(super) struct PinnedFeatureLevel {
     level: u16,
     /// Paths of the spec fields that have no effect at the pinned level.
     ignored_fields: Vec<&'static str>,
-    /// Lowest feature level at which all ignored fields take effect.
+    /// Lowest feature level (log format version) that supports all of `ignored_fields`.
     required_level: u16,
     accounts_required: bool,
 }
 
 impl PinnedFeatureLevel {
-    /// Returns the settings that the pinned feature level does not support, or `None` if there are none or no
-    /// level is pinned.
+    /// Returns the settings that are ignored because the room is pinned to an older feature level (log format
+    /// version). Returns `None` if no level is pinned or no setting is affected.
     ///
-    /// `current_level` is the feature level of the room's log, which never decreases.
+    /// `current_level` is the level that the room's log has already reached. It overrides a lower pinned
+    /// level, because the level never decreases.
     pub(super) fn detect(config: &NodeConfig, current_level: Option<u16>) -> Option<Self> {
         let level = config.feature_level?.max(current_level.unwrap_or_default());
         let mut ignored_fields =
@@ -42,8 +43,8 @@ impl PinnedFeatureLevel {
         })
     }
 
-    /// Returns a `NobodyCanConnect` reason if sign-in is required, but the pinned feature level does not
-    /// support accounts.
+    /// Returns a `NobodyCanConnect` reason if sign-in is required, but the room is pinned to a feature level
+    /// (log format version) that does not support accounts.
     pub(super) fn lockout_reason(&self) -> Option<ReasonAndMessage> {
         let Self { level, accounts_required, .. } = self;
         accounts_required.then(|| {
@@ -73,9 +74,11 @@ impl PinnedFeatureLevel {
     }
 }
 
-/// Returns the part of a status message that explains how to raise the feature level to `level`.
+/// Returns the sentence of a status message that tells the user to raise the feature level (log format
+/// version) to `level`.
 ///
-/// The advice also works for rooms pinned by the operator's `--feature-level` flag.
+/// It recommends setting `spec.node.featureLevel`, which also overrides the operator's `--feature-level`
+/// flag.
 fn raise_level_advice(level: u16) -> String {
     format!("Set spec.node.featureLevel to {level} (the nodes cannot be downgraded afterwards)")
 }

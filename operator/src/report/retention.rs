@@ -14,7 +14,8 @@ pub(super) fn reduction_deadline(observed: &Observed) -> Option<Timestamp> {
     Some(retention::pending_reduction(observed.backups.objects.cron_job.as_deref()?)?.deadline)
 }
 
-/// Returns the `RetentionHeld` condition while a lowered backup retention has not taken effect yet.
+/// Returns the `RetentionHeld` condition if the user has lowered the backup retention and the change is still
+/// in its grace period.
 pub(super) fn retention_held_condition(observed: &Observed) -> Option<RoomCondition> {
     let cron_job = observed.backups.objects.cron_job.as_deref()?;
     let PendingReduction { deadline, description, .. } = retention::pending_reduction(cron_job)?;

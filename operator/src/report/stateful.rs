@@ -80,10 +80,11 @@ pub(super) fn volume_fault_reason(view: &StatefulView<'_>, namespace: &str) -> O
     })
 }
 
-/// Returns whether the volumes of one of `clusters` may hold message history that no other node has.
+/// Returns whether the volumes of one of the Raft clusters in `clusters` may hold the only copy of some
+/// message history.
 ///
-/// This is possible if an unsafe recovery abandoned that Raft cluster, and each node stored only part of the
-/// history.
+/// This is possible if the history is partitioned across nodes (`splitHistory`) and an unsafe recovery, which
+/// is a forced recovery from quorum loss, abandoned that cluster.
 fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool {
     let is_split = view.stateful.splits_history || view.cluster.history_reports().next().is_some();
     is_split
@@ -116,10 +117,11 @@ pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> 
     ))
 }
 
-/// Returns the reason and message of the `Reconciling` condition for a stateful room.
+/// Returns the reason and message of a stateful room's `Reconciling` condition, or `None` if no change is in
+/// progress.
 ///
-/// Covers a pending bootstrap, membership change, rollout or change of fault tolerance. The room may already
-/// be serving clients.
+/// The change can be a bootstrap, a Raft membership change, a rollout or a new fault tolerance. The room may
+/// serve clients in the meantime.
 pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMessage> {
     let StatefulView { cluster, bootstrap, scale_plan, rollout, .. } = view;
     match bootstrap {

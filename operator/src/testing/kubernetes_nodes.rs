@@ -21,8 +21,8 @@ pub(super) fn kubernetes_node_of(claim: &PersistentVolumeClaim) -> Option<&str> 
 const HOST_COUNT: i32 = 4;
 
 impl Model {
-    /// Chooses the Kubernetes node for a pod's new volume: the node with the fewest pods. Temporary
-    /// replacement pods are not counted.
+    /// Chooses the Kubernetes node with the fewest pods as the location of `pod`'s new volume. Pods that
+    /// temporarily replace a lost pod are not counted.
     pub(super) fn choose_host(&self, pod: &str) -> String {
         let ordinal = names::ordinal("lounge", pod).unwrap_or_default();
         let host = |number: i32| format!("host-{}", number % HOST_COUNT);
@@ -84,8 +84,8 @@ impl Model {
         self.hosts_deleted.clear();
     }
 
-    /// Returns the Kubernetes nodes that hold the volumes of unschedulable pods, as the operator would
-    /// observe them.
+    /// Returns the name and state of the Kubernetes node that holds each unschedulable pod's volume, keyed by
+    /// PVC name.
     pub(super) fn volume_hosts(&self) -> BTreeMap<String, VolumeHost> {
         let unschedulable = self.observed.pods.iter().filter(|pod| pods::unschedulable_since(pod).is_some());
         let state = |host: &String| match () {

@@ -66,7 +66,7 @@ pub(crate) struct Model {
     /// The error that chat nodes get when they connect to their database. `None` if the database is
     /// reachable.
     pub store_error: Option<String>,
-    /// The ID of the data in the room's database, and the number of events stored in it.
+    /// The state of a stateless room's database, as `(data ID, number of stored events)`.
     pub store_data: (Option<&'static str>, u64),
     /// The feature level (log format version) that the chat nodes report.
     pub feature_level: u16,
@@ -86,7 +86,7 @@ pub(crate) struct Model {
     pub(super) versions: u64,
 }
 
-/// The writes that one reconcile made.
+/// The API writes made by one reconcile.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Writes {
     pub objects: Vec<String>,
@@ -140,7 +140,8 @@ impl Model {
         self.room.status.as_ref().expect("the room was reconciled")
     }
 
-    /// Deletes the room without its objects, and recreates it with a new UID.
+    /// Deletes the ChatRoom but leaves its Kubernetes objects without an owner, then recreates the ChatRoom
+    /// with a new UID.
     ///
     /// This simulates `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
     pub(crate) fn recreate_orphaning_objects(&mut self) {
@@ -203,8 +204,8 @@ impl Model {
         writes
     }
 
-    /// Returns the observed state with each chat node's configuration revision filled in. Nodes without a
-    /// recorded revision load the current one.
+    /// Returns a copy of the observed state in which each chat node reports the configuration revision that
+    /// it has loaded. A newly started node loads the revision from the ConfigMap.
     fn observe_with_config_revisions(&mut self) -> Observed {
         let mut observed = self.observed.clone();
         let Some(loaded) = &mut self.config_revisions else { return observed };
@@ -309,8 +310,10 @@ impl Model {
         }
     }
 
-    /// Stores the given objects. If `new_record` is set, it replaces the data record annotation of the
-    /// ConfigMap.
+    /// Stores `objects` in the simulated API server.
+    ///
+    /// `new_record` is a new value for the ConfigMap annotation that identifies the room's data. If it is
+    /// `None`, the annotation is preserved.
     fn apply_objects(&mut self, objects: Objects, new_record: Option<String>, outcome: &mut Outcome) {
         let Objects {
             service_account,
@@ -515,8 +518,10 @@ fn remove_owner_references<K: Resource + Clone>(object: &mut Option<Arc<K>>) {
     }
 }
 
-/// Simulates a server-side apply. If `change` is `Some`, stores it in `found` and records the write in
-/// `outcome`.
+/// Simulates a server-side apply. If `change` is `Some`, it replaces the stored object, `found`, and the
+/// write is recorded in `outcome`.
+///
+/// `versions` is the counter from which resource versions are assigned.
 pub(super) fn apply_object<K>(
     change: Option<Arc<K>>,
     found: &mut Option<Arc<K>>,

@@ -216,7 +216,7 @@ impl Model {
         self.observed.pods.iter().filter(runs).map(|pod| self.running_entry(pod)).collect()
     }
 
-    /// Returns the chat nodes that are running, plus those that the operator still believes to be running.
+    /// Returns the running chat nodes, plus stopped nodes for which the operator still holds a status report.
     pub(super) fn nodes_believed_running(&self) -> RunningNodes {
         let reported = |pod: &&Arc<Pod>| {
             let view = pod.uid().and_then(|uid| self.observed.nodes.get(&uid));
@@ -355,8 +355,8 @@ impl Model {
         }
     }
 
-    /// Returns whether a hibernating room could lose the volume of pod `ordinal`. Every shard must keep the
-    /// volumes of a majority of its voters.
+    /// Returns whether a hibernating room would survive losing the volume of pod `ordinal`. That requires a
+    /// majority of each shard's voters to still have their volumes.
     pub(crate) fn can_lose_volume_while_hibernating(&self, ordinal: i32) -> bool {
         let lost = names::pvc(&names::pod("lounge", ordinal));
         let others = || self.cluster.disks.iter().filter(|(claim, _)| **claim != lost);

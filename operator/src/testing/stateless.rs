@@ -36,7 +36,8 @@ impl Model {
         before != self.stateless_fingerprint()
     }
 
-    /// Panics if a Deployment is scaled down before its pods have deletion costs.
+    /// Panics if the update from `old` to `new` scales a Deployment down before its pods have
+    /// `pod-deletion-cost` annotations.
     pub(super) fn assert_deletion_costs(&self, new: &Deployment, old: &Deployment) {
         let (new, old) = (new.spec.replicas.unwrap(), old.spec.replicas.unwrap());
         let pods: Vec<_> = self.live_pods().collect();

@@ -74,16 +74,20 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
     }
 }
 
-/// Parses the room's `delete-now` annotation, which lists the pending deletions to run immediately. Yields an
-/// error message for each invalid ID.
+/// Parses the room's `delete-now` annotation, and yields each ID in it or an error message.
+///
+/// Data removed by a configuration change is normally deleted after a grace period. The annotation lists the
+/// deletions that the user wants to run immediately.
 pub(crate) fn confirmed_deletions(room: &api::ChatRoom) -> impl Iterator<Item = Result<DeletionId, String>> {
     let text = room.annotations().get(names::DELETE_NOW_ANNOTATION).map_or("", String::as_str);
     text.split(|char: char| char == ',' || char.is_whitespace()).filter(|id| !id.is_empty()).map(str::parse)
 }
 
-/// Returns the IDs from the room's `delete-now` annotation, for the nodes' configuration file.
+/// Returns the deletions that the nodes should run without waiting for the grace period, as listed in the
+/// room's `delete-now` annotation.
 ///
-/// The list is empty unless deletions are pending, because older nodes reject the `deleteNow` key.
+/// The result goes into the `deleteNow` key of the nodes' configuration file. Older nodes reject that key, so
+/// the result is empty unless a deletion is pending.
 pub(super) fn deletions_for_config(room: &api::ChatRoom) -> Vec<DeletionId> {
     let has_pending_deletions =
         room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
@@ -185,7 +189,8 @@ fn identity_provider(
     }
 }
 
-/// Validates the sign-in rules for identity provider users, with the same checks that the nodes apply.
+/// Validates the room's OIDC provider, and the rules that grant its users access or IRC operator status. The
+/// chat nodes apply the same checks.
 pub(super) fn check_sign_in_rules(config: &config::NodeConfig, errors: &mut ValidationErrors) {
     errors.0.extend(config.sign_in_errors().into_iter().map(|(key, problem)| UserError::SpecEntry {
         path: format!("spec.chat.{}", key.trim_start_matches("chat.")),

@@ -5,8 +5,10 @@ use k8s_openapi::{api::core::v1::PodTemplateSpec, apimachinery::pkg::apis::meta:
 
 use crate::{api::ChatRoom, build, names, nodes::NodeView, observe::Observed};
 
-/// Returns the configuration hash for the pod template. The current hash is kept, which avoids a restart, if
-/// the running nodes can reload every changed setting.
+/// Returns the configuration hash to put in the pod template. Changing this hash restarts the pods.
+///
+/// If the running nodes can reload every changed setting, the deployed hash is returned, so that no restart
+/// occurs.
 pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
     // A node that has not responded yet is checked once it does.
     let cannot_reload =
@@ -22,17 +24,19 @@ pub(super) fn config_hash(config: &NodeConfig, observed: &Observed) -> String {
     }
 }
 
-/// Returns the value of the ChatRoom's restart annotation if it requests a new restart. Returns `None` if the
-/// annotation is unset, empty or already in the pod template.
+/// Returns the value of the ChatRoom's `restarted-at` annotation if it requests a restart that has not been
+/// applied yet.
+///
+/// Returns `None` if the annotation is unset, is empty, or has already been copied to the pod template.
 pub(super) fn pending_restart_request(chat_room: &ChatRoom, observed: &Observed) -> Option<String> {
     let request = annotation(&chat_room.metadata, names::RESTART_ANNOTATION)?;
     (!request.is_empty() && applied_restart_request(observed).as_ref() != Some(&request)).then_some(request)
 }
 
-/// Returns the restart annotation from the pod template, or from the newest pod if the workload does not
-/// exist.
+/// Returns the `restarted-at` annotation that was last applied to the room's pods.
 ///
-/// The annotation is kept there even if a tool replaces the ChatRoom without it, because removing it would
+/// It is read from the pod template, or from the newest pod if there is no StatefulSet or Deployment. The
+/// template retains the annotation even if a tool drops it from the ChatRoom, because removing it would
 /// restart the nodes again.
 pub(super) fn applied_restart_request(observed: &Observed) -> Option<String> {
     let request = |metadata: &ObjectMeta| annotation(metadata, names::RESTART_ANNOTATION);
@@ -44,7 +48,7 @@ pub(super) fn applied_restart_request(observed: &Observed) -> Option<String> {
 
 /// Hashes of the configuration that is deployed to a room's nodes.
 struct ConfigHashes {
-    /// Configuration hash in the pod template.
+    /// Configuration hash in the pod template's annotation. Changing it restarts the pods.
     template: String,
     /// Hash of the settings that the nodes cannot reload without a restart.
     non_reloadable: String,

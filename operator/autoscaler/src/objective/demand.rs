@@ -14,10 +14,11 @@ use crate::Observation;
 const RECONNECT_PERIOD: Duration = Duration::from_secs(30);
 /// Time that waiting clients need to connect once the room is no longer full.
 const BACKLOG_DRAIN_PERIOD: Duration = Duration::from_secs(3);
-/// Maximum number of samples (one per step) that are buffered while demand is unknown.
+/// Maximum number of 5-second steps that are buffered while demand cannot be observed, for example because
+/// the room is full.
 ///
-/// At this limit, the connection count is used as the demand. The limit is needed because a room at its
-/// maximum size may stay full for days.
+/// Once this limit is reached, the connection count is taken as the demand. Without a limit, the buffer could
+/// grow for days in a room that is full at its maximum size.
 const MAX_PENDING_STEPS: usize = 360;
 /// Number of recent time steps used to measure how fast demand was growing before the room became full.
 const TREND_STEPS: usize = 3;
@@ -32,14 +33,15 @@ const OBSERVED_CAPACITY_TTL: Duration = Duration::from_secs(6 * 3_600);
 pub(super) struct DemandEstimator {
     connected: f64,
     serving: usize,
-    /// Peak connection count in the current time step. The peak is used so that clients moving between nodes
-    /// are not missed.
+    /// Peak connection count in the current 5-second step. Using the peak avoids undercounting while clients
+    /// move between nodes.
     step_peak: f64,
-    /// End of the current time step, or `None` before the first observation.
+    /// End of the current 5-second sampling step, or `None` before the first observation.
     step_end: Option<Duration>,
-    /// The most recent known demand values, in clients, latest first. There is one value per time step.
+    /// Demand, in clients, of the latest 5-second steps for which it is known. The newest step comes first.
     known_demand: [Option<f64>; TREND_STEPS + 1],
-    /// Peak connection count of each time step whose demand is not known yet.
+    /// Peak connection count of each 5-second step during which demand could not be observed, for example
+    /// because the room was full. The demand of these steps is interpolated later.
     pending_steps: Vec<f64>,
     unknown_until: Duration,
     full_since: Option<Duration>,
@@ -63,9 +65,11 @@ struct ObservedCapacity {
 }
 
 impl DemandEstimator {
-    /// Records an observation, and returns the demand of each newly completed time step.
+    /// Records an observation, and returns the demand (in clients) of each 5-second step that is now
+    /// complete.
     ///
-    /// Returns `None` if the current step has not ended or demand is still unknown.
+    /// `limit` is the configured connection limit per node. Returns `None` if the current step has not ended,
+    /// or if demand cannot be observed yet.
     pub(super) fn observe(
         &mut self,
         observation: &Observation,
@@ -108,10 +112,11 @@ impl DemandEstimator {
             .then(|| self.interpolate_pending_steps())
     }
 
-    /// Drains the buffered time steps, and returns the estimated demand of each.
+    /// Estimates the demand of the buffered time steps, during which it could not be observed. Clears the
+    /// buffer and returns the estimates.
     ///
-    /// Demand is interpolated linearly between the last known value and the latest step. It is never lower
-    /// than the step's connection count.
+    /// Demand is interpolated linearly between the last known value and the latest step. An estimate is never
+    /// lower than the step's connection count.
     fn interpolate_pending_steps(&mut self) -> Vec<f64> {
         let mut steps = std::mem::take(&mut self.pending_steps);
         let (count, to) = (steps.len() as f64, steps.last().copied().unwrap_or_default());
@@ -145,7 +150,8 @@ impl DemandEstimator {
 
     /// Returns the estimated number of clients that currently want to be connected.
     ///
-    /// While the room is full, the earlier growth is extrapolated, up to twice the last known demand.
+    /// While the room is full, rejected clients cannot be counted. The estimate then extrapolates the growth
+    /// from before the room filled up, to at most twice the last known demand.
     pub(super) fn estimate(&self, now: Duration) -> f64 {
         let last = self.known_demand[0].unwrap_or_default();
         let Some(full_since) = self.full_since else { return self.connected.max(last) };

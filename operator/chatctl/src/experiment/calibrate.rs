@@ -26,7 +26,8 @@ use super::{
 pub(crate) struct CalibrateOptions {
     /// Path to the experiment manifest. It must define an SLO in `spec.slo`.
     file: PathBuf,
-    /// Name of the experiment arm whose chat node settings are calibrated. Defaults to the first arm.
+    /// Name of the experiment arm (configuration under test) whose chat node settings are calibrated.
+    /// Defaults to the first arm.
     #[arg(long)]
     arm: Option<String>,
     /// Path to the `chat-node` binary. By default it is looked up next to `chatctl`, then in the PATH.
@@ -38,10 +39,10 @@ pub(crate) struct CalibrateOptions {
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Duration of the measurement at each client count, in seconds.
 const MEASUREMENT_SECONDS: usize = 5;
-/// Maximum number of seconds in which the SLO may be missed before a measurement fails.
+/// Number of seconds per measurement in which the SLO may be missed. With more misses, the measurement fails.
 const MAX_MISSED_SECONDS: usize = 1;
-/// Controls the precision of the binary search for a node's capacity. A value of 10 stops the search once the
-/// result is accurate to one tenth.
+/// Precision of the binary search for a node's capacity. The search stops once the remaining interval is at
+/// most `1 / PRECISION_DIVISOR` of its lower bound.
 const PRECISION_DIVISOR: u32 = 10;
 /// Idle CPU percentage below which the host counts as saturated. On a saturated host, the load generator may
 /// be the bottleneck instead of the chat node.
@@ -93,8 +94,8 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
 struct Calibration {
     /// Largest number of clients with which the SLO was met.
     clients: u32,
-    /// Whether the SLO was missed at a higher client count. `false` if the search stopped at the host's
-    /// client limit instead.
+    /// Whether any measurement missed the SLO. If `false`, the search ended at the maximum number of clients
+    /// that this host can run.
     reached_limit: bool,
     /// Whether the host's CPU was saturated in the last measurement that missed the SLO.
     host_was_busy: bool,
@@ -118,7 +119,8 @@ struct Measurement {
 impl CapacitySearch {
     /// Finds the largest number of clients at which the SLO is met.
     ///
-    /// Doubles the number of channels until the SLO is missed, then continues with a binary search.
+    /// Clients are added in whole channels of `channel_size` members. The search doubles the number of
+    /// channels until the SLO is missed, then bisects.
     async fn find_capacity(&mut self, channel_size: u32) -> Result<Calibration> {
         let max_channels = population::raise_open_file_limit(MAX_CLIENTS) / channel_size;
         let mut highest_passed = 0;

@@ -30,7 +30,8 @@ const MAX_REPEATS: u32 = 1_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Experiment {
     pub(crate) name: String,
-    /// The spec from the manifest, after expanding parameter sweeps and inlining the load file.
+    /// The spec from the manifest. Parameter sweeps have been expanded, and a referenced load file has been
+    /// inlined.
     pub(crate) spec: ChatExperimentSpec,
     pub(crate) metadata: Value,
     pub(crate) load: Load,
@@ -132,9 +133,9 @@ impl Experiment {
         self.arms.len() * self.spec.repeats as usize
     }
 
-    /// Returns the default chat node startup time, or `None` if `spec.nodeStart` is not set.
+    /// Returns the distribution of chat node startup times from `spec.nodeStart`, or `None` if it is not set.
     ///
-    /// Each arm of the experiment may override it.
+    /// Each arm (configuration under test) of the experiment can override this default.
     pub(crate) fn default_node_start_time(&self) -> Result<Option<StartTime>> {
         self.spec.node_start.as_ref().map(arm::parse_start_time).transpose()
     }

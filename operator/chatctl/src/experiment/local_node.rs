@@ -21,8 +21,8 @@ use super::cpu_limit;
 
 /// How long before its scheduled ready time a chat node's process is spawned.
 const SPAWN_LEAD_TIME: Duration = Duration::from_millis(1_500);
-/// Half of the one-second status polling interval. It is used to round a node's ready time to the nearest
-/// poll.
+/// Half of the one-second status polling interval. Subtracting it from a node's ready time makes the node
+/// count as ready at the nearest poll instead of the next one.
 const HALF_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct LocalNode {
@@ -75,8 +75,8 @@ impl LocalNode {
         (self.is_serving() || load.connections > 0).then_some(Load { is_closed: !self.is_serving(), ..load })
     }
 
-    /// Spawns the node's process once its ready time is near. Does nothing if the node is already running or
-    /// is terminating.
+    /// Spawns the node's process if `ready_at` is at most [`SPAWN_LEAD_TIME`] away. Does nothing if the node
+    /// is already running or is terminating.
     ///
     /// `cpu_limit` is in millicores.
     pub(super) fn start_if_due(

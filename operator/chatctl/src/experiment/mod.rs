@@ -132,8 +132,11 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
 
 /// Prints a summary of the results and the path of the HTML report in the directory `out`.
 ///
-/// Fails if the experiment was interrupted, an arm failed, message delivery could not be verified, or a
-/// metric crossed its threshold.
+/// Returns an error if:
+/// - the experiment was interrupted
+/// - an arm (configuration under test) failed
+/// - message delivery could not be verified
+/// - a metric crossed its threshold
 fn report_outcome(results: &Results, out: &Path, is_interrupted: bool) -> Result<()> {
     if results.runs.is_empty() {
         match results.failed.first() {

@@ -19,7 +19,8 @@ use super::{
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress messages, in seconds.
 const PROGRESS_INTERVAL_SECONDS: usize = 5;
-/// Maximum time to wait for another client to connect while the initial clients of a run are connecting.
+/// Idle timeout while the initial clients of a run are connecting. It restarts whenever another client
+/// connects.
 const INITIAL_CONNECT_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(

@@ -47,7 +47,8 @@ pub(crate) enum SimulationError {
     Failed(String),
 }
 
-/// The generated client load that all simulated runs of one repeat share.
+/// The generated client load for one repetition of the experiment. All simulated runs in that repetition
+/// share it.
 #[derive(Default)]
 struct SharedDemand {
     repeat_index: usize,

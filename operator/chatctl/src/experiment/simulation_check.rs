@@ -36,7 +36,8 @@ pub(crate) struct SimulationCheck {
     pub(crate) left_out: Vec<String>,
 }
 
-/// Comparison of the real and the simulated results of one experiment arm, averaged over its runs.
+/// Comparison of the real and the simulated results of one experiment arm (configuration under test),
+/// averaged over its runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct CheckedArm {
@@ -145,8 +146,8 @@ impl SimulationCheck {
         Ok(Self { experiment: measured.name.clone(), start_seconds, arms, left_out })
     }
 
-    /// Returns an error message if the simulated node count of any arm deviates by more than
-    /// `MAX_ERROR_PERCENT`.
+    /// Returns an error message if, for any arm (configuration under test), the simulated node count differs
+    /// from the real one by more than `MAX_ERROR_PERCENT`.
     pub(crate) fn failure_message(&self) -> Option<String> {
         let worst =
             self.arms.iter().max_by(|a, b| a.nodes_error_percent.total_cmp(&b.nodes_error_percent))?;
@@ -170,7 +171,8 @@ impl SimulationCheck {
         )
     }
 
-    /// Returns the comparison as a table with one row per metric and one column per arm.
+    /// Returns the comparison of real and simulated results as a table. It has one row per metric, and one
+    /// column per arm (configuration under test).
     pub(crate) fn table_rows(&self) -> Vec<Vec<String>> {
         let row = |first: &str, cell: &dyn Fn(&CheckedArm) -> String| {
             [first.to_owned()].into_iter().chain(self.arms.iter().map(cell)).collect::<Vec<_>>()

@@ -56,8 +56,8 @@ fn busy_host_warning(results: &Results) -> Option<String> {
     ))
 }
 
-/// Returns a warning if the configured capacity per node was too high to meet the SLO. The under- and
-/// over-provisioning metrics are omitted in that case.
+/// Returns a warning if a run missed the SLO although it had enough nodes, which means that the configured
+/// capacity per node is too high. The provisioning metrics are omitted in that case.
 fn overstated_capacity_warning(results: &Results) -> Option<String> {
     let run = results.runs.iter().find(|run| is_capacity_overstated(run))?;
     // Do not suggest calibrating on a busy host, where it would measure the background load.

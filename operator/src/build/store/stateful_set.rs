@@ -26,8 +26,8 @@ const DATA_DIRECTORY: &str = "/data";
 /// Valkey memory budget for each shard of the room's log, in MiB.
 ///
 /// It covers the shard's message history and its log entries since the second-latest snapshot. The directory
-/// shard counts as a shard. When the total budget is exceeded, Valkey rejects writes, and the chat nodes
-/// report the error.
+/// shard, which stores users and accounts, gets the same budget. When the total is exceeded, Valkey rejects
+/// writes and the chat nodes report the error.
 const MEMORY_PER_SHARD_MIB: u32 = 128;
 /// Memory that the Valkey process needs in addition to its data, in MiB.
 const SERVER_OVERHEAD_MIB: u32 = 128;

@@ -207,7 +207,7 @@ pub(super) fn clients_chart(run: &Run, scale: &Scale) -> String {
             &content.concat(),
         );
     }
-    /// The area of one node in the stacked chart.
+    /// One node's layer in the stacked area chart, given by its upper and lower edge.
     #[derive(Default)]
     struct Band {
         upper: Steps,

@@ -16,8 +16,10 @@ const LEFT: f64 = 54.0;
 /// X coordinate of the plot area's right edge. The legend is drawn to the right of it.
 const RIGHT: f64 = WIDTH - 170.0;
 const BOTTOM: f64 = HEIGHT - 36.0;
-/// Value and label of each horizontal grid line. The y axis shows the waiting time in percent on a
-/// logarithmic scale, and smaller values are drawn on the lowest line.
+/// Value and label of each horizontal grid line.
+///
+/// The y axis is logarithmic, and shows the percentage of time that clients wait for a connection. Values
+/// below the lowest grid line are drawn on that line.
 const GRID_LINES: [(f64, &str); 6] =
     [(0.001, "≤0.001%"), (0.01, "0.01%"), (0.1, "0.1%"), (1.0, "1%"), (10.0, "10%"), (100.0, "100%")];
 const MAX_LEGEND_ENTRIES: usize = 20;

@@ -67,7 +67,7 @@ struct BucketFlags {
 }
 
 pub(super) struct Source {
-    /// Name of the room whose settings apply to the pod that lists the backups.
+    /// Name of the ChatRoom. The pod that lists the backups is configured from this room's spec.
     pub(super) room: String,
     /// The room's spec, or null if the room does not exist and no manifest was given.
     pub(super) spec: Value,

@@ -60,13 +60,14 @@ const STORE_CRASH_MARKER: &str = "BUG REPORT START";
 /// Minimum length of a private value that is searched for in logs. Shorter values would also match ordinary
 /// words and numbers.
 const MIN_PRIVATE_VALUE_BYTES: usize = 4;
-/// Maximum number of characters of a container's last log line that the operator copies into a status
-/// message.
+/// Length to which the operator truncates a container's last log line in a status message, in characters.
+/// Private values are also redacted when truncated to this length.
 const MAX_QUOTED_CHARS: usize = 300;
 
-/// Redacts logs and status messages.
+/// Removes private data from logs and status messages.
 ///
-/// It remembers the private values found in Kubernetes objects, and removes those values from text as well.
+/// Private values found in Kubernetes objects are registered with `add`, and are then redacted wherever they
+/// appear in text.
 pub(super) struct Redactor {
     values: BTreeSet<String>,
     /// Values that are never redacted, because the report shows them anyway.
@@ -140,10 +141,10 @@ fn parse_level(line: &str) -> Option<&'static str> {
     LEVELS.into_iter().find(|level| *level == word)
 }
 
-/// Converts a JSON log entry to the text format.
+/// Converts a JSON log entry to a text line with `name=value` fields.
 ///
-/// Private fields are written first. Redaction truncates the line at the first private field, so it also
-/// removes a `reason` that may be private too.
+/// Fields that are not in [`SAFE_FIELDS`] are written first. Redaction cuts the line at the first private
+/// field, which then also removes a `reason` field that may contain private data too.
 fn json_entry_to_text(mut fields: Map<String, Value>) -> String {
     if let Some(Value::Object(inner)) = fields.remove("fields") {
         fields.extend(inner);

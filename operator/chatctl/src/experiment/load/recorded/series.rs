@@ -6,10 +6,11 @@ use anyhow::{Result, bail};
 
 use super::{columns::Columns, excerpt, table::Table};
 
-/// Fails if rows with equal times indicate that the table mixes several time series.
+/// Checks that rows with identical times do not come from several time series in one table, and fails if they
+/// do.
 ///
-/// Otherwise, such rows are duplicates or a sudden change in the load, and a message about them is added to
-/// `notes`.
+/// Identical times are accepted if the rows are duplicates or describe a sudden change in load. A message
+/// about them is then added to `notes`.
 pub(super) fn ensure_single_series(
     table: &Table<'_>,
     columns: &Columns,

@@ -190,8 +190,10 @@ impl Times {
         }
     }
 
-    /// Converts a row's time in seconds to a timestamp. A recording without dates is assumed to start on a
-    /// Monday.
+    /// Converts a row's time in seconds to a timestamp. `first_row_time` is the time of the table's first
+    /// row.
+    ///
+    /// A recording without dates is assumed to start on a Monday.
     pub(super) fn to_timestamp(&self, seconds: f64, first_row_time: f64) -> Timestamp {
         let monday = DEFAULT_START_TIMESTAMP.as_duration().as_secs_f64();
         let seconds = match self.origin {

@@ -79,12 +79,14 @@ const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// Minimum time for which the failed node stays down.
 const MIN_DOWNTIME: Duration = Duration::from_secs(3);
 
-/// The longest gap between two acknowledgements of any writing client, for each phase of a failover.
+/// The longest gap between two consecutive acknowledgements that any client observed in each phase of a
+/// failover.
 struct LongestPauses {
     before: Duration,
-    /// The longest pause while the node was down.
+    /// The longest gap between acknowledgements while the failed node was down.
     during_fault: Duration,
-    /// The longest pause while the node caught up and regained leadership of its shards.
+    /// The longest gap between acknowledgements during recovery, while the failed node caught up and regained
+    /// leadership of its shards.
     during_recovery: Duration,
 }
 
@@ -168,7 +170,7 @@ fn inject_fault(
     Ok((pauses, outcome))
 }
 
-/// The times at which the phases of a failover started.
+/// The timestamps that separate the phases of a failover: baseline, fault and recovery.
 struct Timeline {
     started: Instant,
     faulted: Instant,
@@ -176,7 +178,10 @@ struct Timeline {
     recovered: Instant,
 }
 
-/// Injects `fault` into the node `victim`, brings the node back, and waits until `leaders` lead the shards again.
+/// Injects `fault` into the node with index `victim`, then restarts or resumes the node.
+///
+/// Waits until each shard is led by its original leader again. `leaders` holds the index of that node for
+/// each shard.
 fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: Fault) -> Result<Timeline> {
     let started = Instant::now();
     std::thread::sleep(BASELINE_DURATION);
@@ -202,17 +207,18 @@ fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: F
     Ok(Timeline { started, faulted, restarted, recovered: Instant::now() })
 }
 
-/// Returns the index of the node that leads the most channel shards.
+/// Returns the index of the node that is the Raft leader of the most channel shards.
 ///
-/// `leaders` holds the leader of each shard, starting with the directory shard. Ties go to the leader of the
-/// directory shard, and then to the lowest index.
+/// `leaders` holds each shard's leader. Its first element is for the directory shard (users and accounts),
+/// which is not counted. Ties are broken in favor of that shard's leader, and then of the lowest index.
 pub(crate) fn busiest_leader(leaders: &[usize], nodes: usize) -> usize {
     let led = |node: usize| leaders[1..].iter().filter(|leader| **leader == node).count();
     let rank = |node: &usize| (led(*node), leaders[0] == *node, nodes - node);
     (0..nodes).max_by_key(rank).unwrap_or_default()
 }
 
-/// Connects one writing client per shard to every node except `victim`.
+/// Connects one writing client per shard to every node except `victim`. `tag` is a prefix that makes the
+/// nicks and channel names unique.
 fn connect_writers(room: &Room, victim: usize, shards: u16, tag: &str) -> Result<Vec<Client>> {
     let mut writers = Vec::new();
     for node in (0..room.node_count()).filter(|node| *node != victim) {

@@ -42,7 +42,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum BenchCommand {
-    /// Compare the latency and CPU usage of a stateless room with a minimal relay that uses the same store.
+    /// Compare the latency and CPU usage of a stateless room with a baseline server that only relays lines
+    /// through the same store.
     Stateless(stateless::Options),
     /// Measure how long writes pause when the node that leads the most shards is killed, frozen or stopped.
     Failover(failover::Options),
@@ -55,24 +56,25 @@ enum BenchCommand {
     StoreFaults(faults::store::Options),
     /// Compare the durable write throughput of stateful rooms with Redis, JetStream and etcd.
     Commit(commit::Options),
-    /// Measure how quickly thousands of clients reconnect after a disruption, and how other clients are
-    /// affected.
+    /// Measure how quickly thousands of clients reconnect after a disruption, and how the reconnection storm
+    /// affects the other clients.
     Crowd(crowd::Options),
     /// Measure the CPU usage, memory usage and failover time of idle rooms.
     Idle(idle::Options),
     /// Measure a node with a long message history under a memory limit, including backup and restore.
     History(history::Options),
-    /// Measure the CPU time, thread wake-ups and latency per message as the number of nodes grows.
+    /// Measure how the cost of a message (CPU time, thread wake-ups and latency) changes as nodes are added.
     Scale(scale::Options),
     /// Compare a chat node's message fan-out with a bare copy loop, Redis, NATS and ngircd.
     Fanout(fanout::Options),
-    /// Run the copy loop that is the baseline of the `fanout` benchmark. For internal use.
+    /// Internal: run the baseline server of the `fanout` benchmark, which only copies bytes between sockets.
     #[command(hide = true)]
     BareLoop(fanout::bare_loop::Options),
-    /// Run a process that simulates many clients for the `crowd` benchmark. For internal use.
+    /// Internal: run a process that simulates many clients for the `crowd` benchmark.
     #[command(hide = true)]
     CrowdMembers(crowd::MembersOptions),
-    /// Run the minimal relay that is the baseline of the `stateless` benchmark. For internal use.
+    /// Internal: run the baseline server of the `stateless` benchmark, which only relays lines through a
+    /// store.
     #[command(hide = true)]
     BareRelay(bare_relay::Options),
 }

@@ -94,7 +94,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Returns the host PIDs of all processes in a machine's cgroups.
+    /// Returns the PIDs of all processes in the cgroups of `machine`, as seen from the host's PID namespace.
     pub(crate) fn process_ids(&self, machine: &str) -> BTreeSet<i32> {
         let mut found = BTreeSet::new();
         for hierarchy in &self.hierarchies {

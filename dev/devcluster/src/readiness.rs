@@ -79,7 +79,8 @@ impl Cluster {
         })
     }
 
-    /// Returns a [`Waiter`] that fails early if a running machine stops or one of `daemons` keeps crashing.
+    /// Returns a [`Waiter`] that fails early if one of the cluster's running machines stops, or if one of
+    /// `daemons` is crash-looping.
     pub(crate) fn waiter<'a>(&'a self, daemons: &[&'a str]) -> Waiter<'a> {
         let nodes = (0..self.node_count()).filter(|&node| self.is_powered_on(node)).map(node_name);
         let machines = [LAN_MACHINE, CONTROL_PLANE].map(str::to_owned).into_iter().chain(nodes);

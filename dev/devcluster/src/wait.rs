@@ -12,9 +12,10 @@ use tracing::info;
 use crate::cgroup::Cgroups;
 use crate::machine::{MachineFiles, running_pid};
 
-/// Maximum time to wait while the observed state does not change and all cluster processes are idle.
+/// Time after which a wait fails if the cluster makes no progress. Progress means that the observed state
+/// changes or a cluster process is busy.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// Lower bound of the polling interval, which is a tenth of the time waited so far.
+/// Minimum interval between polls. The interval grows to a tenth of the time spent waiting so far.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,10 +57,11 @@ impl<'a> Waiter<'a> {
         Self { cgroups, machines, daemons, max_stalled: STALL_TIMEOUT }
     }
 
-    /// Calls `probe` repeatedly until it succeeds.
+    /// Calls `probe` repeatedly until it succeeds. `description` names the awaited condition in logs and
+    /// errors.
     ///
-    /// `description` names the awaited condition in logs and errors. An error from `probe` should describe
-    /// the current state, because a new message counts as progress.
+    /// The wait times out if it makes no progress. A change in the error message of `probe` counts as
+    /// progress, so the message should describe the current state.
     pub(crate) fn until(&self, description: &str, mut probe: impl FnMut() -> Result<()>) -> Result<()> {
         let started = Instant::now();
         let mut patience = ProgressTimeout::new(self.max_stalled, started);

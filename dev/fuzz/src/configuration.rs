@@ -23,7 +23,8 @@ pub(crate) fn fuzz_jetstream_url(input: &[u8]) {
     fuzz_store_url(input, "nats", chat_jetstream::address_and_password);
 }
 
-/// Fuzzes a store's URL parser, using `input` first as the whole URL and then as its password.
+/// Fuzzes a store's URL parser. `input` is tried both as the whole URL and as the password in a URL with the
+/// given `scheme`.
 ///
 /// A percent-encoded password must round-trip. An unencoded password must not leak into the parsed address or
 /// an error message.
@@ -44,10 +45,10 @@ fn fuzz_store_url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Opti
     assert_eq!(with_password(&encoded), Ok(("store.invalid:7000".to_owned(), Some(password))));
 }
 
-/// Fuzzes the parser for CSV files that record an experiment's load over time.
+/// Fuzzes the parser for recorded loads, which are CSV files with the number of clients over time.
 ///
-/// The input is parsed twice: once in full, and once limited to the time range between its second and third
-/// lines.
+/// The input is parsed twice: once in full, and once with a time range filter. The filter's bounds are the
+/// timestamps on the input's second and third lines.
 pub(crate) fn fuzz_recorded_load(input: &[u8]) {
     let text = recorded::decode(input).unwrap_or_else(|_| String::from_utf8_lossy(input).into_owned());
     crate::irc::assert_round_trip::<Span>(&text);

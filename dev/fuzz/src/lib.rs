@@ -25,10 +25,10 @@ use std::time::Duration;
 
 use chat_node::fuzz_targets as node;
 
-/// Bytes of memory that a target may allocate for each byte of input.
+/// Maximum number of bytes that a fuzz target may allocate per byte of input.
 ///
-/// The factor is large because one byte can encode an empty value of a large type, and a round trip holds
-/// several copies.
+/// The limit is high because a single input byte can decode to a large in-memory value, and a round-trip
+/// check holds several copies of that value.
 const MAX_MEMORY_PER_INPUT_BYTE: u64 = 512;
 
 /// A fuzz target with its seed inputs and memory limit.

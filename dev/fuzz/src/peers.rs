@@ -31,7 +31,7 @@ const SHARD: ShardId = ShardId(1);
 
 /// Fuzzes the Raft peer transport, on both an inbound and an outbound connection.
 ///
-/// The remote peer sends `input` and then stays silent.
+/// The remote peer sends the bytes in `input` and nothing else.
 pub(crate) fn fuzz_connection(input: &[u8]) {
     run_to_completion(async {
         let (peers, network, remote) = connect_in_memory(input).await;
@@ -107,8 +107,9 @@ pub(crate) fn fuzz_message(input: &[u8]) {
 
 /// Fuzzes the receiving side of a Raft snapshot transfer.
 ///
-/// The input is a sequence of encoded requests. Each request's Raft group number is reused as the sender's
-/// ID. A rejected piece must not leave a file behind, and an installed snapshot must be fully readable.
+/// The input is a sequence of encoded requests. Each request's Raft group number also serves as the sender's
+/// member ID. A rejected part of a snapshot must not leave a file behind, and an installed snapshot must be
+/// fully readable.
 pub(crate) fn fuzz_snapshot_transfer(mut input: &[u8]) {
     let disk = MemoryDisk::new();
     let store = SnapshotStore::new(Arc::new(disk.clone()));

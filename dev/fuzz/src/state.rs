@@ -19,7 +19,7 @@ use chat_state::{
 
 use crate::samples;
 
-/// One year in milliseconds, which is long enough for the message history and the replay buffer to expire.
+/// One year in milliseconds. Advancing the clock by this much expires all retained messages and events.
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// The state of a sample room with users, accounts, channels and history. Fuzzed entries are applied to a
@@ -74,10 +74,10 @@ fn apply_to_sample_room(entry: &Entry) {
     }
 }
 
-/// Returns a copy of `entry` that is renumbered to follow `last_index`.
+/// Returns a copy of `entry` whose log index follows `last_index`.
 ///
-/// The proposals also get the next sequence numbers of a known chat node. Otherwise the state machine would
-/// ignore their commands.
+/// The entry's proposals are also rewritten to come from an active chat node in `producers`, with that node's
+/// next sequence numbers. Otherwise the state machine would ignore them.
 fn renumber_entry(entry: &Entry, last_index: Index, producers: &Producers) -> Entry {
     let mut entry = Entry { index: Index(last_index.0 + 1), ..entry.clone() };
     let (incarnation, producer) = producers.active().last().expect("the room has a node");
@@ -118,8 +118,10 @@ pub(crate) fn fuzz_channel_state(input: &[u8]) {
     shard.apply(&entry_one_year_later(shard.index(), shard.time_ms()), |_, _| {});
 }
 
-/// Delimiter before each history chunk in a fuzz input. Length prefixes are not used, because most mutations
-/// would invalidate them.
+/// Delimiter that precedes each chunk of message history in a fuzz input.
+///
+/// A delimiter is used instead of a length prefix, because most of the fuzzer's mutations would invalidate
+/// the length.
 const CHUNK_SEPARATOR: &[u8] = b"<chunk>";
 
 fn restore_channels(mut input: &[u8]) -> Option<ChannelShard> {

@@ -104,7 +104,8 @@ fn check_recovery(segments: &[Vec<u8>]) {
     assert!(continued.starts_with(&recovered) && continued.last().is_some_and(|last| last.payload == [7]));
 }
 
-/// Opens copies of `disk` as the data directory of a standalone node and of a Raft member.
+/// Tries to open `disk` as a data directory, once as a standalone node and once as a Raft member. Each
+/// attempt uses its own copy of the disk.
 fn open_data_directory(disk: &MemoryDisk) {
     let identity = Identity {
         member: MemberId(LOG_ID),

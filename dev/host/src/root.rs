@@ -17,8 +17,8 @@ use std::{
 
 use anyhow::{Result, anyhow};
 
-/// Environment variable that passes the result of the sudo request to child processes. Its value is
-/// [`GRANTED`], or the reason why root is unavailable.
+/// Environment variable that tells child processes whether sudo granted root. Its value is either [`GRANTED`]
+/// or the reason why root is unavailable.
 const SUDO_RESULT_ENV_VAR: &str = "CHATROOM_ROOT";
 const GRANTED: &str = "granted";
 
@@ -56,9 +56,9 @@ pub fn sudo_user() -> Option<(u32, u32)> {
     id("SUDO_UID").zip(id("SUDO_GID")).filter(|&(user, _)| user != 0 && is_root())
 }
 
-/// Returns the UID of the owner of `path` if that user ran this tool with `sudo` manually.
+/// Detects whether the owner of `path` started this tool with `sudo`, and returns the owner's UID if so.
 ///
-/// Callers reject such an invocation, because it would leave root-owned build output and downloads that the
+/// Callers reject such an invocation, because it would create root-owned build output and downloads that the
 /// user cannot modify.
 pub fn owner_if_run_with_sudo(path: &Path) -> Option<u32> {
     let (user, _) = sudo_user().filter(|_| !was_requested_by_parent())?;

@@ -57,7 +57,7 @@ pub const RELEASE_PARSERS: &[ReleaseParsers] = &[
 
 /// Returns the parsers of release `version` and of all later releases.
 ///
-/// Earlier releases are skipped because they may not support all of that version's settings.
+/// Earlier releases are skipped because they may reject settings that `version` supports.
 pub fn parsers_since(version: &str) -> impl Iterator<Item = &'static ReleaseParsers> {
     RELEASE_PARSERS.iter().skip_while(move |parsers| parsers.version != version)
 }

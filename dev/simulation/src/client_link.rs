@@ -26,8 +26,8 @@ pub(crate) struct ClientLink {
     pub(crate) is_client_gone: bool,
     /// Whether the server is closing the connection.
     pub(crate) is_closing: bool,
-    /// Whether the server has been notified of the disconnect, but is still executing the client's remaining
-    /// commands.
+    /// Whether the server has been told that the client disconnected. The connection then remains only until
+    /// the server has executed the client's remaining commands.
     is_disconnect_reported: bool,
 }
 
@@ -114,17 +114,16 @@ impl ClientLink {
         if self.is_client_gone { Ok(()) } else { client.receive(&bytes, env, reference) }
     }
 
-    /// Returns whether the server is closing the connection, or has yet to be notified that the client
-    /// disconnected.
+    /// Returns whether [`Self::close`] should be called. This is the case if the server is closing the
+    /// connection, or if the client has disconnected and the server does not know yet.
     pub(crate) fn can_be_closed(&self) -> bool {
         self.is_closing || (self.is_client_gone && !self.is_disconnect_reported)
     }
 
-    /// Closes the server side of the connection, and reports the disconnect to the worker if the client
-    /// caused it.
+    /// Closes the server side of the connection. If the client disconnected first, the worker is notified.
     ///
-    /// Returns `false` if the worker is still executing the client's commands, in which case the connection
-    /// must be kept.
+    /// Returns `false` if the worker is still executing the client's remaining commands. The caller must then
+    /// keep the connection.
     pub(crate) fn close(&mut self, node: &mut Node, env: &mut Env) -> bool {
         let sim_worker = &mut node.sim_workers[self.worker];
         if !self.is_closing

@@ -61,15 +61,15 @@ mod cost {
 }
 /// Time that a node may spend on handshakes of new connections in one event loop iteration, in microseconds.
 const HANDSHAKE_BUDGET_US: u64 = 100_000;
-/// Maximum number of resumed sessions whose missed events are replayed in one event loop iteration. It models
-/// the worker's time budget for replays.
+/// Maximum number of reconnected clients whose missed events a node replays in one event loop iteration. This
+/// models a real worker's time budget for replays.
 const MAX_REPLAYS_PER_ITERATION: usize = 2;
 
 /// Client-side measurements of how the room recovered from the loss of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RecoveryMetrics {
-    /// Time until all clients had reconnected, measured from when the surviving nodes were able to work.
-    /// `None` if the room did not recover in time.
+    /// Time until all clients had reconnected, or `None` if they did not reconnect before the timeout.
+    /// Excludes the time for which the surviving nodes were stalled.
     recovery_time_ms: Option<u64>,
     /// Number of times a client of a surviving node was disconnected during the recovery.
     collateral_disconnects: usize,
@@ -108,7 +108,7 @@ struct Node {
     next_tick_ms: u64,
 }
 
-/// A committed log entry that is in transit to a node.
+/// A committed log entry that has been sent to a node, but that the node has not applied yet.
 #[derive(Clone)]
 struct InboxEntry {
     due_ms: u64,
@@ -133,8 +133,9 @@ struct Room {
 
 /// Checks that a room recovers from the loss of a node without a lasting reconnection storm.
 ///
-/// The killed node's clients must reconnect within seconds, and the other clients must be unaffected. A
-/// second run also stalls the surviving nodes, so that clients time out many times before they are served.
+/// The killed node's clients must reconnect within seconds, and the other clients must be unaffected. The
+/// test is then repeated with the surviving nodes stalled at first, which makes clients time out and retry
+/// many times.
 pub fn check() -> Result<(), String> {
     let lost = simulate_node_loss(0, cost::HANDSHAKE);
     let are_others_unaffected = lost.collateral_disconnects == 0 && lost.max_ack_latency_ms < 300;
@@ -151,10 +152,10 @@ pub fn check() -> Result<(), String> {
     Ok(())
 }
 
-/// Kills one of three nodes and measures the recovery.
+/// Kills one of three nodes and measures how the room recovers.
 ///
-/// The surviving nodes stall for `stalled_ms` after the kill, so that many clients time out before they are
-/// served.
+/// The surviving nodes stall for `stalled_ms` after the kill, which makes many clients time out. Each
+/// connection handshake costs a node `handshake_cost_us` of CPU time.
 fn simulate_node_loss(stalled_ms: u64, handshake_cost_us: u64) -> RecoveryMetrics {
     let mut room = Room::new();
     for now_ms in 0..WARM_UP_MS {
@@ -265,7 +266,7 @@ impl Room {
         }
     }
 
-    /// Restarts the first node with a copy of the second node's state.
+    /// Restarts the killed node (index 0), initializing its state from a surviving node.
     fn restart_first_node(&mut self, now_ms: u64) {
         let other = self.nodes[1].as_ref().expect("only the first node is killed");
         let (directory, channels) = (other.worker.directory().clone(), other.worker.channels().to_vec());
@@ -297,7 +298,8 @@ impl Room {
     /// Advances the simulation by one millisecond. Returns the acknowledgements and disconnects that
     /// occurred, each with the client's index.
     ///
-    /// If `handshake_cost_us` is `None`, the nodes' work takes no simulated time.
+    /// `handshake_cost_us` is the CPU time of one connection handshake. `None` disables all CPU costs, so
+    /// that nodes respond instantly.
     fn step(&mut self, now_ms: u64, handshake_cost_us: Option<u64>) -> Vec<(usize, LineOutcome)> {
         let mut answers = Vec::new();
         for client in 0..self.clients.len() {
@@ -414,7 +416,8 @@ impl Room {
     }
 }
 
-/// The output and the CPU cost of one iteration of a node's event loop.
+/// The results of one iteration of a node's event loop: log requests, client output, closed connections and
+/// CPU time.
 struct IterationResult {
     requests: Vec<(ShardId, Request)>,
     output: Vec<LinkOutput>,
@@ -436,7 +439,8 @@ struct ClosedLink {
 }
 
 impl Node {
-    /// Runs one iteration of the event loop, with the same steps in the same order as a real worker.
+    /// Runs one iteration of the node's event loop, performing the same steps in the same order as a real
+    /// worker thread.
     fn run_iteration(&mut self, now_ms: u64, handshake_cost_us: u64) -> IterationResult {
         let (now, mut cost) = (now(now_ms), 0);
         let before = self.worker.counters();

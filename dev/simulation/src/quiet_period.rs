@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl World {
-    /// Pauses client commands and fault injection, and runs the room for five to seven seconds.
+    /// Stops new client commands and fault injection, then runs the simulation for 5 to 7 seconds.
     pub(crate) fn start_quiet_period(&mut self) -> Result<(), Violation> {
         self.env.trace_event(format_args!("the clients are quiet"));
         self.counts.quiet_periods += 1;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl World {
-    /// Returns whether all nodes are running and idle, and the log backend is idle too.
+    /// Returns whether all nodes are running, and neither the nodes nor the log backend have pending work.
     pub(crate) fn are_nodes_ready_and_idle(&self) -> bool {
         let quiet = |node_slot: &NodeSlot| {
             node_slot.node.as_ref().is_some_and(|node| node.is_idle(&self.backend, &self.reference))
@@ -46,7 +46,8 @@ impl World {
         }
     }
 
-    /// Returns whether the nodes registered in the directory shard are exactly the running nodes.
+    /// Returns whether the directory shard, which tracks the room's chat nodes, lists exactly the nodes that
+    /// are running.
     fn directory_matches_running_nodes(&self) -> bool {
         let running: Vec<_> =
             self.node_slots.iter().filter_map(|node_slot| node_slot.node.as_ref()?.incarnation()).collect();

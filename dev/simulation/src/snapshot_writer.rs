@@ -12,7 +12,8 @@ use chat_state::ids::{Index, ShardId};
 
 use crate::history::NodeHistory;
 
-/// Writes snapshots to a node's local disk. The log is compacted in a later simulation step.
+/// Writes snapshots to a node's local disk. Compacting the log after a snapshot is deferred to a later
+/// simulation step.
 pub(crate) struct SnapshotWriter {
     store: SnapshotStore,
     pub(crate) history: NodeHistory,
@@ -28,8 +29,10 @@ impl SnapshotWriter {
         !self.trims.is_empty()
     }
 
-    /// Saves a snapshot of `shard`. Returns `false` if nothing has changed since the last snapshot, or if the
-    /// shard's history cannot be stored.
+    /// Saves a snapshot of `shard`, and returns whether one was saved.
+    ///
+    /// The snapshot is skipped if the shard has not changed since the last snapshot, or if preparing the
+    /// snapshot fails.
     pub(crate) fn save(&mut self, worker: &Worker, shard: ShardId) -> Result<bool, SnapshotError> {
         let Some(new) = self.history.prepare_snapshot(worker, shard) else { return Ok(false) };
         let saved = self.store.save(&new);

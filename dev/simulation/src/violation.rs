@@ -5,29 +5,30 @@ use std::fmt;
 /// Identifies the checker that detected a violation. Each checker verifies one of the room's guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
-    /// Checks that every acknowledged message is in the log exactly once, even after a crash.
+    /// Checks durability: every acknowledged message must be in the log exactly once, even after a crash.
     Acknowledged,
-    /// Checks that replicas and recovered states are identical, and that event positions and message numbers
-    /// have no gaps.
+    /// Checks that all replicas have identical state, including after recovery from a crash. Also checks that
+    /// events and messages are numbered without gaps.
     Replicas,
     /// Checks that each client receives every event visible to it, exactly once and in order.
     Subscription,
     /// Checks read-your-writes and monotonic-read consistency for each session.
     Reading,
-    /// Checks that each message ID is stored at most once, and that a resent message gets the correct
-    /// response.
+    /// Checks that each message ID is stored at most once, and that the server responds correctly when a
+    /// client resends a message.
     Deduplication,
-    /// Checks that each nick has one owner, and that nick changes, quits and session expiry follow their
-    /// rules.
+    /// Checks that each nick has only one owner, and that nick changes, quits and session expiry are handled
+    /// correctly.
     Identity,
     /// Checks that every request gets a response once the faults have stopped.
     Liveness,
-    /// Checks hints, the notifications that wake nodes for new log entries.
+    /// Checks hints, the notifications that wake chat nodes when the log has new entries.
     ///
-    /// A hint must list the node of every recipient known to the sender. No node may wait for a hint longer
-    /// than the guaranteed maximum.
+    /// A hint must wake every node that the sender knows to have a recipient of the entry. A node with unread
+    /// entries must not wait more than 100 ms for a hint.
     Hints,
-    /// Checks that a connected majority can commit writes while the other nodes stay broken.
+    /// Checks that writes still commit as long as a majority of nodes can reach each other, even if the
+    /// remaining nodes never recover.
     Progress,
     /// Checks Raft's safety properties:
     ///
@@ -35,7 +36,8 @@ pub enum Checker {
     /// - A committed entry is on the disks of a majority, and no other entry is ever applied in its place.
     /// - A node's vote never reverts to an earlier one.
     Raft,
-    /// Checks that the binary of every node in the room can read everything in the log.
+    /// Checks version compatibility: the log must contain nothing that any node's software version cannot
+    /// read.
     Versions,
     /// Checks that the log opens after every crash and rejects corrupted data.
     Recovery,

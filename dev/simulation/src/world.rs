@@ -27,10 +27,10 @@ use crate::{
 /// stop.
 pub(crate) const MAX_WAIT_STEPS: u64 = 60_000;
 const MAX_FAULT_FREE_STEP_MS: u64 = 5;
-/// Number of steps after which a wait resets all nodes to the same settings.
+/// Number of steps after which [`World::run_until`] resets all nodes to the same room settings.
 ///
-/// Nodes with different settings may keep overwriting each other's settings, so a large room would never
-/// become idle.
+/// Nodes that disagree about the settings can overwrite them in turn indefinitely, which would prevent a
+/// large room from ever becoming idle.
 const STEPS_BEFORE_SETTINGS_RESET: u64 = 15_000;
 
 pub(crate) struct World {
@@ -57,7 +57,7 @@ pub(crate) enum Activity {
     ClientsAndFaults,
 }
 
-/// The state of one node that persists across restarts, together with its current process.
+/// A simulated node's current process, and the state that outlives the process across restarts.
 pub(crate) struct NodeSlot {
     pub(crate) version: BinaryVersion,
     /// The running process, or `None` while the node is down.
@@ -253,8 +253,8 @@ impl World {
         Ok(())
     }
 
-    /// Advances the clock to the next time at which an action may become possible. Called when no action is
-    /// possible.
+    /// Advances the clock to the earliest time at which an action may become possible. Called when the
+    /// simulation has nothing to do at the current time.
     fn advance_to_next_action(&mut self) {
         let now = self.env.now_ms();
         let clients = self.clients.iter().filter_map(|client| match client.phase {
@@ -439,8 +439,10 @@ impl World {
         }
     }
 
-    /// Updates the reference replica, the nodes and the clients after the log lost all but its first
-    /// `kept_entries` entries.
+    /// Handles the log being truncated to its first `kept_entries` entries by a fault.
+    ///
+    /// Rewinds the reference replica (the model of the expected state), and notifies the simulated nodes and
+    /// clients.
     pub(crate) fn handle_log_loss(&mut self, kept_entries: usize) -> Result<(), Violation> {
         self.counts.log_losses += 1;
         // Check what the clients saw before the loss, while the reference replica still has the lost entries.
@@ -480,7 +482,8 @@ impl World {
         self.next_link += 1;
     }
 
-    /// Marks the connections that workers have asked to close, and collects the workers' pending requests.
+    /// Collects the pending log requests of all workers, and marks the client connections that the workers
+    /// want to close.
     pub(crate) fn poll_workers(&mut self) {
         for (slot, node_slot) in self.node_slots.iter_mut().enumerate() {
             let Some(node) = &mut node_slot.node else { continue };

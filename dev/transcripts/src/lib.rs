@@ -33,7 +33,7 @@
 //! | `@repeat` | commits every subsequent entry twice |
 //! | `@refuse <reason>` | rejects the requests that are queued in paused logs |
 //! | `@doubt` | reports an unknown outcome for the queued requests, which stay queued |
-//! | `@read-only <reason>` `@poll_client-write` | sets whether the log accepts requests |
+//! | `@read-only <reason>` `@read-write` | sets whether the log accepts requests |
 //! | `@account <name> [<password>]` | creates a managed account, or locks it if there is no password |
 //! | `@scram <name> <account> <password> [<GS2 header>]` | performs the client side of SCRAM-SHA-256 |
 //! | `@token <name> <number>/<account> [<length>]` | signs in with an OAuth token for the user with this number |
@@ -75,10 +75,10 @@ pub trait Server: Sized {
     /// Drops the client's connection without sending `QUIT`.
     fn disconnect(&mut self, client: usize);
 
-    /// Returns the WebSocket close code if the server has closed the connection, or `None` if it is still
-    /// open.
+    /// Returns the WebSocket close code of the client's connection, or `None` if the server has not closed
+    /// the connection.
     ///
-    /// The code is 0 if the connection was closed without one.
+    /// Returns `Some(0)` if the connection was closed without a close code.
     fn close_code(&mut self, client: usize) -> Option<u16>;
 
     /// Runs a server-specific directive of the form `@<verb> <arguments>`, such as `@wait 5`.

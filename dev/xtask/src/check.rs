@@ -154,7 +154,11 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Prompts for the sudo password if root will be needed, before other output can hide the prompt.
+/// Prompts for the sudo password up front if the tests will need root, so that later output cannot hide the
+/// prompt.
+///
+/// Root is needed to start a cluster and to install missing packages. `is_full` includes the packages for
+/// `--full`.
 fn request_root_early(needs_cluster: bool, is_full: bool) {
     if needs_cluster {
         // If root is unavailable, each skipped step reports the reason.

@@ -62,8 +62,8 @@ pub(crate) fn install_operator(target: &TargetCluster, images: &Images) -> Resul
 /// Path of the introductory example ChatRoom, which users apply with kubectl.
 const LOUNGE_MANIFEST: &str = "manifests/examples/lounge.yaml";
 
-/// Timeout for the `helm test` pod, including its startup on a slow host. The pod exits early if a client
-/// fails.
+/// Timeout for the `helm test` pod. It is long enough for the pod to start on a slow host. A failing test
+/// exits without waiting for it.
 const HELM_TEST_TIMEOUT_SECONDS: u32 = 300;
 
 /// Installs the example room `lounge` with Helm, and checks that two clients can exchange messages in it.

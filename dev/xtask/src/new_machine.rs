@@ -36,14 +36,15 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only this group of the README's commands. May be repeated.
+    /// Test only this stage (a group of commands from the README). May be repeated.
     #[arg(long, value_name = "STAGE")]
     only: Vec<Stage>,
     /// Tool to install in addition to Rust, Git and a C compiler. May be repeated.
     /// [default: micromamba, if installed on this host]
     #[arg(long, value_name = "TOOL")]
     with: Vec<Tool>,
-    /// Install only Rust, Git and a C compiler. Kubernetes is then compiled from source.
+    /// Install only Rust, Git and a C compiler on the test machine. Kubernetes must then be compiled from
+    /// source.
     #[arg(long, conflicts_with = "with")]
     bare: bool,
     /// Directory for the test machine's root file system, which takes up to 40 GB. Must not be on overlayfs.
@@ -56,7 +57,7 @@ pub(crate) struct Options {
     /// Keep the test machine's files after the run, for use with `--shell` and `--kept`.
     #[arg(long)]
     keep: bool,
-    /// Reuse the test machine from an earlier run with `--keep`. Its files are kept again.
+    /// Reuse the test machine that an earlier run preserved with `--keep`. Implies `--keep`.
     #[arg(long, conflicts_with_all = ["with", "bare"])]
     kept: bool,
     /// Open a shell on the test machine from an earlier run with `--keep`.
@@ -67,12 +68,12 @@ pub(crate) struct Options {
     command: Vec<String>,
 }
 
-/// Sysfs path of the development cluster's network interface. It exists while a cluster runs, and a host can
-/// run only one cluster.
+/// Sysfs path of the development cluster's network interface. Its presence shows that a cluster is already
+/// running, and a host can run only one.
 const DEVCLUSTER_INTERFACE_PATH: &str = "/sys/class/net/chat-devcluster";
 
-/// Name of the test machine's root directory. A new run deletes this directory, so the name must not clash
-/// with anything else.
+/// Name of the test machine's root directory. The name is deliberately distinctive, because each new run
+/// deletes this directory.
 const ROOT_DIRECTORY_NAME: &str = "chatroom-new-machine";
 
 /// Name of the file that captures the output of the commands.
@@ -206,7 +207,8 @@ fn shell_quote(word: &str) -> String {
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// Returns the command's title for reports: its first line, with a note if sudo is not allowed.
+/// Returns the title of `command` in reports: the first line of the command, marked "without sudo" if it must
+/// not use sudo.
 fn command_title(command: &TestCommand) -> String {
     let line = command.line.split_once('\n').map_or(command.line.clone(), |(first, _)| format!("{first} …"));
     if command.may_use_sudo { line } else { format!("{line} # without sudo") }

@@ -14,7 +14,7 @@ use crate::{
     runner::{LONG_TIMEOUT, run_concurrently, with_command_timeout},
 };
 
-/// Reason shown to the user when a command requests root to start a cluster.
+/// Explains to the user why starting a cluster needs root. Completes the sentence "Root is needed …".
 pub(crate) const CLUSTER_ROOT_PURPOSE: &str =
     "to run a Kubernetes cluster (namespaces, cgroups, mounts, routes) and to install missing packages";
 

@@ -37,8 +37,8 @@ const TMPFS_PATH: &str = "/dev/shm";
 
 const REDIS_SETTINGS: &str = "save \"\"\nappendonly no\nclient-output-buffer-limit pubsub 0 0 0\n";
 const NATS_SETTINGS: &str = "ping_interval: \"24h\"\n";
-/// Maximum size of the TLS records sent to ngircd. ngircd does not read the rest of a longer record until the
-/// next record arrives.
+/// Maximum size of the TLS records sent to ngircd. With larger records, ngircd leaves part of a record unread
+/// until the next record arrives.
 const NGIRCD_MAX_RECORD_BYTES: usize = 2048;
 const NGIRCD_SETTINGS: &str = "[Limits]\nMaxConnectionsIP = 0\nMaxPenaltyTime = 0\nPingTimeout = 86400\n\
     [Options]\nDNS = no\nIdent = no\nPAM = no\n";
@@ -55,8 +55,8 @@ pub(super) enum ServerKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
     Disk,
-    /// Stores data on tmpfs, where fsync returns immediately. This matches the other servers, which persist
-    /// nothing.
+    /// Stores data on tmpfs, where fsync returns immediately. This gives a fair comparison with the
+    /// benchmarked servers that persist nothing.
     Memory,
 }
 
@@ -191,7 +191,7 @@ impl Server {
     }
 }
 
-/// Starts a server with a given working directory, listen address and transport.
+/// The working directory, listen address and transport with which a server under test is started.
 struct ServerLauncher<'a> {
     directory: &'a Path,
     address: SocketAddr,

@@ -9,7 +9,8 @@ use clients::group::Pause;
 
 use super::{env::ResourceUsage, load::LoadSummary};
 
-/// Maximum number of causes listed for a client's stall. Later causes are mostly failed retries.
+/// Maximum number of causes that the report lists for one client's pause. Further causes are mostly just
+/// failed retries.
 const MAX_LISTED_CAUSES: usize = 3;
 
 #[derive(Debug)]
@@ -33,7 +34,7 @@ impl Display for Outcome {
 pub(super) struct ScenarioResult {
     description: &'static str,
     pub(super) outcome: Outcome,
-    /// A description of the observed effect, which shows that the fault was really injected.
+    /// The observed effect of the fault, as evidence that the injection worked.
     pub(super) observed_effect: String,
     /// Time from the removal of the fault until every writing client received acknowledgements again.
     pub(super) recovered_after: Option<Duration>,
@@ -77,8 +78,10 @@ pub(super) fn render(rows: &[ScenarioResult]) -> String {
 }
 
 impl ScenarioResult {
-    /// Describes the longest client stalls and their causes, with one line each for unaffected and affected
-    /// nodes.
+    /// Describes the longest wait for an acknowledgement, and its causes.
+    ///
+    /// Returns up to two lines: one for the clients of nodes that the fault did not affect, and one for the
+    /// clients of affected nodes.
     pub(super) fn describe_longest_pauses(&self) -> Vec<String> {
         let Some(LoadSummary {
             longest_unaffected_pause: elsewhere, longest_affected_pause: affected, ..

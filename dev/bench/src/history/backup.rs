@@ -16,8 +16,10 @@ use crate::{room::Room, store::StoreKind};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Backs up the first node, restores the backup to a new data directory or store, and prints the
-/// measurements.
+/// Measures backing up the room's first node and restoring that backup, and prints the results.
+///
+/// The backup is restored into a new store of the kind `store`, or into a new data directory if `store` is
+/// `None`.
 pub(super) fn measure_backup_and_restore(
     room: &Room,
     chat_node: &Path,
@@ -51,8 +53,10 @@ pub(super) fn measure_backup_and_restore(
     Ok(())
 }
 
-/// Runs `command` while `writer` sends messages. Returns the duration, peak memory usage and highest message
-/// latency as table cells.
+/// Runs `command` while `writer` sends messages, and returns the measurements as Markdown table cells.
+///
+/// The cells are the command's duration, the peak memory usage of the command and of the process `node_pid`,
+/// and the highest message latency.
 fn measure_command(command: &mut Command, node_pid: u32, writer: &mut Writer) -> Result<String> {
     let began = Instant::now();
     let mut process = Process::start_with_log(command, Stdio::inherit())?;

@@ -49,8 +49,10 @@ pub(super) fn measure_join_and_recovery(room: &mut Room, chat_node: &Path) -> Re
     check_history_size(room, 0, bytes)
 }
 
-/// Adds nodes and splits the history, so that each node stores one shard. Returns the parent of all nodes'
-/// data directories.
+/// Adds nodes and distributes the message history among them, so that each node stores the history of one
+/// shard.
+///
+/// Returns the directory that contains the data directories of all nodes.
 pub(super) fn split_history(room: &mut Room) -> Result<PathBuf> {
     let (bytes, began) = (room.segment_bytes(0)?, Instant::now());
     room.kill(0);
@@ -66,8 +68,8 @@ pub(super) fn split_history(room: &mut Room) -> Result<PathBuf> {
     Ok(room.data_dir(0).parent().context("the nodes have a common directory")?.to_owned())
 }
 
-/// Checks that the node stores at least 90 % of `expected_bytes` of history. The margin allows for
-/// compaction.
+/// Checks that the node at `index` stores at least 90% of `expected_bytes` of message history. The margin is
+/// needed because compaction can shrink the history.
 fn check_history_size(room: &Room, index: usize, expected_bytes: u64) -> Result<()> {
     let found = room.segment_bytes(index)?;
     ensure!(

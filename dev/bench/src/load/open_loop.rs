@@ -23,7 +23,7 @@ use super::{
     irc::{self, Line},
 };
 
-/// Delay before the first message is sent, during which lines left over from before the run are drained.
+/// Delay before the first message is sent. It gives the clients time to drain any lines from before the run.
 const START_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time between two checks of whether the run has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -82,8 +82,8 @@ pub(crate) struct Outcome {
 
 /// Sends one message per `interval`, then waits for the outstanding deliveries.
 ///
-/// Sending continues while `keep_sending` returns `true` for the number of messages sent so far. Fails unless
-/// every accepted message reaches all readers of its channel exactly once and in order.
+/// `keep_sending` is called with the number of messages sent so far, and stops the sending by returning
+/// `false`. Fails unless every accepted message reaches all readers of its channel exactly once and in order.
 pub(crate) fn run(
     clients: &[Client],
     interval: Duration,
@@ -179,7 +179,8 @@ impl RunState<'_> {
         })
     }
 
-    /// Reads and records all lines that have arrived for the client at `index`.
+    /// Reads all pending lines of the client at `index`. Records the messages in `received` and their
+    /// delivery latencies in `latencies`.
     fn read(
         &self,
         index: usize,

@@ -45,8 +45,8 @@ macro_rules! files {
     };
 }
 
-/// The Go modules that binaries are built from. If two modules provide the same binary, the first module is
-/// used.
+/// The Go modules from which the cluster's binaries are built. If several modules provide a binary, the one
+/// listed first is used.
 const MODULES: [GoModule; 3] = [
     GoModule {
         name: "oldest-kubernetes",
@@ -249,10 +249,10 @@ impl BuildProgress {
     }
 }
 
-/// Returns the increment that raises this process's nice value to [`BUILD_NICE_VALUE`].
+/// Returns the `nice` increment that makes a child process run at [`BUILD_NICE_VALUE`].
 ///
-/// The process may already run under `nice`. Adding the full value would then starve the build on a busy
-/// host.
+/// Increments are relative, and this process may already have a positive nice value. Adding the full value on
+/// top could starve the build on a busy host.
 fn nice_increment() -> Result<i32> {
     let own = rustix::process::getpriority_process(None).context("cannot read this process's priority")?;
     Ok((BUILD_NICE_VALUE - own).max(0))

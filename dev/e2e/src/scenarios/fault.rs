@@ -18,7 +18,8 @@ pub(super) fn running_clients(world: &mut World) -> Result<&mut ClientGroup> {
 /// Waits until the room and its clients have recovered from a fault, then verifies the messages that the
 /// clients received.
 ///
-/// `reconnects_before` is the clients' total reconnect count before the fault.
+/// `reconnects_before` is the clients' total reconnect count before the fault. A higher count shows that the
+/// fault has taken effect.
 pub(super) async fn wait_recovered(world: &mut World, reconnects_before: usize) -> Result<String> {
     // The room may still be Ready until the fault takes effect.
     let reconnects = || world.clients.as_ref().map_or(0, ClientGroup::reconnects);

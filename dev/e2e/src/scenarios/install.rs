@@ -53,8 +53,8 @@ pub(super) async fn install_operator(world: &World, extra_args: &[&str]) -> Resu
     install_operator_from(world, ".".as_ref(), [&world.operator_image, &world.node_image], extra_args).await
 }
 
-/// Installs the operator chart from the source tree `sources`. `images` holds the operator image and the chat
-/// node image.
+/// Installs the operator chart from the source directory `sources`. `images` is
+/// `[operator image, chat node image]`.
 pub(super) async fn install_operator_from(
     world: &World,
     sources: &Path,
@@ -131,7 +131,7 @@ pub(super) async fn operator_is_installed_by_helm(world: &mut World) -> Result<S
     Ok(String::new())
 }
 
-/// Returns the initial spec of the single-node room. Other test rooms use it for their defaults.
+/// Returns the initial spec of the single-node test room. The specs of other test rooms are derived from it.
 pub(super) fn default_room_spec(world: &World) -> RoomSpec {
     RoomSpec {
         name: SINGLE_NODE_ROOM_NAME,

@@ -65,14 +65,17 @@ pub(super) async fn start_backup(room: Room<'_>, job: &str) -> Result<()> {
 }
 
 /// Returns the ID and text of every message in the history of `#lounge`.
+///
+/// Connects through a Kubernetes node whose index is not in `excluded_nodes`.
 pub(super) async fn read_history(room: Room<'_>, excluded_nodes: &[usize]) -> Result<Vec<(String, String)>> {
     let address = room.irc_addresses(excluded_nodes).await?[0];
     let whole = history::read_all(address, "#lounge", "archivist").await?;
     Ok(whole.into_iter().map(|message| (message.msgid, message.text)).collect())
 }
 
-/// Waits for the room's rollout and starts clients that send messages. Returns the clients and the message
-/// history so far.
+/// Waits for the room's rollout to finish, then starts clients that send messages.
+///
+/// Returns the clients, and the ID and text of each message that is already in the history.
 pub(super) async fn start_chatting(room: Room<'_>) -> Result<(ClientGroup, Vec<(String, String)>)> {
     room.wait_rolled_out().await?;
     let group = ClientGroup::start(Endpoints::fixed(room.irc_addresses(&[]).await?), 2, 1).await?;

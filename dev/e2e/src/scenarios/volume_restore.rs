@@ -17,20 +17,21 @@ use super::{
 use crate::room::{LogBackend, RoomSpec, find_condition, node_index_of};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
-/// Name shared by the room, the PersistentVolume that holds its copied data, and that volume's StorageClass.
+/// Name of the room. Also used for the PersistentVolume that holds a copy of the room's data, and for that
+/// volume's StorageClass.
 const ROOM_NAME: &str = "archive";
 const CHANNEL: &str = "#archive";
 const COPY_PATH: &str = "/var/lib/volumes/archive";
 const MESSAGE_COUNT: usize = 50;
 
-/// kubectl output template that prints the state and membership of each chat node, followed by
-/// `redundancyLostSince`.
+/// kubectl JSONPath template for a ChatRoom's status. Prints one line per chat node with its pod, state and
+/// membership, followed by the `redundancyLostSince` timestamp.
 const NODE_STATUS_TEMPLATE: &str = r#"jsonpath={range .status.nodes[*]}{.pod}{" "}{.state}{" "}{.membership}{"\n"}{end}{.status.guarantees.redundancyLostSince}"#;
 
-/// Returns manifests for a PersistentVolume that holds the copied data, and a PVC that binds it to the first
-/// chat node.
+/// Returns the manifests that restore the first chat node's volume: a PersistentVolume with the copied data,
+/// and a PVC that is bound to it.
 ///
-/// This substitutes for a PVC with a `dataSource`.
+/// This stands in for restoring through a PVC with a `dataSource`.
 fn restored_volume_manifests(namespace: &str, kubernetes_node: usize) -> String {
     format!(
         "apiVersion: v1

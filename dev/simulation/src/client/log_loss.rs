@@ -11,12 +11,13 @@ use super::{
 use crate::reference_replica::ReferenceReplica;
 
 impl Client {
-    /// Discards the recorded events that the log has lost. `reference` is the state of the log after the
-    /// loss.
+    /// Updates the client's records after the log has lost its latest entries.
     ///
-    /// If the client saw the positions of lost events, the server must report the loss before it sends
-    /// further events of that shard. `node_applied_lost_entries` is whether the client's chat node had
-    /// applied the lost entries.
+    /// Discards the received events that are no longer in the log. If the client saw the position of a lost
+    /// event, it now expects the server to report the loss before sending more events of that shard.
+    ///
+    /// `reference` is the expected state after the loss. `node_applied_lost_entries` is `true` if the
+    /// client's chat node had already applied the lost entries.
     pub(crate) fn handle_log_loss(&mut self, reference: &ReferenceReplica, node_applied_lost_entries: bool) {
         let last_position = |shard: u16| reference.position(ShardId(shard)).0;
         for session in &mut self.sessions {
@@ -48,8 +49,8 @@ impl Client {
         self.last_message_positions.clear();
     }
 
-    /// Rewinds the last seen position of a stream to just before `first_lost`, after the server reported a
-    /// loss of events.
+    /// Handles the server's report that the events from `first_lost` onward were lost. Rewinds the client's
+    /// last seen position in that event stream to just before `first_lost`.
     pub(super) fn rewind_stream(&mut self, first_lost: &Msgid) {
         if let Some(last) = self.last_seen.get_mut(&first_lost.stream)
             && last.position >= first_lost.position

@@ -47,7 +47,8 @@ use crate::{
     violation::Violation,
 };
 
-/// Sampling rate of the durability check: on average, one commit in this many is verified on the disks.
+/// Average number of commits between two durability checks. A check verifies that a committed entry is on the
+/// disks of a quorum.
 const COMMITS_PER_DISK_CHECK: u64 = 40;
 
 /// A simulated Raft cluster. Each chat node runs on its own host, and `slot` parameters are host indexes.
@@ -58,19 +59,20 @@ pub(crate) struct Cluster {
     disk_checker: DiskChecker,
     history_checker: HistoryChecker,
     now_ms: u64,
-    /// Simulated time for which each process runs between two network deliveries.
+    /// Simulated time for which each process runs before the network delivers the next packets.
     time_slice_ms: u64,
     rng: Rng,
     operator: SimOperator,
-    /// The member ID and snapshot store of each host's latest process, keyed by host index. Other nodes read
-    /// message history from these stores.
+    /// The Raft member ID and snapshot store of each host, keyed by host index and updated whenever a process
+    /// starts. Nodes use this map to read message history from each other.
     snapshot_stores: Arc<Mutex<BTreeMap<usize, (MemberId, SnapshotStore)>>>,
-    /// The failure tolerance that chat nodes read from their configuration file at startup.
+    /// The number of node failures that the room is configured to tolerate. Chat nodes read it from their
+    /// configuration file at startup.
     pub(crate) tolerance: ConfiguredTolerance,
 }
 
-/// The configured number of node failures that the room must tolerate, with the revision of the configuration
-/// file.
+/// The number of node failures that the room must tolerate, and the revision of the configuration file that
+/// sets it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConfiguredTolerance {
     pub(crate) revision: u64,
@@ -84,11 +86,11 @@ struct SimHost {
     process: Option<Process>,
     /// Unix time in milliseconds at which the host's monotonic clock reads 0.
     wall_clock_offset_ms: Arc<AtomicI64>,
-    /// The Raft member whose data on this disk was deliberately corrupted. It is cleared when the node starts
-    /// successfully or the disk is replaced.
+    /// The Raft member ID of this host's node, if the simulation has corrupted its disk. Reset to `None` when
+    /// the node starts successfully or the disk is replaced.
     corrupted_member: Option<MemberId>,
-    /// Whether the host's configuration file enables split history, in which only a shard's voters store its
-    /// messages.
+    /// Whether this host is configured to store a shard's message history only on that shard's Raft voters,
+    /// instead of on every node.
     splits_history: bool,
 }
 
@@ -189,7 +191,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks the Raft and history invariants of the node on host `slot`, after its process has run.
+    /// Checks the Raft and message history invariants of the node on host `slot`. Called each time its
+    /// process has run.
     fn check_node(
         &mut self,
         slot: usize,
@@ -230,7 +233,9 @@ impl Cluster {
         })
     }
 
-    /// Kills the process on host `slot`. Unless `loss` is `WriteLoss::Nothing`, the host also loses power.
+    /// Crashes the process on host `slot`. `loss` selects which unsynced writes are lost.
+    ///
+    /// `WriteLoss::Nothing` simulates a crash of only the process. Any other value simulates a power failure.
     pub(crate) fn crash(&mut self, slot: usize, loss: WriteLoss) {
         if !matches!(loss, WriteLoss::Nothing) {
             self.network.set_power(slot, false);
@@ -239,7 +244,7 @@ impl Cluster {
         self.hosts[slot].faulty_disk.crash(loss);
     }
 
-    /// Drops the process on host `slot` and closes its connections.
+    /// Terminates the process on host `slot` and closes its connections.
     pub(crate) fn remove_process(&mut self, slot: usize) {
         self.network.close_sockets(slot);
         self.hosts[slot].process = None;
@@ -293,7 +298,8 @@ impl Cluster {
         self.network.block_link(self.rng.index(nodes), self.rng.index(nodes), until_ms);
     }
 
-    /// Partitions the given hosts from all other hosts until the network is healed or they are reconnected.
+    /// Partitions the given hosts from all other hosts, until [`Self::heal`] or [`Self::reconnect`] unblocks
+    /// the links.
     pub(crate) fn isolate(&self, slots: &[usize]) {
         for other in (0..self.hosts.len()).filter(|other| !slots.contains(other)) {
             for slot in slots {
@@ -303,8 +309,9 @@ impl Cluster {
         }
     }
 
-    /// Blocks a random subset of the links to and from host `slot`, until the network is healed or they are
-    /// reconnected.
+    /// Blocks a random subset of the network links to and from host `slot`.
+    ///
+    /// The links stay blocked until [`Self::heal`] or [`Self::reconnect`] unblocks them.
     pub(crate) fn block_random_links(&mut self, slot: usize) {
         for (from, to) in (0..self.hosts.len()).flat_map(|other| [(slot, other), (other, slot)]) {
             if self.rng.one_in(3) {
@@ -330,9 +337,10 @@ impl Cluster {
         }
     }
 
-    /// Starts removing the node on host `slot` from the Raft membership, if all shards are fully replicated.
+    /// Starts removing the node on host `slot` from the Raft membership. The node later rejoins with a new
+    /// member ID.
     ///
-    /// The node later rejoins with a new member ID.
+    /// Does nothing unless all shards are fully replicated.
     pub(crate) fn remove_member(&mut self, slot: usize) {
         let member = self.hosts[slot].process.as_ref().and_then(|process| process.control.member_id());
         if let Some(member) = member
@@ -342,8 +350,8 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the node on host `slot` is leaving the room and has handed over all its votes, so that
-    /// it can exit.
+    /// Returns whether the node on host `slot` is leaving the room and is no longer a voter in any Raft
+    /// group. The node can then exit safely.
     pub(crate) fn is_drained(&self, slot: usize) -> bool {
         let process = self.hosts[slot].process.as_ref();
         process.is_some_and(|process| process.inspect(chat_raft::control::Control::is_drained))
@@ -357,7 +365,8 @@ impl Cluster {
         self.replace_disk(slot, member);
     }
 
-    /// Crashes the running node on host `slot` and replaces its disk with an earlier copy.
+    /// Crashes the node on host `slot` and replaces its disk with `copy`, an earlier copy of that disk.
+    /// `loss` selects the kind of crash, as in [`Self::crash`].
     pub(crate) fn roll_back_disk(&mut self, slot: usize, loss: WriteLoss, copy: FaultyDisk) {
         let member = self.node(slot).expect("the node runs").me;
         self.disk_checker.exempt_member(member);
@@ -367,7 +376,8 @@ impl Cluster {
 
     /// Kills the process on host `slot` and flips a random bit on its disk.
     ///
-    /// Returns `false` and does nothing if the room cannot afford to lose this node's data.
+    /// Returns `false` and does nothing if losing this node's data would be unsafe (see
+    /// [`Self::expendable_member`]).
     pub(crate) fn corrupt_disk(&mut self, slot: usize) -> bool {
         let Some(member) = self.expendable_member(slot) else { return false };
         self.disk_checker.exempt_member(member);
@@ -385,8 +395,8 @@ impl Cluster {
         true
     }
 
-    /// Replaces a corrupted disk with an empty one, as an administrator would after the node has reported the
-    /// corruption.
+    /// Replaces the disk of host `slot` with an empty one if the disk is corrupted. This simulates an
+    /// administrator responding to the node's error.
     pub(crate) fn replace_corrupted_disk(&mut self, slot: usize) {
         if let Some(member) = self.hosts[slot].corrupted_member.take() {
             self.replace_disk(slot, member);
@@ -398,16 +408,20 @@ impl Cluster {
         self.operator.remove_member(member, RemovalReason::DiskLost);
     }
 
-    /// Returns the member ID of the node on host `slot`, or `None` if the room cannot afford to lose that
-    /// node's data.
+    /// Returns the Raft member ID of the node on host `slot`, if its data can safely be destroyed.
+    ///
+    /// This requires that every shard is fully replicated on at least three voters, and that no disk is
+    /// corrupted.
     pub(crate) fn expendable_member(&self, slot: usize) -> Option<MemberId> {
         let member = self.hosts[slot].process.as_ref()?.control.member_id()?;
         (self.is_fully_replicated(3) && self.hosts.iter().all(|host| host.corrupted_member.is_none()))
             .then_some(member)
     }
 
-    /// Returns whether every shard has its target number of voters, at least `min_voters`, and all voters
-    /// have caught up.
+    /// Returns whether every shard is fully replicated.
+    ///
+    /// A shard is fully replicated if it has its target number of Raft voters and all of them have caught up.
+    /// It must also have at least `min_voters` voters.
     pub(crate) fn is_fully_replicated(&self, min_voters: usize) -> bool {
         let nodes: Option<Vec<_>> =
             self.hosts.iter().map(|host| host.process.as_ref()?.control.node()).collect();
@@ -438,16 +452,17 @@ impl Cluster {
         self.operator.is_idle() && (0..groups).all(is_replicated) && self.voters_have_history()
     }
 
-    /// Changes the failure tolerance in the configuration file, which chat nodes read at startup.
+    /// Sets the number of tolerated node failures in the configuration file. Chat nodes read the file at
+    /// startup.
     pub(crate) fn change_tolerance(&mut self, node_failures: u16) {
         let revision = self.tolerance.revision + 1;
         self.tolerance = ConfiguredTolerance { revision, node_failures };
     }
 
-    /// Returns whether the room has adopted the configured failure tolerance and every shard has the required
-    /// voters.
+    /// Returns whether the room has applied the configured number of tolerated node failures, and every shard
+    /// has enough voters for that number.
     ///
-    /// Always returns `true` if the log's feature level is too old to store a tolerance.
+    /// Always returns `true` if the room's log format version predates this setting.
     pub(crate) fn has_applied_tolerance(&self, directory: &Directory) -> bool {
         if directory.level() < Tolerance::SINCE {
             return true;
@@ -456,7 +471,7 @@ impl Cluster {
         agreed == Some(self.tolerance.node_failures) && self.is_fully_replicated(1)
     }
 
-    /// Returns whether the room is bootstrapped and no member is being removed.
+    /// Returns whether the Raft cluster has been bootstrapped and no member is being removed.
     pub(crate) fn is_membership_stable(&self) -> bool {
         self.operator.is_idle()
     }

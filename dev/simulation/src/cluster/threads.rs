@@ -27,13 +27,13 @@ use crate::{plan::Plan, rng::Rng};
 
 const MAX_STALL_DURATION: Duration = Duration::from_secs(15);
 
-/// An injected fault that makes two snapshot jobs overlap.
+/// An injected fault that forces two background snapshot jobs to overlap.
 ///
-/// It stalls one job's snapshot flush until another job flushes a snapshot or waits for a lock. Jobs are
-/// short and rare, so they would almost never overlap otherwise.
+/// It stalls one job while it flushes a snapshot, until a second job flushes a snapshot or waits for a lock.
+/// Without this fault, the jobs are too short and rare to overlap often.
 #[derive(Default)]
 pub(crate) struct SnapshotStall {
-    /// Whether the next flush of a channel shard's snapshot will stall.
+    /// Whether the fault is enabled. If so, the next job that flushes a channel shard's snapshot is stalled.
     is_armed: AtomicBool,
     other_job_arrived: Notify,
 }
@@ -102,12 +102,12 @@ impl Threads for SimThreads {
 /// The operation that a background job is waiting for when it yields to the simulation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitReason {
-    /// The flush of a channel shard's snapshot.
+    /// Waiting for the snapshot of a channel shard to be flushed to disk.
     Snapshot,
-    /// The flush of the directory shard's snapshot.
+    /// Waiting for the snapshot of the directory shard (users and accounts) to be flushed to disk.
     DirectorySnapshot,
     Lock,
-    /// Any other disk operation.
+    /// A disk operation other than flushing a snapshot.
     Other,
 }
 
@@ -135,7 +135,8 @@ pub(super) fn yield_to_simulation(wait: WaitReason) -> bool {
 /// it.
 struct Job {
     resume_sender: Option<mpsc::Sender<()>>,
-    /// Receives the reason each time the job yields, and `None` when the job has finished.
+    /// Receives a message each time the job yields: what the job is waiting for, or `None` if it has
+    /// finished.
     yield_receiver: mpsc::Receiver<Option<WaitReason>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -175,8 +176,8 @@ impl Drop for Job {
     }
 }
 
-/// Wraps the log's writer task and delays each poll by a random time, to simulate a slow disk. Data submitted
-/// during the delay is not yet durable.
+/// A wrapper that simulates a slow disk by delaying each poll of the log's writer task by a random time.
+/// Writes submitted in the meantime do not become durable until the delay ends.
 struct SlowWriter {
     writer: BoxFuture<'static, ()>,
     rng: Rng,

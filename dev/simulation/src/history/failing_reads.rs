@@ -24,7 +24,8 @@ impl FailingReads {
         Self { chunks, reads_until_failure: Mutex::default() }
     }
 
-    /// Calls `run`, and makes one read fail during the call after `successful_reads` reads have succeeded.
+    /// Calls `run` with one injected read error. The first `successful_reads` reads succeed, and the next
+    /// read fails.
     pub(super) fn with_read_failure<T>(&self, successful_reads: u64, run: impl FnOnce() -> T) -> T {
         *self.reads_until_failure() = Some(successful_reads);
         let result = run();

@@ -15,10 +15,11 @@ use super::NodeHistory;
 use crate::{node::Node, violation::Violation, world::World};
 
 impl World {
-    /// Makes the node on host `slot` erase the messages of a random user who has left, as it would for an
-    /// account.
+    /// Picks a random guest user who has left the room, and makes the node on host `slot` erase that user's
+    /// messages from one shard. This simulates erasing an account's messages.
     ///
-    /// If no erasure is possible yet, a random client may be told to quit instead.
+    /// If there is no such user, or the log format does not support erasure yet, a random client may be told
+    /// to quit instead.
     pub(crate) fn erase_random_author(&mut self, slot: usize) {
         let shard = self.env.rng.pick(&self.reference.channels).shard();
         let messages = self
@@ -40,10 +41,10 @@ impl World {
         self.erase(slot, shard, user);
     }
 
-    /// Erases the messages of the first guest author in each channel shard.
+    /// In each channel shard, erases all messages of the first guest user who wrote there.
     ///
-    /// This tests that an erasure triggers a segment rewrite by itself. In most runs, an ordinary compaction
-    /// follows the last erasure and would hide a missing rewrite.
+    /// This tests that an erasure alone causes the history segments to be rewritten. In most runs, a regular
+    /// compaction follows the last random erasure, which would hide a missing rewrite.
     pub(super) fn erase_first_authors(&mut self) {
         let slot = (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot));
         let Some(slot) = slot.filter(|_| self.reference.lowest_level() >= SEGMENTS_SINCE) else { return };

@@ -3,13 +3,15 @@
 use super::audit::AuditError;
 use crate::{env::Env, node::Node, reference_replica::ReferenceReplica};
 
-/// Average number of worker ticks between two checks of the message history.
+/// Average number of worker ticks between two audits. An audit verifies a node's message history against the
+/// expected history.
 const TICKS_PER_AUDIT: u64 = 8;
 const LONG_TAIL_BYTES: u64 = 2_000;
 
 impl Node {
-    /// Runs the message history work for one tick of `worker`. Occasionally checks the history or saves a
-    /// snapshot.
+    /// Runs the pending message history queries of the worker with index `worker`.
+    ///
+    /// At random, it also verifies a shard's history against `reference`, or starts a snapshot.
     pub(crate) fn tick_history(
         &mut self,
         worker: usize,

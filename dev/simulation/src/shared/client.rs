@@ -24,9 +24,10 @@ use super::store::Reply;
 
 pub(super) type ResultSender<T> = oneshot::Sender<Result<T, StoreError>>;
 
-/// A store command that the log has issued but that has not been sent yet.
+/// A store command that is queued but has not been sent yet.
 ///
-/// The lineage (the ID of the shard's log history) is added when the command is sent.
+/// It does not yet contain the generation number (lineage) of the shard's log, which is added when the
+/// command is sent.
 pub(super) enum Command {
     Append(ShardId, Arc<[u8]>, Hint),
     Save(Box<NewSnapshot>),
@@ -34,16 +35,17 @@ pub(super) enum Command {
     Leave(Incarnation),
 }
 
-/// The log's calls to the store that the simulation has not processed yet.
+/// Store calls that a node has made and that the simulation has not processed yet.
 #[derive(Default)]
 pub(super) struct PendingCalls {
     pub(super) commands: Vec<(Command, ResultSender<Reply>)>,
-    /// Pending range reads for lagging workers. Each asks for the entries of a shard after an index.
+    /// Pending reads of older entries for workers that have fallen behind, as
+    /// `(shard, index to read after, reply channel)`.
     pub(super) range_reads: Vec<(ShardId, Index, ResultSender<Vec<StoredEntry>>)>,
-    /// The reply channel of the log reader's pending request for new entries, if there is one.
+    /// The reply channel of the pending read of new log entries, or `None` if no such read is pending.
     pub(super) pending_read: Option<ResultSender<Batch>>,
-    /// The node and the timeout of a read that has just started to wait for a hint (a notification of new
-    /// entries).
+    /// Set when a read starts waiting for the store to announce new entries. Holds the ID of the waiting chat
+    /// node process and the read's timeout.
     pub(super) new_hint_wait: Option<(Incarnation, Duration)>,
 }
 
@@ -113,7 +115,8 @@ impl Store for StoreClient {
         }
     }
 
-    /// Returns a reader. `_after` is ignored because the simulation tracks the read position itself.
+    /// Returns a client for reading log entries. The start position `_after` is ignored, because the
+    /// simulation tracks each node's read position.
     fn reader(&self, _after: Vec<Index>) -> Self {
         self.clone()
     }

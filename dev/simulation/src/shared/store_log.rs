@@ -55,41 +55,44 @@ pub(crate) struct StoreNodeLog {
     fatal_error: Arc<OnceLock<String>>,
     pub(crate) handle: LogHandle,
     client: StoreClient,
-    /// The connection used for all commands except the log reader's requests, or `None` if it is not open.
+    /// The connection for sending commands to the store, or `None` if it is not open. New log entries are
+    /// read on a separate connection.
     writer: Option<ConnectionHandle>,
-    /// ID of the store process that the node has verified to still have all entries that the node read.
+    /// ID of the store process that has passed the data loss check, if any. The check verifies that the store
+    /// still has all entries that this node has read.
     verified_process_id: Option<u64>,
     lineages: Vec<u32>,
-    /// Counter that is incremented to make the reader check the store for lost entries again.
+    /// Incremented to force the log reader to reconnect and check again whether the store has lost entries.
     verification_epoch: u64,
     /// Sent commands that have not received a reply yet, keyed by connection ID.
     in_flight: BTreeMap<u64, VecDeque<Call>>,
     reader: ReaderState,
     hint_wait: Option<HintWait>,
-    /// Whether the last read left unread entries in the store, so that the next read need not wait for a
-    /// notification.
+    /// Whether the store had more entries than the last read returned. If so, the next read starts without
+    /// waiting for a notification.
     has_unread_entries: bool,
-    /// Time until which the reader is stalled by an injected fault. A stalled reader receives no entries and
-    /// no error.
+    /// Time until which an injected fault stalls the task that reads new entries from the store. While
+    /// stalled, its reads neither complete nor fail.
     pub(crate) reader_stuck_until_ms: u64,
-    /// The last entry that the node has read, indexed by shard ID.
+    /// The node's read position in each shard, indexed by shard ID.
     cursors: Vec<ReadCursor>,
-    /// Whether the store has compacted away entries that this node asked for.
+    /// Whether this node has requested entries that the store had already removed by compaction.
     has_missed_entries: bool,
-    /// Shards whose latest snapshot was rejected because it referenced chunks that the store does not have.
+    /// Shards for which the store rejected this node's latest snapshot, because the snapshot referenced a
+    /// history chunk that was missing from the store.
     shards_with_unknown_chunks: BTreeSet<ShardId>,
 }
 
-/// The last entry that a node has read from a shard.
+/// A node's read position in one shard: the last entry that it has read.
 struct ReadCursor {
     index: Index,
     /// The contents of the entry, or `None` if they are not known yet.
     entry: Option<Arc<StoredEntry>>,
 }
 
-/// A command that was sent to the store and has not received a reply yet.
+/// A command that was sent to the store and is awaiting its reply.
 struct Call {
-    /// The channel for the store's reply, or `None` once the command has timed out.
+    /// The channel that passes the store's reply to the caller, or `None` if the command has timed out.
     reply_to: Option<ResultSender<Reply>>,
     sent_ms: u64,
     is_save: bool,
@@ -104,8 +107,8 @@ impl Call {
 /// The state of the connection on which a node reads new entries from the store.
 enum ReaderState {
     Disconnected,
-    /// The reader has just connected. It first checks the store for lost entries, and then fetches each
-    /// shard's lineage (the ID of its log history).
+    /// The reader has just connected. It first checks that the store has not lost entries, and then fetches
+    /// the generation number (lineage) of each shard's log.
     Initializing {
         process_id: u64,
         epoch: u64,
@@ -118,7 +121,7 @@ enum ReaderState {
     },
 }
 
-/// A step of a node's communication with the store that the simulation can schedule.
+/// An I/O step between a node and the store. The simulation schedules these steps in random order.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SharedWork {
     /// Sends the log's queued commands to the store.
@@ -204,8 +207,8 @@ impl StoreNodeLog {
         })
     }
 
-    /// Runs the log's event loop up to the current simulated time. Returns whether the loop has shut down
-    /// cleanly.
+    /// Runs the log's event loop up to the current simulated time. Returns `true` if the loop has shut down
+    /// cleanly, and `false` if it is still running.
     pub(crate) fn run_event_loop(&mut self, env: &mut Env, store: &Store) -> Result<bool, ExitCause> {
         let passed = Duration::from_millis(env.now_ms() - self.elapsed_ms);
         self.elapsed_ms = env.now_ms();
@@ -253,7 +256,8 @@ impl StoreNodeLog {
         self.read_indexes().any(|(shard, read)| read > reference.last_index(shard))
     }
 
-    /// Adds the steps that this node's log can currently take to `out`, each with its scheduling weight.
+    /// Appends the I/O steps that are currently possible for this node to `out`. Each step is paired with its
+    /// weight for random scheduling.
     pub(crate) fn collect_ready_work(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, SharedWork)>) {
         let pending = self.client.calls();
         if !pending.commands.is_empty() {
@@ -310,7 +314,8 @@ impl StoreNodeLog {
 
     /// Returns the ID of the connection for sending commands.
     ///
-    /// Fails if the node has not yet checked the connected store process for lost entries.
+    /// Fails until the node has verified that the connected store process still has all entries that the node
+    /// has read.
     fn verified_writer(&mut self, env: &mut Env, store: &mut Store) -> Result<u64, StoreError> {
         let ConnectionHandle { id: connection, process_id } = self.ensure_writer(store, env.now_ms())?;
         if self.verified_process_id == Some(process_id) || known_bugs::skips_lineage_check() {
@@ -424,7 +429,8 @@ impl StoreNodeLog {
         self.close_if_unused(connection, env, store);
     }
 
-    /// Closes `connection` unless it is the current command connection or a reply on it is still expected.
+    /// Closes `connection` if it is no longer needed. It is needed while new commands are sent on it, or
+    /// while a caller is waiting for a reply on it.
     fn close_if_unused(&mut self, connection: u64, env: &mut Env, store: &mut Store) {
         let waits = self
             .in_flight

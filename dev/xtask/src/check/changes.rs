@@ -11,8 +11,8 @@ use crate::cmd::Cmd;
 const WORKSPACE_SETTINGS: [&str; 6] =
     ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "rustfmt.toml", ".cargo/", ".config/"];
 
-/// Pairs of a path prefix and a Cargo package that generates, includes or tests the files under that prefix,
-/// although they are outside the package.
+/// Files that affect a Cargo package although they are outside its directory, as
+/// `(path prefix, package name)` pairs. The package generates, includes or tests these files.
 const EXTERNAL_FILE_DEPENDENCIES: [(&str, &str); 6] = [
     ("ARCHITECTURE.md", "xtask"),
     ("charts/", "operator"),
@@ -84,7 +84,10 @@ fn starts_with_any(file: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| file.starts_with(prefix))
 }
 
-/// Returns the names of the packages that contain or read a file.
+/// Returns the names of the Cargo packages affected by a change to `file`, or `*` if all packages are
+/// affected.
+///
+/// A package is affected if it contains the file or depends on it.
 fn affected_packages(file: &str, workspace: &Path) -> Vec<String> {
     if starts_with_any(file, &WORKSPACE_SETTINGS) {
         return vec!["*".to_owned()];

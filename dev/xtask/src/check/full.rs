@@ -17,8 +17,8 @@ use crate::{
     runner::{LONG_TIMEOUT, Runner},
 };
 
-/// End-to-end scenarios that also run on other Kubernetes versions and IP families. They create, use, update
-/// and delete each kind of room.
+/// End-to-end scenarios that create, use, update and delete each kind of room. This subset is repeated on
+/// other Kubernetes versions and IP families.
 const CORE_SCENARIOS: [&str; 11] = [
     "operator_waits_for_the_crd",
     "operator_is_installed_by_helm",
@@ -35,10 +35,10 @@ const CORE_SCENARIOS: [&str; 11] = [
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum Part {
-    /// The same as `cargo xtask test`, followed by `cargo xtask test --extended`.
+    /// Run `cargo xtask test`, followed by `cargo xtask test --extended`.
     Everyday,
-    /// Run the simulation with 2,000 seeds, the permission model tests with 500 seeds, and each IRC
-    /// transcript test in its own stateful room.
+    /// Run the randomized tests with more seeds: 2,000 for the simulation and 500 for the permission model.
+    /// Also run each IRC transcript test in its own stateful room.
     Seeds,
     /// Check that the simulation detects deliberately injected bugs.
     KnownBugs,
@@ -51,20 +51,22 @@ pub(super) enum Part {
     Postgres,
     /// Run all fault injection tests against a room that is stored in NATS JetStream.
     Jetstream,
-    /// Test a history of ten million messages on a chat node with 256 MiB of memory. Covers Raft, PostgreSQL,
-    /// backup and restore.
+    /// Test that a chat node with 256 MiB of memory can handle ten million stored messages. Covers Raft and
+    /// PostgreSQL rooms, including backup and restore.
     History,
-    /// Test single-node rooms, changes to rooms by a team, and backups on the latest Kubernetes version.
-    Rooms,
-    /// Test the use, reconfiguration and failures of multi-node rooms on the latest Kubernetes version.
-    MultiNode,
-    /// Test a thousand rooms, external autoscalers, and a room that outgrows its volumes on the latest
+    /// Run the end-to-end tests for single-node rooms, routine changes and backups. Uses the latest
     /// Kubernetes version.
+    Rooms,
+    /// Run the end-to-end tests for multi-node rooms, including reconfiguration and failures. Uses the latest
+    /// Kubernetes version.
+    MultiNode,
+    /// Run the end-to-end tests for scalability: a thousand rooms, external autoscalers, and a room that
+    /// outgrows its volumes. Uses the latest Kubernetes version.
     Scale,
-    /// Test installations, upgrades and restores on the latest Kubernetes version.
+    /// Run the end-to-end tests for installing, upgrading and restoring. Uses the latest Kubernetes version.
     Installations,
-    /// Test that administrator mistakes, outages and rollbacks to an earlier release delete no data. Uses the
-    /// latest Kubernetes version.
+    /// Run the end-to-end tests which check that no data is lost through administrator mistakes, outages or a
+    /// rollback to an earlier release. Uses the latest Kubernetes version.
     BadWeek,
     /// Run the core end-to-end scenarios on prebuilt Kubernetes binaries, once with IPv4 and once with IPv6
     /// only.

@@ -76,8 +76,8 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
     })
 }
 
-/// Returns whether `line` marks a step: an xtask heading, or a `compiled NAME in N s` message from
-/// `devcluster`.
+/// Returns whether `line` is relevant for timing steps: either a `==> ` heading from xtask, or a
+/// `compiled NAME in N s` message from `devcluster`.
 fn is_step_marker(line: &str) -> bool {
     line.starts_with("==> ") || parse_compile_time(line).is_some()
 }
@@ -88,10 +88,10 @@ fn parse_compile_time(line: &str) -> Option<(&str, u64)> {
     Some((name, seconds.parse().ok()?))
 }
 
-/// Computes the duration of each step from a command's timestamped output.
+/// Splits a command's timestamped output into steps, and returns the duration of each step.
 ///
-/// A step lasts until the next heading, and the last step lasts until `total_duration`. Each step is followed
-/// by an entry for every binary that was compiled during the step.
+/// A step starts at a `==> ` heading and ends at the next heading, or at `total_duration`. If binaries were
+/// compiled during a step, their compile times follow that step as separate entries.
 fn step_timings(lines: &[TimedLine], total_duration: Duration) -> Vec<StepTiming> {
     let headings: Vec<_> =
         lines.iter().filter_map(|(at, line)| Some((*at, line.strip_prefix("==> ")?))).collect();

@@ -28,7 +28,8 @@ const MAX_SEGMENT_BYTES: usize = 4 << 10;
 /// throughput of about 150 kB/s.
 const SEGMENT_DELAY_RANGE_MS: (usize, usize) = (5, 50);
 
-/// Time after which the store's side of a half-open connection is reset, to simulate a TCP keepalive timeout.
+/// Time after which the proxy resets the store's side of a half-open connection. This simulates a TCP
+/// keepalive timeout.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A TCP proxy between a node and its store that can reset, stall or delay connections. Dropping it closes
@@ -51,7 +52,8 @@ struct State {
 struct LinkCondition {
     is_cut: bool,
     is_slow: bool,
-    /// A counter that is incremented to make all existing connections half-open.
+    /// Incremented to make all existing connections half-open. A connection stops forwarding data when this
+    /// value changes.
     generation: usize,
 }
 

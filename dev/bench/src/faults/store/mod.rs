@@ -45,10 +45,10 @@ struct Scenario {
     fault: Fault,
 }
 
-/// A function that injects a fault, tagged with the store setup that it requires.
+/// A function that injects a fault. The variant selects the kind of store deployment that the fault needs.
 enum Fault {
     SingleServer(fn(&mut FaultEnv<'_, ProxiedStore>) -> Result<FaultEffect>),
-    /// A fault that requires a single store server on a small file system.
+    /// A fault that needs a single store server whose disk is small enough to fill up.
     SmallDisk(fn(&mut FaultEnv<'_, ProxiedStore>) -> Result<FaultEffect>),
     Replicated(fn(&mut FaultEnv<'_, Box<dyn ReplicatedStore>>) -> Result<FaultEffect>),
 }

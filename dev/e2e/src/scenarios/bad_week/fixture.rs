@@ -20,8 +20,8 @@ use crate::{
 
 pub(super) const PASSWORD: &str = "correct-horse";
 pub(super) const RETAINED_BACKUP_COUNT: usize = 2;
-/// Channels that have history but no members. The first is declared in the spec, and the second is registered
-/// with ChanServ.
+/// Channels that have message history but no members. `#ops` is declared in the ChatRoom spec, and `#olgas`
+/// is registered with ChanServ.
 const EMPTY_CHANNELS: [&str; 2] = ["#ops", "#olgas"];
 const MESSAGE_TEXT: &str = "keep this";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,8 +37,8 @@ pub(super) struct RoomFixture<'a> {
 }
 
 impl<'a> RoomFixture<'a> {
-    /// Installs the room with backup and restore configured, registers a channel as the user `olga`, and
-    /// takes a first backup.
+    /// Installs the room with backup and restore enabled, registers a channel as the test user `olga`, and
+    /// takes an initial backup.
     pub(super) async fn set_up(world: &'a World, bucket: &'a Bucket) -> Result<Self> {
         let room = world.room(NAMESPACE, "team");
         let key = age::pq::Identity::generate();
@@ -99,8 +99,10 @@ impl<'a> RoomFixture<'a> {
         accounts::sign_in(self.room.irc_addresses(&[]).await?[0], "olga", PASSWORD).await
     }
 
-    /// Signs in as `olga`, retrying at long intervals. A chat node temporarily rejects every password after
-    /// ten failed attempts.
+    /// Signs in as the test user `olga`, retrying if the password is rejected.
+    ///
+    /// The retries are far apart, because a chat node temporarily rejects all passwords after ten failed
+    /// attempts.
     async fn sign_in_with_retries(&self) -> Result<Connection> {
         for _ in 0..8 {
             if let Some(connection) = self.sign_in().await? {

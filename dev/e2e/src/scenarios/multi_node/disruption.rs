@@ -12,14 +12,15 @@ use serde_json::Value;
 
 use super::{WAIT_TIMEOUT, World, multi_node_room, running_clients, scale::spread_clients, start_clients};
 
-/// Timeout for all sending clients to receive acknowledgements again after a disruption (liveness invariant
-/// C7).
+/// Timeout for all sending clients to receive acknowledgements again after a disruption. Exceeding it
+/// violates the liveness invariant.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for all clients to receive all messages after a disruption (liveness invariant C7).
+/// Timeout for all clients to receive all messages after a disruption. Exceeding it violates the liveness
+/// invariant.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Tracks a disruptive operation on a room. Holds the state of the clients and pods from before the
-/// operation.
+/// Tracks a disruptive operation on a room, such as a rollout. Records the state of the clients and pods
+/// before the operation, for comparison afterwards.
 pub(super) struct Disruption {
     closed_connection_counts: Vec<usize>,
     pods: BTreeMap<String, PodIncarnation>,
@@ -57,13 +58,14 @@ impl Disruption {
 
     /// Waits until the room has recovered, verifies the clients, and returns a summary.
     ///
-    /// Fails if a message was lost, or if a connection to an undisrupted pod closed. The clients' delays are
-    /// recorded under the label `operation`.
+    /// Fails if a message was lost, or if a client was disconnected from a pod that kept running. `operation`
+    /// is the label under which the clients' delays are reported.
     pub(super) async fn finish(self, world: &mut World, operation: &'static str) -> Result<String> {
         self.finish_with_unreachable(world, operation, BTreeSet::new()).await
     }
 
-    /// Like [`Disruption::finish`], but also allows connections to the pods in `unreachable` to have closed.
+    /// Like [`Disruption::finish`], but does not fail if connections to the pods named in `unreachable` were
+    /// closed.
     pub(super) async fn finish_with_unreachable(
         self,
         world: &mut World,

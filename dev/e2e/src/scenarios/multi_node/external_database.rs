@@ -39,9 +39,11 @@ pub(in crate::scenarios) async fn room_uses_jetstream(world: &mut World) -> Resu
     .await
 }
 
-/// Tests a room with an external database: scales it, rolls it out and restarts the database, all under load.
+/// Tests a room with an external database under load: scales the room, rolls out its pods, and restarts the
+/// database.
 ///
-/// `restart` returns the server handle, so that the server keeps running until the test ends.
+/// `restart` restarts the database and returns a handle, which is held until the test ends to keep the
+/// database running.
 async fn test_external_database<S: Send + 'static>(
     world: &World,
     kind: &'static str,

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::room::node_index_of;
 
-/// Number of Kubernetes nodes that these scenarios need. It exceeds the room's size by one, so that a
-/// replacement pod gets its own node.
+/// Number of Kubernetes nodes that these scenarios need: one for each chat node, plus one for a replacement
+/// pod.
 pub(super) const KUBERNETES_NODE_COUNT: usize = 4;
 /// Timeout for replacing a chat node whose Kubernetes node is lost.
 ///
@@ -63,10 +63,10 @@ async fn find_leader_pod(world: &World) -> Result<(String, usize)> {
     Ok((name.to_owned(), node_index_of(pod)?))
 }
 
-/// Returns a set containing the name of the extra pod that the operator adds when a chat node stays
-/// unavailable.
+/// Returns the name of the replacement pod, as a single-element set.
 ///
-/// Clients may connect to this pod, and are disconnected when it is removed.
+/// The operator adds this pod while a chat node stays unavailable. Clients may connect to it, and are
+/// disconnected when it is removed.
 fn replacement_pods() -> BTreeSet<String> {
     BTreeSet::from([format!("{}-{}", STATEFUL_ROOM.name, STATEFUL_ROOM.nodes)])
 }

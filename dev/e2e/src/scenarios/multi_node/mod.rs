@@ -65,15 +65,15 @@ pub(super) use volumes::stateful_room_grows_its_volumes;
 pub struct MultiNodeRoom {
     pub name: &'static str,
     pub log: LogBackend,
-    /// Number of chat nodes that the room has between scenarios.
+    /// Default number of chat nodes. Scenarios that scale the room restore this size when they finish.
     pub nodes: u64,
     /// Smallest number of chat nodes that the scaling scenarios use.
     pub min_nodes: u64,
     /// Largest number of chat nodes that the scaling scenarios use.
     pub max_nodes: u64,
-    /// Label of the scale-up operation in the benchmark report.
+    /// Label for the scale-up measurement in the benchmark report, such as "3 → 5 nodes".
     pub scale_up_label: &'static str,
-    /// Label of the scale-down operation in the benchmark report.
+    /// Label for the scale-down measurement in the benchmark report, such as "5 → 3 nodes".
     pub scale_down_label: &'static str,
 }
 
@@ -122,8 +122,8 @@ async fn scale_room(world: &World, nodes: u64) -> Result<()> {
     world.cluster.kubectl(&["scale", &room, "--namespace", namespace, &replicas]).await.map(drop)
 }
 
-/// Starts a mix of readers and writers, with and without session resumption. Most connect directly to pods,
-/// and two use the Service.
+/// Starts a mix of reading and writing clients, some of which can resume their session after a disconnect.
+/// Two clients connect through the Service, and the rest connect directly to pods.
 async fn start_clients(world: &World, room: Room<'_>) -> Result<ClientGroup> {
     let pods = watch_ready_endpoints(&world.cluster, room.namespace, room.name);
     let service = Endpoints::fixed(room.irc_addresses(&[]).await?);

@@ -37,8 +37,8 @@ async fn store_pod(world: &World) -> Result<serde_json::Value> {
     pods.into_iter().next().context("the store has no pod")
 }
 
-/// Waits until the store's pod is ready again after being replaced or restarted. `old_pod` is the pod before
-/// the restart.
+/// Waits until the store's pod has been replaced or restarted and is ready again. `old_pod` is the Pod object
+/// from before the restart.
 async fn wait_restarted(world: &World, old_pod: &serde_json::Value) -> Result<()> {
     let pod_incarnation = |pod: &serde_json::Value| (pod["metadata"]["uid"].to_string(), restart_count(pod));
     world

@@ -13,15 +13,17 @@ const VOLUMES_PER_NODE: usize = 3;
 /// simulated power failure.
 const VOLUME_DIR: &str = "/var/lib/volumes/sized";
 
-/// Runs a shell command once for each volume on a Kubernetes node, with the volume's mount point in `$v`.
+/// Runs the shell `command` once for each volume of the Kubernetes node with index `node`. The variable `$v`
+/// holds the volume's mount point.
 async fn run_for_each_volume(world: &World, node: usize, command: &str) -> Result<()> {
     let script = format!("set -e; for n in $(seq {VOLUMES_PER_NODE}); do v={VOLUME_DIR}/$n; {command}; done");
     run_on_kubernetes_node(world, node, &script).await.map(drop)
 }
 
-/// Mounts the volumes on a Kubernetes node.
+/// Mounts all test volumes on the Kubernetes node with index `node`.
 ///
-/// A volume's path exists only while it is mounted, so no pod can start without its data.
+/// A volume's data directory exists only while the volume is mounted. This prevents pods from starting
+/// without their data.
 pub(super) async fn mount(world: &World, node: usize) -> Result<()> {
     run_for_each_volume(world, node, "mount -o loop $v.ext4 $v; mkdir -p -m 777 $v/data").await
 }

@@ -16,8 +16,8 @@ use crate::{
     violation::{Violation, ensure},
 };
 
-/// Maximum delay before a node reads a new entry whose hint (wake-up notification) was lost. The manual
-/// guarantees this bound.
+/// Maximum time that a node may take to read a new entry if the store's notification (hint) about it was
+/// lost. This bound is a documented guarantee.
 const MAX_LOST_HINT_DELAY_MS: u64 = 100;
 
 #[derive(Clone, Copy)]
@@ -28,8 +28,10 @@ pub(super) struct HintWait {
 }
 
 impl StoreNodeLog {
-    /// Records when the reader starts to wait for a hint (a notification of new entries). Fails if the wait
-    /// leaves entries unread for too long.
+    /// Checks that the node does not wait too long for a hint (a notification of new log entries).
+    ///
+    /// Records the start of each wait. Returns a violation if the reader is still waiting after
+    /// [`MAX_LOST_HINT_DELAY_MS`] although the store has unread entries.
     pub(super) fn check_hint_wait(&mut self, now_ms: u64, store: &Store) -> Result<(), Violation> {
         if let Some((node, timeout)) =
             self.client.calls().new_hint_wait.take().filter(|_| !self.has_unread_entries)
@@ -77,9 +79,10 @@ impl StoreNodeLog {
         Ok(())
     }
 
-    /// Advances the reader by one step: connecting, initializing, or reading new entries.
+    /// Advances the log reader by one step: connecting, initializing, or reading new entries.
     ///
-    /// The inner error is a store error to pass to the log. The outer error is an invariant violation.
+    /// Returns `Ok(Err(_))` for a simulated store error, which the node has to handle. Returns `Err(_)` if an
+    /// invariant is violated.
     fn advance_reader(
         &mut self,
         env: &mut Env,
@@ -176,7 +179,8 @@ impl StoreNodeLog {
         Ok(Ok(()))
     }
 
-    /// Completes the pending range read at `read_index`, which fetches entries for a lagging worker.
+    /// Completes a pending range read, with which a lagging worker fetches the older entries that it missed.
+    /// `read_index` is the read's position in the list of pending range reads.
     pub(super) fn fetch_range(
         &mut self,
         read_index: usize,

@@ -75,7 +75,7 @@
 - sample: crd.yaml
   finding: >-
     v1alpha1 spec.chat.channels[].name: new validation rule: self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')
-    (a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write "#lounge")
+    (must start with '#' and must not contain whitespace, ',', ':' or control characters, such as "#lounge")
   reason: the earlier rule, but it allows a further '#'
 - sample: crd.yaml
   finding: >-
@@ -155,5 +155,5 @@
   finding: "v1alpha1 spec.load: new validation rule: has(self.file) || has(self.stages) != has(self.csv) (set exactly one of stages and csv)"
   reason: It replaces a rule that was the same for a load without a file.
 - sample: crd.yaml
-  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CMRimnst]*$') (write the letters of modes without a parameter: C, M, R, i, m, n, s and t)"
+  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CMRimnst]*$') (must contain only modes that take no parameter: C, M, R, i, m, n, s and t)"
   reason: It replaces a rule that accepted the same letters, but for M.

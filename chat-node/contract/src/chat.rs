@@ -22,7 +22,7 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.channel_length)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')",
-        "message": "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+        "message": "must start with '#' and must not contain whitespace, ',', ':' or control characters, such as \"#lounge\""
     }])))]
     pub name: String,
 
@@ -32,7 +32,7 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = 1000)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "!self.matches('[[:cntrl:]]')",
-        "message": "a topic is one line without control characters"
+        "message": "must be a single line without control characters"
     }])))]
     pub topic: String,
 
@@ -57,7 +57,7 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[CMRimnst]*$')",
-        "message": "write the letters of modes without a parameter: C, M, R, i, m, n, s and t"
+        "message": "must contain only modes that take no parameter: C, M, R, i, m, n, s and t"
     }])))]
     pub modes: String,
 
@@ -67,7 +67,7 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = ChatLimits::MAX.key_length)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "!self.matches('[^!-~]|,') && !self.startsWith(':')",
-        "message": "a key has printable ASCII characters without spaces and commas, and does not begin with a colon"
+        "message": "must consist of printable ASCII characters other than space and comma, and must not start with a colon"
     }])))]
     pub key: Option<String>,
 
@@ -77,7 +77,7 @@ pub struct DeclaredChannel {
     #[cfg_attr(feature = "schema", schemars(length(max = 9)))]
     #[cfg_attr(feature = "schema", schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.matches('^[1-9][0-9]{0,3}:[1-9][0-9]{0,3}$')",
-        "message": "write a number of messages and one of seconds: \"5:10\""
+        "message": "must have the form MESSAGES:SECONDS, such as \"5:10\""
     }])))]
     pub flood: Option<String>,
 }

@@ -62,7 +62,7 @@ impl LineFormat {
         self.0 & EXTENDED_JOIN != 0
     }
 
-    /// Returns whether the client has the `has_account_tag-tag` capability, and so receives the sender's account
+    /// Returns whether the client has the `account-tag` capability, and so receives the sender's account
     /// name.
     pub(crate) fn has_account_tag(self) -> bool {
         self.0 & ACCOUNT != 0

@@ -199,7 +199,7 @@ impl Session {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClosingUser {
     pub user: User,
-    /// The log position at which the user's removal started (its `ClosingUser` event). The `Forget` commands
+    /// The log position at which the user's removal started (its `Closing` event). The `Forget` commands
     /// that remove the user from the channel shards include this position.
     pub at: Position,
     pub reason: String,

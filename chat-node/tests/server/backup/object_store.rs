@@ -1,4 +1,4 @@
-//! Tests the `backup` and `restore_command` commands against a real S3-compatible server.
+//! Tests the `backup` and `restore` commands against a real S3-compatible server.
 
 use std::{fs, process::Command, thread};
 

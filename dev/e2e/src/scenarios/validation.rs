@@ -34,11 +34,11 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
     ),
     (
         "{mode: {stateful: {}}, backup: {to: {volume: {claimName: c}}, schedule: '0 0 3 * * *'}}",
-        &["without seconds"],
+        &["no seconds"],
     ),
     (
         "{mode: {stateful: {}}, restore: {from: {volume: {claimName: c}}, backup: latest}}",
-        &["omit it for the newest"],
+        &["omit it to restore the latest"],
     ),
     ("{mode: {stateful: {}}, chat: {motdd: hello}}", &["motdd"]),
 ];

@@ -1,6 +1,6 @@
 //! Loads the node's configuration from the file and command-line overrides, and validates it.
 //!
-//! `rules.rs` checks value ranges, and `file_watch.rs` detects file changes for live reloads.
+//! `validation.rs` checks value ranges, and `file_watch.rs` detects file changes for live reloads.
 
 use std::{
     fs,
@@ -11,20 +11,20 @@ use std::{
 
 use contract::{
     config::{Listeners, LogConfig, NodeConfig, TcpListener, WebListener},
-    text,
+    text_encoding,
     yaml::YamlError,
 };
 
 pub(crate) use self::file_watch::FileWatch;
 use self::{
-    rules::{KEY_SEPARATOR, validate},
+    validation::{KEY_SEPARATOR, validate},
     yaml_error::explain,
 };
 
 #[cfg(test)]
 mod compatibility_tests;
 mod file_watch;
-mod rules;
+mod validation;
 mod yaml_error;
 
 /// Maximum size of a file to read, equal to the size limit of a ConfigMap or Secret.
@@ -138,7 +138,7 @@ fn read_file(path: &PathBuf) -> Result<String, String> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it is larger than {MAX_FILE_BYTES} bytes"));
     }
-    text::decode(&bytes).ok_or_else(|| "it is not UTF-8 text: save it in that encoding".to_owned())
+    text_encoding::decode(&bytes).ok_or_else(|| "it is not UTF-8 text: save it in that encoding".to_owned())
 }
 
 fn parse(file: &str, text: &str) -> Result<NodeConfig, ConfigError> {

@@ -38,7 +38,7 @@ pub fn websocket_frames(input: &[u8]) {
     for read_bytes in [1, 7] {
         assert_eq!(decode_frames(input, read_bytes), whole, "in reads of {read_bytes} bytes");
     }
-    let mut reference = WebSocket::from_raw_socket(ReadOnly(Cursor::new(input)), Role::Server, None);
+    let mut reference = WebSocket::from_raw_socket(SliceStream(Cursor::new(input)), Role::Server, None);
     let (payloads, end) = whole;
     for payload in payloads {
         let expected = match reference.read().map(Message::into_data) {
@@ -86,15 +86,15 @@ fn decode_frames(input: &[u8], read_bytes: usize) -> (Vec<Payload>, Result<Optio
 }
 
 /// A stream that reads from a byte slice and discards all writes.
-struct ReadOnly<'a>(Cursor<&'a [u8]>);
+struct SliceStream<'a>(Cursor<&'a [u8]>);
 
-impl io::Read for ReadOnly<'_> {
+impl io::Read for SliceStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         io::Read::read(&mut self.0, buffer)
     }
 }
 
-impl io::Write for ReadOnly<'_> {
+impl io::Write for SliceStream<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(bytes.len())
     }
@@ -168,6 +168,6 @@ pub fn proxy_header(input: &[u8]) {
 
 /// Fuzzes the parser for password hashes in managed account files.
 pub fn password_hash(input: &[u8]) {
-    let keys = contract::text::decode(input).and_then(|text| scram_hash::parse(&text));
+    let keys = contract::text_encoding::decode(input).and_then(|text| scram_hash::parse(&text));
     assert!(keys.is_none_or(|keys| keys.iterations > 0));
 }

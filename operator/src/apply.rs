@@ -42,7 +42,7 @@ use crate::{
 };
 use failed_write::WriteResult;
 use objects::ObjectChanges;
-use steps::needs_no_new_pod;
+use steps::creates_no_pod;
 
 pub use failed_write::{FailedWrite, FailureCause, ObjectPurpose};
 
@@ -106,7 +106,7 @@ pub async fn apply(
         default_replicas,
         step,
         claim_annotations,
-        copy_data_record,
+        data_record_update: copy_data_record,
         config_refreshes,
         relocations,
         hibernation_notices,
@@ -117,7 +117,7 @@ pub async fn apply(
         metrics,
         chat_room,
         namespace: &room.namespace,
-        foreign_objects: &observed.foreign_objects,
+        foreign_objects: &observed.conflicting_objects,
         outcome: Outcome::default(),
         error: None,
     };
@@ -134,7 +134,7 @@ pub async fn apply(
     if let Some(replicas) = default_replicas {
         writer.set_default_replicas(chat_room, replicas).await;
     }
-    if let Some(step) = step.filter(|step| can_replace_pods || needs_no_new_pod(step)) {
+    if let Some(step) = step.filter(|step| can_replace_pods || creates_no_pod(step)) {
         writer.execute_step(step).await;
     }
     // These patches come after the step, whose precondition may be the resource version of a PVC.
@@ -252,7 +252,7 @@ impl Writer<'_> {
         match self.api::<K>().patch(&name, &params, &Patch::Apply(object.as_ref())).await {
             Ok(stored) => {
                 let mutation = difference::mutation_hash(object.as_ref(), &stored);
-                self.caches.record_mutation(self.chat_room, &object_key(object.as_ref()), mutation);
+                self.caches.record_admission_mutation(self.chat_room, &object_key(object.as_ref()), mutation);
                 if existing.is_some_and(|existing| existing.resource_version() == stored.resource_version()) {
                     return WriteResult::Unchanged;
                 }

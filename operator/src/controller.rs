@@ -25,13 +25,12 @@ use crate::{
     nodes::NodeView,
     observe::{Caches, Observed, OtherOperator, StoredRoom, find_other_operator, observe},
     outdated_crds,
-    plan::{StatefulView, plan, settings, storage, upgrade},
+    plan::{StatefulView, config_reload, plan, storage, upgrade},
     report::{
-        self, condition_types, events, report,
+        self, condition_types, events, fallback_status, report,
         status::{ReconcileResult, next_status_change_at, status},
-        unverified,
     },
-    upgrades::{RolloutWait, UpgradeQueue},
+    upgrade_queue::{RolloutWait, UpgradeQueue},
     validate::{Defaults, Room, validate},
 };
 
@@ -135,8 +134,14 @@ async fn reconcile_stored(stored: Arc<StoredRoom>, context: &Context) -> Result<
     match &stored.0 {
         Ok(room) if room.metadata.deletion_timestamp.is_some() => {
             let now = Timestamp::now();
-            report(&context.client, &context.metrics, room, unverified::deleting_room_status(room, now), now)
-                .await?;
+            report(
+                &context.client,
+                &context.metrics,
+                room,
+                fallback_status::deleting_room_status(room, now),
+                now,
+            )
+            .await?;
             Ok(Action::await_change())
         }
         Ok(room) => reconcile_room(room, context).await,
@@ -201,7 +206,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         return Err(error);
     }
     // Objects that the room does not own have no room label, so no watch reports their changes.
-    let foreign_objects = (!observed.foreign_objects.is_empty()).then_some(NAME_CONFLICT_REQUEUE_DELAY);
+    let foreign_objects = (!observed.conflicting_objects.is_empty()).then_some(NAME_CONFLICT_REQUEUE_DELAY);
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(KUBERNETES_NODE_REQUEUE_DELAY);
     let awaits_job =
         observed.backups.awaits_job || (observed.backups.is_incomplete && chat_room.spec.backup.is_some());
@@ -212,7 +217,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let jobs = observed.backups.is_running().then_some(RUNNING_JOB_REQUEUE_DELAY);
     let rejected_request = was_request_rejected.then_some(REJECTED_REQUEST_REQUEUE_DELAY);
     let rebalancing = is_rebalancing.then_some(REBALANCING_REQUEUE_DELAY);
-    let refresh = settings::pods_with_stale_config(&observed).next().map(|_| settings::REFRESH_INTERVAL);
+    let refresh =
+        config_reload::pods_with_stale_config(&observed).next().map(|_| config_reload::REFRESH_INTERVAL);
     let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue_after));
     let requested_delay = [
         requeue_after,
@@ -242,7 +248,7 @@ async fn handle_observe_error(room: &ChatRoom, error: Error, context: &Context) 
             &context.client,
             &context.metrics,
             room,
-            unverified::unreadable_room_status(room, &error, now),
+            fallback_status::unreadable_room_status(room, &error, now),
             now,
         )
         .await?;
@@ -294,7 +300,7 @@ async fn report_malformed(invalid: &InvalidObject, context: &Context) -> Result<
         return Ok(Action::await_change());
     };
     let old: ChatRoomStatus = serde_json::from_value(stored.data["status"].clone()).unwrap_or_default();
-    let status = unverified::malformed_room_status(old.clone(), invalid, Timestamp::now());
+    let status = fallback_status::malformed_room_status(old.clone(), invalid, Timestamp::now());
     if status != old && report::write(&context.client, &context.metrics, &stored.metadata, &status).await? {
         let event = events::event(EventType::Warning, condition_types::INVALID_SPEC, "Read", &status.message);
         events::publish(&context.client, &unreadable, vec![event]).await;

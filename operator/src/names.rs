@@ -347,7 +347,7 @@ pub fn experiment_job(experiment: &str, generation: i64) -> String {
 }
 
 /// Returns the name of an experiment's ServiceAccount, RoleBinding and NetworkPolicy.
-pub fn experiment_account(experiment: &str) -> String {
+pub fn experiment_service_account(experiment: &str) -> String {
     format!("{experiment}-experiment")
 }
 

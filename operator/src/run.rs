@@ -23,7 +23,7 @@ use crate::{
     managed_rooms::ManagedRooms,
     metrics::Metrics,
     scope_controller::run_controllers,
-    upgrades::UpgradeQueue,
+    upgrade_queue::UpgradeQueue,
     watch_scope::WatchScope,
 };
 

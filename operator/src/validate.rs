@@ -500,7 +500,7 @@ fn workload_name_conflicts(chat_room: &ChatRoom, observed: &Observed) -> Vec<Use
         format!("StatefulSet {namespace}/{}", names::stateful_set(&name)),
         format!("Deployment {namespace}/{}", names::deployment(&name)),
     ];
-    let taken = workloads.into_iter().filter(|object| observed.foreign_objects.contains(object));
+    let taken = workloads.into_iter().filter(|object| observed.conflicting_objects.contains(object));
     taken.map(|object| UserError::NameTaken { object }).collect()
 }
 

@@ -142,5 +142,5 @@ fn read_key_file(file: &Path) -> Result<String, String> {
     if bytes.starts_with(MAGIC) || bytes.starts_with(ARMOR_HEADER.as_bytes()) {
         return Err(format!("the key file {name} is itself encrypted: open it with `age --decrypt` first"));
     }
-    contract::text::decode(&bytes).ok_or_else(|| format!("the key file {name} is not text"))
+    contract::text_encoding::decode(&bytes).ok_or_else(|| format!("the key file {name} is not text"))
 }

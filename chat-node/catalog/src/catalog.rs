@@ -167,7 +167,7 @@ impl Catalog {
     /// `self.cutoff`.
     ///
     /// Used to free space when other nodes store those messages.
-    pub fn release_up_to(&mut self, cutoff: Cutoff) {
+    pub fn remove_segments_up_to(&mut self, cutoff: Cutoff) {
         let count = self.segments_up_to(cutoff.position).len();
         if let Some(last) = self.segments.drain(..count).next_back() {
             self.cutoff = Cutoff { position: last.through, ..cutoff };

@@ -11,4 +11,4 @@ mod replicas;
 pub mod segment;
 
 pub use catalog::{Catalog, Cutoff};
-pub use replicas::{HistoryDuty, NoReplicas, Replicas};
+pub use replicas::{LocalHistoryPolicy, NoReplicas, Replicas};

@@ -10,7 +10,7 @@ use crate::catalog::{Catalog, Cutoff};
 
 /// Whether a chat node must keep or delete its local copy of a shard's message history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HistoryDuty {
+pub enum LocalHistoryPolicy {
     /// Store the complete history, and copy any missing part from other nodes.
     ///
     /// The local history segments must cover all messages up to the given position, because other nodes may
@@ -35,7 +35,7 @@ pub trait Replicas: Send + Sync {
     fn candidates_for(&self, shard: ShardId, position: Position) -> Vec<Arc<dyn Chunks>>;
 
     /// Returns whether this chat node must keep or delete its copy of the shard's history.
-    fn duty(&self, shard: ShardId) -> HistoryDuty;
+    fn history_policy(&self, shard: ShardId) -> LocalHistoryPolicy;
 
     /// Returns the list of history segments that have been completely copied from other nodes, but are not
     /// part of a local snapshot yet.
@@ -51,8 +51,8 @@ impl Replicas for NoReplicas {
         Vec::new()
     }
 
-    fn duty(&self, _: ShardId) -> HistoryDuty {
-        HistoryDuty::Hold
+    fn history_policy(&self, _: ShardId) -> LocalHistoryPolicy {
+        LocalHistoryPolicy::Hold
     }
 
     fn completed_import(&self, _: ShardId) -> Option<Arc<Catalog>> {

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::{
-    record::{Record, SeenMessage},
+    record::{ClientRecord, SeenMessage},
     sequence::SequenceTracker,
 };
 
 /// Checks the clients' `records` against the final channel `history` for all consistency invariants. Returns
 /// a description of each violation.
-pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
+pub fn check(records: &[ClientRecord], history: &[SeenMessage]) -> Vec<String> {
     let mut violations = Vec::new();
     check_positions(history, &mut violations);
     let numbered = (0..).zip(history).map(|(number, seen)| (seen, number)).collect();
@@ -29,10 +29,10 @@ pub fn check(records: &[Record], history: &[SeenMessage]) -> Vec<String> {
 /// The history is full if it holds at least `capacity` messages. Otherwise the records are returned
 /// unchanged.
 pub fn without_evicted_messages(
-    mut records: Vec<Record>,
+    mut records: Vec<ClientRecord>,
     history: &[SeenMessage],
     capacity: usize,
-) -> Vec<Record> {
+) -> Vec<ClientRecord> {
     let position = |msgid: &str| MsgidPosition::parse(msgid).map(|msgid| msgid.position);
     let Some(oldest) = history.first().filter(|_| history.len() >= capacity) else { return records };
     let is_dropped = |msgid: &str| position(msgid).is_some_and(|at| Some(at) < position(&oldest.msgid));
@@ -68,7 +68,7 @@ fn check_positions(history: &[SeenMessage], violations: &mut Vec<String>) {
 
 /// Checks real-time order (invariant C4): if message A was acknowledged before message B was sent, A must
 /// precede B in the history.
-fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
+fn check_real_time_order(records: &[ClientRecord], violations: &mut Vec<String>) {
     let mut sent = Vec::new();
     let mut acknowledged = Vec::new();
     for record in records {
@@ -101,7 +101,7 @@ fn check_real_time_order(records: &[Record], violations: &mut Vec<String>) {
 
 /// Checks that each acknowledged message is in the history under the acknowledged msgid (invariant C1), and
 /// that no message is stored twice (invariant C5).
-fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut Vec<String>) {
+fn check_acknowledged(record: &ClientRecord, history: &[SeenMessage], violations: &mut Vec<String>) {
     let mut stored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for seen in history.iter().filter(|seen| seen.sender == record.name) {
         stored.entry(&seen.text).or_default().push(&seen.msgid);
@@ -134,7 +134,7 @@ fn check_acknowledged(record: &Record, history: &[SeenMessage], violations: &mut
 ///
 /// Each session must start after the previous session's last message. The last session, unless it is empty,
 /// must reach the end of the history. `history` maps each message to its index.
-fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
+fn check_contiguous(record: &ClientRecord, history: &HashMap<&SeenMessage, u64>) -> Result<(), String> {
     let name = &record.name;
     let mut sequence = SequenceTracker::default();
     let mut first_wrong = None;
@@ -157,7 +157,7 @@ fn check_contiguous(record: &Record, history: &HashMap<&SeenMessage, u64>) -> Re
     let reaches_end = record.sessions.last().is_some_and(|session| !session.is_empty());
     sequence.faults(if reaches_end { history.len() as u64 } else { 0 }).check().map_err(|faults| {
         let location = first_wrong.map_or("at the end".to_owned(), |seen| format!("first at {seen:?}"));
-        format!("C3: {name}, after {} reconnects, has wrong {faults}, {location}", record.reconnects())
+        format!("C3: {name}, after {} reconnects, has wrong {faults}, {location}", record.reconnect_count())
     })
 }
 
@@ -176,7 +176,7 @@ pub fn check_page_unchanged(page: &[SeenMessage], history: &[SeenMessage]) -> Re
 }
 
 /// Checks that the client resumed every session without a gap and received no unexpected error.
-fn check_sessions(record: &Record, violations: &mut Vec<String>) {
+fn check_sessions(record: &ClientRecord, violations: &mut Vec<String>) {
     let name = &record.name;
     violations.extend(record.sessions_lost.iter().map(|lost| format!("{name} could not resume: {lost}")));
     violations.extend(record.gaps.iter().map(|gap| format!("{name} resumed with a gap: {gap}")));
@@ -204,10 +204,10 @@ impl<'a> MsgidPosition<'a> {
 
 /// Returns a one-line summary of the records: the numbers of clients, messages and reconnects, and the
 /// highest latency.
-pub fn summary(records: &[Record]) -> String {
+pub fn summary(records: &[ClientRecord]) -> String {
     let acknowledged: usize = records.iter().map(|record| record.acknowledged.len()).sum();
     let seen: usize = records.iter().flat_map(|record| &record.sessions).map(Vec::len).sum();
-    let reconnects: usize = records.iter().map(Record::reconnects).sum();
+    let reconnects: usize = records.iter().map(ClientRecord::reconnect_count).sum();
     let slowest = records.iter().map(|record| record.max_latency).max().unwrap_or_default();
     let names: BTreeSet<&str> = records.iter().map(|record| record.name.as_str()).collect();
     format!(
@@ -226,8 +226,9 @@ mod tests {
         SeenMessage { msgid: format!("2.0-{position}"), sender: "ann".into(), text: text.into() }
     }
 
-    fn record(sent: &[(u64, &str, u64)], seen_by: &[SeenMessage]) -> Record {
-        let mut record = Record { name: "ann".into(), sessions: vec![seen_by.to_vec()], ..Record::default() };
+    fn record(sent: &[(u64, &str, u64)], seen_by: &[SeenMessage]) -> ClientRecord {
+        let mut record =
+            ClientRecord { name: "ann".into(), sessions: vec![seen_by.to_vec()], ..ClientRecord::default() };
         for (id, text, position) in sent {
             record.sent.insert(*id, (*text).to_owned());
             record.acknowledged.insert(*id, format!("2.0-{position}"));
@@ -288,7 +289,8 @@ mod tests {
     #[test]
     fn a_real_time_order_violation_is_found() {
         let history = [seen(3, "a"), seen(5, "b")];
-        let mut record = Record { name: "ann".into(), sessions: vec![history.to_vec()], ..Record::default() };
+        let mut record =
+            ClientRecord { name: "ann".into(), sessions: vec![history.to_vec()], ..ClientRecord::default() };
         for (id, text, position) in [(1, "b", 5), (2, "a", 3)] {
             record.send(id, text.into());
             record.acknowledge(id, &format!("2.0-{position}"));

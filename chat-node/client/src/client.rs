@@ -18,8 +18,8 @@ use tokio::{
 
 use crate::{
     endpoints::{Endpoint, Endpoints},
-    irc::{Connection, Received},
-    record::{ConnectionRecord, Record, SeenMessage},
+    irc::{Connection, ReceivedLine},
+    record::{ClientRecord, ConnectionRecord, SeenMessage},
     session::{Session, SessionUpdate, push_line},
     transcript::Transcript,
 };
@@ -28,7 +28,7 @@ const CAPABILITIES: &str = "message-tags server-time batch echo-message labeled-
      chatroom.dev/id chatroom.dev/resume";
 const STOCK_CAPABILITIES: &str = "message-tags server-time batch echo-message standard-replies";
 /// The channel that test clients join by default.
-pub const CHANNEL: &str = "#lounge";
+pub const DEFAULT_CHANNEL: &str = "#lounge";
 /// Time without any data from the server after which the client closes the connection.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// Interval between the messages of a sending client. It keeps the client, including its PINGs, below the
@@ -60,7 +60,7 @@ pub struct ClientBehavior {
 
 /// Handle to a test client that runs in a background task. Dropping the handle aborts the task.
 pub struct Client {
-    record: Arc<Mutex<Record>>,
+    record: Arc<Mutex<ClientRecord>>,
     paused: watch::Sender<bool>,
     requests: watch::Sender<ClientRequest>,
     pub behavior: ClientBehavior,
@@ -76,7 +76,7 @@ impl Client {
         behavior: ClientBehavior,
         transcript: Transcript,
     ) -> Self {
-        let record = Arc::new(Mutex::new(Record { name: name.to_owned(), ..Record::default() }));
+        let record = Arc::new(Mutex::new(ClientRecord { name: name.to_owned(), ..ClientRecord::default() }));
         let (paused, is_paused) = watch::channel(false);
         let (requests, requested) = watch::channel(ClientRequest::Reconnect);
         let client_task = ClientTask {
@@ -94,12 +94,12 @@ impl Client {
     }
 
     /// Returns a copy of the client's record of sent and received messages.
-    pub fn record(&self) -> Record {
+    pub fn record(&self) -> ClientRecord {
         self.with_record(|record| record.clone())
     }
 
     /// Locks the client's record of sent and received messages, and calls `f` with it.
-    pub fn with_record<T>(&self, f: impl FnOnce(&mut Record) -> T) -> T {
+    pub fn with_record<T>(&self, f: impl FnOnce(&mut ClientRecord) -> T) -> T {
         f(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -150,7 +150,7 @@ struct ClientTask {
     session: Session,
     endpoints: Endpoints,
     behavior: ClientBehavior,
-    record: Arc<Mutex<Record>>,
+    record: Arc<Mutex<ClientRecord>>,
     transcript: Transcript,
     is_paused: watch::Receiver<bool>,
     requested: watch::Receiver<ClientRequest>,
@@ -210,7 +210,7 @@ impl ClientTask {
         interval_at(Instant::now() + period.mul_f64(phase), period)
     }
 
-    fn with_record<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
+    fn with_record<T>(&self, change: impl FnOnce(&mut ClientRecord) -> T) -> T {
         change(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -253,7 +253,7 @@ impl ClientTask {
         push_line(&mut state.output, format_args!("CAP LS 302\r\nCAP REQ :{capabilities}"));
         self.session.write_handshake(&mut state.output);
         if !self.session.is_resuming {
-            self.with_record(Record::begin_session);
+            self.with_record(ClientRecord::begin_session);
         }
         // The new connection satisfies an earlier reconnect request, but a request to quit must stay pending.
         if *self.requested.borrow_and_update() == ClientRequest::Quit {
@@ -320,7 +320,7 @@ impl ClientTask {
         push_line(&mut state.output, format_args!("{tags}PRIVMSG {} :{text}", self.session.channel));
     }
 
-    fn receive(&mut self, received: &Received, state: &mut ConnectionState) -> Result<()> {
+    fn receive(&mut self, received: &ReceivedLine, state: &mut ConnectionState) -> Result<()> {
         self.note(format_args!("< {}", received.text));
         let words = [&received.verb, received.param(0), received.param(1)];
         state.resumed |= self.session.is_resuming && matches!(words, ["BATCH", "-resume", _]);
@@ -343,7 +343,7 @@ impl ClientTask {
 
     fn receive_other(
         &mut self,
-        received: &Received,
+        received: &ReceivedLine,
         words: [&str; 3],
         state: &mut ConnectionState,
     ) -> Result<()> {
@@ -407,7 +407,7 @@ impl ClientTask {
         }
     }
 
-    fn on_rejected(&self, refusal: &Received, state: &mut ConnectionState) {
+    fn on_rejected(&self, refusal: &ReceivedLine, state: &mut ConnectionState) {
         self.with_record(|record| {
             record.rejected_count += 1;
             if refusal.param(1) == "UNKNOWN_RESULT" {
@@ -422,7 +422,7 @@ impl ClientTask {
         }
     }
 
-    fn record_seen(&mut self, received: &Received, state: &mut ConnectionState) {
+    fn record_seen(&mut self, received: &ReceivedLine, state: &mut ConnectionState) {
         let Some(msgid) = received.tags.get("msgid") else { return };
         received.tags.iter().for_each(|(key, value)| self.session.record_position_tag(key, value));
         if received.verb != "PRIVMSG" || received.param(0) != self.session.channel {

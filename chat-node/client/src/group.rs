@@ -11,10 +11,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     checkers,
-    client::{CHANNEL, Client, ClientBehavior, SEND_INTERVAL},
+    client::{Client, ClientBehavior, DEFAULT_CHANNEL, SEND_INTERVAL},
     endpoints::{Endpoint, Endpoints},
     history,
-    record::{Record, SeenMessage},
+    record::{ClientRecord, SeenMessage},
     transcript::Transcript,
 };
 
@@ -66,7 +66,7 @@ impl ClientGroup {
     ///
     /// Verification reads the channel history from `endpoints`, which must all serve the same history.
     pub fn empty(endpoints: Endpoints) -> Self {
-        Self::in_channel(CHANNEL, endpoints)
+        Self::in_channel(DEFAULT_CHANNEL, endpoints)
     }
 
     /// Creates a group without clients, like [`ClientGroup::empty`], but for the given channel.
@@ -280,7 +280,7 @@ impl ClientGroup {
         self.clients.iter().for_each(|client| client.set_paused(paused));
     }
 
-    pub fn records(&self) -> Vec<Record> {
+    pub fn records(&self) -> Vec<ClientRecord> {
         self.clients.iter().map(Client::record).collect()
     }
 
@@ -293,8 +293,8 @@ impl ClientGroup {
     }
 
     /// Returns the total number of reconnects of all clients, excluding those that the test requested.
-    pub fn reconnects(&self) -> usize {
-        self.clients.iter().map(|client| client.with_record(|record| record.reconnects())).sum()
+    pub fn reconnect_count(&self) -> usize {
+        self.clients.iter().map(|client| client.with_record(|record| record.reconnect_count())).sum()
     }
 
     /// Returns how many times the server rejected a message because it could not write to its log, summed
@@ -317,7 +317,7 @@ impl ClientGroup {
     /// Returns the number of closed connections of each client. Pass the result to
     /// [`ClientGroup::ended_since`] to get the connections that closed later.
     pub fn closed_connection_counts(&self) -> Vec<usize> {
-        let count_closed = |record: &mut Record| {
+        let count_closed = |record: &mut ClientRecord| {
             record
                 .connection_records
                 .iter()
@@ -400,7 +400,7 @@ impl ClientGroup {
 }
 
 /// Returns the name of the pod that the client is currently connected to, if known.
-fn current_pod(record: &mut Record) -> Option<String> {
+fn current_pod(record: &mut ClientRecord) -> Option<String> {
     record
         .connection_records
         .last()

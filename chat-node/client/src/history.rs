@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use tokio::time::sleep;
 
 use crate::{
-    irc::{Connection, Received},
+    irc::{Connection, ReceivedLine},
     record::SeenMessage,
 };
 
@@ -54,7 +54,7 @@ async fn read(address: SocketAddr, channel: &str, nick: &str, max_pages: usize) 
 
 async fn read_page(connection: &mut Connection, within: Duration) -> Result<Vec<SeenMessage>> {
     let mut page = Vec::new();
-    let is_last = |line: &Received| {
+    let is_last = |line: &ReceivedLine| {
         if line.verb == "PRIVMSG" && line.tags.contains_key("batch") {
             page.push(SeenMessage {
                 msgid: line.tags.get("msgid").cloned().unwrap_or_default(),

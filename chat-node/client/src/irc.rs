@@ -18,7 +18,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A parsed line from the server.
 #[derive(Clone, Debug, Default)]
-pub struct Received {
+pub struct ReceivedLine {
     pub tags: BTreeMap<String, String>,
     pub source: String,
     pub verb: String,
@@ -27,7 +27,7 @@ pub struct Received {
     pub(crate) text: String,
 }
 
-impl Received {
+impl ReceivedLine {
     fn parse(text: &str) -> Result<Self> {
         // The server's lines may be longer than `Line::parse` allows for clients: strip the tags
         // first.
@@ -95,9 +95,9 @@ impl Connection {
     }
 
     /// Joins a channel, and waits for the end of its `NAMES` list.
-    pub async fn join(&mut self, channel: &str, within: Duration) -> Result<()> {
+    pub async fn join(&mut self, channel: &str, time_limit: Duration) -> Result<()> {
         self.send(&format!("JOIN {channel}")).await?;
-        self.wait_for_reply(&["366"], within).await.map(drop)
+        self.wait_for_reply(&["366"], time_limit).await.map(drop)
     }
 
     pub async fn send(&mut self, line: &str) -> Result<()> {
@@ -115,7 +115,7 @@ impl Connection {
     /// Reads and parses the next line, without a timeout.
     ///
     /// This method is cancel safe: a partially read line is kept for the next call.
-    pub(crate) async fn next(&mut self) -> Result<Received> {
+    pub(crate) async fn next(&mut self) -> Result<ReceivedLine> {
         loop {
             let read = self.reader.read_line(&mut self.line).await.context("the connection broke")?;
             if read == 0 {
@@ -127,20 +127,20 @@ impl Connection {
             let line = std::mem::take(&mut self.line);
             let line = line.trim_end_matches(['\r', '\n']);
             if !line.is_empty() {
-                return Received::parse(line);
+                return ReceivedLine::parse(line);
             }
         }
     }
 
     /// Waits for a line whose command or numeric is one of `verbs`.
-    pub async fn wait_for_reply(&mut self, verbs: &[&str], within: Duration) -> Result<Received> {
-        self.wait_for(&verbs.join(" or "), within, |line| verbs.contains(&line.verb.as_str())).await
+    pub async fn wait_for_reply(&mut self, verbs: &[&str], time_limit: Duration) -> Result<ReceivedLine> {
+        self.wait_for(&verbs.join(" or "), time_limit, |line| verbs.contains(&line.verb.as_str())).await
     }
 
     /// Waits for a `PRIVMSG` with the given text.
-    pub async fn wait_for_message(&mut self, text: &str, within: Duration) -> Result<Received> {
-        let has_text = |line: &Received| line.verb == "PRIVMSG" && line.param(1) == text;
-        self.wait_for(&format!("the message {text:?}"), within, has_text).await
+    pub async fn wait_for_message(&mut self, text: &str, time_limit: Duration) -> Result<ReceivedLine> {
+        let has_text = |line: &ReceivedLine| line.verb == "PRIVMSG" && line.param(1) == text;
+        self.wait_for(&format!("the message {text:?}"), time_limit, has_text).await
     }
 
     /// Reads lines until one matches `predicate`, and replies to PINGs in the meantime.
@@ -149,11 +149,11 @@ impl Connection {
     pub async fn wait_for(
         &mut self,
         description: &str,
-        within: Duration,
-        mut predicate: impl FnMut(&Received) -> bool,
-    ) -> Result<Received> {
+        time_limit: Duration,
+        mut predicate: impl FnMut(&ReceivedLine) -> bool,
+    ) -> Result<ReceivedLine> {
         let mut last = String::from("nothing");
-        let found = timeout(within, async {
+        let found = timeout(time_limit, async {
             loop {
                 let line = self.next().await?;
                 if line.verb == "PING" {
@@ -167,7 +167,7 @@ impl Connection {
         });
         match found.await {
             Ok(result) => result.with_context(|| format!("while waiting for {description}")),
-            Err(_) => bail!("{description} did not arrive within {within:?}; the last line was: {last}"),
+            Err(_) => bail!("{description} did not arrive within {time_limit:?}; the last line was: {last}"),
         }
     }
 }

@@ -16,7 +16,7 @@ pub mod flood;
 pub mod group;
 pub mod history;
 pub mod irc;
-pub mod member;
+pub mod load_client;
 pub mod random;
 pub mod record;
 pub mod sequence;

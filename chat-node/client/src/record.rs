@@ -26,7 +26,7 @@ pub struct ConnectionRecord {
 
 /// The messages that one test client sent and received, and the errors that it encountered.
 #[derive(Clone, Debug, Default)]
-pub struct Record {
+pub struct ClientRecord {
     pub name: String,
     /// Text of each sent message, keyed by message number. Resuming clients also send that number in the
     /// `chatroom.dev/id` tag.
@@ -77,7 +77,7 @@ pub(crate) struct MessageTimes {
     pub(crate) acknowledged: Option<Instant>,
 }
 
-impl Record {
+impl ClientRecord {
     pub(crate) fn send(&mut self, id: u64, text: String) {
         let now = Instant::now();
         self.last_acknowledged_at.get_or_insert(now);
@@ -149,7 +149,7 @@ impl Record {
     }
 
     /// Returns the number of connections that closed although the test had not requested a reconnect.
-    pub fn reconnects(&self) -> usize {
+    pub fn reconnect_count(&self) -> usize {
         self.connection_records
             .iter()
             .filter(|connection_record| {

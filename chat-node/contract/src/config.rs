@@ -17,8 +17,8 @@ pub use crate::{
 };
 use crate::{
     deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
+    deny_unknown_fields,
     duration::Span,
-    known_keys,
     sign_in_rules::SignInRule,
 };
 
@@ -470,7 +470,7 @@ pub enum LogFormat {
 
 /// Upper bound for `log.raft.tolerate`, the number of node failures to tolerate. A higher value would make
 /// commits wait for too many voters.
-pub const MAX_TOLERATED: u16 = 3;
+pub const MAX_TOLERATED_FAILURES: u16 = 3;
 
 /// Maximum number of channel shards. It is enough for any expected number of nodes, and low enough for every
 /// node to follow all shards.

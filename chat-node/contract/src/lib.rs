@@ -6,8 +6,8 @@
 //! node does the opposite.
 //!
 //! - Configuration: `config.rs`, `chat.rs`, `listeners.rs`, `connection_limits.rs`, `ports.rs`,
-//!   `sign_in_rules.rs` and `history_size.rs`. Valid ranges are in `ranges.rs`.
-//! - Parsing the configuration: `text.rs`, `duration.rs` and `known_keys.rs`. Error messages are in
+//!   `sign_in_rules.rs` and `history_size.rs`. Valid ranges are in `setting_ranges.rs`.
+//! - Parsing the configuration: `text_encoding.rs`, `duration.rs` and `deny_unknown_fields.rs`. Error messages are in
 //!   `yaml.rs`.
 //! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs` and `deletion.rs`.
 //! - Split history: `split_history.rs`. Voter placement is in `even_placement.rs`.
@@ -19,19 +19,19 @@ mod chat;
 pub mod config;
 mod connection_limits;
 pub mod deletion;
+mod deny_unknown_fields;
 pub mod duration;
 pub mod even_placement;
 pub mod feature_level;
 pub mod history_size;
-mod known_keys;
 mod listeners;
 pub mod metrics;
 pub mod ports;
 pub mod process;
-pub mod ranges;
+pub mod setting_ranges;
 pub mod sign_in_rules;
 pub mod split_history;
 pub mod status;
-pub mod text;
+pub mod text_encoding;
 #[cfg(feature = "yaml")]
 pub mod yaml;

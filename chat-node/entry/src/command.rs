@@ -3,11 +3,11 @@
 mod accounts;
 mod channel;
 mod credentials;
+mod identity_provider;
 mod message;
 mod modes;
 mod nested;
 mod preference;
-mod provider;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,10 +19,10 @@ pub use self::{
     credentials::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
     },
+    identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
     preference::Preference,
-    provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
 };
 use crate::{
     deletions::{self, Deletion, GracePeriod},

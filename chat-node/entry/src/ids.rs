@@ -132,7 +132,7 @@ impl Lineage {
     /// Creates a lineage (log generation number) from the current time, in Unix seconds.
     ///
     /// A time-based number differs from all earlier lineages, even those that the log no longer records.
-    pub fn beginning_at(now_ms: u64) -> Self {
+    pub fn from_unix_ms(now_ms: u64) -> Self {
         Self(u32::try_from(now_ms / 1000).unwrap_or(u32::MAX))
     }
 
@@ -140,10 +140,10 @@ impl Lineage {
     /// than `self` even if the clock is behind.
     pub fn next(self, now_ms: u64) -> Self {
         #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::LineageFromClock) {
-            return Self::beginning_at(now_ms);
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::LineageFromClock) {
+            return Self::from_unix_ms(now_ms);
         }
-        Self(self.0.saturating_add(1)).max(Self::beginning_at(now_ms))
+        Self(self.0.saturating_add(1)).max(Self::from_unix_ms(now_ms))
     }
 }
 

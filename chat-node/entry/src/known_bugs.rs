@@ -4,31 +4,31 @@
 use std::cell::Cell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutation {
+pub enum InjectedBug {
     /// The log acknowledges a batch before the disk has flushed it.
     AckBeforeFsync,
     /// The log acknowledges requests on receipt, and writes them with the next batch.
-    AckAtAccept,
+    AckBeforeWrite,
     /// Recovery treats any unreadable record as a torn write at the end of the log, and truncates there.
-    TailCutOnAnyError,
+    TruncateOnAnyReadError,
     /// A shard restored from a snapshot forgets the message IDs that it needs to detect duplicates.
     DeduplicationNotInSnapshot,
     /// The replay for a resuming client starts one event too late.
     ResumeOffByOne,
     /// Channel events and user events (such as nick changes) are delivered out of causal order.
-    DeliveryBeforeDirectory,
+    CrossShardOrderIgnored,
     /// A query does not wait for the earlier commands of the same client.
     ReadWithoutBarrier,
     /// A shard applies a user's in-flight commands after it has removed that user.
-    ForgottenRejoins,
+    RemovedUserAccepted,
     /// A stale expiry timer closes a session that the client has already resumed.
     StaleExpiry,
     /// Applying a log entry depends on a node-local setting, so the replicas diverge.
     NodeLocalSetting,
     /// A forward jump of the clock is trusted, so timeouts and retention periods expire early.
-    JumpBelieved,
+    ClockJumpTrusted,
     /// An append that got no response is retried after the appends that were queued behind it.
-    RetryOvertakes,
+    RetryReordered,
     /// A chat node does not notice that the store has lost acknowledged entries.
     LossUnnoticed,
     /// A client is not notified when the store loses events that the client has already seen.
@@ -44,89 +44,89 @@ pub enum Mutation {
     LineageReused,
     /// A chat node relies on notifications of new log entries without a fallback timer, so one lost
     /// notification stalls it.
-    NoHintTimer,
+    NoFallbackTimer,
     /// For a user with sessions on several chat nodes, only the node of the first session is notified of new
     /// log entries.
-    SecondSessionUnhinted,
+    OnlyFirstSessionNotified,
     /// A Raft vote is granted before it has been persisted.
-    VoteForgotten,
+    VoteNotPersisted,
     /// A Raft vote is not persisted until after the next log entries have been written.
-    VoteBehindEntries,
+    VoteWrittenAfterEntries,
     /// A chat node that lost its disk rejoins with its old member ID.
     MemberReused,
     /// A chat node that installs a snapshot resumes counting entries from the wrong index.
-    SnapshotMiscounted,
+    WrongIndexAfterSnapshot,
     /// A leader without a quorum prevents the voters that it can reach from electing a new leader.
     LeaderBlocksElection,
     /// A local snapshot is saved while another snapshot is being received, and deletes the received chunks.
     SnapshotsOverlap,
     /// A member that restarts with an outdated disk votes without first asking its peers which entries it had
     /// acknowledged.
-    OldDiskVotes,
+    VoteWithStaleDisk,
     /// A member that restarts with an outdated disk keeps its stored Raft term, although its peers have a
     /// later term.
-    OldDiskForgetsTerm,
+    StaleTermKept,
     /// A new lineage (log generation number) is taken from the clock, even if the clock is behind and the
     /// number decreases.
     LineageFromClock,
     /// Shards upgrade their feature level (log format version) before every node supports the new level.
-    LevelTooEarly,
+    FeatureLevelRaisedEarly,
     /// Connected clients are moved to other chat nodes during a surge of new connections.
-    CrowdIsMoved,
+    ClientsMovedDuringSurge,
     /// A resume reads all events instead of only the events that are relevant to the client.
     ReplayReadsAll,
     /// Resume requests are served in arrival order, even if their clients have already disconnected.
-    GoneAreServed,
+    DisconnectedClientsServed,
     /// A worker serves all resuming clients in one event loop iteration, ignoring its time budget.
-    TurnIsEndless,
+    TimeBudgetIgnored,
     /// Messages are dropped from memory as soon as their segment file is written, before that file is part of
     /// a durable snapshot.
-    TailDroppedEarly,
+    MessagesEvictedEarly,
     /// A compaction loses the last message of each segment.
     CompactionLosesLast,
     /// A history query returns a truncated page instead of an error when a chunk cannot be read.
-    ReadErrorEndsPage,
+    ReadErrorTruncatesPage,
     /// A snapshot is based on an outdated list of history segments, and refers to chunks that another node
     /// has replaced.
     StaleCatalogSaved,
     /// Raising the history's `maxAge` setting makes expired messages visible again.
-    ExpiredReturn,
+    ExpiredMessagesReappear,
     /// Erasing a user's messages discards the tombstones of earlier erasures.
-    ErasureForgotten,
+    TombstonesDiscarded,
     /// Segments are never rewritten to remove erased or expired messages.
-    ErasedTextStays,
+    ErasedTextRetained,
     /// A learner is promoted to voter before it has copied the shard's history.
     PromotionBeforeCopy,
     /// A Raft voter deletes its copy of the message history before the learner that replaces it has been
     /// promoted.
-    ReleaseBeforePromotion,
+    HistoryDroppedBeforePromotion,
     /// A history query returns a truncated page instead of an error when none of the shard's Raft voters
     /// responds.
-    VoterErrorEndsPage,
+    VoterErrorTruncatesPage,
 }
 
 thread_local! {
-    static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
+    static ACTIVE: Cell<Option<InjectedBug>> = const { Cell::new(None) };
     static READ_COUNT: Cell<u16> = const { Cell::new(0) };
 }
 
 /// Sets the bug to inject on the current thread. `None` disables injection.
-pub fn activate(mutation: Option<Mutation>) {
-    ACTIVE.set(mutation);
+pub fn activate(bug: Option<InjectedBug>) {
+    ACTIVE.set(bug);
     READ_COUNT.set(0);
 }
 
 /// Returns the bug that is injected on the current thread, if any.
-pub fn active() -> Option<Mutation> {
+pub fn active() -> Option<InjectedBug> {
     ACTIVE.get()
 }
 
-pub fn is_active(mutation: Mutation) -> bool {
+pub fn is_active(mutation: InjectedBug) -> bool {
     ACTIVE.get() == Some(mutation)
 }
 
 /// Returns a different value on every call, to simulate a setting that differs between replicas.
-pub fn local_setting() -> u16 {
+pub fn divergent_setting() -> u16 {
     READ_COUNT.set(READ_COUNT.get().wrapping_add(1));
     READ_COUNT.get() % 7
 }

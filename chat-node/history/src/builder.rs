@@ -145,7 +145,7 @@ impl SegmentBuilder {
 
 /// Writes the messages that `snapshot` holds in memory to a new segment, starting after the position `after`.
 /// Skips deleted and expired messages.
-pub(crate) fn write_tail<E>(
+pub(crate) fn write_in_memory_messages<E>(
     snapshot: &channels::Snapshot,
     retention: &Retention,
     after: Position,

@@ -15,7 +15,7 @@ pub(crate) struct LruCache<K, V> {
 struct Entries<K, V> {
     values: HashMap<K, CachedValue<V>>,
     /// The keys, ordered from least to most recently used.
-    by_use: BTreeMap<u64, K>,
+    keys_by_last_use: BTreeMap<u64, K>,
     uses: u64,
     bytes: usize,
 }
@@ -29,7 +29,8 @@ struct CachedValue<V> {
 
 impl<K: Copy + Eq + Hash, V> LruCache<K, V> {
     pub(crate) fn new(max_bytes: usize) -> Self {
-        let entries = Entries { values: HashMap::new(), by_use: BTreeMap::new(), uses: 0, bytes: 0 };
+        let entries =
+            Entries { values: HashMap::new(), keys_by_last_use: BTreeMap::new(), uses: 0, bytes: 0 };
         Self { max_bytes, entries: Mutex::new(entries) }
     }
 
@@ -57,7 +58,7 @@ impl<K: Copy + Eq + Hash, V> LruCache<K, V> {
             entries.touch(key);
         }
         while entries.bytes > self.max_bytes
-            && let Some((_, oldest)) = entries.by_use.pop_first()
+            && let Some((_, oldest)) = entries.keys_by_last_use.pop_first()
         {
             entries.bytes -= entries.values.remove(&oldest).map_or(0, |evicted| evicted.bytes);
         }
@@ -68,10 +69,10 @@ impl<K: Copy + Eq + Hash, V> LruCache<K, V> {
 impl<K: Copy + Eq + Hash, V> Entries<K, V> {
     fn touch(&mut self, key: K) -> Option<Arc<V>> {
         let cached = self.values.get_mut(&key)?;
-        self.by_use.remove(&cached.last_use);
+        self.keys_by_last_use.remove(&cached.last_use);
         self.uses += 1;
         cached.last_use = self.uses;
-        self.by_use.insert(self.uses, key);
+        self.keys_by_last_use.insert(self.uses, key);
         Some(Arc::clone(&cached.value))
     }
 }

@@ -105,7 +105,7 @@ impl Compaction {
                 #[cfg(feature = "mutations")]
                 if row.1.at == input.segment.through
                     && chat_state::known_bugs::is_active(
-                        chat_state::known_bugs::Mutation::CompactionLosesLast,
+                        chat_state::known_bugs::InjectedBug::CompactionLosesLast,
                     )
                 {
                     continue;

@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use chat_catalog::segment::Segment;
 use chat_state::channels::history::Retention;
 
-use crate::segment::has_removed_one_in;
+use crate::segment::exceeds_garbage_threshold;
 
 /// Maximum number of segments that one compaction merges.
 const MAX_FAN_IN: usize = 8;
@@ -29,11 +29,11 @@ const TOP_TIER_PERCENT: u64 = 50;
 const MIN_TOP_TIER_GROWTH_PERCENT: u64 = 150;
 
 /// Fraction of deleted or expired messages at which a segment is rewritten: 2 means one half.
-const REWRITE_AT_ONE_IN: usize = 2;
+const GARBAGE_THRESHOLD_DIVISOR: usize = 2;
 /// Fraction of deleted or expired messages at which a segment is rewritten urgently: 8 means one eighth.
 ///
 /// Applies only after messages were deleted to free storage space.
-const URGENT_REWRITE_AT_ONE_IN: usize = 8;
+const URGENT_GARBAGE_THRESHOLD_DIVISOR: usize = 8;
 
 /// Tuning options for writing and compacting segments, the immutable units that store message history.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ pub(crate) fn due_compactions(
     // First, reclaim the space of messages that were deleted to free it.
     let mut compactions = rewrites(true, &|segment| {
         let predates_deletion = segment.filtered_at < retention.freed_at;
-        predates_deletion && has_removed_one_in(segment, URGENT_REWRITE_AT_ONE_IN, retention)
+        predates_deletion && exceeds_garbage_threshold(segment, URGENT_GARBAGE_THRESHOLD_DIVISOR, retention)
     });
 
     // Second, purge deleted and expired text.
@@ -109,7 +109,9 @@ pub(crate) fn due_compactions(
     );
 
     // Last, shrink segments that consist largely of removed messages.
-    compactions.extend(rewrites(false, &|segment| has_removed_one_in(segment, REWRITE_AT_ONE_IN, retention)));
+    compactions.extend(rewrites(false, &|segment| {
+        exceeds_garbage_threshold(segment, GARBAGE_THRESHOLD_DIVISOR, retention)
+    }));
     compactions
 }
 
@@ -124,7 +126,7 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
 /// deletions at once.
 fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions) -> bool {
     #[cfg(feature = "mutations")]
-    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ErasedTextStays) {
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::ErasedTextRetained) {
         return false;
     }
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());

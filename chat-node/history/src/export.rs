@@ -10,9 +10,9 @@ use chat_state::{
 };
 
 use crate::{
-    builder::write_tail,
+    builder::write_in_memory_messages,
     compaction_policy::SegmentOptions,
-    segment::check_catalog_reaches,
+    segment::check_catalog_covers,
     store::{MAX_READ_RETRIES, SegmentStore},
 };
 
@@ -35,7 +35,7 @@ pub fn export(
     let mut retries = 0;
     'segments: while exported_through < stored {
         let local_catalog = store.catalog(shard);
-        check_catalog_reaches(&local_catalog, shard, stored).map_err(io::Error::other)?;
+        check_catalog_covers(&local_catalog, shard, stored).map_err(io::Error::other)?;
         let cutoff = local_catalog.cutoff.position.min(stored);
         let remote = if exported_through < cutoff {
             let missing = (Position(exported_through.0 + 1), cutoff);
@@ -72,7 +72,7 @@ pub fn export(
         retries = 0;
         exported.replace_segments(Arc::unwrap_or_clone(segment));
     }
-    exported.replace_segments(write_tail(snapshot, retention, stored, options, |chunk| {
+    exported.replace_segments(write_in_memory_messages(snapshot, retention, stored, options, |chunk| {
         out(&chunk).map(|()| chunk.to_ref())
     })?);
     Ok(exported)

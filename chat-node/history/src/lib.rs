@@ -10,12 +10,12 @@
 //! - Startup: `recovery_point.rs` restores a node's state from its snapshots.
 //! - Reading: `store.rs` serves queries, using `cache.rs` and `reader.rs`. `verifier.rs` scans for damaged
 //!   chunks. `search/mod.rs` implements full-text search.
-//! - Writing: `snapshots.rs` turns the state captured in `pending.rs` into snapshots. It also runs the
+//! - Writing: `snapshots.rs` turns the state captured in `pending_commands.rs` into snapshots. It also runs the
 //!   compactions (`compaction.rs`) that `compaction_policy.rs` selects. `builder.rs` writes a segment, and
-//!   `staged.rs` buffers small chunks until their snapshot is saved. `legacy.rs` writes the format used below
+//!   `staged.rs` buffers small chunks until their snapshot is saved. `legacy_snapshot.rs` writes the format used below
 //!   feature level 5. `export.rs` copies segments for a backup.
 //! - Split history, where each node stores the older history of only some shards: `remote.rs` reads the
-//!   segments of other nodes, and `copy.rs` copies them. `snapshots/split.rs` decides when a node copies or
+//!   segments of other nodes, and `copy.rs` copies them. `snapshots/split_history.rs` decides when a node copies or
 //!   drops segments.
 //!
 //! This crate has no threads and no clock. The chat node or the simulation decides when each step runs.
@@ -27,8 +27,8 @@ mod compaction;
 mod compaction_policy;
 mod copy;
 mod export;
-mod legacy;
-mod pending;
+mod legacy_snapshot;
+mod pending_snapshot;
 mod reader;
 mod recovery_point;
 mod remote;
@@ -39,13 +39,13 @@ mod staged;
 mod store;
 mod verifier;
 
-pub use chat_catalog::{Catalog, Cutoff, HistoryDuty, NoReplicas, Replicas};
+pub use chat_catalog::{Catalog, Cutoff, LocalHistoryPolicy, NoReplicas, Replicas};
 pub use compaction_policy::SegmentOptions;
 pub use export::export;
-pub use pending::PendingSnapshot;
+pub use pending_snapshot::PendingSnapshot;
 pub use recovery_point::{RecoverError, RecoveryPoint, RestoredState};
 pub use search::ConcurrentRunner;
-pub use segment::check_catalog_reaches;
+pub use segment::check_catalog_covers;
 pub use snapshots::SnapshotWriter;
 pub use store::{HistoryError, MemoryLimits, SegmentStore};
 pub use verifier::Verifier;

@@ -8,7 +8,7 @@ use chat_catalog::{
 };
 use chat_log::chunks::ChunkError;
 use chat_state::{
-    channels::history::{ConversationKey, MessageStamp, Retention, Scan},
+    channels::history::{ConversationKey, MessageStamp, Retention, SegmentScan},
     ids::{Position, ShardId},
 };
 
@@ -21,7 +21,7 @@ use crate::{
 ///
 /// `seen` is the position up to which messages were stored and then dropped from memory. If the catalog ends
 /// earlier, history was lost.
-pub fn check_catalog_reaches(catalog: &Catalog, shard: ShardId, seen: Position) -> Result<(), HistoryError> {
+pub fn check_catalog_covers(catalog: &Catalog, shard: ShardId, seen: Position) -> Result<(), HistoryError> {
     if catalog.through < seen {
         Err(HistoryError::Lost { shard, found: catalog.through, seen })
     } else {
@@ -42,11 +42,11 @@ pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Ret
 /// Returns whether at least `1 / divisor` of the segment's messages have been deleted or have expired.
 ///
 /// The fraction is estimated from a sample of the messages.
-pub(crate) fn has_removed_one_in(segment: &Segment, n: usize, retention: &Retention) -> bool {
+pub(crate) fn exceeds_garbage_threshold(segment: &Segment, divisor: usize, retention: &Retention) -> bool {
     let is_removed = |(key, stamp): &&(ConversationKey, MessageStamp)| {
         !segment.covers(stamp.at) || !retention.retains(*key, stamp)
     };
-    segment.samples.iter().filter(is_removed).count() * n >= segment.samples.len().max(1)
+    segment.samples.iter().filter(is_removed).count() * divisor >= segment.samples.len().max(1)
 }
 
 /// Verifies `bytes` against the checksum in `slice`, and decodes them as a block of messages.
@@ -71,9 +71,9 @@ pub(crate) fn extent_of((key, record): &Row) -> Extent {
 /// Returns whether the range of sort keys and timestamps in `extent` overlaps the query `scan`.
 ///
 /// If it does not, the scan can skip the block or chunk that `extent` describes.
-pub(crate) fn may_match(extent: &Extent, scan: &Scan) -> bool {
+pub(crate) fn may_match(extent: &Extent, scan: &SegmentScan) -> bool {
     let Extent { first, last, oldest_ms, newest_ms } = extent;
-    let Scan { key, window, spans, .. } = scan;
+    let SegmentScan { key, window, spans, .. } = scan;
     let is_before = last.key == *key
         && (last.position < window.positions.start
             || last.number < scan.first_number

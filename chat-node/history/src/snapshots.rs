@@ -20,17 +20,17 @@ use chat_state::{
 };
 
 use crate::{
-    builder::write_tail,
+    builder::write_in_memory_messages,
     compaction::Compaction,
     compaction_policy::{self, DueCompaction, SegmentOptions},
-    legacy,
-    pending::{PendingSnapshot, PendingState},
-    segment::check_catalog_reaches,
+    legacy_snapshot,
+    pending_snapshot::{PendingSnapshot, PendingState},
+    segment::check_catalog_covers,
     staged::StagedChunks,
     store::{HistoryError, SegmentStore},
 };
 
-mod split;
+mod split_history;
 
 /// Prepares the snapshots of all shards. Also compacts and repairs their message history, and copies it
 /// between nodes.
@@ -71,7 +71,7 @@ struct CatalogDraft {
     missing: BTreeSet<ChunkRef>,
     /// The chunk that holds the encoded catalog while a snapshot is being saved. `None` if no save is in
     /// progress.
-    saving: Option<ChunkRef>,
+    catalog_being_saved: Option<ChunkRef>,
     /// Whether a background compaction or copy has finished, but its result has not been saved in a snapshot
     /// yet.
     ///
@@ -80,7 +80,7 @@ struct CatalogDraft {
     /// Whether a compaction or a snapshot has failed. If so, background compaction is paused until a snapshot
     /// succeeds.
     has_failed: bool,
-    split_progress: split::SplitProgress,
+    split_progress: split_history::SplitHistoryProgress,
 }
 
 impl SnapshotWriter {
@@ -113,14 +113,14 @@ impl SnapshotWriter {
         };
         let Some(retention) = channels.retention().map(Arc::new) else {
             let stored_chunks = latest.map_or(&[][..], |saved| saved.chunks.as_slice());
-            return Ok(Some(legacy::build_snapshot(meta, channels, stored_chunks)));
+            return Ok(Some(legacy_snapshot::build_snapshot(meta, channels, stored_chunks)));
         };
         // If the stored catalog cannot be read, the catalog in memory replaces it.
         let base = self.store.reload(shard).unwrap_or_else(|_| self.store.catalog(shard));
         if base.index >= meta.index {
             return Ok(None);
         }
-        check_catalog_reaches(&base, shard, channels.stored_through())?;
+        check_catalog_covers(&base, shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
         self.apply_local_changes(shard, &mut draft);
         let written = self.update_draft(shard, &mut draft, channels);
@@ -128,7 +128,7 @@ impl SnapshotWriter {
         let prepared = written.map(|()| {
             let mut new = draft.catalog.build_snapshot(meta, channels.encode_state());
             #[cfg(feature = "mutations")]
-            if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved) {
+            if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::StaleCatalogSaved) {
                 draft.missing.extend(draft.catalog.files());
             }
             draft.missing.retain(|file| is_chunk_missing(&self.store, shard, file));
@@ -143,12 +143,12 @@ impl SnapshotWriter {
             new.kept_chunks.sort_unstable();
             new.kept_chunks.dedup();
             draft.chunks.add_to_snapshot(&mut new);
-            draft.saving = Some(new.new_chunks[0].to_ref());
+            draft.catalog_being_saved = Some(new.new_chunks[0].to_ref());
             new
         });
         #[cfg(feature = "mutations")]
-        if let Some(file) = draft.saving
-            && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::TailDroppedEarly)
+        if let Some(file) = draft.catalog_being_saved
+            && chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::MessagesEvictedEarly)
         {
             self.store.publish(shard, file, draft.catalog.clone());
         }
@@ -164,7 +164,7 @@ impl SnapshotWriter {
     fn take_draft(&mut self, shard: ShardId, base: Arc<Catalog>, retention: Arc<Retention>) -> CatalogDraft {
         #[cfg(feature = "mutations")]
         if let Some(draft) = self.drafts.get_mut(&shard).filter(|_| {
-            chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::StaleCatalogSaved)
+            chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::StaleCatalogSaved)
         }) {
             draft.base = Arc::clone(&base);
         }
@@ -185,10 +185,10 @@ impl SnapshotWriter {
                 .into(),
             retention,
             missing: BTreeSet::new(),
-            saving: None,
+            catalog_being_saved: None,
             has_unsaved_result: false,
             has_failed: false,
-            split_progress: split::SplitProgress::default(),
+            split_progress: split_history::SplitHistoryProgress::default(),
         }
     }
 
@@ -202,9 +202,13 @@ impl SnapshotWriter {
     ) -> Result<(), HistoryError> {
         let chunks = Arc::clone(&draft.chunks);
         let after = draft.catalog.through;
-        draft.catalog.replace_segments(write_tail(channels, &draft.retention, after, self.options, |new| {
-            chunks.write(shard, new)
-        })?);
+        draft.catalog.replace_segments(write_in_memory_messages(
+            channels,
+            &draft.retention,
+            after,
+            self.options,
+            |new| chunks.write(shard, new),
+        )?);
         draft.catalog.through = channels.position();
         let expired_before_ms = draft.retention.expired_before_ms();
         let has_unexpired_messages = |segment: &Arc<Segment>| {
@@ -337,7 +341,7 @@ impl SnapshotWriter {
             Err(_) => {}
         }
         let Some(draft) = self.drafts.get_mut(&shard) else { return };
-        let Some(file) = draft.saving.take() else { return };
+        let Some(file) = draft.catalog_being_saved.take() else { return };
         match result {
             Ok(_) => {
                 draft.split_progress.on_snapshot_saved();
@@ -353,7 +357,7 @@ impl SnapshotWriter {
                 draft.catalog = Catalog::clone(&draft.base);
                 draft.has_unsaved_result = false;
                 draft.has_failed = true;
-                draft.split_progress = split::SplitProgress::default();
+                draft.split_progress = split_history::SplitHistoryProgress::default();
                 draft.missing = find_missing_chunks(&self.store, shard, &draft.base).unwrap_or_default();
             }
         }
@@ -368,7 +372,7 @@ impl SnapshotWriter {
         let shard = compaction.shard;
         let Some(draft) = self.drafts.get_mut(&shard) else { return true };
         // The snapshot that is being saved would delete a new chunk, because it does not list the chunk.
-        if draft.saving.is_some() {
+        if draft.catalog_being_saved.is_some() {
             self.running_compaction = Some(compaction);
             return false;
         }
@@ -386,7 +390,8 @@ impl SnapshotWriter {
     /// Returns the next repair or compaction to run in the background. Within a shard, repairs come first.
     fn next_background_compaction(&self) -> Option<Compaction> {
         for (&shard, draft) in &self.drafts {
-            let waits_for_snapshot = draft.saving.is_some() || draft.has_unsaved_result || draft.has_failed;
+            let waits_for_snapshot =
+                draft.catalog_being_saved.is_some() || draft.has_unsaved_result || draft.has_failed;
             if waits_for_snapshot {
                 continue;
             }
@@ -409,7 +414,7 @@ impl SnapshotWriter {
         let is_outdated =
             |shard, draft: &CatalogDraft| self.store.reload(shard).is_ok_and(|newest| *newest != *draft.base);
         self.drafts.retain(|shard, draft| {
-            let has_idle_result = draft.has_unsaved_result && draft.saving.is_none();
+            let has_idle_result = draft.has_unsaved_result && draft.catalog_being_saved.is_none();
             !(has_idle_result && is_outdated(*shard, draft))
         });
         let needs_repair = |shard| {
@@ -427,7 +432,7 @@ impl SnapshotWriter {
     /// between nodes.
     pub fn is_waiting_for_snapshot(&self, shard: ShardId) -> bool {
         self.drafts.get(&shard).is_some_and(|draft| draft.has_unsaved_result)
-            || self.split_needs_snapshot(shard)
+            || self.split_history_needs_snapshot(shard)
     }
 }
 

@@ -16,7 +16,7 @@ use chat_log::{
     snapshot::ChunkRef,
 };
 use chat_state::{
-    channels::history::{Direction, Query, Record, Scan, Segments},
+    channels::history::{Direction, Query, Record, SegmentScan, Segments},
     ids::{Position, ShardId},
 };
 
@@ -27,7 +27,7 @@ use crate::{
     recovery_point::RecoveryPoint,
     remote::{RemoteSelector, SegmentSource},
     search::index::IndexHeader,
-    segment::{check_catalog_reaches, may_match},
+    segment::{check_catalog_covers, may_match},
 };
 
 /// Maximum number of retries of a read that fails because a concurrent compaction has replaced a chunk.
@@ -348,7 +348,7 @@ impl SegmentStore {
     fn scan_chunk(
         &self,
         from: &Arc<dyn Chunks>,
-        scan: &Scan,
+        scan: &SegmentScan,
         chunk: &Chunk,
         mut visit: impl FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, ChunkError> {
@@ -369,7 +369,7 @@ impl SegmentStore {
     fn scan_segments(
         &self,
         SegmentSource { chunks, catalog }: &SegmentSource,
-        (scan, last): (&Scan, Position),
+        (scan, last): (&SegmentScan, Position),
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, HistoryError> {
         for segment in in_order(&catalog.segments, scan.direction).filter(|segment| segment.after < last) {
@@ -391,7 +391,9 @@ impl SegmentStore {
                 let scanned = self.scan_chunk(chunks, scan, chunk, visit_in_range);
                 #[cfg(feature = "mutations")]
                 if scanned.is_err()
-                    && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadErrorEndsPage)
+                    && chat_state::known_bugs::is_active(
+                        chat_state::known_bugs::InjectedBug::ReadErrorTruncatesPage,
+                    )
                 {
                     return Ok(ControlFlow::Break(()));
                 }
@@ -408,7 +410,7 @@ impl SegmentStore {
     /// `cutoff` is the last position that is missing locally.
     fn scan_remote(
         &self,
-        (scan, cutoff): (&Scan, Position),
+        (scan, cutoff): (&SegmentScan, Position),
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, HistoryError> {
         let Some(first) = scan.first_position().filter(|first| *first <= cutoff) else {
@@ -421,7 +423,7 @@ impl SegmentStore {
         });
         #[cfg(feature = "mutations")]
         if scanned.is_err()
-            && chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::VoterErrorEndsPage)
+            && chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::VoterErrorTruncatesPage)
         {
             return Ok(ControlFlow::Break(()));
         }
@@ -434,11 +436,11 @@ impl Segments for SegmentStore {
 
     fn scan(
         &self,
-        scan: &Scan,
+        scan: &SegmentScan,
         visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
     ) -> Result<(), HistoryError> {
         let local = SegmentSource { chunks: Arc::clone(&self.chunks), catalog: self.catalog(scan.shard) };
-        check_catalog_reaches(
+        check_catalog_covers(
             &local.catalog,
             scan.shard,
             scan.spans.last().map_or(Position(0), |span| *span.end()),

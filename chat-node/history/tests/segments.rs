@@ -25,7 +25,7 @@ use chat_log::{
     snapshot::{ChunkRef, NewChunk, SnapshotError, SnapshotStore},
 };
 use chat_state::{
-    channels::history::{Anchor, Page, Query},
+    channels::history::{Anchor, PageRange, Query},
     command::{ChannelCommand, Command, CommonCommand},
     ids::{ChannelId, Incarnation, Position, ShardId},
     settings::Settings,
@@ -147,7 +147,7 @@ impl TestRoom {
         &self,
         node: &Node,
         channel: ChannelId,
-        page: Page,
+        page: PageRange,
         limit: usize,
     ) -> Result<Vec<String>, HistoryError> {
         let query = Query::new([self.room.one().history(channel)], page, limit, u32::MAX);
@@ -155,8 +155,10 @@ impl TestRoom {
     }
 
     fn read_all(&self, node: &Node) -> Result<Vec<String>, HistoryError> {
-        let pages =
-            self.channels.iter().map(|channel| self.page(node, *channel, Page::Latest(None), usize::MAX));
+        let pages = self
+            .channels
+            .iter()
+            .map(|channel| self.page(node, *channel, PageRange::Latest(None), usize::MAX));
         Ok(pages.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
@@ -190,17 +192,17 @@ fn assert_every_page(team: &TestRoom, node: &Node) {
             for (anchor, other) in
                 [(by_id(at), Anchor::Time(said[far].2)), (Anchor::Time(said[at].2), by_id(far))]
             {
-                assert_eq!(page(Page::Before(anchor)), Ok(texts(at.saturating_sub(9)..at)));
-                assert_eq!(page(Page::After(anchor)), Ok(texts(at + 1..len.min(at + 10))));
-                assert_eq!(page(Page::Latest(Some(anchor))), Ok(texts((at + 1).max(len - 9)..len)));
+                assert_eq!(page(PageRange::Before(anchor)), Ok(texts(at.saturating_sub(9)..at)));
+                assert_eq!(page(PageRange::After(anchor)), Ok(texts(at + 1..len.min(at + 10))));
+                assert_eq!(page(PageRange::Latest(Some(anchor))), Ok(texts((at + 1).max(len - 9)..len)));
                 let start = at.saturating_sub(4).min(len - 9);
-                assert_eq!(page(Page::Around(anchor)), Ok(texts(start..start + 9)));
+                assert_eq!(page(PageRange::Around(anchor)), Ok(texts(start..start + 9)));
                 let between = match at.cmp(&far) {
                     std::cmp::Ordering::Less => at + 1..far.min(at + 10),
                     std::cmp::Ordering::Equal => 0..0,
                     std::cmp::Ordering::Greater => (far + 1).max(at.saturating_sub(9))..at,
                 };
-                assert_eq!(page(Page::Between(anchor, other)), Ok(texts(between)));
+                assert_eq!(page(PageRange::Between(anchor, other)), Ok(texts(between)));
             }
         }
     }
@@ -260,7 +262,7 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
                 team.sent.iter().filter(|said| said.0 == channel).map(|said| said.3.clone()).collect();
             let newest = said[said.len().saturating_sub(KEPT)..].to_vec();
             assert_eq!(
-                team.page(&node, channel, Page::Latest(None), usize::MAX),
+                team.page(&node, channel, PageRange::Latest(None), usize::MAX),
                 Ok(newest),
                 "round {round}"
             );
@@ -351,7 +353,11 @@ fn the_latest_messages_of_every_channel_stay_readable_during_a_store_outage() {
         is_away.store(true, Ordering::Relaxed);
         for channel in team.channels {
             let last = team.sent.iter().rfind(|said| said.0 == channel).expect("a message").3.clone();
-            assert_eq!(team.page(&node, channel, Page::Latest(None), 1), Ok(vec![last]), "in round {round}");
+            assert_eq!(
+                team.page(&node, channel, PageRange::Latest(None), 1),
+                Ok(vec![last]),
+                "in round {round}"
+            );
         }
         assert!(round < 50 || matches!(team.read_all(&node), Err(HistoryError::Unavailable(_))));
         is_away.store(false, Ordering::Relaxed);
@@ -372,7 +378,9 @@ fn the_newer_messages_of_an_oversized_segment_are_cached() {
     node.store.cache_recent_chunks();
     is_away.store(true, Ordering::Relaxed);
     assert!(
-        team.channels.into_iter().any(|channel| team.page(&node, channel, Page::Latest(None), 1).is_ok())
+        team.channels
+            .into_iter()
+            .any(|channel| team.page(&node, channel, PageRange::Latest(None), 1).is_ok())
     );
 }
 
@@ -426,7 +434,8 @@ fn a_node_with_an_old_catalog_reads_and_writes_without_harm() {
     let (mut team, disk) = (TestRoom::new(), MemoryDisk::new());
     let (mut one, mut two) = (Node::on_disk(&disk, None), Node::on_disk(&disk, None));
     team.fill(&mut one, 10);
-    let old = Query::new([team.room.one().history(team.channels[0])], Page::Latest(None), 1_000, u32::MAX);
+    let old =
+        Query::new([team.room.one().history(team.channels[0])], PageRange::Latest(None), 1_000, u32::MAX);
     let answer = one.store.execute_query(&old);
     team.send_messages(1);
     let late =

@@ -3,14 +3,14 @@
 /// File name prefixes of WAL segments, snapshots, history chunks and history imports.
 const PREFIXES: [&str; 4] = ["wal-", "snapshot-", "chunk-", "import-"];
 /// File name suffix of a file that is still being written.
-pub(crate) const TEMPORARY: &str = ".tmp";
+pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 /// Minimum number of digits in a data file name. The names of WAL segments have exactly this many digits.
 const MIN_DIGITS: usize = 16;
 
 /// Returns whether `file_name` names a data file: a WAL segment, snapshot, history chunk or history import.
 /// Temporary versions of these files also count.
 pub fn is_data_file(file_name: &str) -> bool {
-    let file_name = file_name.strip_suffix(TEMPORARY).unwrap_or(file_name);
+    let file_name = file_name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(file_name);
     PREFIXES.iter().filter_map(|prefix| file_name.strip_prefix(prefix)).any(|numbers| {
         numbers.len() >= MIN_DIGITS && numbers.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
     })

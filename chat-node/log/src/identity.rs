@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use chat_entry::ids::{Lineage, MemberId};
 
-use crate::{disk::Disk, wal::REMEDY};
+use crate::{disk::Disk, wal::RECOVERY_ADVICE};
 
 const FILE: &str = "identity";
 const TEMPORARY: &str = "identity.tmp";
@@ -70,7 +70,7 @@ impl fmt::Display for ClusterId {
 pub enum IdentityError {
     #[error("cannot {action} {location}/{FILE}: {source}")]
     Io { action: &'static str, location: String, source: io::Error },
-    #[error("{location}/{FILE} is damaged. {}", REMEDY)]
+    #[error("{location}/{FILE} is damaged. {}", RECOVERY_ADVICE)]
     Damaged { location: String },
     #[error(
         "{location}/{FILE} has an unknown format: start the version of chat-node that wrote it, or a newer one"

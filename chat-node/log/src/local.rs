@@ -256,7 +256,7 @@ impl LocalLog {
         now_ms: u64,
     ) -> Result<Vec<(ShardId, Arc<Entry>)>, CommitError> {
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckAtAccept) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::AckBeforeWrite) {
             self.wal.append(&mut self.batch, space)?;
         }
         self.batch.clear();
@@ -271,7 +271,7 @@ impl LocalLog {
             entries.push((shard, Arc::new(entry)));
         }
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckAtAccept) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::AckBeforeWrite) {
             return Ok(entries);
         }
         let result = self.wal.append(&mut self.batch, space);

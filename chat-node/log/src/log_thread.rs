@@ -39,7 +39,7 @@ const MAX_QUEUED_SNAPSHOTS: usize = 8;
 
 /// Limits and intervals of a [`LocalLogHandle`].
 #[derive(Clone, Debug)]
-pub struct HandleOptions {
+pub struct LocalLogOptions {
     /// Maximum number of requests in the append queue.
     pub max_queued_requests: usize,
     pub max_queued_bytes: usize,
@@ -55,7 +55,7 @@ pub struct HandleOptions {
     pub space_probe_interval: Duration,
 }
 
-impl Default for HandleOptions {
+impl Default for LocalLogOptions {
     fn default() -> Self {
         Self {
             max_queued_requests: 64 << 10,
@@ -104,7 +104,7 @@ impl LocalLogHandle {
     pub fn start(
         log: LocalLog,
         clock: Arc<dyn Clock>,
-        options: &HandleOptions,
+        options: &LocalLogOptions,
         on_fatal: OnFatal,
     ) -> io::Result<Self> {
         let status = LogStatus {

@@ -17,7 +17,7 @@ use crate::{
     disk::Disk,
     identity::{Identity, IdentityError},
     shared::{
-        opening::OpenedStore,
+        open::OpenedStore,
         store::{Reader, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotStore},

@@ -21,7 +21,7 @@ pub mod failure_detector;
 pub mod leader_election;
 pub mod log;
 pub mod log_thread;
-pub mod opening;
+pub mod open;
 pub mod reading;
 pub mod store;
 pub mod tls_error;

@@ -17,7 +17,7 @@ use chat_entry::ids::{Index, Lineage, Position, ShardId};
 
 use crate::{
     disk::{Disk, is_out_of_space},
-    wal::REMEDY,
+    wal::RECOVERY_ADVICE,
 };
 
 mod chunks;
@@ -144,9 +144,12 @@ pub enum SnapshotError {
     Full { shard: ShardId },
     #[error("{file} is damaged: {what}")]
     Damaged { file: String, what: &'static str },
-    #[error("{file}, a part of the message history, is damaged: its checksum does not match. {}", REMEDY)]
+    #[error(
+        "{file}, a part of the message history, is damaged: its checksum does not match. {}",
+        RECOVERY_ADVICE
+    )]
     DamagedChunk { file: String },
-    #[error("no snapshot of shard {shard} is usable ({newest}). {}", REMEDY)]
+    #[error("no snapshot of shard {shard} is usable ({newest}). {}", RECOVERY_ADVICE)]
     NoneUsable { shard: ShardId, newest: String },
     #[error("the snapshot to be stored refers to chunk {file}, which is not on the disk")]
     UnknownChunk { file: String },
@@ -203,7 +206,7 @@ impl SnapshotStore {
 
     fn incoming_snapshot(&self, shard: ShardId) -> Arc<Mutex<IncomingSnapshot>> {
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::SnapshotsOverlap) {
             return Arc::default();
         }
         let mut shards = self.incoming_snapshots.lock().unwrap_or_else(PoisonError::into_inner);
@@ -244,7 +247,7 @@ impl SnapshotStore {
         let start = format::encode_header(&new.meta, &chunks, &new.log_metadata, &new.state);
         self.write_atomically(shard, &format::snapshot_name(shard, new.meta.index), &[&start, &new.state])?;
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotsOverlap) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::SnapshotsOverlap) {
             // Also remove the chunks that have arrived meanwhile.
             let arrived = self.files()?.into_iter().filter(|(name, _)| format::is_chunk_of(name, shard));
             self.remove_unneeded(

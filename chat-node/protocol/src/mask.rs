@@ -137,13 +137,13 @@ pub fn matches_user<'a>(
 ) -> bool {
     match account_pattern(mask) {
         Some(named) => account.is_some_and(|account| glob(named, account)),
-        None => prefixes.into_iter().any(|prefix| matches_network(mask, prefix)),
+        None => prefixes.into_iter().any(|prefix| matches_with_cidr(mask, prefix)),
     }
 }
 
 /// Returns whether `mask` matches `prefix`, a user's `nick!user@host`. In addition to wildcards, the mask's
 /// host may be a CIDR network, as in `*!*@192.0.2.0/24`.
-pub fn matches_network(mask: &str, prefix: &str) -> bool {
+pub fn matches_with_cidr(mask: &str, prefix: &str) -> bool {
     let in_network = || {
         let ((names, network), (who, host)) = (mask.rsplit_once('@')?, prefix.rsplit_once('@')?);
         Some(glob(names, who) && network_contains(network, host.parse().ok()?)?)
@@ -253,7 +253,7 @@ mod tests {
             ("*!*@192.0.2.*", "ann!a@192.0.2.7", true),
             ("*!*@*/staff", "ann!a@example/staff", true),
         ] {
-            assert_eq!(matches_network(mask, prefix), matches, "{mask} {prefix}");
+            assert_eq!(matches_with_cidr(mask, prefix), matches, "{mask} {prefix}");
         }
     }
 

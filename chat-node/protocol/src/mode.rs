@@ -121,7 +121,7 @@ pub const FLOOD_LETTER: char = 'f';
 
 /// Parses a flood limit such as `5:10` into `(messages, seconds)`. Returns `None` unless both numbers are
 /// positive.
-pub fn parse_flood(text: &str) -> Option<(u16, u16)> {
+pub fn parse_flood_limit(text: &str) -> Option<(u16, u16)> {
     let (messages, seconds) = text.split_once(':')?;
     let (messages, seconds) = (messages.parse().ok()?, seconds.parse().ok()?);
     (messages > 0 && seconds > 0).then_some((messages, seconds))
@@ -300,7 +300,7 @@ fn channel_mode_item<'a>(
         (KEY_LETTER, Sign::Remove, _) => Item::Change(Change::RemoveKey),
         (LIMIT_LETTER, Sign::Remove, _) => Item::Change(Change::RemoveLimit),
         (FLOOD_LETTER, Sign::Remove, _) => Item::Change(Change::RemoveFlood),
-        (FLOOD_LETTER, Sign::Add, Some(given)) => match parse_flood(given) {
+        (FLOOD_LETTER, Sign::Add, Some(given)) => match parse_flood_limit(given) {
             Some((messages, seconds)) => Item::Change(Change::SetFlood(messages, seconds)),
             None => Item::BadFlood(given),
         },

@@ -79,13 +79,13 @@ impl InMemoryLog {
     }
 
     /// Removes all entries up to and including `upto`.
-    pub fn purge(&mut self, upto: LogId) {
-        if self.purged.is_some_and(|purged| purged.index >= upto.index) {
+    pub fn purge(&mut self, up_to: LogId) {
+        if self.purged.is_some_and(|purged| purged.index >= up_to.index) {
             return;
         }
-        let gone = (upto.index + 1).saturating_sub(self.first_index()).min(self.entries.len() as u64);
+        let gone = (up_to.index + 1).saturating_sub(self.first_index()).min(self.entries.len() as u64);
         self.entries.drain(..usize::try_from(gone).expect("no more than there are"));
-        self.purged = Some(upto);
+        self.purged = Some(up_to);
     }
 
     fn range(&self, range: &impl RangeBounds<u64>) -> impl Iterator<Item = &Entry> {
@@ -173,10 +173,10 @@ impl GroupLog {
     ///
     /// This bypasses Raft. Raft would purge the entries eventually, but on a full disk it may be blocked
     /// until their space is freed.
-    pub(crate) fn submit_purge(&self, upto: LogId) {
+    pub(crate) fn submit_purge(&self, up_to: LogId) {
         self.journal.submit(WriteRequest {
             group: self.group,
-            records: vec![Record::Purge(upto)],
+            records: vec![Record::Purge(up_to)],
             on_written: None,
         });
     }
@@ -249,11 +249,11 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.log().vote = Some(*vote);
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteForgotten) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::VoteNotPersisted) {
             return Ok(());
         }
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteBehindEntries) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::VoteWrittenAfterEntries) {
             return Ok(());
         }
         self.write(Record::Vote(*vote)).await
@@ -291,7 +291,9 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let records = records.chain(
             log.vote
                 .filter(|_| {
-                    chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::VoteBehindEntries)
+                    chat_entry::known_bugs::is_active(
+                        chat_entry::known_bugs::InjectedBug::VoteWrittenAfterEntries,
+                    )
                 })
                 .map(Record::Vote),
         );

@@ -31,7 +31,7 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_UNCONFIRMED_HEARTBEATS: u32 = 4;
 /// Number of heartbeats that a leader skips when it has lost its quorum. The pause is long enough for every
 /// follower's election timeout to expire.
-const HEARTBEATS_PER_PAUSE: u32 = 10;
+const HEARTBEATS_SKIPPED_PER_PAUSE: u32 = 10;
 
 /// A leader's view of how far its followers have replicated the log.
 ///
@@ -100,11 +100,11 @@ impl HeartbeatScheduler {
 
     pub(crate) fn is_paused(&self) -> bool {
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::LeaderBlocksElection) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::LeaderBlocksElection) {
             return false;
         }
         let beyond = self.unconfirmed_intervals.checked_sub(MAX_UNCONFIRMED_HEARTBEATS);
-        beyond.is_some_and(|beats| (beats / HEARTBEATS_PER_PAUSE).is_multiple_of(2))
+        beyond.is_some_and(|beats| (beats / HEARTBEATS_SKIPPED_PER_PAUSE).is_multiple_of(2))
     }
 
     /// Updates the schedule with the group's progress, and returns whether a heartbeat should be sent now.
@@ -157,7 +157,7 @@ mod tests {
     /// - `-`: no majority responds.
     /// - `w`: an entry is written, and all members respond.
     /// - `z`: the leader's process is stalled.
-    fn simulate_idle_group(beats: &str) -> String {
+    fn simulate_idle_group(script: &str) -> String {
         const WARM_UP_INTERVALS: usize = 40;
         let origin = Instant::now();
         let mut heartbeats = HeartbeatScheduler::new(origin);
@@ -189,7 +189,7 @@ mod tests {
             '!'
         };
         (0..)
-            .zip(("a".repeat(WARM_UP_INTERVALS) + beats).chars())
+            .zip(("a".repeat(WARM_UP_INTERVALS) + script).chars())
             .map(play)
             .collect::<String>()
             .split_off(WARM_UP_INTERVALS)

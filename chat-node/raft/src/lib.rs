@@ -35,7 +35,6 @@
 //! 4. The groups remove the member, the directory shard last. If the node starts again, it learns that it was
 //!    removed, deletes its data, and joins as a new member.
 
-mod acknowledged;
 pub mod admin;
 pub mod control;
 pub mod data_dir;
@@ -58,6 +57,7 @@ pub mod placement;
 mod purge;
 pub mod record;
 pub mod request_handler;
+mod rollback_protection;
 mod room_clock;
 pub mod runtime;
 pub mod snapshot_transfer;

@@ -22,7 +22,6 @@ use tokio::{
 };
 
 use crate::{
-    acknowledged::AckTracker,
     data_dir::{DataDir, RecoveredGroup},
     group::{Group, start_group},
     group_log::GroupLog,
@@ -33,6 +32,7 @@ use crate::{
     network::Network,
     peers::Peers,
     purge::PendingPurges,
+    rollback_protection::AckTracker,
     room_clock::ClockCorrection,
     snapshot_transfer::SnapshotReceiver,
     split_history::{self, SplitOptions},

@@ -15,7 +15,7 @@ use chat_log::{
     log::Log,
     log_thread::OnFatal,
     shared::{
-        log_thread::{SharedLogHandle, SharedOptions},
+        log_thread::{SharedLogHandle, SharedLogOptions},
         store::{Extent, Snapshots},
     },
     wal::WalOptions,
@@ -25,7 +25,6 @@ use tokio::{runtime::Runtime, sync::mpsc, task::JoinSet, time};
 
 use self::announcer::{Announcer, JoinError, request_join};
 use crate::{
-    acknowledged::track_acknowledged,
     admin::BootstrapRequest,
     control::Control,
     data_dir::{
@@ -38,6 +37,7 @@ use crate::{
     messages::{Announcement, Response, encode},
     node::{Node, NodeSettings},
     peers::{self, Listener, Net, PeerIdentity, PeerOptions, Peers, Tls},
+    rollback_protection::track_acknowledged,
     room_clock::compare_clocks,
     split_history::run_history_exchange,
     store::RaftStore,
@@ -156,17 +156,17 @@ pub fn start_log(
     store: RaftStore,
     extents: Vec<Extent>,
     runtime: Runtime,
-    options: SharedOptions,
+    options: SharedLogOptions,
     on_fatal: OnFatal,
 ) -> io::Result<Arc<dyn Log>> {
     Ok(Arc::new(RaftLog::start(Arc::new(store), extents, runtime, options, on_fatal)?))
 }
 
 /// Like [`start_log`], but returns a future that runs the log instead of spawning a thread.
-pub fn log_without_thread(
+pub fn create_log_future(
     store: RaftStore,
     extents: Vec<Extent>,
-    options: SharedOptions,
+    options: SharedLogOptions,
     on_fatal: OnFatal,
 ) -> (RaftLog, BoxFuture<'static, ()>) {
     let (log, running) = RaftLog::new(Arc::new(store), extents, options, on_fatal);

@@ -109,7 +109,7 @@ impl AppendPacer {
     /// Lets the next append to each of `members` be sent without delay.
     ///
     /// Called after a proposal is committed, with the members whose clients are waiting for that proposal.
-    pub(crate) fn release_for(&self, members: &[u64]) {
+    pub(crate) fn release_appends_to(&self, members: &[u64]) {
         let mut state = self.state();
         state.hinted.current = state.hinted.current.saturating_add(1);
         for (id, member) in &mut state.members {
@@ -206,7 +206,7 @@ mod tests {
     fn busy_pacer() -> AppendPacer {
         let pacing = AppendPacer::default();
         pacing.state().log_length = 1;
-        (0..BUSY_PROPOSAL_THRESHOLD).for_each(|_| pacing.release_for(&[]));
+        (0..BUSY_PROPOSAL_THRESHOLD).for_each(|_| pacing.release_appends_to(&[]));
         pacing.start_interval(|| [LEARNER].into());
         pacing
     }
@@ -237,9 +237,9 @@ mod tests {
         let (mut voter, mut learner) = (append_poller(&pacing, VOTER), append_poller(&pacing, LEARNER));
         pacing.state().log_length += 1;
         assert_eq!((voter(), voter(), learner()), (Some(Urgency::Prompt), None, None));
-        pacing.release_for(&[LEARNER]);
+        pacing.release_appends_to(&[LEARNER]);
         assert_eq!((voter(), learner(), learner()), (None, Some(Urgency::Lazy), None));
-        pacing.release_for(&[VOTER]);
+        pacing.release_appends_to(&[VOTER]);
         pacing.state().log_length += 1;
         assert_eq!(voter(), Some(Urgency::Prompt), "a commit waits for this flush");
         pacing.start_interval(|| [LEARNER].into());

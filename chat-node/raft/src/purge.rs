@@ -35,9 +35,9 @@ impl Purge {
     /// Updates the progress of the purge, and returns the total number of entries that may be purged.
     ///
     /// `slowest_log_length` is the log length of the member that lags most.
-    fn advance(&mut self, received: u64, now: Duration) -> u64 {
-        if received > self.purged_count {
-            self.purged_count = received;
+    fn advance(&mut self, slowest_log_length: u64, now: Duration) -> u64 {
+        if slowest_log_length > self.purged_count {
+            self.purged_count = slowest_log_length;
             self.advanced_at = now;
         }
         if self.is_complete() || now >= self.advanced_at + STALLED_MEMBER_TIMEOUT {

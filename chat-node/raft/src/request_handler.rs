@@ -62,7 +62,7 @@ impl Node {
     /// Handles a decoded request, either from a peer or from this node itself.
     pub(crate) async fn handle_request(&self, from: MemberId, request: Request) -> Response {
         if matches!(request, Request::Append(..) | Request::LazyAppend(..) | Request::InstallSnapshot(..)) {
-            self.acknowledged.wait_for_terms().await;
+            self.acknowledged.wait_for_peer_terms().await;
         }
         match request {
             Request::Append(group, append) => self.handle_append(from, group, append, Urgency::Prompt).await,
@@ -199,7 +199,7 @@ impl Node {
     ///
     /// `waiting_members` lists the members whose clients are waiting for the batch, so that replication to
     /// them is not delayed. `None` means all members.
-    async fn propose(&self, shard: ShardId, payload: Bytes, hint: Option<&[u64]>) -> Response {
+    async fn propose(&self, shard: ShardId, payload: Bytes, waiting_members: Option<&[u64]>) -> Response {
         let group = match self.find_group(shard.0) {
             Ok(group) => group,
             Err(failed) => return failed,
@@ -213,9 +213,9 @@ impl Node {
             group.raft.client_write(batch).await
         };
         let written = time::timeout(COMMIT_TIMEOUT, writing).await;
-        match hint {
+        match waiting_members {
             Some(members) => {
-                group.log.pacing.release_for(members);
+                group.log.pacing.release_appends_to(members);
                 // An idle timer would release the appends for the other members too late.
                 self.timer.wake();
             }

@@ -190,7 +190,7 @@ impl SnapshotReceiver {
                 let skip = if offered.cutoff.is_none() { skip } else { Cutoff::default() };
                 let mut catalog = if has_all_own_files { offered.merged_with_local(&own) } else { offered };
                 let previous_cutoff = catalog.cutoff;
-                catalog.release_up_to(skip);
+                catalog.remove_segments_up_to(skip);
                 if catalog.cutoff != previous_cutoff {
                     skipped = catalog.cutoff;
                 }

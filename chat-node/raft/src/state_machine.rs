@@ -278,8 +278,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let Some(last) = meta.last_log_id else { return Ok(()) };
         let StoredSnapshot(index) = snapshot;
         #[cfg(feature = "mutations")]
-        let index = if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::SnapshotMiscounted)
-        {
+        let index = if chat_entry::known_bugs::is_active(
+            chat_entry::known_bugs::InjectedBug::WrongIndexAfterSnapshot,
+        ) {
             Index(index.0 + 1)
         } else {
             index

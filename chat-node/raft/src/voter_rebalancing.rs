@@ -306,7 +306,7 @@ fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long: bo
         me: node.me.0,
         group: shard.0,
         tolerated_failures: node.tolerated_failures(),
-        history_placement: joint_config.last().and_then(|voters| node.placed_voters(shard, voters)),
+        history_placement: joint_config.last().and_then(|voters| node.assigned_voters(shard, voters)),
         joint_config,
         nodes,
         desired_members: members,

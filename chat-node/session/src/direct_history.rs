@@ -141,7 +141,7 @@ impl Replicas {
     }
 
     /// Returns whether the history contains a direct message from `user` to `guest`.
-    pub(crate) fn has_written_to(&self, user: UserId, guest: UserId) -> bool {
+    pub(crate) fn has_sent_message_to(&self, user: UserId, guest: UserId) -> bool {
         let (account, guest) = (self.directory().named_account_of(user), PersonId::Guest(guest));
         let mut own = [PersonId::Guest(user)]
             .into_iter()

@@ -83,14 +83,14 @@ impl Replicas {
     }
 
     /// Returns the lowest feature level (log format version) among the channel shards.
-    pub(crate) fn level(&self) -> FeatureLevel {
+    pub(crate) fn min_channel_shard_level(&self) -> FeatureLevel {
         self.channels.iter().map(ChannelShard::level).min().unwrap_or_default()
     }
 
     /// Returns whether every shard's log format supports multiline messages, redactions, search and
     /// preferences.
     pub(crate) fn supports_rich_messages(&self) -> bool {
-        self.level().min(self.directory.level()) >= Message::RICH_MESSAGES_SINCE
+        self.min_channel_shard_level().min(self.directory.level()) >= Message::RICH_MESSAGES_SINCE
     }
 
     pub(crate) fn position(&self, shard: ShardId) -> Position {

@@ -5,7 +5,7 @@ use chat_state::{command::Command, entry::Origin, ids::ShardId};
 use crate::{
     connection::{
         Connection,
-        pending::{Pending, PendingKind, ReplyTarget},
+        pending_commands::{Pending, PendingKind, ReplyTarget},
     },
     types::{ConnectionId, Identity},
     worker::Worker,

@@ -130,22 +130,22 @@ impl StrictTransport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Number of messages from this worker's clients that were committed to the log.
-    pub acknowledged: u64,
+    pub committed_messages: u64,
     /// Number of message lines queued for recipients.
     pub deliveries: u64,
     pub closed_flood: u64,
     pub closed_send_queue: u64,
     pub closed_timeout: u64,
     /// Number of clients rejected because the node was full.
-    pub closed_full: u64,
+    pub rejected_node_full: u64,
     /// Number of this worker's requests that the log rejected instead of appending them.
-    pub refused: u64,
+    pub rejected_requests: u64,
     /// Number of clients that resumed a session after the log had lost events that they had already received.
     pub resumed_after_loss: u64,
     /// Number of events that were read to find what resuming clients had missed.
-    pub events_read: u64,
+    pub resume_events_read: u64,
     /// Number of clients that disconnected before their session was opened.
-    pub left_early: u64,
+    pub left_before_session: u64,
 }
 
 /// Identifies a connection within its worker. The ID can be reused after

@@ -255,7 +255,7 @@ fn read_account_file(account: &str, file: &Path) -> Result<Vec<CredentialLine>, 
 
 /// Parses the contents of an account file. Error messages never include the contents.
 fn parse_account_file(bytes: &[u8]) -> Result<Vec<CredentialLine>, &'static str> {
-    let text = contract::text::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
+    let text = contract::text_encoding::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
     let text = text.ok_or("it must be text of at most 4096 bytes")?;
     let mut lines =
         text.lines().filter(|line| !line.trim().is_empty()).map(parse_line).collect::<Result<Vec<_>, _>>()?;

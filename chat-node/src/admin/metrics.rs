@@ -87,7 +87,8 @@ impl NodeCollector {
         ]
         .into_iter()
         .chain(RejectReason::ALL.map(|refusal| {
-            let closed_by_workers = if refusal == RejectReason::NodeFull { counters.closed_full } else { 0 };
+            let closed_by_workers =
+                if refusal == RejectReason::NodeFull { counters.rejected_node_full } else { 0 };
             (refusal.metric_label(), shared_state.admission.rejected_count(refusal) + closed_by_workers)
         }));
         encode_family(
@@ -107,7 +108,7 @@ impl NodeCollector {
         encode_single(
             encoder,
             (MESSAGES, "Messages acknowledged to their senders", MetricType::Counter),
-            &ConstCounter::new(counters.acknowledged),
+            &ConstCounter::new(counters.committed_messages),
         )?;
         encode_single(
             encoder,
@@ -174,12 +175,12 @@ impl NodeCollector {
                 "Clients that disconnected before their session was opened",
                 MetricType::Counter,
             ),
-            &ConstCounter::new(counters.left_early),
+            &ConstCounter::new(counters.left_before_session),
         )?;
         encode_single(
             encoder,
             (RESUME_EVENTS_READ, "Events read for clients that resumed", MetricType::Counter),
-            &ConstCounter::new(counters.events_read),
+            &ConstCounter::new(counters.resume_events_read),
         )
     }
 
@@ -248,11 +249,11 @@ impl NodeCollector {
 }
 
 /// The name, help text and type of a metric.
-type Description<'a> = (&'a str, &'a str, MetricType);
+type MetricDescription<'a> = (&'a str, &'a str, MetricType);
 
 fn encode_single(
     encoder: &mut DescriptorEncoder<'_>,
-    description: Description<'_>,
+    description: MetricDescription<'_>,
     metric: &impl EncodeMetric,
 ) -> fmt::Result {
     let (name, help, kind) = description;
@@ -262,7 +263,7 @@ fn encode_single(
 /// Encodes a metric family with one series for each value of `label`.
 fn encode_family<M: EncodeMetric>(
     encoder: &mut DescriptorEncoder<'_>,
-    description: Description<'_>,
+    description: MetricDescription<'_>,
     label: &'static str,
     metrics: impl IntoIterator<Item = (String, M)>,
 ) -> fmt::Result {

@@ -7,8 +7,8 @@
 pub(crate) mod control_api;
 pub(crate) mod measured_disk;
 pub(crate) mod metrics;
+pub(crate) mod room_state_summary;
 pub(crate) mod shared_state;
-pub(crate) mod state_summary;
 
 use std::{
     convert::Infallible,

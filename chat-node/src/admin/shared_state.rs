@@ -21,11 +21,11 @@ use contract::{
 use tokio::sync::watch;
 
 use crate::{
-    admin::{measured_disk::FlushHistogram, state_summary::StateSummary},
+    admin::{measured_disk::FlushHistogram, room_state_summary::StateSummary},
     certificates::Certificates,
     listeners::admission::Admission,
     logging,
-    startup::{descriptors, settings},
+    startup::{file_descriptors, settings},
     worker::{
         pool::{WorkerCommand, WorkerPool},
         stats::DurationHistogram,
@@ -117,7 +117,7 @@ impl SharedState {
     pub(crate) fn reconfigure(&self, config: NodeConfig) {
         let config = Arc::new(config);
         logging::set_level(config.telemetry.level);
-        descriptors::raise_limit(config.limits.max_connections);
+        file_descriptors::raise_limit(config.limits.max_connections);
         self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
         if let (Some(cluster), LogConfig::Raft(log)) = (&self.cluster, &config.log) {
             cluster.set_split_options(settings::split_options(log));

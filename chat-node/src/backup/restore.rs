@@ -16,7 +16,7 @@ use chat_log::{
     disk::{Disk, FileDisk},
     restore::{self, RESTORED_INDEX, RestoreData, RestoreError, StorageContent},
     shared::{
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::{Snapshots, Store},
     },
     snapshot::{NewChunk, NewSnapshot},
@@ -33,7 +33,7 @@ use contract::{
 use tokio::{runtime, sync::mpsc, time::Instant};
 
 use super::{BackupError, format_other_backup, write_report};
-use crate::startup::open;
+use crate::startup::open_log;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -76,16 +76,16 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
         LogConfig::Local { shards } => restore_to_disk(arguments, config, *shards),
         LogConfig::Raft(raft) => restore_to_disk(arguments, config, raft.shards),
         LogConfig::Valkey(log) => {
-            restore_to_store(arguments, || ValkeyStore::open(open::valkey_options(log)))
+            restore_to_store(arguments, || ValkeyStore::open(open_log::valkey_options(log)))
         }
         LogConfig::Postgres(log) => {
-            restore_to_store(arguments, || PostgresStore::open(open::postgres_options(log)))
+            restore_to_store(arguments, || PostgresStore::open(open_log::postgres_options(log)))
         }
         LogConfig::JetStream(log) => {
-            restore_to_store(arguments, || JetStreamStore::open(open::jetstream_options(log)))
+            restore_to_store(arguments, || JetStreamStore::open(open_log::jetstream_options(log)))
         }
     }?;
-    let log = open::log_summary(config);
+    let log = open_log::log_summary(config);
     let (report, text) = match restored {
         Outcome::Restored(backup) => {
             let VerifiedBackup { source, manifest, .. } = *backup;
@@ -160,7 +160,7 @@ impl VerifiedBackup {
                         if let (Shard::Channels(channels, Some(catalog)), true) =
                             (&mut shard, arguments.without_history)
                         {
-                            catalog.release_up_to(Cutoff {
+                            catalog.remove_segments_up_to(Cutoff {
                                 position: channels.position(),
                                 lineage: channels.lineage(),
                             });
@@ -277,7 +277,7 @@ fn restore_to_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> R
         return Ok(Outcome::NoBackup);
     };
     backup.write(arguments, |restored| {
-        restore::restore_to_disk(&disk, &open::new_identity(config, shards), restored)
+        restore::restore_to_disk(&disk, &open_log::new_identity(config, shards), restored)
     })?;
     Ok(Outcome::Restored(backup.into()))
 }

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use released::data;
+use released::json_values;
 
 use super::{Overrides, RaftNodeFlags, load};
 
@@ -34,7 +34,8 @@ fn files_of_every_release_are_read_whole() {
                 // These keys are set by flags, and are empty in the file.
                 read.pointer_mut(flag).into_iter().for_each(|value| *value = "".into());
             }
-            let unread = |file: &str, _: &str| data::lost_config_values(&data::parse_yaml(file), &read);
+            let unread =
+                |file: &str, _: &str| json_values::lost_config_values(&json_values::parse_yaml(file), &read);
             release.check(&format!("configuration/{name}"), &text, unread);
         }
     }

@@ -2,7 +2,7 @@
 //! accept.
 
 use contract::{
-    ranges,
+    setting_ranges,
     yaml::{self, YamlError},
 };
 use serde_yaml::Error;
@@ -15,7 +15,7 @@ const NO_CHANNEL_NAME: &str =
 pub(super) fn explain(text: &str, path: &str, error: &Error) -> YamlError {
     let YamlError { key, reason, line } = yaml::explain_error(text, path, error);
     let is_channel_name = key.starts_with("chat.channels[") && key.ends_with("].name");
-    let reason = match (error.without_snippet(), ranges::number_range(&key)) {
+    let reason = match (error.without_snippet(), setting_ranges::number_range(&key)) {
         (Error::SerdeMissingField { .. } | Error::NullIntoString { .. }, _) if is_channel_name => {
             NO_CHANNEL_NAME.to_owned()
         }

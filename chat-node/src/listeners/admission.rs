@@ -32,7 +32,7 @@ const SLOTS_PER_RESUME_SLOT: u32 = 10;
 
 /// Minimum number of connections that are allowed even under high memory pressure. So few connections use
 /// little memory.
-const MIN_LOW_MEMORY_CONNECTIONS: u32 = 200;
+const MIN_CONNECTION_LIMIT: u32 = 200;
 
 /// Returns the number of extra connection slots that a full node reserves for clients that resume a session.
 pub(crate) fn resume_slots(max_connections: u32) -> u32 {
@@ -160,7 +160,7 @@ impl Admission {
     pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
         let mut open = self.lock();
         if open.pressure == MemoryPressure::Low {
-            open.low_memory_limit = open.total.max(MIN_LOW_MEMORY_CONNECTIONS);
+            open.low_memory_limit = open.total.max(MIN_CONNECTION_LIMIT);
         }
         open.pressure = pressure;
     }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use chat_history::{MemoryLimits, SegmentOptions};
-use chat_log::{log_thread::HandleOptions, shared::log_thread::SharedOptions};
+use chat_log::{log_thread::LocalLogOptions, shared::log_thread::SharedLogOptions};
 use chat_state::replay_buffer::ReplayBudget;
 use contract::{
     config::{LogConfig, NodeConfig},
@@ -55,19 +55,19 @@ fn to_usize(bytes: u64) -> usize {
 ///
 /// The sizes are small fractions of the limit, because queued data uses nearly three times as much memory as
 /// is counted against them.
-pub(crate) fn log_queue_options() -> HandleOptions {
+pub(crate) fn log_queue_options() -> LocalLogOptions {
     let share = |part: u64| to_usize((capped_limit_bytes() / part).max(2 * MIB));
-    HandleOptions {
+    LocalLogOptions {
         max_queued_bytes: share(64),
         subscriber_buffer_bytes: share(128),
-        ..HandleOptions::default()
+        ..LocalLogOptions::default()
     }
 }
 
 /// Returns a copy of `options` whose queue sizes are scaled to the memory limit.
-pub(crate) fn with_log_queue_sizes(options: &SharedOptions) -> SharedOptions {
-    let HandleOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
-    SharedOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, ..options.clone() }
+pub(crate) fn with_log_queue_sizes(options: &SharedLogOptions) -> SharedLogOptions {
+    let LocalLogOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
+    SharedLogOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
 /// Returns how many channel events to retain for resuming clients. The events use about an eighth of

@@ -47,7 +47,7 @@ pub(crate) async fn drain(
     tokio::pin!(second_signal);
     let mut is_forced = time::timeout(deregistration_delay, &mut second_signal).await.is_ok();
 
-    let time = deadline.saturating_sub(snapshot_time(deadline) + deregistration_delay);
+    let time = deadline.saturating_sub(final_snapshot_budget(deadline) + deregistration_delay);
     let mut end = Instant::now() + if is_forced { time.min(FORCED_DRAIN_TIMEOUT) } else { time };
     let connections = shared_state.worker_pool.connections();
     let workers = u32::try_from(shared_state.worker_pool.workers().len()).unwrap_or(u32::MAX);
@@ -80,7 +80,7 @@ pub(crate) async fn drain(
 }
 
 /// Returns how much of the total shutdown time, `deadline`, is reserved for writing the final snapshots.
-pub(crate) fn snapshot_time(deadline: Duration) -> Duration {
+pub(crate) fn final_snapshot_budget(deadline: Duration) -> Duration {
     deadline / SNAPSHOT_TIME_DIVISOR
 }
 

@@ -2,16 +2,16 @@
 //! the clients.
 //!
 //! - `node.rs` runs the whole sequence.
-//! - `open.rs` opens the log.
+//! - `open_log.rs` opens the log.
 //! - `settings.rs` and `session_config.rs` convert the configuration for the lower layers.
-//! - `descriptors.rs` raises the limit on open files.
+//! - `file_descriptors.rs` raises the limit on open files.
 //! - `drain.rs` implements graceful shutdown.
 
 mod consistent_cut;
-pub(crate) mod descriptors;
 pub(crate) mod drain;
+pub(crate) mod file_descriptors;
 pub(crate) mod node;
-pub(crate) mod open;
+pub(crate) mod open_log;
 pub(crate) mod session_config;
 pub(crate) mod settings;
 pub(crate) mod startup_admin;

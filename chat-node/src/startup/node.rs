@@ -42,8 +42,8 @@ use crate::{
     },
     memory::{self, budget::MemoryBudget},
     startup::{
-        descriptors, drain,
-        open::{self, OpenLog},
+        drain, file_descriptors,
+        open_log::{self, OpenLog},
         session_config::{session_config, strict_transport},
         settings,
         startup_admin::StartupAdmin,
@@ -55,7 +55,7 @@ use crate::{
         pool::{WorkerCommand, WorkerPool},
         snapshots,
     },
-    worker::{history_reader::HistoryReader, tails::TailLimiter},
+    worker::{history_reader::HistoryReader, tail_limiter::TailLimiter},
 };
 
 /// Interval between checks of whether this node is being removed from the Raft cluster.
@@ -152,7 +152,7 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
         .enable_all()
         .build()
         .map_err(system_error("the runtime of the main thread"))?;
-    descriptors::raise_limit(config.limits.max_connections);
+    file_descriptors::raise_limit(config.limits.max_connections);
     let (certificates, watch) = Certificates::load(&config.listeners)?;
     let (notices, mut notice_receiver) = mpsc::unbounded_channel();
     let outcome: Result<_, NodeError> = runtime.block_on(async {
@@ -175,7 +175,7 @@ pub(crate) fn run(config: &NodeConfig, file_watch: FileWatch) -> Result<(), Node
     });
     // After a failure there is nothing to clean up: acknowledged messages are already durable.
     let Some(node) = outcome? else { return Ok(()) };
-    node.close(drain::snapshot_time(config.drain_deadline.as_duration()));
+    node.close(drain::final_snapshot_budget(config.drain_deadline.as_duration()));
     Ok(())
 }
 
@@ -198,15 +198,15 @@ async fn open_log(
     let status = store_admin.clone();
     let on_wait = move |reason| status.set_reason(format!("waiting for the store: {reason}"));
     match &config.log {
-        LogConfig::Local { shards } => open::local(config, *shards, clock, flushes, on_fatal),
+        LogConfig::Local { shards } => open_log::local(config, *shards, clock, flushes, on_fatal),
         LogConfig::Valkey(log) => {
-            store_admin.serve_until(admin_listeners, open::valkey(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open_log::valkey(log, on_fatal, on_wait)).await
         }
         LogConfig::Postgres(log) => {
-            store_admin.serve_until(admin_listeners, open::postgres(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open_log::postgres(log, on_fatal, on_wait)).await
         }
         LogConfig::JetStream(log) => {
-            store_admin.serve_until(admin_listeners, open::jetstream(log, on_fatal, on_wait)).await
+            store_admin.serve_until(admin_listeners, open_log::jetstream(log, on_fatal, on_wait)).await
         }
         LogConfig::Raft(log) => {
             let peer_endpoint = peer_endpoint.expect("the configuration rules require one");
@@ -215,7 +215,7 @@ async fn open_log(
             let status = startup_admin.clone();
             let on_wait = Box::new(move |reason| status.set_reason(reason));
             let control = (control, bootstrap_requests);
-            let opening = open::raft(config, log, peer_endpoint, flushes, control, on_fatal, on_wait);
+            let opening = open_log::raft(config, log, peer_endpoint, flushes, control, on_fatal, on_wait);
             startup_admin.serve_until(admin_listeners, opening).await
         }
     }
@@ -280,7 +280,7 @@ impl Node {
             config: tokio::sync::watch::Sender::new(Arc::new(config.clone())),
         });
 
-        memory::guard::start(&shared_state).map_err(system_error("a thread"))?;
+        memory::monitor::start(&shared_state).map_err(system_error("a thread"))?;
 
         let identity_provider = IdentityProvider::new(config);
         let password_hasher = PasswordHasher::start().map_err(system_error("a thread"))?;
@@ -388,7 +388,7 @@ impl Node {
                     %admin,
                     %control,
                     %peer,
-                    log = open::log_summary(config),
+                    log = open_log::log_summary(config),
                     started_in_ms = self.shared_state.clock.monotonic().as_millis() as u64,
                     "ready"
                 );

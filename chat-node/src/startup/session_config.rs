@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use chat_log::clock::{Clock, SystemClock};
-use chat_protocol::{Folded, UnixMillis, mode::parse_flood};
+use chat_protocol::{Folded, UnixMillis, mode::parse_flood_limit};
 use chat_session::{DeclaredModes, SessionConfig, SignInRules, StrictTransport};
 use chat_state::command::FloodLimit;
 use contract::{
@@ -39,7 +39,7 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
             .collect(),
         channel_modes: (config.chat.channels.iter())
             .map(|channel| {
-                let flood = channel.flood.as_ref().and_then(|flood| parse_flood(flood));
+                let flood = channel.flood.as_ref().and_then(|flood| parse_flood_limit(flood));
                 let flood = flood.map(|(messages, seconds)| FloodLimit { messages, seconds });
                 let modes = DeclaredModes { letters: channel.modes.clone(), key: channel.key.clone(), flood };
                 (Folded::new(&channel.name).as_str().to_owned(), modes)

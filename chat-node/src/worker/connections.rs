@@ -51,7 +51,7 @@ impl WorkerThread {
 
     /// Enforces the per-address connection limit for clients that connect through a WEBIRC gateway, using the
     /// address that the gateway reported.
-    pub(super) fn limit_gateway_clients(&mut self, now: Now) {
+    pub(super) fn enforce_webirc_address_limits(&mut self, now: Now) {
         for (id, address) in self.core.take_webirc_clients() {
             let Some(socket) = self.socket(id) else { continue };
             if let Err(refusal) = socket.permit.count_against_address(address) {
@@ -191,7 +191,7 @@ impl WorkerThread {
     ///
     /// Such disconnects occur when many clients connect at once.
     fn detect_early_disconnects(&mut self) {
-        let opened = self.core.take_opened();
+        let opened = self.core.take_newly_opened();
         let open = |id: &ConnectionId| Some((*id, self.sockets.get(id.0 as usize)?.as_ref()?));
         let opened: Vec<_> = opened.iter().filter_map(open).collect();
         let mut polled: Vec<_> =
@@ -201,7 +201,7 @@ impl WorkerThread {
         }
         for ((id, _), state) in opened.iter().zip(&polled) {
             if !state.revents().is_empty() {
-                self.core.mark_output_unread(*id);
+                self.core.mark_output_undelivered(*id);
             }
         }
     }
@@ -211,7 +211,7 @@ impl WorkerThread {
         if socket.write(id, &mut self.core, now) != WriteResult::Disconnected {
             return;
         }
-        self.core.mark_output_unread(id);
+        self.core.mark_output_undelivered(id);
         if socket.closing.is_some() {
             self.remove(id);
         } else if !socket.hung_up {

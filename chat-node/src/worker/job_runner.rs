@@ -14,7 +14,7 @@ use contract::config::NodeConfig;
 
 use crate::{
     accounts::managed_accounts::AccountsScan,
-    admin::state_summary::{StateSummary, Warnings},
+    admin::room_state_summary::{StateSummary, Warnings},
     startup::settings,
 };
 

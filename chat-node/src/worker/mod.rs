@@ -10,7 +10,7 @@
 //!   for framing.
 //! - `stats.rs` defines the counters and histograms.
 //! - `password_hasher.rs`, `history_reader.rs` and `snapshots.rs` run slow work on separate threads.
-//! - `tails.rs` drops messages from memory once they are stored.
+//! - `tail_limiter.rs` drops messages from memory once they are stored.
 
 mod connections;
 pub(crate) mod history_reader;
@@ -21,7 +21,7 @@ pub(crate) mod pool;
 pub(crate) mod snapshots;
 pub(crate) mod socket;
 pub(crate) mod stats;
-pub(crate) mod tails;
+pub(crate) mod tail_limiter;
 pub(crate) mod transport;
 pub(crate) mod waker;
 pub(crate) mod websocket;
@@ -54,7 +54,7 @@ use crate::{
         snapshots::{SnapshotQueue, SnapshotRequests},
         socket::{Buffers, Socket},
         stats::{DurationHistogram, LoopLagMeter, RateMeter, Totals, WorkerStats, cpu_time_ms},
-        tails::TailLimiter,
+        tail_limiter::TailLimiter,
         waker::WorkerWaker,
     },
 };
@@ -284,7 +284,7 @@ impl WorkerThread {
         {
             self.read(id, now);
         }
-        self.limit_gateway_clients(now);
+        self.enforce_webirc_address_limits(now);
         // Append the new requests immediately, so that the log writes to disk while this thread writes to
         // sockets.
         self.submit_requests()?;
@@ -382,7 +382,7 @@ impl WorkerThread {
             }
         }
         for (shard, requests) in batches {
-            let hint_for = |requests: &[Request]| self.core.hint_for(requests);
+            let hint_for = |requests: &[Request]| self.core.wakeup_hint_for(requests);
             match self.setup.log.append_with_hint(self.setup.subscriber.id(), shard, requests, &hint_for) {
                 Ok(()) => {}
                 Err(AppendError::Overloaded(rejected)) => {
@@ -519,14 +519,14 @@ impl WorkerThread {
         if is_crowd {
             self.core.cancel_rebalance();
         }
-        let deliveries = self.delivery_rate.measure(self.core.counters().deliveries, now.monotonic_ms);
+        let deliveries = self.delivery_rate.update(self.core.counters().deliveries, now.monotonic_ms);
         self.inbox.stats.deliveries_per_second.store(deliveries, Ordering::Relaxed);
         let has_started = now.monotonic_ms >= LOAD_REPORTING_DELAY_MS;
         if has_started {
-            self.inbox.stats.loop_lag_ms.store(self.loop_lag.measure(late_ms), Ordering::Relaxed);
+            self.inbox.stats.loop_lag_ms.store(self.loop_lag.record_lag(late_ms), Ordering::Relaxed);
         }
         if self.setup.index == 0 && has_started {
-            let cpu = self.cpu.measure(cpu_time_ms(), now.monotonic_ms);
+            let cpu = self.cpu.update(cpu_time_ms(), now.monotonic_ms);
             self.inbox.stats.cpu_millicores.store(cpu, Ordering::Relaxed);
         }
         self.inbox.stats.set_overload(self.core.overload_reason());

@@ -46,7 +46,7 @@ enum SnapshotTrigger {
     Log,
     /// The worker holds too many messages in memory that are not yet stored in chunks. The snapshot is
     /// skipped if another node has already stored them.
-    LargeTail,
+    UnstoredMessages,
 }
 
 struct SnapshotJob {
@@ -112,7 +112,7 @@ impl SnapshotRequests {
         due_shard: impl FnOnce() -> Option<ShardId>,
     ) {
         let wanted = self.requested_shards.pop_front().map(|shard| (shard, SnapshotTrigger::Log));
-        let next = wanted.or_else(|| Some((due_shard()?, SnapshotTrigger::LargeTail)));
+        let next = wanted.or_else(|| Some((due_shard()?, SnapshotTrigger::UnstoredMessages)));
         self.was_writing = next.is_some();
         if let Some((shard, cause)) = next {
             self.is_writing.store(true, Ordering::Release);
@@ -210,7 +210,7 @@ impl SnapshotThread {
                 .min(self.next_verification_at);
             let wait = next.saturating_duration_since(Instant::now());
             match queue.recv_timeout(if is_compacting { Duration::ZERO } else { wait }) {
-                Ok(SnapshotJob { cause: SnapshotTrigger::LargeTail, .. })
+                Ok(SnapshotJob { cause: SnapshotTrigger::UnstoredMessages, .. })
                     if self.is_stopping.load(Ordering::Relaxed) => {}
                 Ok(job) => self.write_snapshot(&job.pending, job.cause),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
@@ -265,7 +265,7 @@ impl SnapshotThread {
 
     fn write_snapshot(&mut self, pending: &PendingSnapshot, cause: SnapshotTrigger) {
         let shard = pending.meta.shard;
-        let is_optional = cause == SnapshotTrigger::LargeTail && !self.log.is_snapshot_writer();
+        let is_optional = cause == SnapshotTrigger::UnstoredMessages && !self.log.is_snapshot_writer();
         let is_stored_by_other_node =
             || self.store.reload(shard).is_ok_and(|latest| latest.through > pending.stored_through());
         if is_optional && is_stored_by_other_node() {

@@ -159,7 +159,7 @@ impl Socket {
                     // A pending error means that the client's host rejected output written after the client's
                     // EOF.
                     if matches!(self.transport.stream.take_error(), Ok(Some(_))) {
-                        core.mark_output_unread(id);
+                        core.mark_output_undelivered(id);
                     }
                     return ReadResult::Disconnected("Connection closed");
                 }
@@ -174,7 +174,7 @@ impl Socket {
                         return ReadResult::Drained;
                     }
                     io::ErrorKind::ConnectionReset => {
-                        core.mark_output_unread(id);
+                        core.mark_output_undelivered(id);
                         return ReadResult::Disconnected(RESET_REASON);
                     }
                     io::ErrorKind::TimedOut => return ReadResult::Disconnected("Connection timed out"),
@@ -340,7 +340,7 @@ impl Socket {
         let result = if self.is_broken { WriteResult::Disconnected } else { self.send(id, core, now) };
         if result == WriteResult::Disconnected {
             self.is_broken = true;
-            core.consume(id, core.output(id).len());
+            core.consume_output(id, core.output(id).len());
         } else {
             self.renew_quick_ack();
         }
@@ -379,7 +379,7 @@ impl Socket {
                 Ok(0) => return WriteResult::Disconnected,
                 Ok(count) => {
                     if from_core {
-                        core.consume(id, count);
+                        core.consume_output(id, count);
                     } else {
                         self.control_output_written += count;
                         if self.control_output_written == self.control_output.len() {

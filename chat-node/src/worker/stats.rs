@@ -42,7 +42,7 @@ impl DurationHistogram {
 #[derive(Debug, Default)]
 pub(crate) struct RateMeter {
     /// `(time_ms, counter_value)` at the last update, or `None` before the first update.
-    last: Option<(u64, u64)>,
+    last_sample: Option<(u64, u64)>,
     /// The smoothed rate per second, multiplied by 1000 for precision.
     scaled_rate: u64,
 }
@@ -50,14 +50,14 @@ pub(crate) struct RateMeter {
 impl RateMeter {
     /// Records the current counter value, and returns the smoothed rate per second. The rate is updated at
     /// most once per second.
-    pub(crate) fn measure(&mut self, count: u64, now_ms: u64) -> u32 {
-        let (since_ms, before) = *self.last.get_or_insert((now_ms, count));
+    pub(crate) fn update(&mut self, count: u64, now_ms: u64) -> u32 {
+        let (since_ms, before) = *self.last_sample.get_or_insert((now_ms, count));
         let elapsed_ms = now_ms.saturating_sub(since_ms);
         if elapsed_ms >= 1000 {
             let latest = count.saturating_sub(before).saturating_mul(1_000_000) / elapsed_ms;
             // A single second would show every burst, and a longer average would react too slowly.
             self.scaled_rate = (2 * self.scaled_rate + latest) / 3;
-            self.last = Some((now_ms, count));
+            self.last_sample = Some((now_ms, count));
         }
         u32::try_from(self.scaled_rate.div_ceil(1000)).unwrap_or(u32::MAX)
     }
@@ -79,7 +79,7 @@ impl LoopLagMeter {
     /// Records a lag sample, and returns the 99th percentile of the recent samples in milliseconds.
     ///
     /// With a window of 100 samples, the 99th percentile is the second-highest sample.
-    pub(crate) fn measure(&mut self, lag_ms: u64) -> u32 {
+    pub(crate) fn record_lag(&mut self, lag_ms: u64) -> u32 {
         if self.recent.len() == Self::MAX_SAMPLES {
             self.recent.pop_front();
         }
@@ -144,27 +144,27 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn add(&mut self, other: &Self) {
         let Counters {
-            acknowledged,
+            committed_messages: acknowledged,
             deliveries,
             closed_flood,
             closed_send_queue,
             closed_timeout,
-            closed_full,
-            refused,
+            rejected_node_full: closed_full,
+            rejected_requests: refused,
             resumed_after_loss,
-            events_read,
-            left_early,
+            resume_events_read: events_read,
+            left_before_session: left_early,
         } = other.counters;
-        self.counters.acknowledged += acknowledged;
+        self.counters.committed_messages += acknowledged;
         self.counters.deliveries += deliveries;
         self.counters.closed_flood += closed_flood;
         self.counters.closed_send_queue += closed_send_queue;
         self.counters.closed_timeout += closed_timeout;
-        self.counters.closed_full += closed_full;
-        self.counters.refused += refused;
+        self.counters.rejected_node_full += closed_full;
+        self.counters.rejected_requests += refused;
         self.counters.resumed_after_loss += resumed_after_loss;
-        self.counters.events_read += events_read;
-        self.counters.left_early += left_early;
+        self.counters.resume_events_read += events_read;
+        self.counters.left_before_session += left_early;
         self.commit_latency.add(&other.commit_latency);
         self.iteration_durations.add(&other.iteration_durations);
     }
@@ -220,21 +220,21 @@ mod tests {
     #[test]
     fn the_rate_follows_a_constant_load_within_seconds() {
         let mut rate = RateMeter::default();
-        let measured: Vec<u32> = (0..=100).map(|tick| rate.measure(tick * 50, tick * 100)).collect();
+        let measured: Vec<u32> = (0..=100).map(|tick| rate.update(tick * 50, tick * 100)).collect();
         assert_eq!((measured[0], measured[9], measured[10]), (0, 0, 167));
         assert!((490..=500).contains(&measured[100]), "{measured:?}");
         for tick in 101..=300 {
-            rate.measure(5_000, tick * 100);
+            rate.update(5_000, tick * 100);
         }
-        assert!(rate.measure(5_000, 30_000) <= 1);
+        assert!(rate.update(5_000, 30_000) <= 1);
     }
 
     #[test]
     fn a_single_pause_does_not_count_as_lag() {
         let mut lateness = LoopLagMeter::default();
-        assert_eq!([3, 700, 2, 5].map(|late| lateness.measure(late)), [0, 3, 3, 5]);
-        assert_eq!(lateness.measure(90), 90);
-        assert_eq!((0..100).map(|_| lateness.measure(1)).last(), Some(1));
+        assert_eq!([3, 700, 2, 5].map(|late| lateness.record_lag(late)), [0, 3, 3, 5]);
+        assert_eq!(lateness.record_lag(90), 90);
+        assert_eq!((0..100).map(|_| lateness.record_lag(1)).last(), Some(1));
     }
 
     #[test]

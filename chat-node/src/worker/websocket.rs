@@ -83,7 +83,7 @@ pub(crate) struct Decoder {
     header: [u8; MAX_HEADER_BYTES],
     header_bytes: u8,
     frame: Option<Frame>,
-    message: Option<Message>,
+    message: Option<PartialMessage>,
     /// The payload received so far of a message that spans several frames or reads.
     partial_message: Vec<u8>,
     /// The payload received so far of a control frame, which may arrive between the fragments of a message.
@@ -112,7 +112,7 @@ struct Frame {
 
 /// The state of a text or binary message that has not been fully received yet.
 #[derive(Clone, Copy, Debug)]
-struct Message {
+struct PartialMessage {
     is_text: bool,
     total_bytes: u64,
 }
@@ -212,14 +212,14 @@ impl Decoder {
         if frame.opcode & 0x8 == 0 {
             let message = match (frame.opcode, self.message) {
                 (CONTINUATION, Some(message)) => message,
-                (TEXT | BINARY, None) => Message { is_text: frame.opcode == TEXT, total_bytes: 0 },
+                (TEXT | BINARY, None) => PartialMessage { is_text: frame.opcode == TEXT, total_bytes: 0 },
                 _ => return Err(Violation::Fragments),
             };
             let total = message.total_bytes.saturating_add(frame.remaining);
             if total > MAX_MESSAGE_BYTES {
                 return Err(Violation::TooBig);
             }
-            self.message = Some(Message { total_bytes: total, ..message });
+            self.message = Some(PartialMessage { total_bytes: total, ..message });
         }
         Ok(Some(frame))
     }
@@ -296,7 +296,7 @@ fn unmask(payload: &mut [u8], mask: [u8; 4]) -> [u8; 4] {
     next
 }
 
-fn validate_message(message: Message, payload: &[u8]) -> Result<Received<'_>, Violation> {
+fn validate_message(message: PartialMessage, payload: &[u8]) -> Result<Received<'_>, Violation> {
     if message.is_text && std::str::from_utf8(payload).is_err() {
         return Err(Violation::Utf8);
     }
@@ -353,8 +353,8 @@ mod tests {
     const MASK: [u8; 4] = [0x37, 0xfa, 0x21, 0x3d];
 
     /// Encodes a masked client frame. `first_byte` contains the FIN bit and the opcode.
-    fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-        let mut out = vec![first];
+    fn encode_client_frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+        let mut out = vec![first_byte];
         match payload.len() {
             length @ 0..=125 => out.push(MASKED | length as u8),
             length @ 126..=0xffff => {
@@ -372,10 +372,10 @@ mod tests {
     }
 
     /// Decodes `bytes` in chunks of `chunk_size` bytes, and returns a description of each result.
-    fn decode(bytes: &[u8], chunk: usize) -> Result<Vec<String>, Violation> {
+    fn decode(bytes: &[u8], chunk_size: usize) -> Result<Vec<String>, Violation> {
         let mut decoder = Decoder::default();
         let mut out = Vec::new();
-        for chunk in bytes.chunks(chunk) {
+        for chunk in bytes.chunks(chunk_size) {
             let mut chunk = chunk.to_vec();
             let mut input = chunk.as_mut_slice();
             while let Some(received) = decoder.next(&mut input)? {
@@ -413,7 +413,12 @@ mod tests {
 
     #[test]
     fn messages_follow_each_other() {
-        let bytes = [frame(0x81, b"NICK a"), frame(0x82, b"USER a 0 * :a"), frame(0x81, b"")].concat();
+        let bytes = [
+            encode_client_frame(0x81, b"NICK a"),
+            encode_client_frame(0x82, b"USER a 0 * :a"),
+            encode_client_frame(0x81, b""),
+        ]
+        .concat();
         assert_eq!(
             decode_in_all_chunk_sizes(&bytes).expect("legal"),
             ["message NICK a", "message USER a 0 * :a", "message "]
@@ -423,13 +428,13 @@ mod tests {
     #[test]
     fn fragments_are_joined_and_control_frames_may_stand_between_them() {
         let bytes = [
-            frame(0x01, b"PRIVMSG "),
-            frame(0x89, b"still there?"),
-            frame(0x00, b"#x "),
-            frame(0x8a, b""),
-            frame(0x00, b""),
-            frame(0x80, b":hi"),
-            frame(0x81, b"QUIT"),
+            encode_client_frame(0x01, b"PRIVMSG "),
+            encode_client_frame(0x89, b"still there?"),
+            encode_client_frame(0x00, b"#x "),
+            encode_client_frame(0x8a, b""),
+            encode_client_frame(0x00, b""),
+            encode_client_frame(0x80, b":hi"),
+            encode_client_frame(0x81, b"QUIT"),
         ]
         .concat();
         assert_eq!(
@@ -441,21 +446,31 @@ mod tests {
     #[test]
     fn a_character_may_be_split_between_fragments() {
         let crab = "🦀".as_bytes();
-        let bytes = [frame(0x01, &crab[..1]), frame(0x80, &crab[1..])].concat();
+        let bytes = [encode_client_frame(0x01, &crab[..1]), encode_client_frame(0x80, &crab[1..])].concat();
         assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["message 🦀"]);
     }
 
     #[test]
     fn an_over_long_line_is_dropped_and_the_next_is_read() {
         let long = vec![b'x'; MAX_LINE_BYTES + 1];
-        let bytes = [frame(0x81, &long), frame(0x81, b"ok")].concat();
+        let bytes = [encode_client_frame(0x81, &long), encode_client_frame(0x81, b"ok")].concat();
         assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
-        let bytes = [frame(0x01, &long), frame(0x80, b"tail"), frame(0x81, b"ok")].concat();
+        let bytes = [
+            encode_client_frame(0x01, &long),
+            encode_client_frame(0x80, b"tail"),
+            encode_client_frame(0x81, b"ok"),
+        ]
+        .concat();
         assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
-        let bytes = [frame(0x01, b"head"), frame(0x80, &long), frame(0x81, b"ok")].concat();
+        let bytes = [
+            encode_client_frame(0x01, b"head"),
+            encode_client_frame(0x80, &long),
+            encode_client_frame(0x81, b"ok"),
+        ]
+        .concat();
         assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["too long", "message ok"]);
         let fits = vec![b'x'; MAX_LINE_BYTES];
-        assert_eq!(decode_in_all_chunk_sizes(&frame(0x81, &fits)).expect("legal").len(), 1);
+        assert_eq!(decode_in_all_chunk_sizes(&encode_client_frame(0x81, &fits)).expect("legal").len(), 1);
     }
 
     #[test]
@@ -464,7 +479,9 @@ mod tests {
         announced.extend_from_slice(&(1_u64 << 40).to_be_bytes());
         announced.extend_from_slice(&MASK);
         assert_eq!(decode_in_all_chunk_sizes(&announced), Err(Violation::TooBig));
-        let fragments = frame(0x01, &[b'x'; 60_000]).into_iter().chain(frame(0x00, &[b'x'; 60_000]));
+        let fragments = encode_client_frame(0x01, &[b'x'; 60_000])
+            .into_iter()
+            .chain(encode_client_frame(0x00, &[b'x'; 60_000]));
         assert_eq!(decode(&fragments.collect::<Vec<_>>(), 4096), Err(Violation::TooBig));
         assert_eq!(Violation::TooBig.code(), 1009);
     }
@@ -473,15 +490,19 @@ mod tests {
     fn every_protocol_violation_is_detected() {
         let cases: [(&str, Vec<u8>, Violation); 17] = [
             ("unmasked", vec![0x81, 2, b'h', b'i'], Violation::Unmasked),
-            ("RSV1", frame(0xc1, b"x"), Violation::ReservedBits),
-            ("RSV2", frame(0xa1, b"x"), Violation::ReservedBits),
-            ("RSV3", frame(0x91, b"x"), Violation::ReservedBits),
-            ("data opcode 3", frame(0x83, b"x"), Violation::Opcode),
-            ("control opcode 11", frame(0x8b, b"x"), Violation::Opcode),
-            ("fragmented ping", frame(0x09, b"x"), Violation::Control),
-            ("long ping", frame(0x89, &[0; 126]), Violation::Control),
-            ("continues nothing", frame(0x80, b"x"), Violation::Fragments),
-            ("message in a message", [frame(0x01, b"x"), frame(0x81, b"x")].concat(), Violation::Fragments),
+            ("RSV1", encode_client_frame(0xc1, b"x"), Violation::ReservedBits),
+            ("RSV2", encode_client_frame(0xa1, b"x"), Violation::ReservedBits),
+            ("RSV3", encode_client_frame(0x91, b"x"), Violation::ReservedBits),
+            ("data opcode 3", encode_client_frame(0x83, b"x"), Violation::Opcode),
+            ("control opcode 11", encode_client_frame(0x8b, b"x"), Violation::Opcode),
+            ("fragmented ping", encode_client_frame(0x09, b"x"), Violation::Control),
+            ("long ping", encode_client_frame(0x89, &[0; 126]), Violation::Control),
+            ("continues nothing", encode_client_frame(0x80, b"x"), Violation::Fragments),
+            (
+                "message in a message",
+                [encode_client_frame(0x01, b"x"), encode_client_frame(0x81, b"x")].concat(),
+                Violation::Fragments,
+            ),
             ("16 bit for 125", [&[0x81, MASKED | 126, 0, 125], MASK.as_slice()].concat(), Violation::Length),
             (
                 "64 bit for 65535",
@@ -493,25 +514,30 @@ mod tests {
                 [&[0x81, 0xff], [0xff; 8].as_slice(), MASK.as_slice()].concat(),
                 Violation::Length,
             ),
-            ("half a close code", frame(0x88, &[3]), Violation::CloseCode),
-            ("close code 1005", frame(0x88, &1005_u16.to_be_bytes()), Violation::CloseCode),
-            ("close reason", frame(0x88, &[0x03, 0xe8, 0xff]), Violation::Utf8),
-            ("text", frame(0x81, b"\xff\xfe"), Violation::Utf8),
+            ("half a close code", encode_client_frame(0x88, &[3]), Violation::CloseCode),
+            ("close code 1005", encode_client_frame(0x88, &1005_u16.to_be_bytes()), Violation::CloseCode),
+            ("close reason", encode_client_frame(0x88, &[0x03, 0xe8, 0xff]), Violation::Utf8),
+            ("text", encode_client_frame(0x81, b"\xff\xfe"), Violation::Utf8),
         ];
         for (name, bytes, violation) in cases {
             assert_eq!(decode_in_all_chunk_sizes(&bytes), Err(violation), "{name}");
         }
         assert_eq!(
-            decode_in_all_chunk_sizes(&frame(0x82, b"\xff")).expect("binary may be anything").len(),
+            decode_in_all_chunk_sizes(&encode_client_frame(0x82, b"\xff"))
+                .expect("binary may be anything")
+                .len(),
             1
         );
     }
 
     #[test]
     fn closing() {
-        let bytes = [frame(0x88, &[0x03, 0xe8, b'b', b'y', b'e'])].concat();
+        let bytes = [encode_client_frame(0x88, &[0x03, 0xe8, b'b', b'y', b'e'])].concat();
         assert_eq!(decode_in_all_chunk_sizes(&bytes).expect("legal"), ["close Some(1000)"]);
-        assert_eq!(decode_in_all_chunk_sizes(&frame(0x88, b"")).expect("legal"), ["close None"]);
+        assert_eq!(
+            decode_in_all_chunk_sizes(&encode_client_frame(0x88, b"")).expect("legal"),
+            ["close None"]
+        );
         assert_eq!(encode_close(1012, "restart"), b"\x88\x09\x03\xf4restart");
         let long = encode_close(1000, &"é".repeat(100));
         assert_eq!(long.len(), 2 + 124, "cut at a character");
@@ -527,7 +553,7 @@ mod tests {
 
         #[test]
         fn messages_round_trip(lines in proptest::collection::vec("[ -~]{0,300}", 1..6), chunk in 1_usize..50) {
-            let bytes: Vec<u8> = lines.iter().flat_map(|line| frame(0x81, line.as_bytes())).collect();
+            let bytes: Vec<u8> = lines.iter().flat_map(|line| encode_client_frame(0x81, line.as_bytes())).collect();
             let expected: Vec<_> = lines.iter().map(|line| format!("message {line}")).collect();
             prop_assert_eq!(decode(&bytes, chunk).expect("legal"), expected);
         }

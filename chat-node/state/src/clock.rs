@@ -46,24 +46,24 @@ impl UnconfirmedJump {
     ///
     /// `last_ms` is the shard's time after the previous entry. An earlier timestamp is normally ignored. It
     /// is accepted only if it undoes an unconfirmed jump, and would have been plausible without that jump.
-    pub(crate) fn advance(&mut self, last_ms: u64, stamped_ms: u64) -> u64 {
-        if stamped_ms < last_ms {
-            let is_corrected = stamped_ms.saturating_add(MAX_CLOCK_SKEW_MS)
+    pub(crate) fn advance(&mut self, last_ms: u64, timestamp_ms: u64) -> u64 {
+        if timestamp_ms < last_ms {
+            let is_corrected = timestamp_ms.saturating_add(MAX_CLOCK_SKEW_MS)
                 >= self.corrected_time_ms(last_ms)
-                && last_ms - stamped_ms > MAX_CLOCK_SKEW_MS;
+                && last_ms - timestamp_ms > MAX_CLOCK_SKEW_MS;
             if self.ahead_ms == 0 || !is_corrected {
                 return last_ms;
             }
-            let remaining = self.ahead_ms.saturating_sub(last_ms - stamped_ms);
+            let remaining = self.ahead_ms.saturating_sub(last_ms - timestamp_ms);
             *self =
                 Self { ahead_ms: if remaining > JUMP_THRESHOLD_MS { remaining } else { 0 }, elapsed_ms: 0 };
-            return stamped_ms;
+            return timestamp_ms;
         }
         #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::JumpBelieved) {
-            return stamped_ms;
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ClockJumpTrusted) {
+            return timestamp_ms;
         }
-        let step = stamped_ms - last_ms;
+        let step = timestamp_ms - last_ms;
         // The first entry of a shard has no predecessor, so it is never a jump.
         if step > JUMP_THRESHOLD_MS && last_ms > 0 {
             *self = Self { ahead_ms: self.ahead_ms.saturating_add(step), elapsed_ms: 0 };
@@ -73,7 +73,7 @@ impl UnconfirmedJump {
                 *self = Self::default();
             }
         }
-        stamped_ms
+        timestamp_ms
     }
 
     /// Subtracts the unconfirmed clock jump from `time_ms`. Expiry deadlines are checked against the result.
@@ -92,13 +92,13 @@ mod tests {
 
     /// Simulates log entries with the given timestamps. For each entry, returns the shard's time with and
     /// without the unconfirmed clock jump.
-    fn apply_timestamps(stamped: &[u64]) -> Vec<(u64, u64)> {
+    fn apply_timestamps(timestamps: &[u64]) -> Vec<(u64, u64)> {
         let (mut jump, mut time_ms) = (UnconfirmedJump::default(), 0);
         let mut advance = |stamped_ms: &u64| {
             time_ms = jump.advance(time_ms, *stamped_ms);
             (time_ms, jump.corrected_time_ms(time_ms))
         };
-        stamped.iter().map(&mut advance).collect()
+        timestamps.iter().map(&mut advance).collect()
     }
 
     const NOW: u64 = 20_000 * DAY_MS;

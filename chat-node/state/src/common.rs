@@ -207,7 +207,7 @@ impl CommonState {
 }
 
 /// Implements the methods that all shard state machines share: `apply`, and accessors for [`CommonState`].
-macro_rules! common_queries {
+macro_rules! impl_common_methods {
     ($machine:ty) => {
         impl $machine {
             /// Applies a log entry. Calls `outcome` with the result of each proposal, in order.
@@ -317,5 +317,5 @@ macro_rules! common_queries {
     };
 }
 
-common_queries!(Directory);
-common_queries!(ChannelShard);
+impl_common_methods!(Directory);
+impl_common_methods!(ChannelShard);

@@ -112,7 +112,7 @@ pub fn replay<'a>(
     let read =
         view.directory_events.len() + view.shards.values().map(|view| view.events.len()).sum::<usize>();
     #[cfg(feature = "mutations")]
-    let read = if crate::known_bugs::is_active(crate::known_bugs::Mutation::ReplayReadsAll) {
+    let read = if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ReplayReadsAll) {
         view.shards.values().map(|view| view.shard.replay_buffer().len()).sum()
     } else {
         read

@@ -168,8 +168,8 @@ impl AudienceIndex {
     }
 
     /// Appends the event `offsets` for `audience`. Audiences must be added in ascending order.
-    fn add(&mut self, audience: Audience, events: impl IntoIterator<Item = u16>) {
-        self.offsets.extend(events);
+    fn add(&mut self, audience: Audience, offsets: impl IntoIterator<Item = u16>) {
+        self.offsets.extend(offsets);
         self.audiences.pop_if(|(last, _)| *last == audience);
         self.audiences
             .push((audience, u32::try_from(self.offsets.len()).expect("an event has few audiences")));
@@ -201,34 +201,34 @@ impl AudienceIndex {
 }
 
 /// Calls `visit` for each audience that `event` is relevant to.
-fn for_each_audience(event: &Event, mut call: impl FnMut(Audience)) {
+fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
     if let Some(actor) = event.actor {
-        call(Audience::User(actor));
+        visit(Audience::User(actor));
     }
     match &event.kind {
         EventKind::Joined { channel, .. } | EventKind::Parted { channel, .. } => {
-            call(Audience::ChannelMembership(*channel));
+            visit(Audience::ChannelMembership(*channel));
         }
         EventKind::TopicChanged { channel, .. }
         | EventKind::ModeChanged { channel, .. }
         | EventKind::Message { target: Target::Channel { channel, .. }, .. } => {
-            call(Audience::Channel(*channel));
+            visit(Audience::Channel(*channel));
         }
         EventKind::Kicked { channel, target, .. } | EventKind::Invited { channel, target, .. } => {
-            call(Audience::Channel(*channel));
-            call(Audience::User(*target));
+            visit(Audience::Channel(*channel));
+            visit(Audience::User(*target));
         }
-        EventKind::Message { target: Target::User { user }, .. } => call(Audience::User(*user)),
+        EventKind::Message { target: Target::User { user }, .. } => visit(Audience::User(*user)),
         EventKind::Settings { topics, .. } => {
-            topics.iter().for_each(|(channel, _)| call(Audience::Channel(*channel)));
+            topics.iter().for_each(|(channel, _)| visit(Audience::Channel(*channel)));
         }
         EventKind::Forgotten { user, channels } => {
-            call(Audience::User(*user));
-            channels.iter().for_each(|channel| call(Audience::ChannelMembership(*channel)));
+            visit(Audience::User(*user));
+            channels.iter().for_each(|channel| visit(Audience::ChannelMembership(*channel)));
         }
-        EventKind::UserModesChanged { user, .. } => call(Audience::User(*user)),
-        EventKind::MessagesErased { .. } => call(Audience::Erasures),
-        kind if kind.changed_user().is_some() => call(Audience::ChannelPeers),
+        EventKind::UserModesChanged { user, .. } => visit(Audience::User(*user)),
+        EventKind::MessagesErased { .. } => visit(Audience::Erasures),
+        kind if kind.changed_user().is_some() => visit(Audience::ChannelPeers),
         _ => {}
     }
 }

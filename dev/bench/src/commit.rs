@@ -74,7 +74,7 @@ impl SystemUnderTest {
     ///
     /// The string lists the goals for that configuration: its throughput and latency, relative to this
     /// system.
-    fn comparison(&self) -> Option<(Self, &'static str)> {
+    fn comparison_target(&self) -> Option<(Self, &'static str)> {
         match *self {
             Self::Redis => Some((Self::SingleNode, "1.50, 1.00")),
             Self::JetStream { streams, .. } => Some((Self::Room { nodes: 3, shards: streams }, "3.00, 0.50")),
@@ -165,7 +165,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     print!("\nFlushed to the disks of a majority:\n\n{}", render_table(&rows, Durability::Quorum));
     println!();
     for peer in &rows {
-        let Some((counterpart, goals)) = peer.subject.comparison() else { continue };
+        let Some((counterpart, goals)) = peer.subject.comparison_target() else { continue };
         if let Some(ours) = rows.iter().find(|row| row.subject == counterpart) {
             println!("{} (goals: {goals})", format_comparison(ours, peer));
         }
@@ -205,7 +205,7 @@ impl RunningSystem {
             SystemUnderTest::SingleNode => Self::SingleNode(SingleNode::start(chat_node)?),
             SystemUnderTest::Room { nodes, shards } => {
                 let room = Room::start(chat_node, *nodes, *shards)?;
-                room.wait_leaders_stable()?;
+                room.wait_for_stable_leaders()?;
                 Self::Room(Box::new(room), *shards)
             }
             SystemUnderTest::Redis => Self::Redis(TestServer::start()),

@@ -99,7 +99,7 @@ struct Row {
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut room = Room::start(&options.chat_node, options.nodes, options.shards)?;
-    let leaders = room.wait_leaders_stable()?;
+    let leaders = room.wait_for_stable_leaders()?;
     let mut rows = FAULTS.map(|fault| Row { fault, runs: Vec::new(), sent: 0, refused: 0 });
     for round in 0..options.rounds {
         // Rotate the order of the faults in each round, to reduce ordering effects.
@@ -146,14 +146,14 @@ fn inject_fault(
     let stop = AtomicBool::new(false);
     let (outcome, times) = std::thread::scope(|scope| {
         let writing = scope.spawn(|| open_loop::run(&writers, interval, |_| !stop.load(Ordering::Relaxed)));
-        let times = fault_and_recover(room, leaders, victim, fault);
+        let times = inject_fault_and_recover(room, leaders, victim, fault);
         stop.store(true, Ordering::Relaxed);
         (writing.join().expect("the writers do not panic"), times)
     });
     drop(writers);
     let Timeline { started, faulted, restarted, recovered } = times?;
     let outcome = outcome.with_context(|| fault.name())?;
-    room.wait_replicas_equal()?;
+    room.wait_for_replicas_to_converge()?;
     let worst = |of: &dyn Fn(&[Instant]) -> Option<Duration>| -> Result<Duration> {
         let pauses: Option<Vec<_>> = outcome.acknowledged_at.iter().map(|times| of(times)).collect();
         pauses.and_then(|pauses| pauses.into_iter().max()).context("a writer had no acknowledgement in time")
@@ -182,7 +182,12 @@ struct Timeline {
 ///
 /// Waits until each shard is led by its original leader again. `leaders` holds the index of that node for
 /// each shard.
-fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: Fault) -> Result<Timeline> {
+fn inject_fault_and_recover(
+    room: &mut Room,
+    leaders: &[usize],
+    victim: usize,
+    fault: Fault,
+) -> Result<Timeline> {
     let started = Instant::now();
     std::thread::sleep(BASELINE_DURATION);
     let faulted = Instant::now();
@@ -191,7 +196,7 @@ fn fault_and_recover(room: &mut Room, leaders: &[usize], victim: usize, fault: F
         Fault::Frozen => room.signal(victim, Signal::STOP)?,
         Fault::Stopped => room.signal(victim, Signal::TERM)?,
     }
-    room.wait_leaders_moved(victim)?;
+    room.wait_for_leadership_to_leave(victim)?;
     std::thread::sleep(MIN_DOWNTIME.saturating_sub(faulted.elapsed()));
     if fault == Fault::Stopped {
         room.wait_for_exit(victim)?;

@@ -22,7 +22,7 @@ use crate::{
     load::{
         median_and_p99,
         open_loop::{self, Client},
-        window,
+        windowed_publisher,
     },
     process::{pss_bytes, raise_open_file_limit},
     table::{format_median_and_range, measure_interleaved},
@@ -207,7 +207,7 @@ impl<'a> Row<'a> {
         let server = Server::start(kind.clone(), transport)?;
         let clients = server.connect_clients(options.readers)?;
         // A short warm-up run drains the JOIN notifications about other clients.
-        window::run(&clients, options.window, Duration::ZERO)?;
+        windowed_publisher::run(&clients, options.window, Duration::ZERO)?;
         Ok(Self { name, server, clients })
     }
 
@@ -223,7 +223,7 @@ impl<'a> Row<'a> {
                 Ok([cpu * 1e6, p50.as_secs_f64() * 1e3, p99.as_secs_f64() * 1e3])
             }
             LoadModel::Closed => {
-                let outcome = window::run(&self.clients, options.window, time)?;
+                let outcome = windowed_publisher::run(&self.clients, options.window, time)?;
                 let deliveries = outcome.deliveries as f64;
                 let cpu = self.cpu_time_until_idle(&before)?.as_secs_f64() / deliveries;
                 Ok([

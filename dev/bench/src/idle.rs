@@ -46,7 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     for (nodes, shards) in STATEFUL_ROOM_SIZES {
         let room = Room::start(program, nodes, shards)?;
-        room.wait_leaders_stable()?;
+        room.wait_for_stable_leaders()?;
         println!("| Raft | {nodes} | {shards} | {} |", measure_usage(&room, time)?);
     }
     for (log, is_split) in [("Raft, three voters", false), ("Raft, split history", true)] {
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         room.tolerated_failures = Some(1);
         room.splits_history = is_split;
         room.bootstrap()?;
-        room.wait_leaders_stable()?;
+        room.wait_for_stable_leaders()?;
         println!("| {log} | {nodes} | {shards} | {} |", measure_usage(&room, time)?);
     }
     measure_failovers(program, options.rounds)
@@ -79,10 +79,10 @@ fn measure_failovers(program: &Path, rounds: usize) -> Result<()> {
     for (name, signal) in [("killed", Signal::KILL), ("frozen", Signal::STOP)] {
         let mut times = Vec::new();
         for _ in 0..rounds {
-            let victim = busiest_leader(&room.wait_leaders_stable()?, room.node_count());
+            let victim = busiest_leader(&room.wait_for_stable_leaders()?, room.node_count());
             let began = Instant::now();
             room.signal(victim, signal)?;
-            room.wait_leaders_moved(victim)?;
+            room.wait_for_leadership_to_leave(victim)?;
             times.push(began.elapsed().as_millis());
             room.kill(victim);
             room.start_node(victim)?;

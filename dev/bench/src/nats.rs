@@ -19,7 +19,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the servers and creates `stream_count` streams, each replicated on all servers.
     pub(crate) fn start(program: &Path, stream_count: usize) -> Result<Self> {
-        let processes = TestServer::start_flushing_from(program, SERVER_COUNT);
+        let processes = TestServer::start_from_binary(program, SERVER_COUNT);
         let servers = processes.addresses();
         for stream in 0..stream_count {
             let create = || JetStreamProtocol::create_stream(servers[0], stream, SERVER_COUNT);

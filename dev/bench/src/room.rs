@@ -463,7 +463,7 @@ impl Room {
     }
 
     /// Waits until the shard leaders stop changing, and returns the index of each shard's leader.
-    pub(crate) fn wait_leaders_stable(&self) -> Result<Vec<usize>> {
+    pub(crate) fn wait_for_stable_leaders(&self) -> Result<Vec<usize>> {
         let mut last_leaders = None;
         let mut changed_at = Instant::now();
         wait_until("the shard leaders are stable", || {
@@ -483,7 +483,7 @@ impl Room {
 
     /// Waits until the node at `index` no longer leads any shard and every shard has a leader. Polls another
     /// node for this information.
-    pub(crate) fn wait_leaders_moved(&self, index: usize) -> Result<()> {
+    pub(crate) fn wait_for_leadership_to_leave(&self, index: usize) -> Result<()> {
         let witness = (index + 1) % self.node_count();
         let name = self.name(index);
         wait_until("every shard has another leader", || {
@@ -496,7 +496,7 @@ impl Room {
 
     /// Waits until all nodes have applied the same entries in every shard. Clients must not write during the
     /// wait.
-    pub(crate) fn wait_replicas_equal(&self) -> Result<()> {
+    pub(crate) fn wait_for_replicas_to_converge(&self) -> Result<()> {
         wait_until("every node has applied the same entries", || {
             let all = self.statuses()?;
             let positions = |status: &NodeStatus| -> Vec<(u16, u64)> {

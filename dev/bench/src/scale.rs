@@ -154,7 +154,7 @@ fn measure_backend(store: Option<StoreKind>, options: &Options) -> Result<String
         thread::scope(|scope| {
             let waits: Vec<_> = rows
                 .iter()
-                .map(|MeasuredRoom { room, .. }| scope.spawn(|| room.wait_leaders_stable()))
+                .map(|MeasuredRoom { room, .. }| scope.spawn(|| room.wait_for_stable_leaders()))
                 .collect();
             waits.into_iter().try_for_each(|wait| wait.join().expect("the wait does not panic").map(drop))
         })?;

@@ -80,7 +80,7 @@ impl StoreKind {
     pub(crate) fn start_with_fsync(self) -> Box<dyn StoreServer> {
         match self {
             // This needs a later NATS version than the fault tests do.
-            Self::JetStream => Box::new(chat_jetstream::test_server::TestServer::start_flushing(1, true)),
+            Self::JetStream => Box::new(chat_jetstream::test_server::TestServer::start_with_fsync(1, true)),
             // Allow enough connections for the largest rooms.
             Self::Postgres => {
                 Box::new(chat_postgres::test_server::TestServer::start_with(&["max_connections=400"]))

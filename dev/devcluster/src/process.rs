@@ -71,7 +71,7 @@ pub(crate) fn run_with_stderr_lines(
             break format!("did not finish within {} s", started.elapsed().as_secs());
         }
     };
-    bail!("`{line}` {failure}: {}", tail(if err.trim().is_empty() { &out } else { &err }))
+    bail!("`{line}` {failure}: {}", last_lines(if err.trim().is_empty() { &out } else { &err }))
 }
 
 pub(crate) fn run(command: &mut Command, timeout: Duration) -> Result<String> {
@@ -118,7 +118,7 @@ fn format_command(command: &Command) -> String {
 }
 
 /// Returns the last 20 lines of a process's output, or a placeholder if the output is empty.
-pub(crate) fn tail(text: &str) -> String {
+pub(crate) fn last_lines(text: &str) -> String {
     let lines: Vec<_> = text.trim().lines().collect();
     let last = &lines[lines.len().saturating_sub(20)..];
     if last.is_empty() { "it printed nothing".to_owned() } else { last.join("\n") }

@@ -137,7 +137,11 @@ fn read_exit_reasons(files: &MachineFiles, daemon: &str) -> Vec<String> {
 fn format_log_tail(files: &MachineFiles, daemon: &str) -> String {
     let log = files.log_file(daemon);
     let text = fs::read(&log).unwrap_or_default();
-    format!("Its log {} ends with:\n{}", log.display(), crate::process::tail(&String::from_utf8_lossy(&text)))
+    format!(
+        "Its log {} ends with:\n{}",
+        log.display(),
+        crate::process::last_lines(&String::from_utf8_lossy(&text))
+    )
 }
 
 #[cfg(test)]

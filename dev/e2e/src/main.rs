@@ -72,7 +72,13 @@ async fn run(arguments: Arguments) -> Result<RunSummary> {
     let mut world = World {
         cluster,
         namespace: Track::SetUp.namespace(),
-        binaries: Binaries { operator, chat_node, store, xtask, last_release: arguments.last_release },
+        binaries: Binaries {
+            operator,
+            chat_node,
+            valkey_server: store,
+            xtask,
+            last_release: arguments.last_release,
+        },
         operator_image: String::new(),
         node_image: String::new(),
         store_image: String::new(),

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use chat_log::shared::opening::{CredentialFiles, Credentials, ParseEndpoint};
+use chat_log::shared::open::{CredentialFiles, Credentials, ParseEndpoint};
 use contract::duration::Span;
 
 // Included by path, because the `chatctl` library does not contain the experiment modules.
@@ -32,7 +32,7 @@ fn fuzz_store_url(input: &[u8], scheme: &str, parse: ParseEndpoint<(String, Opti
     const SECRET: &str = "zq7secret";
     let files = CredentialFiles { url: "url-file".into(), ca: None };
     let parse = |url| parse(&Credentials { url, ca: None }, &files).map_err(|error| error.to_string());
-    let text = contract::text::decode(input).unwrap_or_default();
+    let text = contract::text_encoding::decode(input).unwrap_or_default();
     if let Err(message) = parse(text.clone()) {
         assert!(message.contains("url-file"), "the error does not name the file: {message}");
     }

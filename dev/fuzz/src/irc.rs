@@ -136,7 +136,7 @@ pub(crate) fn fuzz_masks(input: &[u8]) {
     let text = String::from_utf8_lossy(&input[..input.len().min(MAX_BODY_TEXT_BYTES)]);
     let (pattern, prefix) = text.split_once(' ').unwrap_or((&text, ""));
     assert_eq!(mask::glob(pattern, prefix), reference_glob(pattern, prefix));
-    let _ = (mask::matches_user(pattern, [prefix], Some(prefix)), mask::matches_network(pattern, prefix));
+    let _ = (mask::matches_user(pattern, [prefix], Some(prefix)), mask::matches_with_cidr(pattern, prefix));
     if let Ok(complete) = Mask::normalize(pattern) {
         assert!(complete.as_str().len() <= MAX_MASK_BYTES);
         assert_eq!(Mask::normalize(complete.as_str()), Ok(complete));

@@ -33,7 +33,7 @@ pub(crate) fn fuzz_registration(input: &[u8]) {
     chat.register("bob", "");
     chat.send("bob", b"JOIN #a");
     for line in irc::split_lines(input, usize::MAX) {
-        chat.send_framed("alice", line.as_deref());
+        chat.send_line("alice", line.as_deref());
     }
     chat.assert_healthy();
 }
@@ -51,7 +51,7 @@ pub(crate) fn fuzz_conversation(input: &[u8]) {
     for line in irc::split_lines(input, usize::MAX) {
         let text = line.as_deref().and_then(|line| str::from_utf8(line).ok());
         if text.and_then(|text| chat.run_step(text)).is_none() {
-            chat.send_framed("zoe", line.as_deref());
+            chat.send_line("zoe", line.as_deref());
         }
     }
     chat.room.pause_logs(true, false);
@@ -182,13 +182,13 @@ impl FuzzRoom {
     }
 
     fn send(&mut self, name: &str, line: &[u8]) -> Vec<String> {
-        self.send_framed(name, Some(line))
+        self.send_line(name, Some(line))
     }
 
     /// Sends a line as the client `name`, connecting first if necessary, and returns the replies.
     ///
     /// A `line` of `None` simulates a line that exceeds the length limit.
-    fn send_framed(&mut self, name: &str, line: Option<&[u8]>) -> Vec<String> {
+    fn send_line(&mut self, name: &str, line: Option<&[u8]>) -> Vec<String> {
         if !self.clients.contains_key(name) && self.clients.len() < MAX_CLIENTS {
             let id = self.room.connect_as(ClientInfo {
                 host: format!("192.0.2.{}", self.clients.len()),

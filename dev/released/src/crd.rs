@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::{data, schema};
+use crate::{json_values, schema};
 
 /// Asserts that the CRD `current` is backward compatible with all released versions.
 ///
@@ -76,7 +76,7 @@ fn breaking_changes_in_version(released: &Value, current: &Value) -> Vec<String>
 }
 
 fn breaking_changes_in_field(part: &str, released: &Value, current: &Value) -> Vec<String> {
-    let changes = data::changed_values(released, current);
+    let changes = json_values::changed_values(released, current);
     changes
         .into_iter()
         .filter(|(_, what)| what != "null was removed")

@@ -7,7 +7,7 @@
 
 pub mod command;
 pub mod crd;
-pub mod data;
+pub mod json_values;
 pub mod name_lists;
 pub mod parsers;
 pub mod schema;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use crate::data;
+use crate::json_values;
 
 /// JSON Schema keywords that set a lower bound. Raising such a bound is a breaking change.
 ///
@@ -130,7 +130,7 @@ fn allowed_types(schema: &Value) -> Option<BTreeSet<&str>> {
         match (&schema["type"], &schema["enum"]) {
             (Value::String(name), _) => [name.as_str()].into(),
             (Value::Array(names), _) => names.iter().filter_map(Value::as_str).collect(),
-            (_, Value::Array(values)) => values.iter().map(data::type_name).collect(),
+            (_, Value::Array(values)) => values.iter().map(json_values::type_name).collect(),
             _ => return None,
         }
     };
@@ -200,7 +200,7 @@ fn validation_rules(schema: &Value) -> impl Iterator<Item = (String, &str)> {
 fn compare_defaults(at: &FieldPath, released: &Value, current: &Value, findings: &mut Findings) {
     match (released.get("default"), current.get("default")) {
         (Some(before), Some(now)) => {
-            findings.0.extend(data::changed_values(before, now).into_iter().map(|(path, what)| {
+            findings.0.extend(json_values::changed_values(before, now).into_iter().map(|(path, what)| {
                 format!("{}: default {what}", if path.is_empty() { at.clone() } else { at.field(&path) }.0)
             }));
         }

@@ -32,7 +32,7 @@ impl World {
         if !self.node_slots[0].node.as_ref().is_some_and(Node::accepts_clients) {
             return Ok(());
         }
-        let level = self.reference.lowest_level();
+        let level = self.reference.lowest_feature_level();
         // A backup from an earlier feature level is discarded, because larger clock jumps are injected at
         // later levels.
         let Some(backup) = host.backup.take().filter(|backup| backup.level == level) else {

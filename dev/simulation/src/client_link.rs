@@ -110,13 +110,13 @@ impl ClientLink {
         let waiting = worker.output(self.connection);
         let length = random_fragment_length(waiting.len(), env);
         let bytes = waiting[..length].to_vec();
-        worker.consume(self.connection, length);
+        worker.consume_output(self.connection, length);
         if self.is_client_gone { Ok(()) } else { client.receive(&bytes, env, reference) }
     }
 
     /// Returns whether [`Self::close`] should be called. This is the case if the server is closing the
     /// connection, or if the client has disconnected and the server does not know yet.
-    pub(crate) fn can_be_closed(&self) -> bool {
+    pub(crate) fn needs_close(&self) -> bool {
         self.is_closing || (self.is_client_gone && !self.is_disconnect_reported)
     }
 

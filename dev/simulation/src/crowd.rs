@@ -27,7 +27,7 @@ use chat_state::{
     leadership::Leadership,
     settings::Settings,
 };
-use clients::member::{LineOutcome, LoadClient, LoadClientConfig};
+use clients::load_client::{LineOutcome, LoadClient, LoadClientConfig};
 
 use crate::{node::session_config, rng::Rng};
 
@@ -136,7 +136,7 @@ struct Room {
 /// The killed node's clients must reconnect within seconds, and the other clients must be unaffected. The
 /// test is then repeated with the surviving nodes stalled at first, which makes clients time out and retry
 /// many times.
-pub fn check() -> Result<(), String> {
+pub fn check_node_loss_recovery() -> Result<(), String> {
     let lost = simulate_node_loss(0, cost::HANDSHAKE);
     let are_others_unaffected = lost.collateral_disconnects == 0 && lost.max_ack_latency_ms < 300;
     if !are_others_unaffected
@@ -489,7 +489,7 @@ impl Node {
         requests.append(&mut self.worker.take_requests());
         let after = self.worker.counters();
         cost += cost::REPLAY * replays as u64
-            + cost::EVENT_READ * (after.events_read - before.events_read)
+            + cost::EVENT_READ * (after.resume_events_read - before.resume_events_read)
             + cost::DELIVERY * (after.deliveries - before.deliveries);
         let mut result = IterationResult { requests, output: Vec::new(), closed: Vec::new(), cost };
         self.take_output(&mut result);
@@ -521,7 +521,7 @@ impl Node {
         for id in self.worker.take_dirty() {
             let Some(number) = by_id.get(&id) else { continue };
             let bytes = self.worker.output(id).to_vec();
-            self.worker.consume(id, bytes.len());
+            self.worker.consume_output(id, bytes.len());
             result.output.push(LinkOutput { client: self.links[number].client, link: *number, bytes });
         }
         for (id, _) in closing {

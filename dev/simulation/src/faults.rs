@@ -80,19 +80,19 @@ impl World {
         let has_spare_worker = matches!(self.backend, LogBackend::Disk(_)) && self.plan.workers > 1;
         vec![
             (rates.crash, Fault::Crash),
-            (rates.power, Fault::Power),
+            (rates.power_failure, Fault::Power),
             (rates.sync_error, Fault::SyncError),
             (rates.full_disk, Fault::FullDisk),
-            (rates.cut, Fault::Cut),
+            (rates.drop_client_connection, Fault::Cut),
             (rates.clock, Fault::Clock),
             (rates.stall, Fault::Stall),
             (if has_spare_worker { 2 * rates.stall } else { rates.stall / 2 }, Fault::AbandonWorker),
-            (rates.block, Fault::Block),
+            (rates.block_shard, Fault::Block),
             (rates.pause, Fault::Pause),
             (rates.drain, Fault::Drain),
             (rates.partition_from_store, Fault::PartitionFromStore),
             (rates.reset_connection, Fault::ResetConnection),
-            (rates.restart, Fault::Restart),
+            (rates.restart_store, Fault::Restart),
             (rates.full_store, Fault::FullStore),
             (rates.slow_store, Fault::SlowStore),
             (rates.partition, Fault::Partition),
@@ -102,18 +102,18 @@ impl World {
             (rates.lose_disk, Fault::LoseDisk),
             (rates.change_tolerance, Fault::ChangeTolerance),
             (if replicated { rates.corrupt_disk } else { 0 }, Fault::CorruptDisk),
-            (rates.backup, Fault::Backup),
+            (rates.backup_or_restore, Fault::Backup),
             (rates.stuck_reader, Fault::StuckReader),
-            (rates.erase, Fault::Erase),
-            (rates.erase / 2, Fault::LimitHistory),
-            (rates.toggle_split, Fault::ToggleSplit),
+            (rates.erase_messages, Fault::Erase),
+            (rates.erase_messages / 2, Fault::LimitHistory),
+            (rates.toggle_split_history, Fault::ToggleSplit),
         ]
     }
 
     pub(crate) fn inject_fault(&mut self, fault: Fault) -> Result<(), Violation> {
         self.env.trace_event(format_args!("{fault:?}"));
         let slot = self.env.rng.index(self.node_slots.len());
-        let room_rejects_jumps = self.reference.lowest_level() >= FeatureLevel(4);
+        let room_rejects_jumps = self.reference.lowest_feature_level() >= FeatureLevel(4);
         match (fault, &mut self.backend) {
             (Fault::Crash, _) => {
                 let loss = random_crash_loss(&mut self.env.rng);
@@ -195,7 +195,7 @@ impl World {
             (Fault::RemoveMember, LogBackend::Raft(cluster)) => cluster.remove_member(slot),
             (Fault::ChangeTolerance, LogBackend::Raft(cluster)) => {
                 // The new tolerance may be one higher than the number of nodes can support.
-                let bound = usize::from(self.plan.tolerate) + 2;
+                let bound = usize::from(self.plan.tolerated_failures) + 2;
                 cluster.change_tolerance(u16::try_from(self.env.rng.index(bound)).unwrap_or(0));
                 self.counts.tolerance_changes += 1;
                 // Restart the node so that it reads the new configuration.
@@ -263,12 +263,12 @@ impl World {
                     })
                     .collect();
                 let (sim_worker, shard) = if waiting.is_empty() {
-                    let shard = self.env.rng.below(u64::from(self.plan.shards) + 1);
+                    let shard = self.env.rng.below(u64::from(self.plan.channel_shards) + 1);
                     (self.env.rng.index(node.sim_workers.len()), ShardId(u16::try_from(shard).unwrap_or(0)))
                 } else {
                     *self.env.rng.pick(&waiting)
                 };
-                let until = now + self.env.rng.below(200 * self.plan.step_ms);
+                let until = now + self.env.rng.below(200 * self.plan.max_step_ms);
                 node.sim_workers[sim_worker].block_shard(shard, until);
             }
             Fault::Stall => {
@@ -300,7 +300,7 @@ impl World {
         if self.env.rng.one_in(3) {
             node.sim_workers[worker].stalled_until_ms = until_ms;
         } else {
-            for shard in 1..=self.plan.shards {
+            for shard in 1..=self.plan.channel_shards {
                 node.sim_workers[worker].block_shard(ShardId(shard), until_ms);
             }
         }

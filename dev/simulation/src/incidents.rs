@@ -99,7 +99,7 @@ impl World {
 
     fn lose_disks(&mut self) -> Result<(), Violation> {
         let mut lost = self.env.rng.shuffled((0..self.plan.nodes).collect());
-        let others = lost.split_off(usize::from(self.plan.tolerate));
+        let others = lost.split_off(usize::from(self.plan.tolerated_failures));
         for slot in lost {
             self.cluster().lose_disk(slot);
             self.counts.disks_lost += 1;

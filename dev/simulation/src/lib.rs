@@ -54,11 +54,11 @@ mod faults;
 mod faulty_disk;
 mod history;
 mod incidents;
+#[cfg(feature = "mutations")]
+pub mod injected_bugs;
 mod lifecycle;
 mod local_log;
 mod log_handle;
-#[cfg(feature = "mutations")]
-pub mod mutations;
 mod node;
 mod panics;
 mod plan;

@@ -25,7 +25,8 @@ impl World {
                     check_corruption_handling(&self.plan, &mut self.env, &host.faulty_disk, &self.reference)?;
                 self.counts.corruption_refused += u64::from(refused);
             }
-            if self.activity == Activity::ClientsAndFaults && self.env.rng.below(20) < self.plan.faults.power
+            if self.activity == Activity::ClientsAndFaults
+                && self.env.rng.below(20) < self.plan.faults.power_failure
             {
                 // The power may fail again while the node starts.
                 let operations = self.env.rng.below(30);

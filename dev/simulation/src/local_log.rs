@@ -188,7 +188,7 @@ impl LocalNodeLog {
         reference: &mut ReferenceReplica,
         sim_workers: &mut [SimWorker],
     ) -> Result<(), ExitCause> {
-        let wanted = usize::try_from(env.rng.between(1, plan.batch)).unwrap_or(1);
+        let wanted = usize::try_from(env.rng.between(1, plan.max_batch_requests)).unwrap_or(1);
         let requests: Vec<PendingRequest> = self.queue.drain(..wanted.min(self.queue.len())).collect();
         host.in_flight.clone_from(&requests);
         let count = requests.len();
@@ -219,7 +219,7 @@ impl LocalHost {
     /// Discards the in-flight requests and the backup once the node has opened its log.
     ///
     /// The requests are no longer needed, because recovery has either restored or lost each of them.
-    pub(crate) fn mark_started(&mut self) {
+    pub(crate) fn on_log_opened(&mut self) {
         self.in_flight.clear();
         self.backup = None;
     }
@@ -247,7 +247,7 @@ pub(crate) fn local_options(plan: &Plan) -> LocalOptions {
     let identity = Identity {
         member: MemberId(0x5eed),
         room: "simulated".to_owned(),
-        shards: plan.shards,
+        shards: plan.channel_shards,
         lineage: LINEAGE,
         cluster: None,
         successor: None,

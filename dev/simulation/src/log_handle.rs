@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use chat_log::{
     log::{Leadership, Log, Request},
-    shared::log_thread::SharedOptions,
+    shared::log_thread::SharedLogOptions,
     snapshot::{Snapshot, SnapshotError},
     subscriber::SubscriberId,
 };
@@ -30,9 +30,9 @@ pub(crate) struct LogHandle {
 
 /// Returns the log options for a simulation run. The size limits come from `plan`, and most other options
 /// from `defaults`.
-pub(crate) fn log_options(plan: &Plan, defaults: &SharedOptions) -> SharedOptions {
-    SharedOptions {
-        max_append_bytes: plan.append_bytes,
+pub(crate) fn log_options(plan: &Plan, defaults: &SharedLogOptions) -> SharedLogOptions {
+    SharedLogOptions {
+        max_append_bytes: plan.max_append_bytes,
         subscriber_buffer_bytes: plan.subscriber_buffer_bytes,
         snapshot_threshold_bytes: plan.snapshot_bytes,
         // Simulated rooms have little traffic.
@@ -70,7 +70,9 @@ impl LogHandle {
     ) {
         for (shard, requests) in waiting {
             // The log only rejects requests when the process is exiting.
-            let _ = self.log.append_with_hint(from, shard, requests, &|requests| worker.hint_for(requests));
+            let _ = self
+                .log
+                .append_with_hint(from, shard, requests, &|requests| worker.wakeup_hint_for(requests));
         }
     }
 

@@ -46,7 +46,7 @@ fn main() -> ExitCode {
 
 #[cfg(feature = "mutations")]
 fn run_mutations(words: &str) -> ExitCode {
-    use chat_simulation::mutations::{ALL, MAX_SEEDS};
+    use chat_simulation::injected_bugs::{ALL, MAX_SEEDS};
 
     std::panic::set_hook(Box::new(|_| {}));
     println!("| mutation | rooms of | first seed | caught by |\n|---|---|---|---|");

@@ -22,7 +22,7 @@ use crate::{
     log_handle::LogHandle,
     plan::Plan,
     reference_replica::ReferenceReplica,
-    shared::{SharedWork, Store, StoreNodeLog},
+    shared::{Store, StoreIoStep, StoreNodeLog},
     sim_worker::{InboxItem, SimWorker},
     versions::BinaryVersion,
     violation::{Checker, Violation},
@@ -116,13 +116,13 @@ pub(crate) struct Node {
     ///
     /// If the log is on the local disk, the node accepts clients only after every worker has applied these
     /// entries.
-    log_ends_at_start: BTreeMap<ShardId, Index>,
+    last_indexes_at_start: BTreeMap<ShardId, Index>,
     /// Whether the node has caught up with the log and is ready to accept clients.
     is_ready: bool,
     pub(crate) draining: bool,
     /// Whether the node has read log entries that the store later lost. Such a node is expected to detect the
     /// loss and exit.
-    pub(crate) has_lost_entries: bool,
+    pub(crate) has_read_lost_entries: bool,
     next_background_jobs_ms: u64,
 }
 
@@ -130,7 +130,7 @@ pub(crate) struct Node {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
     Local(LocalWork),
-    Shared(SharedWork),
+    Shared(StoreIoStep),
     /// Moves the next message from the log, such as a batch of committed entries, into the worker's inbox.
     ReceiveDelivery {
         worker: usize,
@@ -166,7 +166,7 @@ impl Node {
             LogBackend::Disk(host) => {
                 let OpenedLog { log, member, recovery_point, entries } =
                     LocalNodeLog::open(plan, env, host, reference)?;
-                host.mark_started();
+                host.on_log_opened();
                 (NodeLog::Local(Box::new(log)), member, recovery_point, entries)
             }
             LogBackend::Store(store) => {
@@ -200,8 +200,8 @@ impl Node {
         // Wait until every shard has settings, because a shard's first settings do not count as lowering a
         // limit.
         let has_settings = reference.channels.iter().all(|shard| shard.settings().revision > 0);
-        let has_grace_periods = has_settings && reference.lowest_level() >= deletions::SINCE;
-        if plan.has_bad_merges && has_grace_periods && nonce.is_multiple_of(3) {
+        let has_grace_periods = has_settings && reference.lowest_feature_level() >= deletions::SINCE;
+        if plan.has_misconfigured_retention && has_grace_periods && nonce.is_multiple_of(3) {
             settings.history_max_messages = 1;
             settings.history_max_age_ms = 1_000;
         }
@@ -211,7 +211,7 @@ impl Node {
         if plan.resume_window_ms <= 2_000 && nonce.is_multiple_of(2) {
             background_jobs = background_jobs.with_replay_budget(ReplayBudget(60));
         }
-        if plan.has_short_history {
+        if plan.deletes_history {
             background_jobs
                 .set_deletion_rules(DeletionRules { grace_period_ms: 0, ..DeletionRules::default() });
         }
@@ -226,10 +226,13 @@ impl Node {
             log,
             background_jobs,
             incarnation: None,
-            log_ends_at_start: reference.shards().map(|shard| (shard, reference.last_index(shard))).collect(),
+            last_indexes_at_start: reference
+                .shards()
+                .map(|shard| (shard, reference.last_index(shard)))
+                .collect(),
             is_ready: false,
             draining: false,
-            has_lost_entries: false,
+            has_read_lost_entries: false,
             next_background_jobs_ms: env.now_ms(),
         };
         node.run_background_jobs(env.now());
@@ -256,14 +259,14 @@ impl Node {
     }
 
     pub(crate) fn may_drain(&self) -> bool {
-        !self.draining && !self.has_lost_entries
+        !self.draining && !self.has_read_lost_entries
     }
 
     /// Returns whether the node is ready, and neither its workers nor its log have pending work.
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
-            (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_quiet(store),
+            (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_idle(store),
             (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
                 raft_log.handle.is_idle() && cluster.has_applied_all(self.slot, reference)
             }
@@ -282,9 +285,9 @@ impl Node {
     /// `reference` must already have been rewound to the state after the loss.
     pub(crate) fn handle_log_loss(&mut self, reference: &ReferenceReplica) -> bool {
         if let NodeLog::Store(store_log) = &self.log {
-            self.has_lost_entries |= store_log.has_read_beyond(reference);
+            self.has_read_lost_entries |= store_log.has_read_beyond(reference);
         }
-        self.has_lost_entries
+        self.has_read_lost_entries
     }
 
     /// Stops accepting new clients and starts disconnecting the connected clients.
@@ -423,7 +426,7 @@ impl Node {
                 if let NodeLog::Raft(raft_log) = &mut self.log {
                     raft_log.handle.poll_snapshot_results(env)?;
                 }
-                if let Some(handle) = self.log.handle().filter(|_| plan.has_hints) {
+                if let Some(handle) = self.log.handle().filter(|_| plan.uses_hints) {
                     handle.set_feature_level(self.sim_workers[0].worker.directory().level());
                 }
                 self.log.history().compact(&mut env.rng);
@@ -457,7 +460,7 @@ impl Node {
                 ));
                 sim_worker.worker.on_committed(shard, &entry, now);
                 self.version.check_supports(&sim_worker.worker)?;
-                if !self.has_lost_entries {
+                if !self.has_read_lost_entries {
                     reference.check_replica_matches(
                         sim_worker.worker.directory(),
                         sim_worker.worker.channels(),
@@ -534,7 +537,7 @@ impl Node {
         };
         self.sim_workers[0].enqueue(requests);
         let caught_up = self.sim_workers.iter().all(|sim_worker| match &self.log {
-            NodeLog::Local(_) => sim_worker.is_caught_up(&self.log_ends_at_start),
+            NodeLog::Local(_) => sim_worker.is_caught_up(&self.last_indexes_at_start),
             NodeLog::Store(_) | NodeLog::Raft(_) => sim_worker.worker.incarnation().is_some(),
         });
         self.is_ready |= caught_up && self.background_jobs.is_initialized(&self.sim_workers[0].worker);
@@ -579,7 +582,7 @@ fn room_settings(plan: &Plan) -> Settings {
 }
 
 fn worker_config(plan: &Plan, worker: u16) -> SessionConfig {
-    SessionConfig { limits: plan.limits, ..session_config(plan.shards, worker) }
+    SessionConfig { limits: plan.limits, ..session_config(plan.channel_shards, worker) }
 }
 
 pub(crate) fn session_config(shards: u16, worker: u16) -> SessionConfig {

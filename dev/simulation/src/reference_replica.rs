@@ -223,7 +223,7 @@ impl ReferenceReplica {
             ShardId(n) => {
                 let channels = &mut self.channels[usize::from(n) - 1];
                 channels.end();
-                self.history.finish_entry(channels);
+                self.history.on_entry_applied(channels);
             }
         }
         self.check_feature_levels()?;

@@ -52,7 +52,7 @@ const CONVERSATION: [Exchange; 8] = [
 
 impl World {
     pub(crate) fn check_second_session(&mut self) -> Result<(), Violation> {
-        let has_hints = self.plan.has_hints && self.reference.lowest_level() >= Hint::SINCE;
+        let has_hints = self.plan.uses_hints && self.reference.lowest_feature_level() >= Hint::SINCE;
         let has_intact_store = matches!(&self.backend, LogBackend::Store(store) if !store.has_lost_entries());
         if !has_intact_store || !has_hints || self.plan.nodes < 2 {
             return Ok(());
@@ -88,7 +88,7 @@ impl World {
         }
         let worker = &mut node.sim_workers[link.worker].worker;
         let output = String::from_utf8_lossy(worker.output(link.connection)).into_owned();
-        worker.consume(link.connection, output.len());
+        worker.consume_output(link.connection, output.len());
         if output.contains("PING ") {
             link.send(b"PONG twin\r\n");
         }

@@ -13,5 +13,5 @@ mod store_log;
 
 pub(crate) use self::{
     store::{Store, StoreWork},
-    store_log::{SharedWork, StoreNodeLog},
+    store_log::{StoreIoStep, StoreNodeLog},
 };

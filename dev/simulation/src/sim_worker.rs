@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use chat_history::{HistoryError, SegmentStore, check_catalog_reaches};
+use chat_history::{HistoryError, SegmentStore, check_catalog_covers};
 use chat_log::{
     log::{Delivery, RejectReason, Request},
     subscriber::Subscriber,
@@ -96,7 +96,7 @@ impl SimWorker {
         self.collect_requests();
         for (at, shard) in self.segments.shards().enumerate() {
             let catalog = self.segments.catalog(shard);
-            check_catalog_reaches(&catalog, shard, self.worker.channels()[at].stored_through())?;
+            check_catalog_covers(&catalog, shard, self.worker.channels()[at].stored_through())?;
             self.worker.on_history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())
@@ -140,7 +140,7 @@ impl SimWorker {
             && self.outgoing.is_empty()
             && self.history_jobs.is_empty()
             && self.read_only.is_empty()
-            && self.worker.buffered_entries() == 0
+            && self.worker.buffered_entry_count() == 0
             && !self.has_delivery()
     }
 

@@ -52,7 +52,7 @@ impl BinaryVersion {
 
 impl ReferenceReplica {
     /// Returns the lowest feature level (log format version) among all shards.
-    pub(crate) fn lowest_level(&self) -> FeatureLevel {
+    pub(crate) fn lowest_feature_level(&self) -> FeatureLevel {
         let levels = self.channels.iter().map(ChannelShard::level);
         levels.fold(self.directory.level(), FeatureLevel::min)
     }

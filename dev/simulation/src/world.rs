@@ -93,21 +93,21 @@ impl World {
     pub(crate) fn new(seed: u64, room: RoomKind, print: bool) -> Self {
         let mut env = Env::new(seed, print);
         // Only half of the runs use hints, because not every kind of store supports them.
-        let plan = Plan { has_hints: seed / 16 % 2 == 1, ..Plan::generate(room, &mut env.rng) };
+        let plan = Plan { uses_hints: seed / 16 % 2 == 1, ..Plan::generate(room, &mut env.rng) };
         env.trace_event(format_args!("{plan:?}"));
         let clients = (0..plan.clients)
             .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
             .collect();
         let (backend, lineage) = match room {
             RoomKind::SingleNode => (LogBackend::Disk(Box::default()), LINEAGE),
-            RoomKind::Replicated | RoomKind::Split => {
+            RoomKind::Replicated | RoomKind::SplitHistory => {
                 (LogBackend::Raft(Box::new(Cluster::new(&plan, &mut env.rng))), Lineage::default())
             }
-            RoomKind::Shared => {
-                (LogBackend::Store(Box::new(Store::new(plan.shards, false))), Lineage::default())
+            RoomKind::SharedStore => {
+                (LogBackend::Store(Box::new(Store::new(plan.channel_shards, false))), Lineage::default())
             }
-            RoomKind::Lossy => {
-                (LogBackend::Store(Box::new(Store::new(plan.shards, true))), Lineage::default())
+            RoomKind::LossyStore => {
+                (LogBackend::Store(Box::new(Store::new(plan.channel_shards, true))), Lineage::default())
             }
         };
         let node_slot = |slot: usize| NodeSlot {
@@ -118,13 +118,13 @@ impl World {
             },
             node: None,
             // Some nodes start later.
-            boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.step_ms / 4) } else { 0 },
+            boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.max_step_ms / 4) } else { 0 },
             paused_until_ms: 0,
             drain_deadline_ms: 0,
         };
         let node_slots = (0..plan.nodes).map(node_slot).collect();
         Self {
-            reference: ReferenceReplica::new(plan.shards, lineage, plan.has_short_history),
+            reference: ReferenceReplica::new(plan.channel_shards, lineage, plan.deletes_history),
             plan,
             env,
             backend,
@@ -145,7 +145,7 @@ impl World {
             self.run_incident(incident)?;
         }
         for step in 0..self.plan.steps {
-            if self.plan.quiet_at == Some(step) {
+            if self.plan.client_pause_step == Some(step) {
                 self.run_quiet_period()?;
             }
             self.activity = Activity::ClientsAndFaults;
@@ -237,8 +237,8 @@ impl World {
         // Every operation takes a certain number of steps, regardless of their duration. While the room
         // settles, steps must be short enough that operations finish within its timeouts.
         let max_ms = match self.activity {
-            Activity::ClientsAndFaults => self.plan.step_ms,
-            Activity::RetriesOnly | Activity::Clients => self.plan.step_ms.min(MAX_FAULT_FREE_STEP_MS),
+            Activity::ClientsAndFaults => self.plan.max_step_ms,
+            Activity::RetriesOnly | Activity::Clients => self.plan.max_step_ms.min(MAX_FAULT_FREE_STEP_MS),
         };
         let time = self.env.rng.below(max_ms + 1);
         self.env.advance(time);
@@ -298,7 +298,7 @@ impl World {
             }
             if is_worker_running && can_take_output && link.can_be_written(node) {
                 possible.push((20, Action::DeliverToClient(*id)));
-            } else if is_worker_running && link.can_be_closed() {
+            } else if is_worker_running && link.needs_close() {
                 possible.push((4, Action::Close(*id)));
             }
         }
@@ -529,7 +529,8 @@ impl World {
             return Ok(());
         };
         let NodeLog::Local(log) = &mut node.log else { return Ok(()) };
-        let shard = ShardId(u16::try_from(self.env.rng.below(u64::from(self.plan.shards) + 1)).unwrap_or(0));
+        let shard =
+            ShardId(u16::try_from(self.env.rng.below(u64::from(self.plan.channel_shards) + 1)).unwrap_or(0));
         let sim_worker = self.env.rng.index(node.sim_workers.len());
         match log.snapshot_writer.save(&node.sim_workers[sim_worker].worker, shard) {
             Ok(saved) => {

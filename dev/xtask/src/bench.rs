@@ -42,7 +42,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     requirements::install_for_tests(false)?;
     // `bench` looks for `chat-node` in its own directory.
     build::Binaries::build_release()?;
-    let bench = Cmd::new(build::bench()?).args(&arguments.args);
+    let bench = Cmd::new(build::build_bench()?).args(&arguments.args);
     print_heading("the benchmark");
     bench.run_and_save_output(&arguments.results_file_name())
 }

@@ -28,7 +28,7 @@ pub(crate) fn debug_binaries(names: &[&str]) -> Result<()> {
 
 /// Builds all binaries and tests of the workspace with the `dev` profile. Reuses the dependencies compiled by
 /// [`debug_binaries`].
-pub(crate) fn debug_with_tests() -> Result<()> {
+pub(crate) fn build_with_tests() -> Result<()> {
     Cmd::cargo().args(["build", "--workspace", "--bins", "--tests"]).run()
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn debug_binary_path(name: &str) -> PathBuf {
 }
 
 /// Builds the `devcluster` binary and returns its path.
-pub(crate) fn devcluster() -> Result<PathBuf> {
+pub(crate) fn build_devcluster() -> Result<PathBuf> {
     print_heading("building `devcluster`");
     debug_binaries(&["devcluster"])?;
     Ok(debug_binary_path("devcluster"))
@@ -62,7 +62,7 @@ impl Binaries {
     /// Builds the statically linked release binaries and returns their paths.
     pub(crate) fn build_release() -> Result<Self> {
         print_heading("operator and chat node, static, for release");
-        static_release(&SHIPPED_PACKAGES, Cmd::cargo().args(["build", "--target", TARGET]))?;
+        build_static_release(&SHIPPED_PACKAGES, Cmd::cargo().args(["build", "--target", TARGET]))?;
         let release = target_dir().join(TARGET).join("release");
         Ok(Self { operator: release.join("operator"), chat_node: release.join("chat-node") })
     }
@@ -71,7 +71,7 @@ impl Binaries {
 /// Builds the older operator that the rollback tests use, from the commit [`ROLLBACK_RELEASE`].
 ///
 /// Returns the directory into which that commit was extracted.
-pub(crate) fn rollback_release() -> Result<PathBuf> {
+pub(crate) fn build_rollback_release() -> Result<PathBuf> {
     let sources = target_dir().join("last-release");
     let archive = sources.with_extension("tar");
     fs::create_dir_all(&sources)?;
@@ -92,17 +92,17 @@ pub(crate) fn rollback_release() -> Result<PathBuf> {
 }
 
 /// Builds the load generator as a statically linked release binary and returns its path.
-pub(crate) fn bench() -> Result<PathBuf> {
+pub(crate) fn build_bench() -> Result<PathBuf> {
     print_heading("the load generator");
-    static_release(&["bench"], Cmd::cargo().args(["build", "--target", TARGET]))?;
+    build_static_release(&["bench"], Cmd::cargo().args(["build", "--target", TARGET]))?;
     Ok(target_dir().join(TARGET).join("release/bench"))
 }
 
 /// Builds statically linked release binaries of `packages`, which can run in an otherwise empty image.
 ///
 /// `cargo_build` is the `cargo build` command to which the arguments are added.
-pub(crate) fn static_release(packages: &[&str], build: Cmd) -> Result<()> {
-    build
+pub(crate) fn build_static_release(packages: &[&str], cargo_build: Cmd) -> Result<()> {
+    cargo_build
         .args(["--release"])
         .args(packages.iter().flat_map(|package| ["--package", package, "--bin", package]))
         .env("RUSTFLAGS", "-C target-feature=+crt-static")
@@ -122,8 +122,8 @@ pub(crate) struct Images {
 /// Builds the container images and loads them into the development cluster.
 ///
 /// The Valkey image is built from the Valkey or Redis binary that is installed on this host.
-pub(crate) fn devcluster_images(devcluster: &PathBuf, binaries: &Binaries) -> Result<Images> {
-    let server = requirements::valkey_server()?;
+pub(crate) fn build_devcluster_images(devcluster: &PathBuf, binaries: &Binaries) -> Result<Images> {
+    let server = requirements::ensure_valkey_server()?;
     print_heading("images");
     let image = |name: &str, binary: &PathBuf, extra_args: &[&str]| -> Result<String> {
         let args = ["image", "--with-libraries", "--name", name, "--binary"].map(OsString::from);

@@ -8,7 +8,7 @@
 //! | [`sources`] | lints and other checks that need no product binary |
 //! | [`site`] | building the documentation site and checking its links |
 //! | [`rust_tests`] | the Rust tests of each tier |
-//! | [`products`] | checks that run the built binaries |
+//! | [`integration`] | checks that run the built binaries |
 //! | [`as_root`] | tests that need root |
 //! | [`packages`] | system packages, and the tests that need them |
 //! | [`tools`] | external tools that the tests run, and their installation |
@@ -16,8 +16,8 @@
 mod as_root;
 mod changes;
 mod full;
+mod integration;
 mod packages;
-mod products;
 mod rust_tests;
 mod site;
 mod sources;
@@ -72,7 +72,7 @@ impl Options {
             Ok(Tier::Changed(Changes::since(base.as_deref(), ".".as_ref())?))
         } else if let Some([name, tests @ ..]) = self.only.as_deref() {
             let check = Check::from_str(name, true).map_err(|_| {
-                anyhow!("there is no check `{name}`. Choose one of: {}", list_checks(|_| true))
+                anyhow!("there is no check `{name}`. Choose one of: {}", format_check_names(|_| true))
             })?;
             ensure!(
                 tests.is_empty() || check.has_named_tests(),
@@ -91,13 +91,13 @@ impl Options {
 fn only_option_help() -> String {
     format!(
         "Run a single check: {}. These checks also accept test names: {}",
-        list_checks(|_| true),
-        list_checks(Check::has_named_tests)
+        format_check_names(|_| true),
+        format_check_names(Check::has_named_tests)
     )
 }
 
 /// Returns the comma-separated names of the checks that match `predicate`.
-fn list_checks(predicate: fn(Check) -> bool) -> String {
+fn format_check_names(predicate: fn(Check) -> bool) -> String {
     let checks = Check::value_variants().iter().filter(|check| predicate(**check));
     checks.map(cli_name).collect::<Vec<_>>().join(", ")
 }

@@ -49,7 +49,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     // Compile nats-server first. Otherwise the fault injector would compile it as root.
     let needs_nats = arguments.args.iter().any(|word| word.ends_with("jetstream"));
     let tools = if needs_nats {
-        build::devcluster().and_then(|_| Tools::default().with_nats_server(&Runner::default()))?
+        build::build_devcluster().and_then(|_| Tools::default().with_nats_server(&Runner::default()))?
     } else {
         Tools::default()
     };

@@ -115,7 +115,7 @@ pub(crate) fn build(platforms: &[Platform], tag: &TagStrategy) -> Result<Vec<Ima
     build::debug_binaries(&["images"])?;
     for platform in platforms {
         print_heading(&format!("operator and chat node for {}", platform.target()));
-        build::static_release(&build::SHIPPED_PACKAGES, platform.cargo_build()?)?;
+        build::build_static_release(&build::SHIPPED_PACKAGES, platform.cargo_build()?)?;
     }
     let mut archives = Vec::new();
     for (package, with) in IMAGES {

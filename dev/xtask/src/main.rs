@@ -4,7 +4,7 @@
 //! larger tools on demand.
 //!
 //! - Commands: `up.rs`, `check.rs`, `images.rs`, `bench.rs`, `faults.rs`, `fuzz.rs`, `new_machine.rs`.
-//! - Building and deploying to a cluster: `build.rs`, `load.rs`, `push.rs`, `install.rs`.
+//! - Building and deploying to a cluster: `build.rs`, `image_import.rs`, `push.rs`, `install.rs`.
 //! - Running subprocesses: `cmd.rs`, `runner.rs`, `watchdog.rs`, `privileges.rs`, `requirements.rs`.
 
 mod bench;
@@ -13,9 +13,9 @@ mod check;
 mod cmd;
 mod faults;
 mod fuzz;
+mod image_import;
 mod images;
 mod install;
-mod load;
 mod new_machine;
 mod privileges;
 mod push;

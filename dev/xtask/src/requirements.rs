@@ -116,7 +116,7 @@ pub(crate) fn install_missing(needed: &[Requirement]) -> Result<()> {
 
 /// Installs a Valkey or Redis server if necessary, and returns the path of its binary. The development
 /// cluster's Valkey image is built from this binary.
-pub(crate) fn valkey_server() -> Result<PathBuf> {
+pub(crate) fn ensure_valkey_server() -> Result<PathBuf> {
     install_missing(&[Requirement::new(VALKEY_SERVER_NAMES, "redis-tools")])?;
     VALKEY_SERVER_NAMES
         .iter()

@@ -7,9 +7,9 @@ use host::root;
 use crate::{
     build::{self, Binaries, Images},
     cmd::{Cmd, print_heading},
+    image_import::KubernetesNodes,
     images::{self, TagStrategy},
     install::{self, TargetCluster},
-    load::KubernetesNodes,
     push,
     runner::{LONG_TIMEOUT, run_concurrently, with_command_timeout},
 };
@@ -77,7 +77,7 @@ fn start_devcluster(nodes: u8, release: bool) -> Result<(TargetCluster, Images)>
         || Cmd::new(&devcluster).args(["up", "--nodes", &nodes.to_string()]).run(),
         || build::debug_binaries(&["chatctl", "kubectl-chatroom"]),
     )?;
-    let images = build::devcluster_images(&devcluster, &programs)?;
+    let images = build::build_devcluster_images(&devcluster, &programs)?;
     let environment = build::devcluster_environment(&devcluster)?;
     Ok((TargetCluster { environment, context: None }, images))
 }
@@ -175,6 +175,6 @@ fn url_host(address: &str) -> String {
 }
 
 pub(crate) fn down() -> Result<()> {
-    let devcluster = build::devcluster()?;
+    let devcluster = build::build_devcluster()?;
     Cmd::new(&devcluster).args(["down"]).run().context("cannot remove the cluster completely")
 }

@@ -66,7 +66,7 @@ enum Experiment {
 }
 
 /// Exit code for an experiment that completed, but whose results violate one of its thresholds.
-const EXIT_THRESHOLDS_CROSSED: u8 = 3;
+const EXIT_THRESHOLD_VIOLATED: u8 = 3;
 
 fn main() -> ExitCode {
     if env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(plugin::BINARY_NAME)) {
@@ -81,7 +81,7 @@ fn main() -> ExitCode {
         Err(error) => {
             eprintln!("error: {error:#}");
             if error.is::<experiment::ThresholdsViolated>() {
-                EXIT_THRESHOLDS_CROSSED.into()
+                EXIT_THRESHOLD_VIOLATED.into()
             } else {
                 ExitCode::FAILURE
             }

@@ -33,7 +33,7 @@ pub struct Recording {
     /// Time series of room-wide totals. It has a finer resolution than `samples`, but no per-node data.
     pub rows: Vec<Totals>,
     /// Duration of each scale-up, in seconds, from the request until the new nodes were serving.
-    pub start_times: Vec<f64>,
+    pub scale_up_seconds: Vec<f64>,
 }
 
 #[derive(Clone, Debug)]
@@ -78,7 +78,7 @@ impl Recorder {
             summary: self.metrics.summary(&self.config, reconnects),
             samples: self.samples.into_iter().map(sample).collect(),
             rows: self.rows,
-            start_times: self.starts.measured,
+            scale_up_seconds: self.starts.measured,
         }
     }
 }

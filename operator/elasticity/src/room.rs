@@ -10,10 +10,10 @@ use crate::{sample::Node, saturating_u32};
 
 const ATTEMPTS_PER_SECOND: usize = 5;
 /// Number of seconds for which a simulated node reports itself as overloaded after it has rejected a client.
-const OVERRUN_REPORT_SECS: u64 = 3;
+const OVERLOAD_REPORT_SECS: u64 = 3;
 /// Each node reserves `ceil(capacity / RECONNECT_RESERVE_DIVISOR)` connection slots beyond its capacity for
 /// clients that are reconnecting.
-const RESUME_RESERVE_DIVISOR: u32 = 10;
+const RECONNECT_RESERVE_DIVISOR: u32 = 10;
 /// A node counts as nearly full if at most `capacity / NEARLY_FULL_MARGIN_DIVISOR` of its connection slots
 /// are free. Only a nearly full node reports that it is rejecting clients.
 const NEARLY_FULL_MARGIN_DIVISOR: u32 = 10;
@@ -28,7 +28,7 @@ pub(crate) struct Room {
     /// Number of waiting clients that have never been connected.
     waiting_new: u32,
     /// Number of waiting clients that lost their connection and are reconnecting.
-    waiting_returning: u32,
+    waiting_reconnecting: u32,
     /// Position of the round-robin load balancer. The next connection goes to the first serving node after
     /// this index.
     round_robin_cursor: usize,
@@ -44,9 +44,9 @@ struct NodeState {
     serves_at: u64,
     overrun_until: u64,
     /// Number of clients that the node still has to disconnect for rebalancing.
-    to_move: u32,
+    remaining_disconnects: u32,
     /// Number of clients that the node disconnects per second while rebalancing.
-    rate: u32,
+    disconnect_rate: u32,
 }
 
 impl Room {
@@ -57,7 +57,7 @@ impl Room {
             states: Vec::new(),
             started: 0,
             waiting_new: 0,
-            waiting_returning: 0,
+            waiting_reconnecting: 0,
             round_robin_cursor: 0,
             last_rebalance_at: None,
             connected: 0,
@@ -70,7 +70,7 @@ impl Room {
     }
 
     pub(crate) fn clients(&self) -> u32 {
-        self.connected + self.waiting_new + self.waiting_returning
+        self.connected + self.waiting_new + self.waiting_reconnecting
     }
 
     pub(crate) fn replicas(&self) -> u32 {
@@ -115,7 +115,7 @@ impl Room {
     fn disconnect(&mut self, at: usize, clients: u32) {
         self.nodes[at].connections -= clients;
         self.connected -= clients;
-        self.waiting_returning += clients;
+        self.waiting_reconnecting += clients;
         self.reconnects += u64::from(clients);
     }
 
@@ -123,7 +123,7 @@ impl Room {
     pub(crate) fn drop_connections(&mut self, percent: u32) {
         let clients = (u64::from(self.connected) * u64::from(percent)).div_ceil(100) as u32;
         self.remove_connections(clients);
-        self.waiting_returning += clients;
+        self.waiting_reconnecting += clients;
         self.reconnects += u64::from(clients);
     }
 
@@ -135,7 +135,7 @@ impl Room {
     /// be removed.
     pub(crate) fn remove_clients(&mut self, mut clients: u32) {
         let mut all = u64::from(self.clients());
-        for waiting in [&mut self.waiting_new, &mut self.waiting_returning] {
+        for waiting in [&mut self.waiting_new, &mut self.waiting_reconnecting] {
             if *waiting > 0 && clients > 0 {
                 let part =
                     ((u64::from(clients) * u64::from(*waiting) + self.rng.random_range(0..all)) / all) as u32;
@@ -172,9 +172,9 @@ impl Room {
     pub(crate) fn advance_one_second(&mut self) {
         for at in 0..self.nodes.len() {
             let state = &mut self.states[at];
-            if state.to_move > 0 {
-                let moving = state.to_move.min(state.rate);
-                state.to_move -= moving;
+            if state.remaining_disconnects > 0 {
+                let moving = state.remaining_disconnects.min(state.disconnect_rate);
+                state.remaining_disconnects -= moving;
                 self.disconnect(at, moving.min(self.nodes[at].connections));
             }
         }
@@ -186,11 +186,11 @@ impl Room {
     }
 
     pub(crate) fn connect(&mut self) {
-        let resume_capacity = self.capacity.saturating_add(self.capacity.div_ceil(RESUME_RESERVE_DIVISOR));
+        let resume_capacity = self.capacity.saturating_add(self.capacity.div_ceil(RECONNECT_RESERVE_DIVISOR));
         let serving = saturating_u32(self.nodes.iter().filter(|node| node.serves).count());
         for _ in 0..ATTEMPTS_PER_SECOND {
-            self.waiting_returning -=
-                self.attempt_connections(self.waiting_returning, resume_capacity, serving);
+            self.waiting_reconnecting -=
+                self.attempt_connections(self.waiting_reconnecting, resume_capacity, serving);
             self.waiting_new -= self.attempt_connections(self.waiting_new, self.capacity, serving);
         }
     }
@@ -214,7 +214,7 @@ impl Room {
             visited += 1;
             let trying = each + u32::from(visited <= rest);
             if node.connections.saturating_add(trying) > self.capacity {
-                self.states[at].overrun_until = self.now + OVERRUN_REPORT_SECS;
+                self.states[at].overrun_until = self.now + OVERLOAD_REPORT_SECS;
             }
             let more = trying.min(limit.saturating_sub(node.connections));
             node.connections += more;
@@ -261,8 +261,8 @@ impl Room {
         let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
         let Some(rebalance) = Rebalance::plan(&clients, saturation, has_new_node, max_rate) else { return };
         for (planned, state) in rebalance.moves.into_iter().zip(&mut self.states) {
-            state.to_move = planned.surplus;
-            state.rate = planned.per_second;
+            state.remaining_disconnects = planned.surplus;
+            state.disconnect_rate = planned.per_second;
         }
         self.last_rebalance_at = Some(self.now);
     }

@@ -83,7 +83,7 @@ pub struct FaultTolerance {
     /// Number of nodes, f, that may fail simultaneously without interrupting the chat. Every message is
     /// written to the disks of f + 1 nodes before it is acknowledged, and the room has at least 2f + 1 nodes.
     /// 0 allows a single-node room. Can be changed without downtime.
-    #[schemars(range(min = 0, max = config::MAX_TOLERATED))]
+    #[schemars(range(min = 0, max = config::MAX_TOLERATED_FAILURES))]
     pub node_failures: u16,
 }
 

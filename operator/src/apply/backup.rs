@@ -60,13 +60,15 @@ impl Writer<'_> {
             ObjectPurpose::Chat,
             restore_job,
             None,
-            restore_blocker.or(policy.missing()).or(claim.missing()),
+            restore_blocker.or(policy.missing_name()).or(claim.missing_name()),
         )
         .await;
         // An existing CronJob is never blocked: it starts pods regardless, and it must remain possible to
         // suspend it.
-        let cron_job_blocker =
-            backup_blocker.or(policy.missing()).or(service.missing()).filter(|_| existing.cron_job.is_none());
+        let cron_job_blocker = backup_blocker
+            .or(policy.missing_name())
+            .or(service.missing_name())
+            .filter(|_| existing.cron_job.is_none());
         self.write(ObjectPurpose::Backup, cron_job, existing.cron_job.as_deref(), cron_job_blocker).await;
     }
 }

@@ -65,7 +65,7 @@ pub(super) enum WriteResult {
 
 impl WriteResult {
     /// Returns the object's kind and name if the result is [`Self::Missing`].
-    pub(super) fn missing(&self) -> Option<&str> {
+    pub(super) fn missing_name(&self) -> Option<&str> {
         match self {
             Self::Missing(object) => Some(object),
             Self::Unchanged | Self::Changed | Self::Outdated(_) => None,
@@ -73,7 +73,7 @@ impl WriteResult {
     }
 
     /// Returns the object's kind and name if the result is [`Self::Missing`] or [`Self::Outdated`].
-    pub(super) fn missing_or_outdated(&self) -> Option<&str> {
+    pub(super) fn missing_or_outdated_name(&self) -> Option<&str> {
         match self {
             Self::Missing(object) | Self::Outdated(object) => Some(object),
             Self::Unchanged | Self::Changed => None,

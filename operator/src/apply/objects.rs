@@ -5,7 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::{ResourceExt, api::DeleteParams};
 
-use super::{ObjectPurpose, Writer, failed_write::WriteResult, secrets::MissingCertificates};
+use super::{ObjectPurpose, Writer, failed_write::WriteResult, secrets::FailedCertificateWrites};
 use crate::{
     build::{self, Objects},
     error::Error,
@@ -53,7 +53,7 @@ impl Writer<'_> {
         let existing = &observed.objects;
 
         let missing_certificates = self.write_certificates(room, changes.certificates).await;
-        if missing_certificates != MissingCertificates::default()
+        if missing_certificates != FailedCertificateWrites::default()
             && let Some(config_map) = &mut config_map
         {
             // The annotation would record that the Secrets were written.
@@ -97,8 +97,8 @@ impl Writer<'_> {
             self.write(ObjectPurpose::Chat, store_service, existing.store_service.as_deref(), None).await;
         // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
         let store_blocker = account
-            .missing()
-            .or(store_policy.missing().filter(|_| observed.store_pods.is_empty()))
+            .missing_name()
+            .or(store_policy.missing_name().filter(|_| observed.store_pods.is_empty()))
             .or(unadopted_secret.as_deref());
         let store = self
             .write(
@@ -120,11 +120,12 @@ impl Writer<'_> {
         )
         .await;
         // A Service that has the store's name but belongs to someone else would receive the store's password.
-        let log_blocker = account.missing().or(config.missing_or_outdated()).or(store_service.missing());
+        let log_blocker =
+            account.missing_name().or(config.missing_or_outdated_name()).or(store_service.missing_name());
         let nodes_blocker = log_blocker
             .or(missing_certificates.node_secret.as_deref())
-            .or(peers.missing())
-            .or(policy.missing().filter(|_| observed.pods.is_empty()));
+            .or(peers.missing_name())
+            .or(policy.missing_name().filter(|_| observed.pods.is_empty()));
         if nodes_blocker.is_none() {
             self.announce_hibernation(&changes.hibernation_notices).await;
         }
@@ -138,9 +139,12 @@ impl Writer<'_> {
         self.outcome.workload_written =
             stateful_set == WriteResult::Changed || deployment == WriteResult::Changed;
 
-        let backup_blocker = account.missing().or(missing_certificates.backup_secret.as_deref());
+        let backup_blocker = account.missing_name().or(missing_certificates.backup_secret.as_deref());
         self.apply_backup_plan(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
-        nodes_blocker.or(stateful_set.missing_or_outdated()).or(deployment.missing_or_outdated()).is_none()
+        nodes_blocker
+            .or(stateful_set.missing_or_outdated_name())
+            .or(deployment.missing_or_outdated_name())
+            .is_none()
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{names, plan::CertificateWrite, validate::Room};
 /// The certificate Secrets that could not be written. Each field is `Secret <name>` if the write failed, and
 /// `None` otherwise.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct MissingCertificates {
+pub(super) struct FailedCertificateWrites {
     pub(super) node_secret: Option<String>,
     pub(super) backup_secret: Option<String>,
 }
@@ -22,12 +22,12 @@ impl Writer<'_> {
         &mut self,
         room: &Room,
         plan: Option<CertificateWrite>,
-    ) -> MissingCertificates {
+    ) -> FailedCertificateWrites {
         let backup_secret_name = names::backup_secret(&room.name, &room.identity);
         let purpose = |secret: &Secret| {
             if secret.name_any() == backup_secret_name { ObjectPurpose::Backup } else { ObjectPurpose::Chat }
         };
-        let mut missing = MissingCertificates::default();
+        let mut missing = FailedCertificateWrites::default();
         match plan {
             Some(CertificateWrite::Apply(secrets)) => {
                 let before = self.outcome.written.len();
@@ -42,7 +42,7 @@ impl Writer<'_> {
                         *slot = Some(format!("Secret {}", secret.name_any()));
                     }
                 }
-                if missing != MissingCertificates::default() {
+                if missing != FailedCertificateWrites::default() {
                     // The other Secrets are applied again on every retry, which should not produce an event.
                     self.outcome.written.truncate(before);
                 }

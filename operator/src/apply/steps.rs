@@ -18,7 +18,7 @@ use crate::{
 ///
 /// While the StatefulSet or Deployment is outdated, only such steps are safe, because a new pod would get the
 /// outdated template.
-pub(super) fn needs_no_new_pod(step: &Step) -> bool {
+pub(super) fn creates_no_pod(step: &Step) -> bool {
     matches!(
         step,
         Step::Bootstrap { .. }
@@ -43,7 +43,7 @@ impl Writer<'_> {
                 self.send_request(pod, uid, NodeRequest::UnsafeRecovery(request)).await
             }
             Step::DeleteStuckPod { target, .. }
-            | Step::RestartRemoved { target }
+            | Step::RestartRemovedNode { target }
             | Step::RestartNode { target } => {
                 self.delete::<Pod>("Pod", target, DeleteParams::default()).await
             }
@@ -56,7 +56,7 @@ impl Writer<'_> {
             }
             Step::ExpandVolume { target, size } => self.expand_volume(target, size).await,
             Step::WithdrawExpansion { target, size } => self.cancel_expansion(target, size).await,
-            Step::MarkAdditional { target } => {
+            Step::MarkTemporaryReplacement { target } => {
                 let mark = serde_json::json!({"labels": {names::REPLACEMENT_POD_LABEL: "true"}});
                 self.patch_metadata::<Pod>("Pod", target, mark).await
             }

@@ -17,7 +17,7 @@ pub(super) fn build(room: &Room, build_inputs: &BuildInputs) -> PodDisruptionBud
     PodDisruptionBudget {
         metadata: metadata::for_room(room, names::disruption_budget(&room.name)),
         spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(i32::from(!build_inputs.awaits_history))),
+            max_unavailable: Some(IntOrString::Int(i32::from(!build_inputs.is_history_under_replicated))),
             selector: Some(metadata::selector(room)),
             unhealthy_pod_eviction_policy: Some(unhealthy_pod_eviction_policy(room).into()),
             ..PodDisruptionBudgetSpec::default()

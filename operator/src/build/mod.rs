@@ -54,16 +54,16 @@ pub const STORE_CA_FILE: &str = "/etc/chat-store-ca/ca.crt";
 pub const STORE_CREDENTIALS_FILE: &str = "/etc/chat-store-credentials/creds";
 
 /// Mount path of the TLS certificates for a chat node's control port, which the operator connects to.
-pub const CONTROL_DIRECTORY: &str = "/etc/chat-control";
+pub const CONTROL_TLS_DIRECTORY: &str = "/etc/chat-control";
 
 /// Mount path of the TLS certificates for connections between chat nodes.
-pub const PEER_DIRECTORY: &str = "/etc/chat-peers";
+pub const PEER_TLS_DIRECTORY: &str = "/etc/chat-peers";
 
 /// Mount path of the certificate for IRC over TLS.
-pub const IRCS_DIRECTORY: &str = "/etc/chat-ircs";
+pub const IRC_TLS_DIRECTORY: &str = "/etc/chat-ircs";
 
 /// Mount path of the TLS certificate for HTTPS and secure WebSocket connections.
-pub const WEBS_DIRECTORY: &str = "/etc/chat-webs";
+pub const WEB_TLS_DIRECTORY: &str = "/etc/chat-webs";
 
 /// Mount path of the Secret that contains the user accounts defined by the room's administrators.
 pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
@@ -132,7 +132,7 @@ pub struct BuildInputs {
     pub traffic_policy: Option<String>,
     /// Whether to set a CPU limit on the operator-managed Valkey container, because a ResourceQuota requires
     /// one.
-    pub limits_store_cpu: bool,
+    pub needs_store_cpu_limit: bool,
     /// Whether the pod template changes because of an operator upgrade rather than a change to the room's
     /// spec.
     pub is_upgrade: bool,
@@ -142,7 +142,7 @@ pub struct BuildInputs {
     /// history is being copied.
     ///
     /// If so, the PodDisruptionBudget blocks all evictions, even if all pods are ready.
-    pub awaits_history: bool,
+    pub is_history_under_replicated: bool,
     /// Replica count of the Deployment or StatefulSet.
     pub replicas: i32,
     /// Rolling update partition of the StatefulSet. Pods with this ordinal or higher get the latest template.

@@ -14,9 +14,9 @@ use k8s_openapi::{
 };
 
 use super::{
-    ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_DIRECTORY, IDENTITY_PROVIDER_CA_FILE, IRCS_DIRECTORY,
-    PEER_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE, WEBS_DIRECTORY, env, metadata,
-    pod_overrides, security, store, volumes,
+    ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, IDENTITY_PROVIDER_CA_FILE,
+    IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE,
+    WEB_TLS_DIRECTORY, env, metadata, pod_overrides, security, store, volumes,
 };
 use crate::{
     api::{CaSource, KeyRef},
@@ -260,10 +260,10 @@ fn certificate_volumes(room: &Room) -> Vec<MountedVolume> {
     let control = names::control_secret(&room.name, &room.identity);
     let peers = room.stateful().map(|_| names::peer_secret(&room.name, &room.identity));
     let sources = [
-        (CONTROL_VOLUME, Some(&control), ALL, CONTROL_DIRECTORY),
-        (PEER_VOLUME, peers.as_ref(), ALL, PEER_DIRECTORY),
-        (IRCS_VOLUME, room.certificates.ircs.as_ref(), PAIR, IRCS_DIRECTORY),
-        (WEBS_VOLUME, room.certificates.webs.as_ref(), PAIR, WEBS_DIRECTORY),
+        (CONTROL_VOLUME, Some(&control), ALL, CONTROL_TLS_DIRECTORY),
+        (PEER_VOLUME, peers.as_ref(), ALL, PEER_TLS_DIRECTORY),
+        (IRCS_VOLUME, room.certificates.ircs.as_ref(), PAIR, IRC_TLS_DIRECTORY),
+        (WEBS_VOLUME, room.certificates.webs.as_ref(), PAIR, WEB_TLS_DIRECTORY),
     ];
     let volume = |(volume, secret, keys, directory): (&str, Option<&String>, &[&str], &str)| {
         Some(MountedVolume::read_only(volumes::secret_keys(volume, secret?, keys), directory))

@@ -110,7 +110,11 @@ impl<'a> ClusterView<'a> {
 
     /// Returns an error message for the user if the message history would not fit on the members that remain
     /// after `leaving` are removed.
-    pub fn space_shortage_without(&self, leaving: &[&Member], stateful: &Stateful) -> Option<String> {
+    pub fn describe_history_shortage_without(
+        &self,
+        leaving: &[&Member],
+        stateful: &Stateful,
+    ) -> Option<String> {
         let staying = self.members().iter().filter(|member| !leaving.contains(member));
         let candidates: BTreeMap<_, _> = staying
             .map(|member| {

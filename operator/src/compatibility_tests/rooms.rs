@@ -2,7 +2,7 @@
 //! objects for them as that release did.
 
 use k8s_openapi::{ByteString, api::core::v1::Secret};
-use released::{Release, data, name_lists, parsers::parsers_since};
+use released::{Release, json_values, name_lists, parsers::parsers_since};
 use serde_json::{Value, json};
 
 use crate::{
@@ -37,7 +37,10 @@ fn rooms_of_every_release_produce_the_same_objects() {
                 );
             }
             let changed = |released: &str, current: &str| {
-                let changed = data::changed_values(&data::parse_yaml(released), &data::parse_yaml(current));
+                let changed = json_values::changed_values(
+                    &json_values::parse_yaml(released),
+                    &json_values::parse_yaml(current),
+                );
                 changed.into_iter().map(|(key, what)| format!("{key}: {what}")).collect()
             };
             assert!(
@@ -162,8 +165,8 @@ fn stable_properties(objects: &[Value]) -> String {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let id = format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"]));
         properties += &format!("{id}\n");
-        for (path, value) in data::leaves(object) {
-            let path = data::strip_array_indexes(&path);
+        for (path, value) in json_values::leaves(object) {
+            let path = json_values::strip_array_indexes(&path);
             if PATHS_WITH_VALUE.iter().any(|part| path.starts_with(part)) {
                 properties += &format!("{id} {path}={}\n", text(value));
             } else if PATHS_WITHOUT_VALUE.iter().any(|part| path.starts_with(part)) {

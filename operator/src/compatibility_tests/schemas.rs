@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use released::{crd, data, schema};
+use released::{crd, json_values, schema};
 
 use crate::api;
 
@@ -24,6 +24,6 @@ fn charts_still_accept_the_values_of_every_release() {
         };
         let schema_of_values = serde_json::from_str(&file("values.schema.json")).unwrap();
         schema::check(&format!("charts/{chart}/schema.yaml"), &schema_of_values);
-        data::check_defaults(&format!("charts/{chart}/values.yaml"), &file("values.yaml"));
+        json_values::check_defaults(&format!("charts/{chart}/values.yaml"), &file("values.yaml"));
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     api::CRD_REVISIONS_FIELD,
     report::condition_types::{BACKED_UP, READY, RECONCILING, ROLLED_OUT, STALLED},
-    testing::{ApiServer, Model, condition, room},
+    testing::{ApiServer, Model, format_condition, room},
 };
 
 const NODES: &str = "statefulsets/lounge";
@@ -82,7 +82,7 @@ async fn name_conflict_blocks_only_dependent_objects() {
         server.reconcile().await.unwrap();
         assert_eq!(missing(&server, &mode).await, sorted(dependents), "{key}");
         assert_eq!(server.get(key), Some(foreign), "{key} was changed");
-        let stalled = condition(&server.status(), STALLED);
+        let stalled = format_condition(&server.status(), STALLED);
         let name = key.split_once('/').unwrap().1;
         assert!(stalled.starts_with("True NameTaken") && stalled.contains(name), "{stalled}");
 
@@ -110,7 +110,7 @@ async fn failed_write_blocks_only_dependent_objects() {
                 "only an error is retried with backoff"
             );
             assert_eq!(missing(&server, &mode).await, sorted(dependents.clone()), "{key}, {code}");
-            let text = condition(&server.status(), type_);
+            let text = format_condition(&server.status(), type_);
             assert!(text.starts_with(&format!("True {reason}")) && text.contains(key), "{text}");
 
             server.store().failures.clear();
@@ -127,7 +127,7 @@ async fn status_lists_every_object_that_cannot_be_written() {
     fail(&server, "PATCH poddisruptionbudgets/lounge", 403);
     fail(&server, "PATCH networkpolicies/lounge", 422);
     server.reconcile().await.unwrap();
-    let stalled = condition(&server.status(), STALLED);
+    let stalled = format_condition(&server.status(), STALLED);
     for part in [
         "CronJob default/lounge-backup",
         "PodDisruptionBudget",
@@ -136,7 +136,7 @@ async fn status_lists_every_object_that_cannot_be_written() {
     ] {
         assert!(stalled.contains(part), "{part}: {stalled}");
     }
-    let backed_up = condition(&server.status(), BACKED_UP);
+    let backed_up = format_condition(&server.status(), BACKED_UP);
     assert!(backed_up.starts_with("False BackupFailed: CronJob default/lounge-backup exists"), "{backed_up}");
 }
 
@@ -147,7 +147,7 @@ async fn name_conflict_is_ignored_for_an_unneeded_object() {
     create_foreign_object(&server, "networkpolicies/lounge");
     server.reconcile().await.unwrap();
     assert!(server.get(NODES).is_some() && server.get("networkpolicies/lounge").is_some());
-    assert_eq!(condition(&server.status(), STALLED), "");
+    assert_eq!(format_condition(&server.status(), STALLED), "");
 }
 
 #[tokio::test]
@@ -183,7 +183,7 @@ async fn stateful_set_is_deleted_only_if_it_can_be_recreated() {
         obstruct(&server);
         server.reconcile().await.unwrap();
         assert_eq!(server.get(NODES).is_none(), expected_message.is_empty(), "{expected_message}");
-        assert!(condition(&server.status(), STALLED).contains(expected_message), "{expected_message}");
+        assert!(format_condition(&server.status(), STALLED).contains(expected_message), "{expected_message}");
     }
 }
 
@@ -194,7 +194,7 @@ async fn restore_does_not_start_without_its_network_policy() {
     fail(&server, "PATCH networkpolicies/lounge-backup", 403);
     server.reconcile().await.unwrap();
     assert!(server.get("jobs/lounge-restore").is_none() && server.get(DEPLOYMENT).is_none());
-    let ready = condition(&server.status(), READY);
+    let ready = format_condition(&server.status(), READY);
     assert!(
         ready.starts_with("False RefusedByApiServer") && ready.contains("Job lounge-restore is blocked"),
         "{ready}"
@@ -205,14 +205,14 @@ async fn restore_does_not_start_without_its_network_policy() {
 fn server_with_ready_room() -> ApiServer {
     let mut model = Model::new(room(json!({"replicas": 1, "mode": stateless()})));
     model.settle();
-    assert!(condition(model.status(), READY).starts_with("True"));
+    assert!(format_condition(model.status(), READY).starts_with("True"));
     ApiServer::with_room(&model.room)
 }
 
 fn assert_status_is_unknown(server: &ApiServer, reason: &str) {
     let status = server.status();
     for type_ in [READY, ROLLED_OUT, "StoreReachable"] {
-        let text = condition(&status, type_);
+        let text = format_condition(&status, type_);
         assert!(text.starts_with(&format!("Unknown {reason}")), "{type_}: {text}");
     }
     let guarantees = status.guarantees.unwrap();
@@ -224,7 +224,7 @@ async fn write_that_keeps_failing_does_not_freeze_the_status() {
     let server = server_with_ready_room();
     fail(&server, "PATCH poddisruptionbudgets/lounge", 500);
     server.reconcile().await.unwrap_err();
-    assert!(condition(&server.status(), READY).starts_with("False"), "the room has no pods");
+    assert!(format_condition(&server.status(), READY).starts_with("False"), "the room has no pods");
 }
 
 #[tokio::test]
@@ -234,7 +234,7 @@ async fn room_that_cannot_be_observed_has_unknown_status() {
     fail(&server, "GET services/lounge", 500);
     server.reconcile_with(&operator).await.unwrap_err();
     assert!(
-        condition(&server.status(), READY).starts_with("True"),
+        format_condition(&server.status(), READY).starts_with("True"),
         "a single failure does not change the status"
     );
     for _ in 0..10 {
@@ -269,7 +269,10 @@ async fn unparsable_spec_preserves_data_loss_and_restore_status() {
     let status = server.status();
     assert!(status.data_loss.is_some() && status.restore.is_some());
     for (type_, expected) in [(READY, "False"), (STALLED, "True"), ("StoreReachable", "Unknown")] {
-        assert!(condition(&status, type_).starts_with(&format!("{expected} InvalidSpec")), "{status:#?}");
+        assert!(
+            format_condition(&status, type_).starts_with(&format!("{expected} InvalidSpec")),
+            "{status:#?}"
+        );
     }
     // The status must not be written again, because each write triggers another reconcile.
     fail(&server, "PATCH chatrooms/lounge/status", 500);
@@ -319,7 +322,7 @@ async fn backup_job_rejected_by_a_quota_is_reported() {
         let event = json!({"metadata": {}, "involvedObject": {}, "message": message, "lastTimestamp": ago(event_age)});
         server.store().objects.insert("events/refusal".into(), event);
         server.reconcile().await.unwrap();
-        let text = condition(&server.status(), BACKED_UP);
+        let text = format_condition(&server.status(), BACKED_UP);
         assert_eq!(text.starts_with("False BackupFailed") && text.contains(message), is_reported, "{text}");
     }
 }
@@ -376,8 +379,8 @@ async fn failed_write_is_reported_during_hibernation() {
         fail(&server, &format!("PATCH {CRON_JOB}"), code);
         _ = server.reconcile().await;
         let status = server.status();
-        assert!(condition(&status, type_).starts_with(&format!("True {reason}")), "{status:#?}");
-        assert_eq!(condition(&status, READY), "");
+        assert!(format_condition(&status, type_).starts_with(&format!("True {reason}")), "{status:#?}");
+        assert_eq!(format_condition(&status, READY), "");
     }
 }
 
@@ -392,5 +395,5 @@ async fn sign_in_warning_stays_if_the_config_map_is_rejected() {
         room["spec"]["chat"]["accounts"]["oidc"]["allow"] = json!([{"domains": ["example.org"]}]);
     });
     server.reconcile().await.unwrap();
-    assert!(condition(&server.status(), "SignInUnrestricted").starts_with("True"));
+    assert!(format_condition(&server.status(), "SignInUnrestricted").starts_with("True"));
 }

@@ -59,7 +59,7 @@ fn labels(experiment: &ChatExperiment) -> BTreeMap<String, String> {
 
 pub(super) fn service_account(experiment: &ChatExperiment) -> ServiceAccount {
     ServiceAccount {
-        metadata: metadata(experiment, names::experiment_account(&experiment.name_any())),
+        metadata: metadata(experiment, names::experiment_service_account(&experiment.name_any())),
         ..ServiceAccount::default()
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn service_account(experiment: &ChatExperiment) -> ServiceAccount {
 pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
     let name = experiment.name_any();
     NetworkPolicy {
-        metadata: metadata(experiment, names::experiment_account(&name)),
+        metadata: metadata(experiment, names::experiment_service_account(&name)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(LabelSelector {
                 match_labels: Some(names::experiment_labels(&name)),
@@ -85,7 +85,7 @@ pub(super) fn network_policy(experiment: &ChatExperiment) -> NetworkPolicy {
 
 /// Builds the RoleBinding that allows the experiment pod to create ChatRooms in its namespace.
 pub(super) fn role_binding(experiment: &ChatExperiment, role: &str, is_cluster_role: bool) -> RoleBinding {
-    let account = names::experiment_account(&experiment.name_any());
+    let account = names::experiment_service_account(&experiment.name_any());
     RoleBinding {
         metadata: metadata(experiment, account.clone()),
         role_ref: RoleRef {
@@ -124,7 +124,7 @@ pub(super) fn job(experiment: &ChatExperiment, image: &str, defaults: &Defaults)
         ..Container::default()
     };
     let pod = PodSpec {
-        service_account_name: Some(names::experiment_account(&name)),
+        service_account_name: Some(names::experiment_service_account(&name)),
         restart_policy: Some("Never".into()),
         enable_service_links: Some(false),
         termination_grace_period_seconds: Some(TERMINATION_GRACE_SECONDS),

@@ -3,7 +3,7 @@
 //! determined by parsing sample configurations that differ only in that key.
 
 use anyhow::{Context, ensure};
-use contract::{config::NodeConfig, duration, ranges};
+use contract::{config::NodeConfig, duration, setting_ranges};
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
@@ -154,7 +154,7 @@ impl ConfigKey {
     }
 
     fn range(&self) -> String {
-        match (ranges::number_range(&self.name), ranges::duration_range(&self.name)) {
+        match (setting_ranges::number_range(&self.name), setting_ranges::duration_range(&self.name)) {
             (Some((low, u64::MAX)), _) => format!(", {low} or more"),
             (Some((low, high)), _) => format!(", {low} to {high}"),
             (_, Some((low, high))) => format!(", {low} to {high}"),
@@ -176,23 +176,34 @@ impl ConfigKey {
 ///
 /// One key can be overridden: the key at `replaced_path` is set to `replacement`, or omitted if `replacement`
 /// is `None`.
-fn build_example(name: &str, schema: &Value, replaced: &str, replacement: Option<&Value>) -> Option<Value> {
-    if name == replaced {
+fn build_example(
+    name: &str,
+    schema: &Value,
+    replaced_path: &str,
+    replacement: Option<&Value>,
+) -> Option<Value> {
+    if name == replaced_path {
         return replacement.cloned();
     }
     if !fields(&schema["items"]).is_empty() {
-        return Some(json!([build_example(&format!("{name}[]"), &schema["items"], replaced, replacement)]));
+        return Some(json!([build_example(
+            &format!("{name}[]"),
+            &schema["items"],
+            replaced_path,
+            replacement
+        )]));
     }
     let mut fields = fields(schema);
     if fields.is_empty() {
         return example_values(name, schema).into_iter().next();
     }
     if schema["oneOf"].is_array() {
-        let chosen = fields.iter().position(|(variant, _)| replaced.starts_with(&child_path(name, variant)));
+        let chosen =
+            fields.iter().position(|(variant, _)| replaced_path.starts_with(&child_path(name, variant)));
         fields = vec![fields.swap_remove(chosen.unwrap_or(0))];
     }
     let entries = fields.into_iter().filter_map(|(field, schema)| {
-        let value = build_example(&child_path(name, &field), &schema, replaced, replacement)?;
+        let value = build_example(&child_path(name, &field), &schema, replaced_path, replacement)?;
         Some((field, value))
     });
     Some(Value::Object(entries.collect::<Map<_, _>>()))

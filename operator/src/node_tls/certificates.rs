@@ -9,7 +9,7 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Authority, NODE_DNS_NAME, RotationWindow, keys::KeyRole, window::Validity};
+use super::{Authority, NODE_DNS_NAME, RotationWindow, keys::KeyRole, rotation_window::Validity};
 
 /// Common name in the operator's client certificates. It is informational only.
 const OPERATOR_COMMON_NAME: &str = "operator.chatroom.dev";

@@ -8,20 +8,20 @@
 //! windows overlap in validity.
 //!
 //! - `master_key.rs` loads the master key, and `keys.rs` derives all other keys from it.
-//! - `window.rs` defines the rotation windows.
+//! - `rotation_window.rs` defines the rotation windows.
 //! - `certificates.rs` issues certificates, and `client.rs` configures the operator's TLS client.
 
 mod certificates;
 mod client;
 mod keys;
 mod master_key;
-mod window;
+mod rotation_window;
 
 pub use certificates::TlsFiles;
 pub use client::connector;
 pub use keys::{Authority, MasterKey};
 pub use master_key::{MasterKeyError, load_or_create};
-pub use window::RotationWindow;
+pub use rotation_window::RotationWindow;
 
 /// DNS name in the server certificate of every chat node.
 ///

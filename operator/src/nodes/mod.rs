@@ -96,7 +96,7 @@ struct MonitoredNode {
     clients_changed_at: Instant,
     /// When the node last reported the state `Draining`. `None` if it has reported another state since, or
     /// has never been draining.
-    drained_at: Option<Instant>,
+    last_draining_at: Option<Instant>,
     task: AbortHandle,
     /// Whether the pod was seen since the pod watch last started a relist.
     seen_since_relist: bool,
@@ -194,7 +194,7 @@ impl NodeMonitor {
                     last_reconciled_view: NodeView::Connecting,
                     last_rebalance_at: None,
                     clients_changed_at: Instant::now(),
-                    drained_at: None,
+                    last_draining_at: None,
                     task: task.abort_handle(),
                     seen_since_relist: true,
                     is_terminating,
@@ -210,9 +210,10 @@ impl NodeMonitor {
         let mut nodes = self.lock();
         let Some(monitored_node) = nodes.get_mut(uid) else { return };
         if let NodeView::Reported(status) = &view {
-            monitored_node.drained_at = (status.state == NodeState::Draining).then(Instant::now);
+            monitored_node.last_draining_at = (status.state == NodeState::Draining).then(Instant::now);
         }
-        let has_stopped = monitored_node.drained_at.is_some_and(|at| at.elapsed() < STOPPED_GRACE_PERIOD);
+        let has_stopped =
+            monitored_node.last_draining_at.is_some_and(|at| at.elapsed() < STOPPED_GRACE_PERIOD);
         let view =
             if has_stopped && matches!(view, NodeView::Unreachable(_)) { NodeView::Stopped } else { view };
         let (old_clients, new_clients) =

@@ -120,7 +120,7 @@ mod tests {
             view: NodeView::Connecting,
             last_reconciled_view: NodeView::Connecting,
             last_rebalance_at: None,
-            drained_at: None,
+            last_draining_at: None,
             clients_changed_at: std::time::Instant::now(),
             task: tokio::spawn(async {}).abort_handle(),
             seen_since_relist: true,

@@ -16,13 +16,13 @@ use crate::names;
 /// Deserialization adds a label with the name of the targeted room, so that the HPA can be looked up by room.
 /// The target's name is the room's name, because a room's workloads are named after the room.
 #[derive(Clone, Debug)]
-pub struct Autoscaler {
+pub struct ObservedHpa {
     metadata: ObjectMeta,
     /// Kind of the scale target, such as `Deployment`.
     pub target_kind: String,
 }
 
-impl<'de> Deserialize<'de> for Autoscaler {
+impl<'de> Deserialize<'de> for ObservedHpa {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let whole = HorizontalPodAutoscaler::deserialize(deserializer)?;
         let target = whole.spec.scale_target_ref;
@@ -40,7 +40,7 @@ impl<'de> Deserialize<'de> for Autoscaler {
     }
 }
 
-impl Resource for Autoscaler {
+impl Resource for ObservedHpa {
     type DynamicType = ();
     type Scope = <HorizontalPodAutoscaler as Resource>::Scope;
 
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn autoscaler_belongs_to_the_room_that_it_scales() {
-        let of = |kind: &str| -> Autoscaler {
+        let of = |kind: &str| -> ObservedHpa {
             let target = json!({"apiVersion": "apps/v1", "kind": kind, "name": "lounge"});
             let metadata = json!({"namespace": "team", "name": "hpa", "labels": {"app": "x"}});
             serde_json::from_value(

@@ -31,9 +31,9 @@ use kube::{
 
 use super::{
     MutatedObjects,
-    autoscalers::Autoscaler,
-    by_room::{RoomIndex, RoomIndexedCache},
+    autoscalers::ObservedHpa,
     packed::Packed,
+    room_index::{RoomIndex, RoomIndexedCache},
 };
 use crate::{api::ChatRoom, names, nodes::NodeMonitor, watch_scope::WatchScope};
 
@@ -67,7 +67,7 @@ pub struct Caches {
     pub endpoints: RoomIndexedCache<EndpointSlice>,
     /// HorizontalPodAutoscalers that target a room or its workload. This cache may be incomplete just after
     /// startup.
-    pub autoscalers: RoomIndexedCache<Autoscaler>,
+    pub autoscalers: RoomIndexedCache<ObservedHpa>,
     pub cron_jobs: Store<Packed<CronJob>>,
     pub jobs: RoomIndexedCache<Packed<Job>>,
     /// Leases of operators that manage a single namespace. Empty unless this operator watches all namespaces.
@@ -165,7 +165,7 @@ impl Caches {
     /// through a mutating webhook.
     ///
     /// `stored_hash` is a hash of the modified object, or `None` if the object was stored unchanged.
-    pub fn record_mutation(&self, room: &ChatRoom, object: &str, stored_hash: Option<String>) {
+    pub fn record_admission_mutation(&self, room: &ChatRoom, object: &str, stored_hash: Option<String>) {
         self.mutated_objects
             .record(&names::room_key(room), object, stored_hash, |room| has_room(&self.rooms, room));
     }
@@ -240,10 +240,10 @@ impl CacheBuilder<'_> {
 
     /// Creates the cache of HorizontalPodAutoscalers. Also returns a stream of the rooms whose autoscalers
     /// change.
-    fn build_autoscaler_cache(&self) -> (RoomIndexedCache<Autoscaler>, RoomChanges) {
+    fn build_autoscaler_cache(&self) -> (RoomIndexedCache<ObservedHpa>, RoomChanges) {
         let index = Arc::<RoomIndex>::default();
         let recording = Arc::clone(&index);
-        let (reader, events) = self.build_cache::<Autoscaler>(watcher::Config::default(), |_| ());
+        let (reader, events) = self.build_cache::<ObservedHpa>(watcher::Config::default(), |_| ());
         (
             RoomIndexedCache::new(reader, index),
             changed_rooms(events.inspect_ok(move |event| recording.record(event))),
@@ -284,7 +284,7 @@ impl CacheBuilder<'_> {
         let mut leased_namespaces = BTreeSet::new();
         let changes = events
             .map_ok(move |event| {
-                let namespace = changed_namespace(&mut leased_namespaces, &event);
+                let namespace = update_leased_namespaces(&mut leased_namespaces, &event);
                 let of_namespace =
                     |room: &Arc<StoredRoom>| namespace.is_some() && room.namespace() == namespace;
                 let rooms = rooms.state().into_iter().filter(of_namespace);
@@ -327,7 +327,7 @@ pub(super) fn strip_unused_fields(object: &mut impl Resource) {
 ///
 /// Returns the namespace if it was added to or removed from the set. Returns `None` for other events, such as
 /// Lease renewals.
-fn changed_namespace(
+fn update_leased_namespaces(
     leased_namespaces: &mut BTreeSet<String>,
     event: &watcher::Event<Lease>,
 ) -> Option<String> {

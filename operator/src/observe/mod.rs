@@ -14,13 +14,13 @@
 pub(crate) mod adoption;
 mod autoscalers;
 mod backup;
-mod by_room;
 mod caches;
 pub mod creation_errors;
 mod kubernetes_nodes;
 mod mutations;
 mod other_operator;
 mod packed;
+mod room_index;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -49,7 +49,7 @@ use crate::{
 pub use backup::{JobRun, ObservedBackups};
 pub use caches::{Caches, RoomChanges, StoredRoom, has_room, room_of};
 pub use kubernetes_nodes::{KubernetesNodeState, VolumeHost};
-pub use mutations::{MutatedObjects, Mutations};
+pub use mutations::{MutatedHashes, MutatedObjects};
 pub use other_operator::{OtherOperator, find_other_operator};
 use packed::Packed;
 
@@ -61,7 +61,7 @@ pub struct Observed {
     pub objects: Objects,
     pub backups: ObservedBackups,
     /// Hashes of the room's objects that a mutating admission policy changes on every write.
-    pub mutations: Mutations,
+    pub mutations: MutatedHashes,
     /// UID of the earlier ChatRoom whose data this room has taken over, or `None` if it has not taken over
     /// any data.
     pub identity: Option<String>,
@@ -90,7 +90,7 @@ pub struct Observed {
     pub scaling_decision: Option<ScalingDecision>,
     /// Objects that do not belong to the room but have a name that it needs, each as `Kind namespace/name`.
     /// They block the room's reconciliation.
-    pub foreign_objects: Vec<String>,
+    pub conflicting_objects: Vec<String>,
     /// Objects of a deleted room with the same name that are awaiting garbage collection. Each entry has the
     /// form `Kind namespace/name`.
     pub terminating: Vec<String>,
@@ -205,7 +205,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         autoscalers,
         scaling_decision: None,
         nodes,
-        foreign_objects,
+        conflicting_objects: foreign_objects,
         terminating,
     })
 }

@@ -9,15 +9,15 @@ use std::{
 };
 
 /// Hashes of the objects that mutating admission policies have changed, keyed by object kind and name.
-pub type Mutations = BTreeMap<String, String>;
+pub type MutatedHashes = BTreeMap<String, String>;
 
 /// The objects that admission policies have mutated, for all rooms.
 #[derive(Debug, Default)]
-pub struct MutatedObjects(Mutex<BTreeMap<String, Mutations>>);
+pub struct MutatedObjects(Mutex<BTreeMap<String, MutatedHashes>>);
 
 impl MutatedObjects {
     /// Returns the hashes of a room's objects that admission policies have changed.
-    pub fn for_room(&self, room: &str) -> Mutations {
+    pub fn for_room(&self, room: &str) -> MutatedHashes {
         self.rooms().get(room).cloned().unwrap_or_default()
     }
 
@@ -45,7 +45,7 @@ impl MutatedObjects {
         rooms.entry(room.to_owned()).or_default().insert(object.to_owned(), stored_hash);
     }
 
-    fn rooms(&self) -> MutexGuard<'_, BTreeMap<String, Mutations>> {
+    fn rooms(&self) -> MutexGuard<'_, BTreeMap<String, MutatedHashes>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -41,7 +41,7 @@ pub enum VolumeFault {
     BootstrapMemberLost { member: String },
     /// Several PVCs were restored from backups. Their data may be inconsistent, because the backups may have
     /// been taken at different times.
-    SeveralRestored { claims: Vec<String> },
+    SeveralVolumesRestored { claims: Vec<String> },
     /// The volumes of `pods` contain data of another Raft cluster. `ids` lists all cluster IDs that were
     /// found.
     VolumesMixed { ids: Vec<String>, pods: Vec<String> },
@@ -53,7 +53,7 @@ pub(super) fn plan_bootstrap(
     observed: &Observed,
 ) -> Bootstrap {
     if let Some(claims) = restored_volumes::conflicting_claims(observed) {
-        return Bootstrap::VolumeFault(VolumeFault::SeveralRestored { claims });
+        return Bootstrap::VolumeFault(VolumeFault::SeveralVolumesRestored { claims });
     }
     let nodes = &cluster_view.nodes;
     let reported: std::collections::BTreeSet<&str> = nodes.iter().filter_map(stored_cluster_id).collect();

@@ -29,7 +29,7 @@ const JOB_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HibernationBlocker {
     /// The named PVC is marked for deletion, so stopping its pod would delete the volume.
-    DeletedClaim(String),
+    TerminatingClaim(String),
     /// The named Job is still taking or restoring a backup.
     Job(String),
 }
@@ -46,7 +46,7 @@ pub struct HibernationNotice {
 pub fn find_blocker(observed: &Observed, now: Timestamp) -> Option<HibernationBlocker> {
     let mut all_pods = observed.pods.iter().chain(&observed.store_pods);
     if let Some(claim) = all_pods.find_map(|pod| storage::terminating_claim(pod, observed)) {
-        return Some(HibernationBlocker::DeletedClaim(claim.name_any()));
+        return Some(HibernationBlocker::TerminatingClaim(claim.name_any()));
     }
     // A backup that starts during hibernation does not wake the room.
     let backups = observed.backups.runs.iter().filter(|_| replicas_before_hibernation(observed).is_none());
@@ -95,7 +95,7 @@ fn has_outdated_template(room: &Room, observed: &Observed) -> bool {
 /// Returns whether to suspend the backup CronJob for hibernation. A new backup would either delay hibernation
 /// or find no running chat node.
 pub(super) fn should_suspend_backups(room: &Room, observed: &Observed, now: Timestamp) -> bool {
-    let stays_awake = matches!(find_blocker(observed, now), Some(HibernationBlocker::DeletedClaim(_)));
+    let stays_awake = matches!(find_blocker(observed, now), Some(HibernationBlocker::TerminatingClaim(_)));
     room.hibernated && !stays_awake
 }
 
@@ -122,7 +122,7 @@ pub(super) fn stop_pods(room: &Room, desired: &mut Objects, observed: &Observed,
     let recorded = replicas_before_hibernation(observed);
     if let Some(set) = desired.stateful_set.as_mut().map(Arc::make_mut) {
         let planned = set.spec.replicas.replace(0).unwrap_or_default();
-        record_replicas(set, recorded.unwrap_or_else(|| replicas_for_all_members(room, planned, observed)));
+        record_replicas(set, recorded.unwrap_or_else(|| replicas_after_hibernation(room, planned, observed)));
     }
     if let Some(deployment) = desired.deployment.as_mut().map(Arc::make_mut) {
         let planned = deployment.spec.replicas.replace(0).unwrap_or_default();
@@ -145,7 +145,7 @@ fn record_replicas(workload: &mut impl Resource, replicas: i32) {
 ///
 /// While the StatefulSet is running, this is the `planned` count, excluding replicas that were never started.
 /// If it is already scaled to zero, the count covers every existing PVC.
-fn replicas_for_all_members(room: &Room, planned: i32, observed: &Observed) -> i32 {
+fn replicas_after_hibernation(room: &Room, planned: i32, observed: &Observed) -> i32 {
     let ordinals =
         observed.claims.iter().filter_map(|claim| names::pvc_ordinal(&room.name, &claim.name_any()));
     let with_claims = ordinals.max().map_or(1, |last| last + 1);

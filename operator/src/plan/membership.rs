@@ -285,7 +285,7 @@ impl MembershipPlanner<'_> {
         let step = step
             .or_else(|| self.restart_removed_node(replicas))
             .or_else(|| self.delete_unused_claim(replicas));
-        match (step, self.stranded_node_step()) {
+        match (step, self.unavailable_volume_step()) {
             (None, Some(Ok(step))) => NextChange { step: Some(step), blocked_by },
             (None, Some(Err(reason))) => NextChange::blocked(reason),
             (step, _) => NextChange { step, blocked_by },
@@ -361,7 +361,8 @@ impl MembershipPlanner<'_> {
     fn insufficient_space_message(&self) -> Option<String> {
         let surplus = self.surplus_members();
         let next = *surplus.first()?;
-        let without = |leaving: &[&Member]| self.cluster_view.space_shortage_without(leaving, self.stateful);
+        let without =
+            |leaving: &[&Member]| self.cluster_view.describe_history_shortage_without(leaving, self.stateful);
         let why = without(&surplus).or_else(|| without(&[next]))?;
         Some(format!("node {} cannot be removed: {why}", next.name))
     }
@@ -445,7 +446,7 @@ impl MembershipPlanner<'_> {
             let reports_removed = node.membership() == Some(Membership::Removed);
             is_needed_again && node.is_active() && reports_removed && is_unreferenced
         })?;
-        Some(Step::RestartRemoved { target: Target::from_object(node.pod) })
+        Some(Step::RestartRemovedNode { target: Target::from_object(node.pod) })
     }
 
     /// Returns a step that deletes a PVC left over from a scale-down. Returns `None` if there is no such PVC,

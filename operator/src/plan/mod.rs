@@ -4,15 +4,16 @@
 //! A plan writes an object only if it differs from the existing object, and contains at most one disruptive
 //! step.
 //!
-//! - Every room: object comparison (`difference.rs`), configuration reloads (`settings.rs`), the Service's
+//! - Every room: object comparison (`difference.rs`), configuration reloads (`config_reload.rs`), the Service's
 //!   traffic policy (`traffic_policy.rs`), moving clients (`rebalance.rs`), `backup.rs` with `retention.rs`,
 //!   `upgrade.rs`, `hibernation.rs`.
 //! - Stateless rooms: `scale.rs`.
 //! - Stateful rooms: `bootstrap.rs`, `membership.rs`, `rollout.rs`, `storage.rs`, `restored_volumes.rs`,
-//!   volumes on lost Kubernetes nodes (`stranded.rs`), `unsafe_recovery.rs`.
+//!   volumes on lost Kubernetes nodes (`unavailable_volumes.rs`), `unsafe_recovery.rs`.
 
 pub mod backup;
 pub mod bootstrap;
+pub mod config_reload;
 pub mod difference;
 pub mod hibernation;
 pub mod membership;
@@ -21,11 +22,10 @@ mod restored_volumes;
 pub mod retention;
 pub mod rollout;
 pub mod scale;
-pub mod settings;
 mod stateful_view;
 pub mod storage;
-mod stranded;
 mod traffic_policy;
+mod unavailable_volumes;
 pub mod unsafe_recovery;
 pub mod upgrade;
 
@@ -41,7 +41,7 @@ use kube::{Resource, ResourceExt};
 use crate::{
     build::{self, BuildInputs, Objects},
     data_record, names,
-    observe::{Mutations, Observed},
+    observe::{MutatedHashes, Observed},
     pods,
     validate::{Room, RoomMode},
 };
@@ -78,9 +78,9 @@ pub struct Plan {
     /// serialized [`data_record`].
     ///
     /// `None` if the annotation is up to date or there is nothing to store.
-    pub copy_data_record: Option<(Target, String)>,
+    pub data_record_update: Option<(Target, String)>,
     /// Pods to annotate so that the kubelet refreshes their mounted configuration file.
-    pub config_refreshes: Vec<settings::ConfigRefresh>,
+    pub config_refreshes: Vec<config_reload::ConfigRefresh>,
     /// Requests that ask chat nodes to move some of their clients to other nodes.
     pub relocations: Vec<Relocation>,
     /// Requests that warn the chat nodes that the room is about to hibernate (scale to zero). They are sent
@@ -121,12 +121,12 @@ pub enum Step {
     },
     /// Delete the pod of a chat node that was removed from the Raft cluster but is needed again. The
     /// restarted node joins as a new member.
-    RestartRemoved { target: Target },
+    RestartRemovedNode { target: Target },
     /// Delete a PVC that no Raft member uses any more.
     DeleteClaim { target: Target, because: String },
     /// Label a pod as a temporary replacement for an unavailable pod. The label excludes it from the topology
     /// spread constraints of the room's other pods.
-    MarkAdditional { target: Target },
+    MarkTemporaryReplacement { target: Target },
     /// Annotate a PVC that was restored from a backup as being in use by a Raft member.
     MarkRestoredClaimUsed { target: Target },
     /// Delete an outdated pod that cannot become ready, so that it is recreated from the current template.
@@ -218,12 +218,13 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         .filter(|text| Some(text) != data_record::current_annotation(&observed.objects));
     let copy_data_record =
         observed.objects.config_map.as_deref().map(Target::from_object).zip(changed_record);
-    let is_on_hold =
-        room.paused || !observed.terminating.is_empty() || view.is_some_and(StatefulView::must_not_start);
+    let is_on_hold = room.paused
+        || !observed.terminating.is_empty()
+        || view.is_some_and(StatefulView::has_conflicting_restored_volumes);
     if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, claim_annotations, copy_data_record, ..Plan::default() };
+        return Plan { step, claim_annotations, data_record_update: copy_data_record, ..Plan::default() };
     }
     let WorkloadPlan { replicas, partition, step } = match view {
         Some(view) => plan_stateful_workload(room, view, observed),
@@ -245,11 +246,12 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     };
     let build_inputs = BuildInputs {
         certificates_hash,
-        revision: settings::config_revision(room, observed.objects.config_map.as_deref(), now),
+        revision: config_reload::config_revision(room, observed.objects.config_map.as_deref(), now),
         claim_template_size: storage::template_size(room, observed),
-        limits_store_cpu: needs_store_cpu_limit(room, observed),
+        needs_store_cpu_limit: needs_store_cpu_limit(room, observed),
         is_upgrade: upgrade::is_upgrade(room, observed),
-        awaits_history: view.is_some_and(|view| view.cluster.is_history_under_replicated(&view.stateful)),
+        is_history_under_replicated: view
+            .is_some_and(|view| view.cluster.is_history_under_replicated(&view.stateful)),
         is_rollout_paused: observed.rollout_hold_reason.is_some(),
         traffic_policy: traffic_policy::traffic_policy(room, observed.objects.client_service.as_deref()),
         replicas,
@@ -278,11 +280,11 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     };
     // Leave members, pods and volumes unchanged until the workload has woken from hibernation.
     let is_awake = !stops_pods && hibernation::replicas_before_hibernation(observed).is_none();
-    let while_awake = rollout::unblock_step(view, observed, now)
+    let while_awake = rollout::unblock_rollout_step(view, observed, now)
         .or(before_storage)
         .or_else(|| storage::resize_step(room, observed))
         .or(after_storage)
-        .or_else(|| settings::restart_stale_node(view, observed, now));
+        .or_else(|| config_reload::restart_stale_node(view, observed, now));
     let step = set_claim_owners.or(while_awake.filter(|_| is_awake));
     let relocations = if step.is_none() && is_awake {
         rebalance::relocations(room, observed, replicas, now)
@@ -303,8 +305,8 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         }),
         step,
         claim_annotations,
-        copy_data_record,
-        config_refreshes: settings::due_refreshes(observed, now),
+        data_record_update: copy_data_record,
+        config_refreshes: config_reload::due_config_refreshes(observed, now),
         relocations,
         hibernation_notices: if stops_pods { hibernation::hibernation_notices(observed) } else { Vec::new() },
     }
@@ -385,7 +387,7 @@ fn unwanted_network_policies(room: &Room, found: &Objects) -> Vec<Target> {
 }
 
 /// Returns the desired objects that are missing from the cluster or differ from the existing objects.
-fn changed_objects(desired: Objects, found: &Objects, mutations: &Mutations) -> Objects {
+fn changed_objects(desired: Objects, found: &Objects, mutations: &MutatedHashes) -> Objects {
     let Objects {
         service_account,
         config_map,
@@ -422,7 +424,11 @@ fn changed_objects(desired: Objects, found: &Objects, mutations: &Mutations) -> 
 /// date or still being deleted.
 ///
 /// Differences that admission policies have caused, as recorded in `mutations`, are ignored.
-fn changed_object<K>(desired: Option<Arc<K>>, mutations: &Mutations, found: Option<&Arc<K>>) -> Option<Arc<K>>
+fn changed_object<K>(
+    desired: Option<Arc<K>>,
+    mutations: &MutatedHashes,
+    found: Option<&Arc<K>>,
+) -> Option<Arc<K>>
 where
     K: Resource<DynamicType = ()> + Clone + serde::Serialize,
 {
@@ -435,7 +441,7 @@ where
     (mutations.get(&object_key(desired.as_ref())) != Some(&mutation)).then_some(desired)
 }
 
-/// Returns a key that consists of the object's kind and name, as used in the [`Mutations`] map.
+/// Returns a key that consists of the object's kind and name, as used in the [`MutatedHashes`] map.
 pub fn object_key<K: Resource<DynamicType = ()>>(object: &K) -> String {
     format!("{} {}", K::kind(&()), object.name_any())
 }

@@ -118,7 +118,7 @@ mod tests {
 
     /// Returns an observed state with one ready pod for each client count in `clients`. All pods have the
     /// same revision.
-    fn nodes(clients: &[u32]) -> Observed {
+    fn observed_with_clients(clients: &[u32]) -> Observed {
         let mut observed = Observed::default();
         for (n, movable) in clients.iter().enumerate() {
             let ready = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
@@ -140,7 +140,7 @@ mod tests {
 
     fn moved(clients: &[u32], rate: u32) -> Vec<(String, u32, u32)> {
         let replicas = i32::try_from(clients.len()).unwrap();
-        relocations(&room(rate), &nodes(clients), replicas, now())
+        relocations(&room(rate), &observed_with_clients(clients), replicas, now())
             .into_iter()
             .map(|found| (found.pod, found.request.keep, found.request.per_second))
             .collect()
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn pod_on_a_dead_kubernetes_node_does_not_block_rebalancing() {
-        let mut observed = nodes(&[100, 0, 0]);
+        let mut observed = observed_with_clients(&[100, 0, 0]);
         let lost = Arc::make_mut(&mut observed.pods[2]);
         lost.metadata.deletion_timestamp =
             Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(Timestamp::UNIX_EPOCH));
@@ -175,13 +175,17 @@ mod tests {
     #[test]
     fn no_clients_are_moved_during_scaling_or_rollouts() {
         let clients = [900, 0];
-        assert_eq!(relocations(&room(500), &nodes(&clients), 2, now()).len(), 1);
-        assert_eq!(relocations(&room(0), &nodes(&clients), 2, now()), [], "turned off");
-        assert_eq!(relocations(&room(500), &nodes(&clients), 3, now()), [], "a third node is about to start");
-        let mut rolling = nodes(&clients);
+        assert_eq!(relocations(&room(500), &observed_with_clients(&clients), 2, now()).len(), 1);
+        assert_eq!(relocations(&room(0), &observed_with_clients(&clients), 2, now()), [], "turned off");
+        assert_eq!(
+            relocations(&room(500), &observed_with_clients(&clients), 3, now()),
+            [],
+            "a third node is about to start"
+        );
+        let mut rolling = observed_with_clients(&clients);
         Arc::make_mut(&mut rolling.pods[1]).labels_mut().insert("pod-template-hash".into(), "two".into());
         assert_eq!(relocations(&room(500), &rolling, 2, now()), [], "a rollout");
-        let mut old = nodes(&clients);
+        let mut old = observed_with_clients(&clients);
         let status = NodeStatus { movable: None, ..serving_node() };
         old.nodes.insert("1".into(), NodeView::Reported(status.into()));
         assert_eq!(relocations(&room(500), &old, 2, now()), [], "a node of an earlier version");
@@ -192,7 +196,7 @@ mod tests {
         let mut room = room(500);
         room.config.limits.max_connections = 40;
         let moving = |loads: [(u32, u32); 3]| {
-            let mut observed = nodes(&[0; 3]);
+            let mut observed = observed_with_clients(&[0; 3]);
             for (n, (connections, movable)) in loads.into_iter().enumerate() {
                 let status = NodeStatus {
                     connections,
@@ -211,7 +215,7 @@ mod tests {
 
     #[test]
     fn relocation_waits_until_the_service_routes_to_the_new_node() {
-        let mut observed = nodes(&[900, 0]);
+        let mut observed = observed_with_clients(&[900, 0]);
         let ready = json!([{"type": "Ready", "status": "True", "lastTransitionTime": now()}]);
         let new = Arc::make_mut(&mut observed.pods[1]).status.as_mut().unwrap();
         new.conditions = serde_json::from_value(ready).unwrap();

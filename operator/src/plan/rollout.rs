@@ -32,7 +32,7 @@ use crate::{
 /// Some versions of the StatefulSet controller wait for an outdated pod to become ready instead of replacing
 /// it. A bad image would then block the rollout even after the spec is fixed. The usual step is to delete
 /// such a pod, which serves no clients. Deployments do not have this problem.
-pub(super) fn unblock_step(
+pub(super) fn unblock_rollout_step(
     view: Option<&StatefulView<'_>>,
     observed: &Observed,
     now: Timestamp,

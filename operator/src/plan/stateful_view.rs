@@ -49,7 +49,7 @@ impl<'a> StatefulView<'a> {
 
     /// Returns whether several of the room's volumes were restored from backups. Their data may be
     /// inconsistent, so the chat nodes must not start.
-    pub(super) fn must_not_start(&self) -> bool {
-        matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralRestored { .. }))
+    pub(super) fn has_conflicting_restored_volumes(&self) -> bool {
+        matches!(self.bootstrap, Bootstrap::VolumeFault(VolumeFault::SeveralVolumesRestored { .. }))
     }
 }

@@ -47,7 +47,7 @@ pub(super) fn resize_step(room: &Room, observed: &Observed) -> Option<Step> {
     let mut claims = claims.filter(|claim: &&PersistentVolumeClaim| {
         claim.metadata.deletion_timestamp.is_none() && is_claim_in_use(claim, &room.name, observed)
     });
-    if let Some(step) = claims.clone().find_map(|claim| withdraw_expansion(claim, &volume.size)) {
+    if let Some(step) = claims.clone().find_map(|claim| cancel_expansion_step(claim, &volume.size)) {
         return Some(step);
     }
     if claims.clone().any(|claim| is_expanding(claim, &volume.size)) {
@@ -79,7 +79,7 @@ pub fn is_expanding(claim: &PersistentVolumeClaim, size: &Quantity) -> bool {
 /// Returns a step that cancels a pending volume expansion that the spec no longer asks for.
 ///
 /// The step lowers the PVC's storage request. Only expansions that the operator requested are cancelled.
-fn withdraw_expansion(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
+fn cancel_expansion_step(claim: &PersistentVolumeClaim, size: &Quantity) -> Option<Step> {
     const MEBIBYTE: i128 = 1_000 << 20;
     let operator_request = claim.annotations().get(names::REQUESTED_SIZE_ANNOTATION)?;
     let request =

@@ -22,7 +22,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryCandidate {
     /// Names of the chat nodes that have lost their disks.
-    pub gone: Vec<String>,
+    pub nodes_without_disk: Vec<String>,
     /// Names of the nodes that are unreachable but may still have their disks.
     pub unreachable: Vec<String>,
     /// Name of the pod whose chat node has the most complete data.
@@ -63,7 +63,7 @@ pub(super) fn recovery_candidate(
     let (gone, unreachable): (Vec<_>, Vec<_>) = silent.partition(|member| is_gone(&&member.id));
     let names = |members: Vec<&Member>| members.into_iter().map(|member| member.name.clone()).collect();
     Some(RecoveryCandidate {
-        gone: names(gone),
+        nodes_without_disk: names(gone),
         unreachable: names(unreachable),
         pod: node.pod.name_any(),
         member: node.member_id()?.to_owned(),

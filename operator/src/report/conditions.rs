@@ -17,7 +17,7 @@ use crate::{
     apply::Outcome,
     build, names,
     observe::Observed,
-    plan::{StatefulView, backup::restore_blocks_startup, membership, rollout, scale, settings},
+    plan::{StatefulView, backup::restore_blocks_startup, config_reload, membership, rollout, scale},
     pods::PodProblem,
     reason::{ReasonAndMessage, kubectl_command},
     validate::{Room, RoomMode, Store, UserError},
@@ -401,7 +401,7 @@ fn stateful_set_progress(set: &StatefulSet) -> Option<ReasonAndMessage> {
 /// Returns a reason for the `Reconciling` condition while any chat node runs with outdated configuration or
 /// chat settings.
 fn pending_settings_reason(observed: &Observed) -> Option<ReasonAndMessage> {
-    if let Some((pod, _)) = settings::pods_with_stale_config(observed).next() {
+    if let Some((pod, _)) = config_reload::pods_with_stale_config(observed).next() {
         let name = pod.name_any();
         let logs = kubectl_command(&observed.namespace, &format!("logs {name}"));
         let message = format!(

@@ -79,7 +79,7 @@ mod tests {
     use crate::{
         apply::Outcome,
         report::status::{ReconcileResult, status},
-        testing::{Model, condition, stateless_room},
+        testing::{Model, format_condition, stateless_room},
         validate::validate,
     };
 
@@ -113,8 +113,11 @@ mod tests {
                 ReconcileResult::Applied(&room, &outcome),
                 model.now,
             );
-            assert!(condition(&status, condition_types::READY).starts_with(ready), "{outcome:?}");
-            assert!(condition(&status, condition_types::ROLLED_OUT).starts_with(rolled_out), "{outcome:?}");
+            assert!(format_condition(&status, condition_types::READY).starts_with(ready), "{outcome:?}");
+            assert!(
+                format_condition(&status, condition_types::ROLLED_OUT).starts_with(rolled_out),
+                "{outcome:?}"
+            );
         }
     }
 }

@@ -89,7 +89,7 @@ impl<'a> Hibernation<'a> {
         match &self.phase {
             Phase::Paused => awake,
             Phase::Waiting(HibernationBlocker::Job(_)) => Readiness { reconciling: Some(detail), ..awake },
-            Phase::Waiting(HibernationBlocker::DeletedClaim(_)) => {
+            Phase::Waiting(HibernationBlocker::TerminatingClaim(_)) => {
                 let stalled = ReasonAndMessage::new(condition_types::CLAIM_DELETED, detail.message);
                 Readiness { stalled: Some(stalled), ..awake }
             }
@@ -131,7 +131,7 @@ impl<'a> Hibernation<'a> {
             Phase::Waiting(HibernationBlocker::Job(job)) => {
                 hibernating(format!("the room will hibernate once Job {job} has finished"))
             }
-            Phase::Waiting(HibernationBlocker::DeletedClaim(claim)) => hibernating(format!(
+            Phase::Waiting(HibernationBlocker::TerminatingClaim(claim)) => hibernating(format!(
                 "the room cannot hibernate, because PersistentVolumeClaim {claim} was deleted and stopping \
                  the pod would delete its volume: follow \"A claim was deleted\" in docs/operations.md"
             )),

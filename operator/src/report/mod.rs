@@ -15,6 +15,7 @@ pub mod events;
 mod failed_writes;
 mod failover;
 mod failover_capacity;
+pub mod fallback_status;
 mod guarantees;
 mod hibernation;
 mod history;
@@ -29,7 +30,6 @@ mod stateful;
 pub mod status;
 mod steps;
 mod store;
-pub mod unverified;
 mod volumes;
 
 use std::time::Duration;

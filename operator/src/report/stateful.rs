@@ -39,7 +39,7 @@ pub(super) fn volume_fault_reason(view: &StatefulView<'_>, namespace: &str) -> O
                  joined. Restore its volume, or delete the ChatRoom and create it again to start with an empty room"
             ),
         ),
-        VolumeFault::SeveralRestored { claims } => ReasonAndMessage::new(
+        VolumeFault::SeveralVolumesRestored { claims } => ReasonAndMessage::new(
             condition_types::VOLUMES_MIXED,
             format!(
                 "the volumes of the PersistentVolumeClaims {} were restored from backups. The backups may be \
@@ -95,7 +95,8 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
 ///
 /// The room then accepts no messages until an administrator decides how to recover it.
 pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
-    let RecoveryCandidate { gone, unreachable, pod, member, cluster, loss } = view.recovery.as_ref()?;
+    let RecoveryCandidate { nodes_without_disk: gone, unreachable, pod, member, cluster, loss } =
+        view.recovery.as_ref()?;
     let first = match &unreachable[..] {
         [] => String::new(),
         names => format!(", but first bring back {}, which may have newer data", names.join(", ")),

@@ -49,7 +49,7 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
                 loss.describe(nodes::format_unix_millis)
             ),
         },
-        Step::RestartRemoved { target } => StepDescription {
+        Step::RestartRemovedNode { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!("pod {} is being replaced, so that its node joins the room again", target.name),
             event_reason: "RestartedRemovedNode",
@@ -66,7 +66,7 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
             event_action: "DeleteClaim",
             note: format!("deleted PersistentVolumeClaim {}: {because}", target.name),
         },
-        Step::MarkAdditional { target } => StepDescription {
+        Step::MarkTemporaryReplacement { target } => StepDescription {
             reason: condition_types::CHANGING_MEMBERS,
             message: format!(
                 "pod {} is marked as additional: it will be removed once the other nodes are back",

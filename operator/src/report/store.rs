@@ -77,7 +77,7 @@ pub(super) fn has_opened_log(status: &NodeStatus) -> bool {
 
 /// Returns the reason that a chat node reports for being unable to reach its store, if any.
 fn unreachable_reason(status: &NodeStatus) -> Option<String> {
-    let waits = !has_opened_log(status) && !has_no_reason(status);
+    let waits = !has_opened_log(status) && !lacks_error_cause(status);
     let is_refused =
         status.state == NodeState::ReadOnly && status.reason != contract::status::OUT_OF_MEMORY_REASON;
     (waits || is_refused).then(|| status.reason.clone())
@@ -87,7 +87,7 @@ fn unreachable_reason(status: &NodeStatus) -> Option<String> {
 ///
 /// Until its first attempt to connect to the store, a node reports only a prefix such as "waiting for the
 /// store:".
-fn has_no_reason(status: &NodeStatus) -> bool {
+fn lacks_error_cause(status: &NodeStatus) -> bool {
     status.reason.is_empty() || status.reason.trim_end().ends_with(':')
 }
 
@@ -100,7 +100,7 @@ pub(super) fn configuration_error(observed: &Observed, pod: &Pod) -> Option<Stri
     if pods::is_ready(pod) || pods::exit_code(pod) != Some(process::EXIT_BAD_CONFIGURATION.into()) {
         return None;
     }
-    if node_status(observed, pod).is_some_and(|status| has_opened_log(status) || !has_no_reason(status)) {
+    if node_status(observed, pod).is_some_and(|status| has_opened_log(status) || !lacks_error_cause(status)) {
         return None;
     }
     let text = pods::container_problem(pod).or_else(|| pods::previous_crash(pod))?.detail.message;

@@ -108,7 +108,7 @@ fn invalid_spec_keeps_existing_warnings() {
     model.settle();
     let warnings = |model: &Model| {
         [condition_types::FAILOVER_LIMITED, condition_types::SETTINGS_IGNORED]
-            .map(|type_| crate::testing::condition(model.status(), type_))
+            .map(|type_| crate::testing::format_condition(model.status(), type_))
     };
     let before = warnings(&model);
     assert!(before.iter().all(|text| text.starts_with("True")), "{before:?}");

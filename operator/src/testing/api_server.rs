@@ -28,7 +28,7 @@ use crate::{
     metrics::Metrics,
     nodes::NodeMonitor,
     observe::Caches,
-    upgrades::UpgradeQueue,
+    upgrade_queue::UpgradeQueue,
     watch_scope::WatchScope,
 };
 

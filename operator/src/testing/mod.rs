@@ -110,7 +110,7 @@ pub(crate) fn pod(name: &str, status: &serde_json::Value) -> Pod {
 }
 
 /// Formats the status, reason and message of a condition. Returns an empty string if the condition is absent.
-pub(crate) fn condition(status: &ChatRoomStatus, type_: &str) -> String {
+pub(crate) fn format_condition(status: &ChatRoomStatus, type_: &str) -> String {
     let found = condition_types::find(&status.conditions, type_);
     found.map(|found| format!("{} {}: {}", found.status, found.reason, found.message)).unwrap_or_default()
 }

@@ -56,9 +56,9 @@ pub(crate) struct Model {
     pub config_revisions: Option<std::collections::BTreeMap<String, u64>>,
     /// Whether the StatefulSet controller waits for an outdated pod to become ready before replacing it, as
     /// some Kubernetes versions do.
-    pub waits_for_bad_pods: bool,
+    pub waits_for_unready_pods: bool,
     /// Simulated admission policy that mutates a stateful room's StatefulSet.
-    pub policy: Option<fn(&mut StatefulSet)>,
+    pub admission_policy: Option<fn(&mut StatefulSet)>,
     /// Whether the password Secret of the operator-managed database exists.
     pub has_store_secret: bool,
     /// The certificate Secrets, or `None` if they have not been created.
@@ -81,7 +81,7 @@ pub(crate) struct Model {
     /// Whether the operator may read Kubernetes nodes.
     pub can_read_nodes: bool,
     /// UID of the running pod that uses each PVC, keyed by PVC name.
-    pub(super) processes: BTreeMap<String, String>,
+    pub(super) running_pod_by_claim: BTreeMap<String, String>,
     pub(super) revisions: Revisions,
     pub(super) versions: u64,
 }
@@ -112,8 +112,8 @@ impl Model {
             allows_volume_expansion: true,
             max_volume_size: "1Ei",
             config_revisions: None,
-            waits_for_bad_pods: false,
-            policy: None,
+            waits_for_unready_pods: false,
+            admission_policy: None,
             has_store_secret: false,
             certificates: None,
             store_error: None,
@@ -124,7 +124,7 @@ impl Model {
             hosts_deleted: BTreeSet::new(),
             notified_of_hibernation: Vec::new(),
             can_read_nodes: true,
-            processes: BTreeMap::new(),
+            running_pod_by_claim: BTreeMap::new(),
             revisions: Revisions::new(),
             versions: 10,
         }
@@ -144,7 +144,7 @@ impl Model {
     /// with a new UID.
     ///
     /// This simulates `kubectl delete --cascade=orphan`, or a restore from a cluster backup.
-    pub(crate) fn recreate_orphaning_objects(&mut self) {
+    pub(crate) fn recreate_room_leaving_orphans(&mut self) {
         self.room.metadata.uid = Some("another-uid".into());
         self.room.metadata.creation_timestamp = Some(Time(self.now));
         self.room.status = None;
@@ -245,7 +245,7 @@ impl Model {
             default_replicas,
             step,
             claim_annotations,
-            copy_data_record,
+            data_record_update: copy_data_record,
             config_refreshes,
             relocations,
             hibernation_notices,
@@ -312,9 +312,9 @@ impl Model {
 
     /// Stores `objects` in the simulated API server.
     ///
-    /// `new_record` is a new value for the ConfigMap annotation that identifies the room's data. If it is
+    /// `new_data_record` is a new value for the ConfigMap annotation that identifies the room's data. If it is
     /// `None`, the annotation is preserved.
-    fn apply_objects(&mut self, objects: Objects, new_record: Option<String>, outcome: &mut Outcome) {
+    fn apply_objects(&mut self, objects: Objects, new_data_record: Option<String>, outcome: &mut Outcome) {
         let Objects {
             service_account,
             config_map,
@@ -334,7 +334,7 @@ impl Model {
         let found = &mut self.observed.objects;
         let versions = &mut self.versions;
         apply_object(service_account, &mut found.service_account, versions, outcome);
-        let record = new_record.or_else(|| data_record::current_annotation(found).cloned());
+        let record = new_data_record.or_else(|| data_record::current_annotation(found).cloned());
         apply_object(config_map, &mut found.config_map, versions, outcome);
         if let Some((config_map, record)) = found.config_map.as_mut().zip(record) {
             Arc::make_mut(config_map).annotations_mut().insert(names::DATA_RECORD_ANNOTATION.into(), record);
@@ -374,7 +374,9 @@ impl Model {
         let old_status = found.stateful_set.as_ref().and_then(|set| set.status.clone());
         let applied = stateful_set.clone();
         apply_object(stateful_set, &mut found.stateful_set, &mut self.versions, outcome);
-        if let (Some(policy), Some(applied), Some(set)) = (self.policy, applied, &mut found.stateful_set) {
+        if let (Some(policy), Some(applied), Some(set)) =
+            (self.admission_policy, applied, &mut found.stateful_set)
+        {
             policy(Arc::make_mut(set));
             let mutation =
                 difference::mutation_hash(applied.as_ref(), set.as_ref()).expect("the policy changes it");
@@ -415,7 +417,7 @@ impl Model {
                 );
                 self.terminate_pod(&target.name);
             }
-            Step::RestartRemoved { target } => self.restart_removed_member(target),
+            Step::RestartRemovedNode { target } => self.restart_removed_member(target),
             Step::DeleteClaim { target, .. } => self.delete_released_claim(target),
             Step::ReplaceStatefulSet { target, .. } => {
                 assert_eq!(
@@ -438,7 +440,7 @@ impl Model {
                     }
                 }
             }
-            Step::MarkAdditional { target } => {
+            Step::MarkTemporaryReplacement { target } => {
                 let mut pods = self.observed.pods.iter_mut();
                 let pod = pods.find(|pod| pod.uid().as_ref() == Some(&target.uid)).expect("the pod was seen");
                 Arc::make_mut(pod).labels_mut().insert(names::REPLACEMENT_POD_LABEL.into(), "true".into());

@@ -189,7 +189,7 @@ impl Model {
                         "{name} is replaced although a shard needs it: {:#?}",
                         self.cluster.groups
                     );
-                } else if self.waits_for_bad_pods {
+                } else if self.waits_for_unready_pods {
                     return;
                 }
                 self.terminate_pod(&name);
@@ -237,7 +237,7 @@ impl Model {
         for (name, RunningNode { claim, .. }) in &running {
             let pod = self.observed.pods.iter().find(|pod| pod.name_any() == *name).and_then(|pod| pod.uid());
             let uid = pod.expect("a stored pod has a uid");
-            if self.processes.insert(claim.clone(), uid.clone()) != Some(uid) {
+            if self.running_pod_by_claim.insert(claim.clone(), uid.clone()) != Some(uid) {
                 self.cluster.restart_node(claim);
                 let config = self.observed.objects.config_map.as_deref().and_then(build::read_config);
                 if let Some(NodeConfig { revision: Some(revision), log: LogConfig::Raft(raft), .. }) = config
@@ -246,7 +246,7 @@ impl Model {
                 }
             }
         }
-        self.processes.retain(|claim, _| running.values().any(|node| node.claim == *claim));
+        self.running_pod_by_claim.retain(|claim, _| running.values().any(|node| node.claim == *claim));
         self.cluster.step(&running);
         for pod in self.observed.pods.clone() {
             self.step_kubelet(&pod, &running);
@@ -349,7 +349,7 @@ impl Model {
         let claim = names::pvc(&name);
         self.observed.claims.retain(|found| found.name_any() != claim);
         self.cluster.disks.remove(&claim);
-        self.processes.remove(&claim);
+        self.running_pod_by_claim.remove(&claim);
         if let Some(pod) = self.observed.pods.iter().find(|pod| pod.name_any() == name).cloned() {
             self.remove_pod(&pod);
         }

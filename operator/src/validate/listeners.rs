@@ -8,7 +8,7 @@ use contract::{
 use super::ValidationErrors;
 use crate::{
     api,
-    build::{CONTROL_DIRECTORY, IRCS_DIRECTORY, PEER_DIRECTORY, WEBS_DIRECTORY},
+    build::{CONTROL_TLS_DIRECTORY, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, WEB_TLS_DIRECTORY},
     names,
 };
 
@@ -34,8 +34,8 @@ pub(super) fn node_listeners(
         irc: listeners.irc.enabled.then(|| TcpListener { address: any(ports::IRC) }),
         ircs: listeners.ircs.as_ref().map(|ircs| config::SecureTcpListener {
             address: any(ports::IRCS),
-            certificate_file: file(IRCS_DIRECTORY, names::CERTIFICATE_KEY),
-            key_file: file(IRCS_DIRECTORY, names::PRIVATE_KEY_KEY),
+            certificate_file: file(IRC_TLS_DIRECTORY, names::CERTIFICATE_KEY),
+            key_file: file(IRC_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
             sts_duration: ircs
                 .sts_duration
                 .as_ref()
@@ -49,8 +49,8 @@ pub(super) fn node_listeners(
         }),
         webs: listeners.webs.as_ref().map(|webs| config::SecureWebListener {
             address: any(ports::WEBS),
-            certificate_file: file(WEBS_DIRECTORY, names::CERTIFICATE_KEY),
-            key_file: file(WEBS_DIRECTORY, names::PRIVATE_KEY_KEY),
+            certificate_file: file(WEB_TLS_DIRECTORY, names::CERTIFICATE_KEY),
+            key_file: file(WEB_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
             allowed_origins: lowercase_origins(&webs.allowed_origins),
         }),
         trusted_proxies,
@@ -58,17 +58,17 @@ pub(super) fn node_listeners(
         backups_on_admin: false,
         control: Some(config::ControlListener {
             address: any(ports::CONTROL),
-            certificate_file: file(CONTROL_DIRECTORY, names::CERTIFICATE_KEY),
-            key_file: file(CONTROL_DIRECTORY, names::PRIVATE_KEY_KEY),
-            client_ca_file: file(CONTROL_DIRECTORY, names::CA_CERTIFICATES_KEY),
+            certificate_file: file(CONTROL_TLS_DIRECTORY, names::CERTIFICATE_KEY),
+            key_file: file(CONTROL_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
+            client_ca_file: file(CONTROL_TLS_DIRECTORY, names::CA_CERTIFICATES_KEY),
         }),
         peer: match mode {
             api::Mode::Stateful(_) => Some(config::PeerListener {
                 address: any(ports::PEER),
                 tls: Some(config::PeerTls {
-                    certificate_file: file(PEER_DIRECTORY, names::CERTIFICATE_KEY),
-                    key_file: file(PEER_DIRECTORY, names::PRIVATE_KEY_KEY),
-                    ca_file: file(PEER_DIRECTORY, names::CA_CERTIFICATES_KEY),
+                    certificate_file: file(PEER_TLS_DIRECTORY, names::CERTIFICATE_KEY),
+                    key_file: file(PEER_TLS_DIRECTORY, names::PRIVATE_KEY_KEY),
+                    ca_file: file(PEER_TLS_DIRECTORY, names::CA_CERTIFICATES_KEY),
                 }),
             }),
             api::Mode::Stateless(_) => None,

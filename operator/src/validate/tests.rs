@@ -87,9 +87,9 @@ fn config_round_trips_through_the_config_map() {
     let build_inputs = build::BuildInputs {
         traffic_policy: None,
         is_upgrade: false,
-        limits_store_cpu: false,
+        needs_store_cpu_limit: false,
         is_rollout_paused: false,
-        awaits_history: false,
+        is_history_under_replicated: false,
         revision: 7,
         certificates_hash: String::new(),
         claim_template_size: None,
@@ -166,7 +166,7 @@ fn missing_image_is_rejected() {
 #[test]
 fn foreign_workload_is_reported() {
     let observed =
-        Observed { foreign_objects: vec!["StatefulSet default/lounge".into()], ..Observed::default() };
+        Observed { conflicting_objects: vec!["StatefulSet default/lounge".into()], ..Observed::default() };
     let errors = validate(&small_room(), &observed, &defaults()).unwrap_err();
     assert_eq!(errors, [UserError::NameTaken { object: "StatefulSet default/lounge".into() }]);
     assert!(errors[0].to_string().contains("delete that object, or give the ChatRoom a different name"));
@@ -286,9 +286,9 @@ fn nodes_listen_on_ipv6_where_it_is_used() {
             claim_template_size: None,
             traffic_policy: None,
             is_upgrade: false,
-            limits_store_cpu: false,
+            needs_store_cpu_limit: false,
             is_rollout_paused: false,
-            awaits_history: false,
+            is_history_under_replicated: false,
             replicas: 1,
             partition: 0,
         };

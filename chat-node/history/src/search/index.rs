@@ -20,7 +20,7 @@ use tantivy_sstable::{
     value::{ValueReader, ValueWriter},
 };
 
-use super::words::{for_each_term, normalize, sender_names, sender_term};
+use super::text_matching::{for_each_term, normalize, sender_names, sender_term};
 use crate::{block::Row, reader::ChunkReader};
 
 /// Number of consecutive messages that are indexed together as one group.

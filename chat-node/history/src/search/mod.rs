@@ -1,11 +1,11 @@
 //! Full-text search across the history of many conversations.
 //!
 //! Chunks and blocks are read in time order, so the first results need only a few reads. A chunk's word index
-//! (`index.rs`) selects the blocks that may contain a match. `words.rs` decides whether a message matches,
+//! (`index.rs`) selects the blocks that may contain a match. `text_matching.rs` decides whether a message matches,
 //! and the shard's state decides whether the message still exists.
 
 pub(crate) mod index;
-mod words;
+mod text_matching;
 
 use std::{
     collections::BTreeMap,
@@ -15,16 +15,16 @@ use std::{
 use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::chunks::ChunkError;
 use chat_state::{
-    channels::history::{ConversationKey, Direction, Matches, Record, Scan, Search, SearchScope},
+    channels::history::{ConversationKey, Direction, Matches, Record, Search, SearchScope, SegmentScan},
     ids::{Position, ShardId},
 };
 
-use self::words::Pattern;
+use self::text_matching::Pattern;
 use crate::{
     block::Row,
     reader::ChunkReader,
     remote::SegmentSource,
-    segment::{check_catalog_reaches, may_match},
+    segment::{check_catalog_covers, may_match},
     store::{HistoryError, SegmentStore},
 };
 
@@ -41,7 +41,7 @@ const MAX_CONCURRENT_READS: usize = 8;
 pub type ConcurrentRunner = fn(&[&(dyn Fn() + Sync)]);
 
 /// Identifies the messages of a conversation that are stored in one shard.
-type PartId = (ShardId, ConversationKey);
+type ConversationPartId = (ShardId, ConversationKey);
 
 /// A timestamp as a sort key that increases in the search direction. For a backward search, the bits of the
 /// timestamp are inverted.
@@ -148,7 +148,7 @@ impl SearchStep {
 struct SearchRun<'a> {
     store: &'a SegmentStore,
     search: &'a Search,
-    scopes: BTreeMap<PartId, &'a SearchScope<'a>>,
+    scopes: BTreeMap<ConversationPartId, &'a SearchScope<'a>>,
     pattern: Pattern<'a>,
     prefixes: Vec<String>,
     /// Queue of pending reads, in search order. The key is the first timestamp that a read may match, with
@@ -159,7 +159,7 @@ struct SearchRun<'a> {
     /// any.
     first_skipped_in_memory: Option<TimeRank>,
     /// The matches found so far, in search order. Holds at most one match more than the request's limit.
-    found: BTreeMap<(TimeRank, ShardId, u64), (PartId, Record)>,
+    found: BTreeMap<(TimeRank, ShardId, u64), (ConversationPartId, Record)>,
 }
 
 impl<'a> SearchRun<'a> {
@@ -187,7 +187,7 @@ impl<'a> SearchRun<'a> {
     }
 
     /// Adds `record` to the results if it matches the search, and returns whether it matches.
-    fn collect_if_match(&mut self, part: PartId, record: &Record) -> bool {
+    fn collect_if_match(&mut self, part: ConversationPartId, record: &Record) -> bool {
         let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
         if is_match {
             let sort_key = (self.to_rank(record.event.time_ms), part.0, self.to_rank(record.at.0));
@@ -219,12 +219,12 @@ impl<'a> SearchRun<'a> {
     fn queue_chunks(&mut self, shard: ShardId) -> Result<(), HistoryError> {
         let scans =
             self.scopes.values().filter_map(|scope| scope.scan.as_ref()).filter(|scan| scan.shard == shard);
-        let first = scans.clone().filter_map(Scan::first_position).min();
+        let first = scans.clone().filter_map(SegmentScan::first_position).min();
         let last = scans.filter_map(|scan| Some(*scan.spans.last()?.end())).max();
         let Some((first, last)) = first.zip(last) else { return Ok(()) };
         let local =
             SegmentSource { chunks: Arc::clone(&self.store.chunks), catalog: self.store.catalog(shard) };
-        check_catalog_reaches(&local.catalog, shard, last)?;
+        check_catalog_covers(&local.catalog, shard, last)?;
         let cutoff = local.catalog.cutoff.position;
         let remote =
             (first <= cutoff).then(|| self.store.remote_source(shard, (first, cutoff))).transpose()?;
@@ -311,7 +311,7 @@ impl<'a> SearchRun<'a> {
 
     /// Returns the matches whose place in the results is final, because everything before them has been
     /// searched.
-    fn confirmed_matches(&self) -> impl Iterator<Item = &(PartId, Record)> {
+    fn confirmed_matches(&self) -> impl Iterator<Item = &(ConversationPartId, Record)> {
         let unseen = self.first_unsearched_rank();
         let certain =
             self.found.iter().take_while(move |((rank, ..), _)| unseen.is_none_or(|unseen| *rank < unseen));

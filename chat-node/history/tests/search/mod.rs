@@ -9,7 +9,7 @@ use chat_history::{HistoryError, MemoryLimits, SegmentOptions, SegmentStore, Sna
 use chat_log::disk::Disk;
 use chat_protocol::{UnixMillis, search};
 use chat_state::{
-    channels::history::{ConversationKey, Matches, Page, Query, Search},
+    channels::history::{ConversationKey, Matches, PageRange, Query, Search},
     command::{ChannelCommand, MessageKind, Target},
     settings::Settings,
 };
@@ -61,7 +61,7 @@ impl TestRoom {
     /// Redacts the `nth` message as the first user, who is a moderator. Returns the message's text.
     fn redact(&mut self, node: &Node, nth: usize) -> String {
         let (channel, position, _, text) = self.sent.remove(nth);
-        let query = Query::new([self.room.one().history(channel)], Page::Only(position), 1, u32::MAX);
+        let query = Query::new([self.room.one().history(channel)], PageRange::Only(position), 1, u32::MAX);
         let stamp = node.store.execute_query(&query).expect("read")[0].stamp();
         let command = ChannelCommand::Redact {
             original: Box::new((ConversationKey::Channel(channel), stamp)),

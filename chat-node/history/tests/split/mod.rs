@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use chat_history::{Catalog, Cutoff, HistoryDuty, HistoryError, Replicas};
+use chat_history::{Catalog, Cutoff, HistoryError, LocalHistoryPolicy, Replicas};
 use chat_log::{chunks::Chunks, disk::Disk};
 use chat_state::{
-    channels::history::Page,
+    channels::history::PageRange,
     ids::{Lineage, Position, ShardId},
 };
 
@@ -13,17 +13,17 @@ use super::{Node, SHARD, TestRoom, assert_every_page};
 
 pub(super) struct FakeReplicas {
     nodes: Mutex<Vec<Arc<dyn Chunks>>>,
-    duty: Mutex<HistoryDuty>,
+    duty: Mutex<LocalHistoryPolicy>,
 }
 
 impl FakeReplicas {
     pub(super) fn new(other: Option<&Node>) -> Self {
-        let others = Self { nodes: Mutex::default(), duty: Mutex::new(HistoryDuty::Hold) };
-        others.set(other, HistoryDuty::Hold);
+        let others = Self { nodes: Mutex::default(), duty: Mutex::new(LocalHistoryPolicy::Hold) };
+        others.set(other, LocalHistoryPolicy::Hold);
         others
     }
 
-    fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a Node>, duty: HistoryDuty) {
+    fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a Node>, duty: LocalHistoryPolicy) {
         *self.nodes.lock().unwrap() =
             nodes.into_iter().map(|node| Arc::new(node.snapshots.clone()) as _).collect();
         *self.duty.lock().unwrap() = duty;
@@ -35,7 +35,7 @@ impl Replicas for FakeReplicas {
         self.nodes.lock().unwrap().clone()
     }
 
-    fn duty(&self, _: ShardId) -> HistoryDuty {
+    fn history_policy(&self, _: ShardId) -> LocalHistoryPolicy {
         *self.duty.lock().unwrap()
     }
 
@@ -60,9 +60,9 @@ fn split_room() -> (TestRoom, [Node; 2], Node) {
     (team, [one, two], learner)
 }
 
-fn release_up_to(voter: &Node) -> HistoryDuty {
+fn release_up_to(voter: &Node) -> LocalHistoryPolicy {
     let end = voter.store.catalog(SHARD);
-    HistoryDuty::Release(Cutoff { position: end.through, lineage: end.lineage })
+    LocalHistoryPolicy::Release(Cutoff { position: end.through, lineage: end.lineage })
 }
 
 fn settle(team: &mut TestRoom, node: &mut Node) {
@@ -92,7 +92,10 @@ fn a_learner_frees_its_disk_and_shows_every_page_while_one_voter_has_it() {
     lose_chunks(&voters[1]);
     assert!(matches!(team.read_all(&learner), Err(HistoryError::Replica { .. })));
     assert!(matches!(team.search(&learner, "text=00001"), Err(HistoryError::Replica { .. })));
-    assert!(team.page(&learner, team.channels[0], Page::Latest(None), 1).is_ok(), "the newest are its own");
+    assert!(
+        team.page(&learner, team.channels[0], PageRange::Latest(None), 1).is_ok(),
+        "the newest are its own"
+    );
     assert!(learner.store.damaged_chunks(SHARD).is_empty());
 }
 
@@ -119,7 +122,7 @@ fn a_learner_whose_segment_is_ahead_of_the_voters_asks_for_snapshots_but_not_for
 fn a_copy_continues_from_another_voter() {
     for steps in 0..12 {
         let (mut team, voters, mut learner) = split_room();
-        learner.replicas.set(&voters, HistoryDuty::Keep(Position(0)));
+        learner.replicas.set(&voters, LocalHistoryPolicy::Keep(Position(0)));
         for _ in 0..steps {
             assert!(learner.writer.copy_next_chunk().is_some() && team.snapshot_and_compact(&mut learner, 1));
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use chat_entry::ids::{Index, ShardId};
 
 use super::{
-    HandleOptions, OnFatal, Shared,
+    LocalLogOptions, OnFatal, Shared,
     queue::{Dequeued, QueueItem},
 };
 use crate::{
@@ -20,7 +20,7 @@ pub(super) struct Storage {
     shared: Arc<Shared>,
     committer: Committer,
     clock: Arc<dyn Clock>,
-    options: HandleOptions,
+    options: LocalLogOptions,
     on_fatal: OnFatal,
     subscribers: BTreeMap<SubscriberId, Subscription>,
     next_subscriber: u64,
@@ -57,9 +57,9 @@ enum Progress {
 }
 
 /// A fatal error that stops the storage thread.
-struct Fatal(String);
+struct FatalStorageError(String);
 
-impl<E: std::error::Error> From<E> for Fatal {
+impl<E: std::error::Error> From<E> for FatalStorageError {
     fn from(error: E) -> Self {
         Self(error.to_string())
     }
@@ -70,7 +70,7 @@ impl Storage {
         shared: Arc<Shared>,
         committer: Committer,
         clock: Arc<dyn Clock>,
-        options: HandleOptions,
+        options: LocalLogOptions,
         on_fatal: OnFatal,
     ) -> Self {
         Self {
@@ -88,7 +88,7 @@ impl Storage {
     }
 
     pub(super) fn run(mut self) {
-        if let Err(Fatal(reason)) = self.event_loop() {
+        if let Err(FatalStorageError(reason)) = self.event_loop() {
             self.shared.queue.close_and_clear();
             let reason_text: Arc<str> = reason.as_str().into();
             self.shared.status().fatal = Some(Arc::clone(&reason_text));
@@ -100,7 +100,7 @@ impl Storage {
         }
     }
 
-    fn event_loop(&mut self) -> Result<(), Fatal> {
+    fn event_loop(&mut self) -> Result<(), FatalStorageError> {
         self.request_snapshot_for_compaction();
         let mut busy = false;
         loop {
@@ -129,7 +129,7 @@ impl Storage {
         [probe, mark].into_iter().flatten().min()
     }
 
-    fn process_items(&mut self, items: Vec<QueueItem>) -> Result<(), Fatal> {
+    fn process_items(&mut self, items: Vec<QueueItem>) -> Result<(), FatalStorageError> {
         let mut pending = Vec::new();
         for item in items {
             match item {
@@ -163,7 +163,7 @@ impl Storage {
         self.commit(pending)
     }
 
-    fn commit(&mut self, pending: Vec<PendingRequest>) -> Result<(), Fatal> {
+    fn commit(&mut self, pending: Vec<PendingRequest>) -> Result<(), FatalStorageError> {
         if pending.is_empty() {
             return Ok(());
         }
@@ -193,10 +193,10 @@ impl Storage {
 
     /// Runs a disk operation, and publishes its start time in the log status so that the watchdog can detect
     /// a stall.
-    fn run_disk_operation<T, E: Into<Fatal>>(
+    fn run_disk_operation<T, E: Into<FatalStorageError>>(
         &mut self,
         run: impl FnOnce(&mut Committer) -> Result<T, E>,
-    ) -> Result<T, Fatal> {
+    ) -> Result<T, FatalStorageError> {
         let since = u64::try_from(self.clock.monotonic().as_millis()).unwrap_or(u64::MAX);
         self.shared.status().disk_busy_since_ms = Some(since);
         let result = run(&mut self.committer);
@@ -206,7 +206,7 @@ impl Storage {
 
     /// Sends entries from disk to each lagging subscriber, as far as its buffer allows. Returns `true` if
     /// more entries can be sent immediately.
-    fn catch_up(&mut self) -> Result<bool, Fatal> {
+    fn catch_up(&mut self) -> Result<bool, FatalStorageError> {
         let mut more = false;
         let mut any_behind = false;
         for subscription in self.subscribers.values_mut() {
@@ -252,7 +252,7 @@ impl Storage {
     }
 
     /// Prevents the removal of WAL segments that lagging subscribers have not read yet.
-    fn retain_unread_segments(&mut self) -> Result<(), Fatal> {
+    fn retain_unread_segments(&mut self) -> Result<(), FatalStorageError> {
         let cursors = self.subscribers.values().filter_map(|subscription| match &subscription.progress {
             Progress::Behind { cursor, .. } => Some(*cursor),
             Progress::Live => None,
@@ -309,7 +309,7 @@ impl Storage {
         self.broadcast(&Delivery::ReadOnly(reason));
     }
 
-    fn probe_space(&mut self) -> Result<(), Fatal> {
+    fn probe_space(&mut self) -> Result<(), FatalStorageError> {
         if !self.committer.is_read_only() || self.clock.monotonic() < self.next_probe {
             return Ok(());
         }

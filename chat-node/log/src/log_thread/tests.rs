@@ -34,12 +34,12 @@ fn options(segment_bytes: u64) -> LocalOptions {
     }
 }
 
-fn handle_options() -> HandleOptions {
-    HandleOptions {
+fn handle_options() -> LocalLogOptions {
+    LocalLogOptions {
         subscriber_buffer_bytes: 256 << 10,
         idle_mark_delay: Duration::from_millis(5),
         space_probe_interval: Duration::from_millis(5),
-        ..HandleOptions::default()
+        ..LocalLogOptions::default()
     }
 }
 
@@ -233,7 +233,7 @@ fn requests_that_arrive_during_a_sync_share_the_next_one() {
 fn a_full_queue_returns_the_requests() {
     let disk = MemoryDisk::new();
     let (log, _) = LocalLog::open(Arc::new(disk), &options(1 << 20)).expect("opens");
-    let options = HandleOptions { max_queued_requests: 10, ..handle_options() };
+    let options = LocalLogOptions { max_queued_requests: 10, ..handle_options() };
     let log = LocalLogHandle::start(log, Arc::new(SystemClock::new()), &options, panic_on_fatal())
         .expect("threads");
     let held = log.shared.status();

@@ -28,7 +28,7 @@ use crate::{
 /// Normally, only some nodes are notified, and the rest read the log periodically. The store keeps entries
 /// for only two snapshot intervals. Under heavy load, it could delete entries before those nodes have read
 /// them.
-const MAX_UNHINTED_BYTES: usize = 128 << 10;
+const MAX_BYTES_BETWEEN_BROADCASTS: usize = 128 << 10;
 
 /// Batches this node's requests into appends to a shared log, with at most one append in flight per shard.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ struct ShardPipeline {
     /// The nodes to notify of the new entry when the queued requests are appended. `None` means all nodes.
     hint: Option<Hint>,
     /// Number of bytes appended since all nodes were last notified of new entries.
-    unhinted_bytes: usize,
+    bytes_since_broadcast: usize,
     in_flight: Option<InFlightAppend>,
     /// The reason why this shard is read-only, or `None` if it is writable. Cleared when the in-flight append
     /// is committed.
@@ -372,7 +372,7 @@ impl AppendPipeline {
                 in_flight.is_awaiting_response = false;
                 in_flight.in_doubt_since.get_or_insert(at);
                 #[cfg(feature = "mutations")]
-                if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::RetryOvertakes)
+                if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::RetryReordered)
                     && !pipeline.waiting.is_empty()
                     && pipeline.overtaken.is_none()
                 {
@@ -410,7 +410,7 @@ impl AppendPipeline {
         {
             pipeline.committed.pop_front();
             #[cfg(feature = "mutations")]
-            if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::LossUnnoticed) {
+            if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::LossUnnoticed) {
                 continue;
             }
             if committed == index && entry.proposals.iter().all(|proposal| proposal.producer != stamp) {
@@ -463,10 +463,11 @@ impl ShardPipeline {
     /// The stored set of nodes is cleared, unless more requests are queued for a later append.
     fn take_hint(&mut self, bytes: usize) -> Hint {
         let hint = if self.waiting.is_empty() { self.hint.take() } else { self.hint.clone() };
-        self.unhinted_bytes += bytes;
-        let hint = hint.filter(|_| self.unhinted_bytes < MAX_UNHINTED_BYTES).unwrap_or(Hint::All);
+        self.bytes_since_broadcast += bytes;
+        let hint =
+            hint.filter(|_| self.bytes_since_broadcast < MAX_BYTES_BETWEEN_BROADCASTS).unwrap_or(Hint::All);
         if hint == Hint::All {
-            self.unhinted_bytes = 0;
+            self.bytes_since_broadcast = 0;
         }
         hint
     }

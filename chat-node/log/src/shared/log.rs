@@ -18,7 +18,7 @@ use chat_entry::{
 
 use super::{
     append_pipeline::AppendPipeline,
-    log_thread::SharedOptions,
+    log_thread::SharedLogOptions,
     store::{Batch, Extent, HeartbeatResponse, StoreError, StoredEntry},
     subscribers::Subscribers,
 };
@@ -43,7 +43,7 @@ pub struct SharedLog {
     /// For each shard, the number of entry bytes read since a snapshot was last requested or saved.
     bytes_since_snapshot: Vec<u64>,
     status: Arc<Mutex<LogStatus>>,
-    options: SharedOptions,
+    options: SharedLogOptions,
     /// The retry backoff for each shard's appends. Shards back off independently, because one may fail while
     /// the others work.
     append_retries: Vec<RetryState>,
@@ -65,7 +65,7 @@ pub type FatalError = String;
 
 impl SharedLog {
     /// Creates a log from `extents`, the range of entries that the store currently holds for each shard.
-    pub fn new(extents: Vec<Extent>, options: SharedOptions) -> Self {
+    pub fn new(extents: Vec<Extent>, options: SharedLogOptions) -> Self {
         let status = LogStatus { shards: shard_status(&extents), ..LogStatus::default() };
         Self {
             append_pipeline: AppendPipeline::new(
@@ -563,7 +563,7 @@ struct RetryState {
 
 impl RetryState {
     /// Records a failure and schedules a retry, unless a retry is already pending.
-    fn record_failure(&mut self, now: Duration, options: &SharedOptions) {
+    fn record_failure(&mut self, now: Duration, options: &SharedLogOptions) {
         let since = *self.failing_since.get_or_insert(now);
         if self.is_due(now) {
             self.at = Some(now + options.backoff.proportional(now.saturating_sub(since)));

@@ -32,14 +32,14 @@ use super::{
 use crate::{
     backoff::Backoff,
     log::{AppendError, Durability, Leadership, Log, LogStatus, RejectReason, Request, SubscribeError},
-    log_thread::{HandleOptions, OnFatal},
+    log_thread::{LocalLogOptions, OnFatal},
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
     subscriber::{CATCH_UP_BYTES, Subscriber, SubscriberId},
 };
 
 /// Limits and intervals of a [`SharedLogHandle`].
 #[derive(Clone, Debug)]
-pub struct SharedOptions {
+pub struct SharedLogOptions {
     /// Maximum number of requests in the log thread's queue.
     pub max_queued_requests: usize,
     pub max_queued_bytes: usize,
@@ -87,15 +87,15 @@ impl SnapshotWriters {
     }
 }
 
-impl Default for SharedOptions {
+impl Default for SharedLogOptions {
     fn default() -> Self {
         // Workers get the same limits regardless of where the log is stored.
-        let HandleOptions {
+        let LocalLogOptions {
             max_queued_requests: queue_requests,
             max_queued_bytes: queue_bytes,
             subscriber_buffer_bytes,
             ..
-        } = HandleOptions::default();
+        } = LocalLogOptions::default();
         Self {
             max_queued_requests: queue_requests,
             max_queued_bytes: queue_bytes,
@@ -114,7 +114,7 @@ impl Default for SharedOptions {
     }
 }
 
-impl SharedOptions {
+impl SharedLogOptions {
     /// Returns the options for a log that the chat nodes replicate among themselves with Raft.
     pub fn for_replicated_log() -> Self {
         let defaults = Self::default();
@@ -135,7 +135,7 @@ pub struct SharedLogHandle<S: Store> {
     inbox: Inbox,
     store: Arc<S>,
     status: Arc<Mutex<LogStatus>>,
-    options: SharedOptions,
+    options: SharedLogOptions,
     /// Whether this node may wait for wake-up notifications addressed to it (hints), instead of waking for
     /// every entry. The store must support hints, and every node must send them.
     hints_enabled: Arc<AtomicBool>,
@@ -153,7 +153,7 @@ impl<S: Store> SharedLogHandle<S> {
         store: Arc<S>,
         extents: Vec<Extent>,
         runtime: tokio::runtime::Runtime,
-        options: SharedOptions,
+        options: SharedLogOptions,
         on_fatal: OnFatal,
     ) -> io::Result<Self> {
         let (handle, running) = Self::new(store, extents, options, on_fatal);
@@ -172,7 +172,7 @@ impl<S: Store> SharedLogHandle<S> {
     pub fn new(
         store: Arc<S>,
         extents: Vec<Extent>,
-        options: SharedOptions,
+        options: SharedLogOptions,
         on_fatal: OnFatal,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (sender, items) = inbox();
@@ -334,7 +334,7 @@ struct LogThread<S: Store> {
     store: Arc<S>,
     log: SharedLog,
     inbox: Inbox,
-    options: SharedOptions,
+    options: SharedLogOptions,
     started_at: Instant,
     appends: FuturesUnordered<BoxFuture<'static, AppendResult>>,
     catch_up_reads: FuturesUnordered<BoxFuture<'static, CatchUpResult>>,
@@ -368,7 +368,7 @@ impl<S: Store> LogThread<S> {
         after: Vec<Index>,
     ) -> Result<(), FatalError> {
         let (batches, mut read) = mpsc::channel(MAX_READ_AHEAD_BATCHES);
-        let SharedOptions { busy_read_threshold: busy_reads, backoff, .. } = self.options;
+        let SharedLogOptions { busy_read_threshold: busy_reads, backoff, .. } = self.options;
         let reading = tokio::spawn(run_reader(
             self.store.reader(after),
             batches,

@@ -78,7 +78,7 @@ pub(super) async fn run_reader<R: Reader>(
 
 fn hint_timeout() -> Duration {
     #[cfg(feature = "mutations")]
-    if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::NoHintTimer) {
+    if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::NoFallbackTimer) {
         return Duration::from_secs(1 << 20);
     }
     HINT_TIMEOUT
@@ -143,7 +143,7 @@ mod tests {
     use chat_entry::ids::{Index, ShardId};
 
     use super::*;
-    use crate::shared::{log_thread::SharedOptions, store::StoredEntry};
+    use crate::shared::{log_thread::SharedLogOptions, store::StoredEntry};
 
     /// Simulates 1,000 reads, `every_ms` apart, that each return `entries` entries. Returns how many of them
     /// leave the reader in [`WaitMode::ForHints`].
@@ -155,7 +155,7 @@ mod tests {
             (Batch { entries: vec![entry; entries], wait_timed_out: is_by_timer }, Instant::now());
         let is_hinted = |_: &u32| {
             now += Duration::from_millis(every_ms);
-            waiting = waiting.after_read(&batch, SharedOptions::default().busy_read_threshold, now);
+            waiting = waiting.after_read(&batch, SharedLogOptions::default().busy_read_threshold, now);
             matches!(waiting, WaitMode::ForHints { .. })
         };
         (0..1000).filter(is_hinted).count()

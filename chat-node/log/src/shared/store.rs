@@ -2,12 +2,12 @@
 //!
 //! To add a new kind of store:
 //! 1. Add a crate in `chat-node/stores` that implements [`Store`], [`Reader`] and `ChunkStore`. `postgres` is
-//!    the shortest example. `opening.rs` reads and reloads the URL and certificates.
+//!    the shortest example. `open_session.rs` reads and reloads the URL and certificates.
 //! 2. Add a test server that implements the traits in `dev/fixtures/src/store_server.rs`.
 //!    `store_tests::run_all` runs the tests that every store must pass. `on_every_store!` in
 //!    `chat-node/tests/server/store.rs` runs the tests with complete nodes.
 //! 3. Extend `LogConfig` in `chat-node/contract/src/config.rs` and the ranges in
-//!    `chat-node/contract/src/ranges.rs`. Add a match arm to both `chat-node/src/startup/open.rs` and
+//!    `chat-node/contract/src/setting_ranges.rs`. Add a match arm to both `chat-node/src/startup/open_log.rs` and
 //!    `chat-node/src/startup/node.rs`.
 //! 4. Extend `Store` in `operator/src/api/mode.rs` and `operator/src/validate.rs`, and add an example to
 //!    `operator/src/generate/examples.rs`. Then run `cargo xtask generate`.

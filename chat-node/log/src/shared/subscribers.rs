@@ -129,7 +129,7 @@ impl Subscribers {
                 if subscription.sender.backlog_bytes() > max_backlog_bytes {
                     #[cfg(feature = "mutations")]
                     if chat_entry::known_bugs::is_active(
-                        chat_entry::known_bugs::Mutation::LaggingMissesEntries,
+                        chat_entry::known_bugs::InjectedBug::LaggingMissesEntries,
                     ) {
                         return !subscription.sender.is_closed();
                     }

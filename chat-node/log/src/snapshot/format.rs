@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{ChunkRef, MAX_STATE_BYTES, Snapshot, SnapshotMeta};
 use crate::{
     chunks::ChunkError,
-    data_files::{TEMPORARY, is_data_file},
+    data_files::{TEMPORARY_SUFFIX, is_data_file},
 };
 
 const MAGIC: &[u8; 8] = b"CHATSNAP";
@@ -154,9 +154,9 @@ pub(super) fn is_chunk_of(name: &str, shard: ShardId) -> bool {
 }
 
 pub(super) fn temporary_name(name: &str) -> String {
-    format!("{name}{TEMPORARY}")
+    format!("{name}{TEMPORARY_SUFFIX}")
 }
 
 pub(super) fn is_temporary(name: &str) -> bool {
-    name.ends_with(TEMPORARY) && is_data_file(name)
+    name.ends_with(TEMPORARY_SUFFIX) && is_data_file(name)
 }

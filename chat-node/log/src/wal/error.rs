@@ -6,18 +6,18 @@ use std::io;
 ///
 /// A member of a multi-node cluster must never be restored from an old copy, because it would forget its
 /// votes and acknowledgements.
-pub(crate) const REMEDY: &str = "If this is the room's only node, restore its data directory from a backup. Otherwise remove the \
+pub(crate) const RECOVERY_ADVICE: &str = "If this is the room's only node, restore its data directory from a backup. Otherwise remove the \
                                  data directory: the node joins as a new member and gets all data from the others";
 
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
     #[error("cannot {action} {file}: {source}")]
     Io { action: &'static str, file: String, source: io::Error },
-    #[error("{file} is damaged at byte {offset}: {what}. Nothing was changed. {}", REMEDY)]
+    #[error("{file} is damaged at byte {offset}: {what}. Nothing was changed. {}", RECOVERY_ADVICE)]
     Damaged { file: String, offset: u64, what: &'static str },
-    #[error("{file} has only {length} of its {capacity} bytes: it was truncated. {}", REMEDY)]
+    #[error("{file} has only {length} of its {capacity} bytes: it was truncated. {}", RECOVERY_ADVICE)]
     Truncated { file: String, length: u64, capacity: u64 },
-    #[error("{file} is missing. {}", REMEDY)]
+    #[error("{file} is missing. {}", RECOVERY_ADVICE)]
     Missing { file: String },
     #[error(
         "{file} holds a log, but the data directory has no identity: restore the file `identity`, or start with an \

@@ -31,14 +31,14 @@ mod segment;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use error::REMEDY;
+pub(crate) use error::RECOVERY_ADVICE;
 pub use error::{AppendError, WalError};
 pub use format::Batch;
 use format::{SEGMENT_HEADER_BYTES, SegmentCrc, segment_name};
 use groups::Groups;
 pub use groups::{Group, LatestRecord};
 pub use read::{Cursor, OwnedRecord, Reader};
-use segment::{EntryRange, Segment, create_segment, min_volume_bytes, to_append_error};
+use segment::{EntryRange, Segment, create_segment, min_free_bytes, to_append_error};
 
 use crate::disk::{Disk, DiskFile, is_out_of_space};
 
@@ -146,7 +146,7 @@ pub struct Wal {
     ends_with_mark: bool,
     /// Whether the next append should start a new segment, because the active segment has been in use for too
     /// long. Set by [`Self::compact`].
-    is_active_segment_old: bool,
+    is_rotation_due: bool,
     /// The highest index passed to [`Self::compact`] for the directory shard (shard 0).
     ///
     /// `compact` needs the index of its previous call. The index in `groups` cannot be used for this, because
@@ -162,7 +162,7 @@ impl Wal {
         expect: OpenMode,
     ) -> Result<(Self, RecoveryReport), WalError> {
         if expect == OpenMode::Create {
-            recover::remove_unfinished(&disk)?;
+            recover::remove_unfinished_log(&disk)?;
         }
         let recovered = recover::recover(&disk, options.log_id)?;
         if expect == OpenMode::Existing && recovered.segments.is_empty() {
@@ -187,7 +187,7 @@ impl Wal {
                 let (segment, file) =
                     create_segment(&disk, &options, 1, SEGMENT_HEADER_BYTES as u64, 0, &mut Batch::default())
                         .map_err(|error| match error {
-                            AppendError::Full => WalError::NoSpace { needed: min_volume_bytes(&options) },
+                            AppendError::Full => WalError::NoSpace { needed: min_free_bytes(&options) },
                             AppendError::Fatal(error) => error,
                         })?;
                 segments.push_back(segment);
@@ -204,7 +204,7 @@ impl Wal {
             groups,
             retain_from: u64::MAX,
             ends_with_mark: recovered.ends_with_mark,
-            is_active_segment_old: false,
+            is_rotation_due: false,
             broken: false,
         };
         Ok((wal, recovered.report))
@@ -250,9 +250,9 @@ impl Wal {
                 Err(AppendError::Full) if space == SpacePolicy::AllowReserved && length <= free => {}
                 result => result?,
             }
-        } else if self.is_active_segment_old {
+        } else if self.is_rotation_due {
             match self.rotate(length) {
-                Err(AppendError::Full) => self.is_active_segment_old = false,
+                Err(AppendError::Full) => self.is_rotation_due = false,
                 result => result?,
             }
         }
@@ -291,7 +291,7 @@ impl Wal {
 
     fn sync(&mut self) -> io::Result<()> {
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::AckBeforeFsync) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::AckBeforeFsync) {
             return Ok(());
         }
         self.file.sync_data()
@@ -306,7 +306,7 @@ impl Wal {
         self.segments.push_back(segment);
         self.file = file;
         self.ends_with_mark = true;
-        self.is_active_segment_old = false;
+        self.is_rotation_due = false;
         self.remove_compacted().map_err(AppendError::Fatal)
     }
 
@@ -340,7 +340,7 @@ impl Wal {
     pub fn compact(&mut self, group: u16, index: u64) -> Result<(), WalError> {
         if group == DIRECTORY_GROUP {
             let first = self.active().entries.get(&group).map(|range| range.first);
-            self.is_active_segment_old |=
+            self.is_rotation_due |=
                 first.is_some_and(|first| (first..index).contains(&self.directory_compacted_index));
             self.directory_compacted_index = self.directory_compacted_index.max(index);
         }

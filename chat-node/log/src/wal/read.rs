@@ -110,7 +110,7 @@ impl Reader {
             }
         };
         let needed = self.next_record_size(sequence, end)?;
-        self.fill_window(sequence, end, needed)?;
+        self.fill_buffer(sequence, end, needed)?;
         let as_usize = |n: u64| usize::try_from(n).expect("a segment is smaller than memory");
         let segment_crc = SegmentCrc::new(self.log_id, sequence);
         let found =
@@ -134,7 +134,7 @@ impl Reader {
     ///
     /// `sequence` is the segment's sequence number, and `end` is its end offset.
     fn next_record_size(&mut self, sequence: u64, end: u64) -> Result<usize, WalError> {
-        self.fill_window(sequence, end, RECORD_HEADER_BYTES)?;
+        self.fill_buffer(sequence, end, RECORD_HEADER_BYTES)?;
         let at = usize::try_from(self.offset - self.window_start).expect("within the window");
         Ok(self.window.get(at..).and_then(declared_length).unwrap_or(RECORD_HEADER_BYTES))
     }
@@ -143,7 +143,7 @@ impl Reader {
     /// is shorter.
     ///
     /// `sequence` is the segment's sequence number, and `end` is its end offset.
-    fn fill_window(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
+    fn fill_buffer(&mut self, sequence: u64, end: u64, needed_bytes: usize) -> Result<(), WalError> {
         let window_end = self.window_start + self.window.len() as u64;
         let held = if self.window.is_empty() || self.offset < self.window_start {
             0

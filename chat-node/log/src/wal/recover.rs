@@ -26,7 +26,7 @@ use crate::disk::{Disk, is_out_of_space};
 
 /// The state of the write-ahead log, as recovered from its segment files.
 #[derive(Debug)]
-pub(super) struct Recovered {
+pub(super) struct RecoveredLog {
     /// The recovered segments, oldest first. Empty if no log exists yet.
     pub segments: Vec<Segment>,
     pub groups: Groups,
@@ -35,7 +35,7 @@ pub(super) struct Recovered {
     pub ends_with_mark: bool,
 }
 
-pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, WalError> {
+pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<RecoveredLog, WalError> {
     let mut files = list_segments(disk)?;
     let mut report = RecoveryReport::default();
     let mut headers = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
     files.truncate(headers.len());
 
     let mut recovered =
-        Recovered { segments: Vec::new(), groups: Groups::default(), report, ends_with_mark: false };
+        RecoveredLog { segments: Vec::new(), groups: Groups::default(), report, ends_with_mark: false };
     for (n, header) in headers.iter().enumerate() {
         let file = segment_name(header.sequence);
         let bytes = disk.read(&file).map_err(|source| WalError::io("read", &file, source))?;
@@ -71,7 +71,7 @@ pub(super) fn recover(disk: &Arc<dyn Disk>, log_id: u64) -> Result<Recovered, Wa
 
 /// Removes a write-ahead log whose creation was interrupted. Fails if the log on the disk has already been
 /// used.
-pub(super) fn remove_unfinished(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
+pub(super) fn remove_unfinished_log(disk: &Arc<dyn Disk>) -> Result<(), WalError> {
     for (n, (sequence, _)) in list_segments(disk)?.into_iter().enumerate() {
         let file = segment_name(sequence);
         let bytes = disk
@@ -158,7 +158,7 @@ fn scan_records_from(
         .filter_map(move |offset| decode_record(segment_crc, bytes, 0, offset))
 }
 
-impl Recovered {
+impl RecoveredLog {
     fn recover_segment(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -237,7 +237,9 @@ impl Recovered {
         let damaged = scan_records_from(segment_crc, bytes, end).any(|found| found.batch_start > end);
         #[cfg(feature = "mutations")]
         let damaged = damaged
-            && !chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::TailCutOnAnyError);
+            && !chat_entry::known_bugs::is_active(
+                chat_entry::known_bugs::InjectedBug::TruncateOnAnyReadError,
+            );
         if damaged {
             let what = "a record is invalid, but later ones are valid";
             return Err(WalError::Damaged { file: file.to_owned(), offset: end as u64, what });

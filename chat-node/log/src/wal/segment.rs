@@ -63,7 +63,7 @@ pub(super) fn is_short_of_space(
 }
 
 /// Returns the minimum free disk space needed to create a log, in bytes.
-pub(super) fn min_volume_bytes(options: &WalOptions) -> u64 {
+pub(super) fn min_free_bytes(options: &WalOptions) -> u64 {
     let sizes = EffectiveSizes::for_disk(0, options);
     sizes.segment + sizes.reserve
 }

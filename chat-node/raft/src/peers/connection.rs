@@ -247,9 +247,9 @@ mod tests {
     use super::*;
 
     /// A connection handler for tests that neither sends nor expects any frames.
-    struct Idle(Notify);
+    struct IdleHandler(Notify);
 
-    impl ConnectionHandler for Idle {
+    impl ConnectionHandler for IdleHandler {
         fn fill_write_buffer(&mut self, _: &mut BytesMut) {}
 
         fn notifier(&self) -> &Notify {
@@ -297,7 +297,7 @@ mod tests {
             }
             frames
         };
-        let (options, mut idle) = (PeerOptions::default(), Idle(Notify::new()));
+        let (options, mut idle) = (PeerOptions::default(), IdleHandler(Notify::new()));
         tokio::join!(drive(established, &mut idle, &options), receiving)
     }
 

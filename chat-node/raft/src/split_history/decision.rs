@@ -13,7 +13,7 @@ use crate::messages::{DirectiveVersion, HistoryAction, HistoryDirective, ShardIn
 mod tests;
 
 /// The range of a shard's message history that each member has reported storing, by member ID.
-pub(super) type Reports = BTreeMap<u64, ShardInventory>;
+pub(super) type HistoryReports = BTreeMap<u64, ShardInventory>;
 
 /// What a shard's leader knows about the shard's members and their copies of the history.
 pub(super) struct LeaderView {
@@ -23,16 +23,16 @@ pub(super) struct LeaderView {
     pub(super) target_voters: BTreeSet<u64>,
     /// Whether any member has enabled split history, a mode in which only a shard's voters store its older
     /// messages.
-    pub(super) is_split: bool,
+    pub(super) is_split_history_enabled: bool,
     /// Whether the leader has committed an entry in its term, and no membership change is in progress.
     pub(super) is_membership_settled: bool,
     /// Whether the shard has enough voters to tolerate the configured number of failures.
     pub(super) has_enough_voters: bool,
     /// Each member's latest report of the history that it stores, regardless of the report's age.
-    pub(super) all_reports: Reports,
+    pub(super) all_reports: HistoryReports,
     /// Each member's latest report of the history that it stores, if the report arrived within the last few
     /// seconds.
-    pub(super) fresh_reports: Reports,
+    pub(super) fresh_reports: HistoryReports,
 }
 
 impl LeaderView {
@@ -44,7 +44,7 @@ impl LeaderView {
     fn release_cutoff(&self, previous: Cutoff) -> Cutoff {
         let already_deleted = self.all_reports.values().map(|report| report.cutoff).max().unwrap_or_default();
         let lower_bound = previous.max(already_deleted);
-        if !self.is_split {
+        if !self.is_split_history_enabled {
             return lower_bound;
         }
         let current_and_target_voters = self.voters.union(&self.target_voters);
@@ -61,7 +61,10 @@ impl LeaderView {
             |report: &ShardInventory| report.cutoff.is_none() && report.end.position >= cutoff.position;
         let all_voters_have_history =
             self.voters.iter().all(|id| self.fresh_reports.get(id).is_some_and(is_complete));
-        self.is_split && self.is_membership_settled && self.has_enough_voters && all_voters_have_history
+        self.is_split_history_enabled
+            && self.is_membership_settled
+            && self.has_enough_voters
+            && all_voters_have_history
     }
 }
 
@@ -133,7 +136,7 @@ impl LeaderDecision {
     /// Each learner must have acknowledged the leader's current plan, so that it no longer follows an earlier
     /// instruction to delete history. The learner's history must also reach back as far as that of any
     /// current voter.
-    pub(super) fn may_promote(&self, new_voters: &BTreeSet<u64>, fresh_reports: &Reports) -> bool {
+    pub(super) fn may_promote(&self, new_voters: &BTreeSet<u64>, fresh_reports: &HistoryReports) -> bool {
         let voter_reports = self.voters.iter().filter_map(|id| fresh_reports.get(id));
         let lowest_voter_cutoff = voter_reports.map(|report| report.cutoff.position).min();
         let is_ready = |report: &ShardInventory| {

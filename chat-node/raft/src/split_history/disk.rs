@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use chat_catalog::{Catalog, Cutoff, HistoryDuty};
+use chat_catalog::{Catalog, Cutoff, LocalHistoryPolicy};
 use chat_entry::ids::{Index, MemberId, ShardId};
 use chat_log::snapshot::{NewSnapshot, SnapshotError, SnapshotStore};
 use tokio::time;
@@ -59,7 +59,7 @@ impl SplitHistoryState {
             peer_split_seen_at: None,
             free_bytes: store.free_bytes().unwrap_or(0),
             shards: (0..).map(ShardId).take(group_count).map(load_shard).collect::<Result<_, String>>()?,
-            others: BTreeMap::new(),
+            peer_reports: BTreeMap::new(),
         };
         state.is_split |= state.is_missing_any_history();
         Ok(state)
@@ -140,7 +140,8 @@ impl Node {
         };
         let shard = new.meta.shard;
         let mut state = self.history();
-        let released = if let HistoryDuty::Release(mark) = self.history_duty_from_state(&state, shard) {
+        let released = if let LocalHistoryPolicy::Release(mark) = self.history_duty_from_state(&state, shard)
+        {
             mark
         } else {
             Cutoff::default()

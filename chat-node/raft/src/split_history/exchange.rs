@@ -45,7 +45,7 @@ pub(crate) async fn run_history_exchange(node: Arc<Node>) {
         }
         let mut others = node.members();
         others.retain(|id, _| *id != node.me.0 && needs_exchange);
-        node.history().others.retain(|id, _| others.contains_key(id));
+        node.history().peer_reports.retain(|id, _| others.contains_key(id));
         join_all(others.keys().map(|id| node.request_holdings(*id))).await;
         node.update_voter_placement();
         if is_in_use {
@@ -76,7 +76,7 @@ impl Node {
         if let Response::HistoryInventory(holdings) =
             self.call_peer(MemberId(member), &request, RESPONSE_TIMEOUT).await
         {
-            self.history().others.insert(member, MemberReport { received_at: self.now(), holdings });
+            self.history().peer_reports.insert(member, MemberReport { received_at: self.now(), holdings });
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chat_catalog::{Catalog, HistoryDuty};
+use chat_catalog::{Catalog, LocalHistoryPolicy};
 use chat_entry::ids::ShardId;
 use chat_log::{
     chunks::Chunks,
@@ -59,7 +59,7 @@ impl Node {
         }
         let is_already_started = store.imported_chunks(shard).is_ok_and(|started| started == chunks);
         if !is_already_started {
-            if !matches!(self.history_duty(shard), HistoryDuty::Keep(_)) {
+            if !matches!(self.history_duty(shard), LocalHistoryPolicy::Keep(_)) {
                 return Err(AdminError::Failed(format!("the node does not store shard {shard}")));
             }
             let meta = SnapshotMeta {

@@ -37,11 +37,11 @@ impl Node {
             term,
             voters,
             target_voters,
-            is_split: state.is_room_split(),
+            is_split_history_enabled: state.is_room_split(),
             is_membership_settled,
             has_enough_voters,
-            all_reports: state.known_holdings(shard),
-            fresh_reports: state.fresh_holdings(shard),
+            all_reports: state.last_known_inventories(shard),
+            fresh_reports: state.recent_inventories(shard),
         };
         let local = state.shard_mut(shard);
         let decision = LeaderDecision::new(view, local.decision.as_ref(), local.last_decision_sequence);
@@ -59,7 +59,7 @@ impl Node {
     /// message history to be promoted.
     pub(crate) fn learners_have_history(&self, shard: ShardId, voters: &BTreeSet<u64>) -> bool {
         #[cfg(feature = "mutations")]
-        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::Mutation::PromotionBeforeCopy) {
+        if chat_entry::known_bugs::is_active(chat_entry::known_bugs::InjectedBug::PromotionBeforeCopy) {
             return true;
         }
         let state = self.history();
@@ -69,14 +69,14 @@ impl Node {
             return true;
         }
         let decision = state.shard(shard).decision.as_ref();
-        decision.is_some_and(|decision| decision.may_promote(voters, &state.fresh_holdings(shard)))
+        decision.is_some_and(|decision| decision.may_promote(voters, &state.recent_inventories(shard)))
     }
 
     /// Returns the voters that the balanced placement assigns to `shard`, or `current` if no placement was
     /// computed for these voters.
     ///
     /// Returns `None` if every member stores the shard's full history, so that placement does not matter.
-    pub(crate) fn placed_voters(&self, shard: ShardId, current: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
+    pub(crate) fn assigned_voters(&self, shard: ShardId, current: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {
         let state = self.history();
         let placed = state.shard(shard).placement.as_ref().filter(|(found, _)| found == current);
         (state.is_room_split() && !shard.is_directory())

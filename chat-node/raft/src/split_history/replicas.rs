@@ -3,7 +3,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use chat_catalog::{Catalog, HistoryDuty, Replicas};
+use chat_catalog::{Catalog, LocalHistoryPolicy, Replicas};
 use chat_entry::ids::{MemberId, Position, ShardId};
 use chat_log::{
     chunks::{BlockingChunks, ChunkError, ChunkStore, Chunks},
@@ -40,7 +40,7 @@ impl Replicas for RaftReplicas {
         self.node.members_with_message(shard, position).into_iter().map(chunks).collect()
     }
 
-    fn duty(&self, shard: ShardId) -> HistoryDuty {
+    fn history_policy(&self, shard: ShardId) -> LocalHistoryPolicy {
         self.node.history_duty(shard)
     }
 

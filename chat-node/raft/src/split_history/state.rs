@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use chat_catalog::{Catalog, Cutoff, HistoryDuty};
+use chat_catalog::{Catalog, Cutoff, LocalHistoryPolicy};
 use chat_entry::ids::{Index, MemberId, Position, ShardId};
 
 use super::decision::LeaderDecision;
@@ -45,7 +45,7 @@ pub(crate) struct SplitHistoryState {
     /// because that shard stores no messages.
     pub(super) shards: Vec<ShardState>,
     /// The latest report from each other member about the history that it stores, by member ID.
-    pub(super) others: BTreeMap<u64, MemberReport>,
+    pub(super) peer_reports: BTreeMap<u64, MemberReport>,
 }
 
 /// Another member's report of the history that it stores.
@@ -128,9 +128,9 @@ impl SplitHistoryState {
 
     /// Returns which history of `shard` each member stores according to its last report, by member ID.
     /// Includes this node.
-    pub(super) fn known_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
+    pub(super) fn last_known_inventories(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
         let others = self
-            .others
+            .peer_reports
             .iter()
             .filter_map(|(id, report)| Some((*id, *report.holdings.shards.get(usize::from(shard.0))?)));
         others.chain([(self.me, self.shard(shard).holding())]).collect()
@@ -138,9 +138,10 @@ impl SplitHistoryState {
 
     /// Returns which history of `shard` each member stores, by member ID. Includes this node, and omits
     /// members that have not reported recently.
-    pub(super) fn fresh_holdings(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
-        let mut known = self.known_holdings(shard);
-        known.retain(|id, _| self.others.get(id).is_none_or(|report| self.is_fresh(report.received_at)));
+    pub(super) fn recent_inventories(&self, shard: ShardId) -> BTreeMap<u64, ShardInventory> {
+        let mut known = self.last_known_inventories(shard);
+        known
+            .retain(|id, _| self.peer_reports.get(id).is_none_or(|report| self.is_fresh(report.received_at)));
         known
     }
 
@@ -148,7 +149,7 @@ impl SplitHistoryState {
     /// a member that has reported recently.
     pub(super) fn is_full_history_available(&self, shard: ShardId) -> bool {
         let cutoff = self.shard(shard).holding().cutoff;
-        self.fresh_holdings(shard)
+        self.recent_inventories(shard)
             .values()
             .any(|other| other.cutoff.is_none() && other.end.position >= cutoff.position)
     }
@@ -156,7 +157,7 @@ impl SplitHistoryState {
     /// Returns the shard's ID and the size of its history in bytes. The size is the maximum that any member
     /// has reported.
     pub(super) fn shard_id_and_size(&self, shard: ShardId) -> (u16, u64) {
-        (shard.0, self.known_holdings(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
+        (shard.0, self.last_known_inventories(shard).values().map(|holding| holding.bytes).max().unwrap_or(0))
     }
 
     /// Stores a leader's instruction to keep or delete a shard's history. Ignores it if it comes from an
@@ -175,33 +176,37 @@ impl SplitHistoryState {
 }
 
 impl Node {
-    pub fn history_duty(&self, shard: ShardId) -> HistoryDuty {
+    pub fn history_duty(&self, shard: ShardId) -> LocalHistoryPolicy {
         self.history_duty_from_state(&self.history(), shard)
     }
 
-    pub(super) fn history_duty_from_state(&self, state: &SplitHistoryState, shard: ShardId) -> HistoryDuty {
+    pub(super) fn history_duty_from_state(
+        &self,
+        state: &SplitHistoryState,
+        shard: ShardId,
+    ) -> LocalHistoryPolicy {
         if self.should_abandon_history(state, shard) {
-            return HistoryDuty::Abandon;
+            return LocalHistoryPolicy::Abandon;
         }
         match state.shard(shard).directive {
             Some((_, HistoryDirective { action: HistoryAction::Keep, replicated_up_to: mark, .. })) => {
-                HistoryDuty::Keep(mark.position)
+                LocalHistoryPolicy::Keep(mark.position)
             }
-            _ if !state.is_split => HistoryDuty::Keep(Position(0)),
+            _ if !state.is_split => LocalHistoryPolicy::Keep(Position(0)),
             #[cfg(feature = "mutations")]
             Some((_, HistoryDirective { replicated_up_to: mark, .. }))
                 if chat_entry::known_bugs::is_active(
-                    chat_entry::known_bugs::Mutation::ReleaseBeforePromotion,
+                    chat_entry::known_bugs::InjectedBug::HistoryDroppedBeforePromotion,
                 ) =>
             {
-                HistoryDuty::Release(mark)
+                LocalHistoryPolicy::Release(mark)
             }
             Some((at, HistoryDirective { action: HistoryAction::Release, replicated_up_to: mark, .. }))
                 if state.is_fresh(at) && !self.is_voter_in(shard) =>
             {
-                HistoryDuty::Release(mark)
+                LocalHistoryPolicy::Release(mark)
             }
-            _ => HistoryDuty::Hold,
+            _ => LocalHistoryPolicy::Hold,
         }
     }
 
@@ -227,7 +232,7 @@ impl Node {
         if !has_consent {
             return false;
         }
-        let fresh = state.fresh_holdings(shard);
+        let fresh = state.recent_inventories(shard);
         let has_no_older_history =
             |holding: &ShardInventory| holding.cutoff.position >= cutoff.position && !holding.has_import;
         self.members().keys().all(|id| fresh.get(id).is_some_and(has_no_older_history))
@@ -238,7 +243,7 @@ impl Node {
     /// Unresponsive members are omitted if a responsive member is known to have the message.
     pub fn members_with_message(&self, shard: ShardId, position: Position) -> Vec<MemberId> {
         let state = self.history();
-        let (known, fresh) = (state.known_holdings(shard), state.fresh_holdings(shard));
+        let (known, fresh) = (state.last_known_inventories(shard), state.recent_inventories(shard));
         let may_have = |id: &u64| known.get(id).is_none_or(|holding| holding.cutoff.position < position);
         let mut members: Vec<_> =
             self.members().into_keys().filter(|id| *id != self.me.0).filter(may_have).collect();

@@ -1,7 +1,7 @@
 //! Reports split history to administrators: what a node stores, what is missing, and why a member cannot be
 //! removed.
 
-use chat_catalog::HistoryDuty;
+use chat_catalog::LocalHistoryPolicy;
 use chat_entry::ids::ShardId;
 use contract::{
     history_size,
@@ -30,9 +30,11 @@ impl Node {
             let shard = ShardId(stored_shard.shard);
             let end = state.shard(shard).holding().end.position;
             // Before its first snapshot, a new member has no cutoff, although it has no history either.
-            let is_behind = state.known_holdings(shard).values().any(|other| other.cutoff.position > end);
+            let is_behind =
+                state.last_known_inventories(shard).values().any(|other| other.cutoff.position > end);
             if stored_shard.extent != HistoryExtent::Whole || is_behind {
-                let keeps = matches!(self.history_duty_from_state(&state, shard), HistoryDuty::Keep(_));
+                let keeps =
+                    matches!(self.history_duty_from_state(&state, shard), LocalHistoryPolicy::Keep(_));
                 stored_shard.extent = if keeps { HistoryExtent::Copying } else { HistoryExtent::Newest };
             }
         }
@@ -62,7 +64,7 @@ impl Node {
         let state = self.history();
         let channel_shards = || self.shards().skip(1).zip(&placement);
         for (shard, (current_voters, _)) in channel_shards() {
-            let fresh = state.fresh_holdings(shard);
+            let fresh = state.recent_inventories(shard);
             let member_cutoff = fresh.get(&member)?.cutoff.position;
             let has_less_history = |voter: &ShardInventory| voter.cutoff.position > member_cutoff;
             if current_voters.iter().filter_map(|id| fresh.get(id)).any(has_less_history) {
@@ -72,7 +74,7 @@ impl Node {
             }
         }
         let local_holdings = state.holdings();
-        let other_holdings = state.others.iter().map(|(id, report)| (id, &report.holdings));
+        let other_holdings = state.peer_reports.iter().map(|(id, report)| (id, &report.holdings));
         let all_holdings = other_holdings.chain([(&self.me.0, &local_holdings)]);
         let shortfall = |(id, holdings)| {
             let assigned = channel_shards().filter(|(_, (_, target_voters))| target_voters.contains(id));

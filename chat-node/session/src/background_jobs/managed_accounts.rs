@@ -30,7 +30,7 @@ pub(super) struct ManagedAccounts {
     ///
     /// The sync is repeated only if these settings change. Otherwise it could undo the changes of a node that
     /// has read newer account files.
-    synced_under: Option<SyncRules>,
+    synced_with: Option<SyncSettings>,
     /// When this node first saw accounts that are locked in the log although they are still configured, in
     /// monotonic milliseconds.
     stale_locks_since_ms: Option<u64>,
@@ -38,7 +38,7 @@ pub(super) struct ManagedAccounts {
 
 /// The room settings that affect how configured accounts are written to the log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct SyncRules {
+struct SyncSettings {
     max_nick_length: u16,
     has_grace_period: bool,
 }
@@ -59,15 +59,15 @@ impl ManagedAccounts {
     }
 
     pub(super) fn run(&mut self, directory: &Directory, leads: bool, job_requests: &mut JobRequests<'_>) {
-        let rules = SyncRules {
+        let rules = SyncSettings {
             max_nick_length: directory.settings().limits.nick_length,
             has_grace_period: directory.level() >= deletions::SINCE,
         };
-        let changes = if self.synced_under == Some(rules) {
+        let changes = if self.synced_with == Some(rules) {
             self.accounts_to_unlock(directory, leads, job_requests.now.monotonic_ms)
         } else {
             let changes = self.required_changes(directory);
-            self.synced_under = changes.is_empty().then_some(rules);
+            self.synced_with = changes.is_empty().then_some(rules);
             changes
         };
         for (account, credentials) in changes {
@@ -87,7 +87,8 @@ impl ManagedAccounts {
                 || (has_grace && directory.is_or_was_managed(name))
         };
         let usable = entries.values().filter_map(|(name, entry)| Some((name, entry.as_ref()?)));
-        let changed = usable.filter(|(name, credentials)| !directory.is_managed_with(name, credentials));
+        let changed =
+            usable.filter(|(name, credentials)| !directory.is_managed_with_credentials(name, credentials));
         let missing = directory.accounts().filter(|account| {
             account.is_managed() && !entries.contains_key(Folded::new(&account.name).as_str())
         });
@@ -115,11 +116,12 @@ impl ManagedAccounts {
     fn accounts_to_unlock(
         &mut self,
         directory: &Directory,
-        leads: bool,
+        is_leader: bool,
         now_ms: u64,
     ) -> Vec<(String, Option<Credentials>)> {
-        let locked =
-            directory.pending_account_deletions().filter(|(_, aside)| leads && aside.account.is_managed());
+        let locked = directory
+            .pending_account_deletions()
+            .filter(|(_, aside)| is_leader && aside.account.is_managed());
         let entries = locked.filter_map(|(name, _)| self.entries.as_ref()?.get(name));
         let usable: Vec<_> = entries.filter(|(_, entry)| entry.is_some()).cloned().collect();
         let since_ms = self.stale_locks_since_ms.unwrap_or(now_ms);

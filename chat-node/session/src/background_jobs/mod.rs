@@ -49,7 +49,7 @@ use crate::{
         managed_accounts::ManagedAccounts,
         provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
-        users::{announce_away, erase_messages, propagate_account_deletions, remove_closing_user},
+        users::{announce_away, erase_legacy_messages, propagate_account_deletions, remove_closing_user},
     },
     replicas::Replicas,
     types::Now,
@@ -60,7 +60,7 @@ use crate::{
 ///
 /// A shard's clock advances only with its log entries. If the log format predates that command (below feature
 /// level 5), an idle shard therefore gets a no-op entry at this interval.
-const DEFAULT_SWEEP_INTERVAL_MS: u64 = 60 * 60 * 1000;
+const DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
 /// How the settings in this node's configuration file get their revision number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub struct BackgroundJobs {
     /// The highest feature level (log format version) to which this node may upgrade the room.
     max_level: FeatureLevel,
     replay_budget: ReplayBudget,
-    sweep_interval_ms: u64,
+    forced_snapshot_interval_ms: u64,
     leadership: Leadership,
     /// The node incarnations (process runs) that have sent at least one heartbeat.
     ever_alive: BTreeSet<Incarnation>,
@@ -161,7 +161,7 @@ impl BackgroundJobs {
             tolerance: None,
             max_level: FeatureLevel::SUPPORTED,
             replay_budget: ReplayBudget::FULL,
-            sweep_interval_ms: DEFAULT_SWEEP_INTERVAL_MS,
+            forced_snapshot_interval_ms: DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS,
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
             unresponsive_since: BTreeMap::new(),
@@ -185,8 +185,9 @@ impl BackgroundJobs {
     }
 
     /// Sets the maximum time until deleted messages are purged from storage. The default is one day.
-    pub fn with_purge_deadline(mut self, time: Duration) -> Self {
-        self.sweep_interval_ms = u64::try_from(time.as_millis() / 24).unwrap_or(DEFAULT_SWEEP_INTERVAL_MS);
+    pub fn with_purge_deadline(mut self, deadline: Duration) -> Self {
+        self.forced_snapshot_interval_ms =
+            u64::try_from(deadline.as_millis() / 24).unwrap_or(DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS);
         self
     }
 
@@ -310,7 +311,7 @@ impl BackgroundJobs {
                 job_requests.request_once(Job::Settings(shard.id, desired.revision), shard.id, command);
             }
             raise_feature_level(directory, &shard, &mut job_requests);
-            self.sweep_if_due(worker, &shard, &mut job_requests);
+            self.force_snapshot_if_due(worker, &shard, &mut job_requests);
         }
         if worker.offers_accounts() && !awaits_grace(directory.level()) {
             self.managed_accounts.run(directory, self.leadership.is_leader, &mut job_requests);
@@ -368,14 +369,19 @@ impl BackgroundJobs {
     ///
     /// If the shard's log format predates that command, an idle shard gets a no-op entry to advance its
     /// clock.
-    fn sweep_if_due(&mut self, worker: &Worker, shard: &ShardSummary, job_requests: &mut JobRequests<'_>) {
+    fn force_snapshot_if_due(
+        &mut self,
+        worker: &Worker,
+        shard: &ShardSummary,
+        job_requests: &mut JobRequests<'_>,
+    ) {
         let now_ms = job_requests.now.monotonic_ms;
         let (last_index, seen_ms) = self.last_entries.entry(shard.id).or_insert((shard.index, now_ms));
         if *last_index != shard.index {
             *last_index = shard.index;
             *seen_ms = now_ms;
         }
-        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.sweep_interval_ms;
+        let is_idle = now_ms.saturating_sub(*seen_ms) >= self.forced_snapshot_interval_ms;
         if shard.level < GRACE_SINCE {
             if self.leadership.is_leader && is_idle {
                 // A no-op that only advances the shard's clock.
@@ -390,7 +396,8 @@ impl BackgroundJobs {
         }
         let is_requested = self.requested_snapshots.remove(&shard.id);
         let is_due = self.leadership.is_leader
-            && (is_idle || worker.replicas.ms_since_forced_snapshot(shard.id) >= self.sweep_interval_ms);
+            && (is_idle
+                || worker.replicas.ms_since_forced_snapshot(shard.id) >= self.forced_snapshot_interval_ms);
         if is_requested || is_due {
             job_requests.request_once(
                 Job::Sweep(shard.id),
@@ -420,7 +427,7 @@ impl BackgroundJobs {
             set_declared_modes(worker, shard, job_requests);
         }
         set_replay_budget(worker, self.replay_budget, job_requests);
-        erase_messages(worker, job_requests);
+        erase_legacy_messages(worker, job_requests);
         sync_provider_rights(worker, job_requests);
         // A node that has just started may have settings that cancel the pending deletions.
         if is_initialized {
@@ -501,10 +508,12 @@ fn raise_feature_level(directory: &Directory, shard: &ShardSummary, job_requests
         directory.level()
     };
     #[cfg(feature = "mutations")]
-    let supported = match chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LevelTooEarly) {
-        true => FeatureLevel::SUPPORTED,
-        false => supported,
-    };
+    let supported =
+        match chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::FeatureLevelRaisedEarly)
+        {
+            true => FeatureLevel::SUPPORTED,
+            false => supported,
+        };
     if shard.level < supported {
         let command = Command::Common(CommonCommand::RaiseLevel(supported));
         job_requests.request_once(Job::Level(shard.id), shard.id, command);

@@ -92,7 +92,7 @@ pub(crate) fn announce_away(worker: &Worker, job_requests: &mut JobRequests<'_>)
 /// Background job that erases the messages of deleted legacy accounts.
 ///
 /// These accounts have no numeric account ID, so their messages are found by user ID.
-pub(crate) fn erase_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
+pub(crate) fn erase_legacy_messages(worker: &Worker, job_requests: &mut JobRequests<'_>) {
     let users = worker.replicas.directory().users_to_erase();
     if users.is_empty() {
         return;

@@ -9,7 +9,7 @@ use chat_state::{
 use crate::{
     connection::{
         credential_check::{AuthMethod, CheckPurpose},
-        pending::PendingKind,
+        pending_commands::PendingKind,
     },
     request::Request,
     service::Service,

@@ -11,7 +11,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{JoinTargets, PendingKind},
+    connection::pending_commands::{JoinTargets, PendingKind},
     lines::to_protocol_rank,
     replicas::{ChannelRef, Replicas},
     request::Request,

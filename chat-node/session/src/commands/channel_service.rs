@@ -12,7 +12,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::PendingKind, replicas::ChannelRef, request::Request, service::Service,
+    connection::pending_commands::PendingKind, replicas::ChannelRef, request::Request, service::Service,
     types::LineOutcome, worker::Worker,
 };
 
@@ -85,8 +85,7 @@ impl Request<'_> {
     ) {
         if self.check_writable(Service::ChanServ.name()) {
             let command = self.worker.with_operator_privileges(self.identity, command);
-            let kind =
-                PendingKind::Registration { name: context.channel.name.to_string(), done: success_notice };
+            let kind = PendingKind::Registration { name: context.channel.name.to_string(), success_notice };
             let shard = context.channel.id.shard;
             self.propose(shard, Command::Channel(command), kind);
         }

@@ -13,7 +13,7 @@ use chat_protocol::{
     name,
 };
 use chat_state::{
-    channels::history::{Anchor, ConversationPart, Page, Query, RecordFilter},
+    channels::history::{Anchor, ConversationPart, PageRange, Query, RecordFilter},
     ids::{Position, ShardId, UserId},
 };
 
@@ -100,7 +100,7 @@ impl Request<'_> {
                 known.push((newest.time_ms, name.to_owned()));
             } else {
                 asked.push(name.to_owned());
-                queries.push(replicas.history_query([part], Page::Latest(None), 1));
+                queries.push(replicas.history_query([part], PageRange::Latest(None), 1));
             }
         }
         self.read_history(queries, HistoryReply::Targets { known, asked, from_ms, to_ms, limit });
@@ -114,7 +114,7 @@ impl<Who> Request<'_, Who> {
     /// `user` is this connection's user. `recipient` is usually the same. For offline messages, it is the
     /// placeholder user that received them on behalf of the account.
     pub(crate) fn replay_missed_messages(&mut self, user: UserId, recipient: UserId, since_ms: u64) {
-        let (replicas, page) = (&self.worker.replicas, Page::Latest(Some(Anchor::Time(since_ms))));
+        let (replicas, page) = (&self.worker.replicas, PageRange::Latest(Some(Anchor::Time(since_ms))));
         let channels = replicas.channel_histories(recipient);
         let channels = channels.map(|(name, part)| {
             (name.to_owned(), replicas.history_query([part], page, MAX_PLAYBACK_MESSAGES))
@@ -185,7 +185,7 @@ impl Replicas {
     pub(super) fn history_query<'a>(
         &self,
         parts: impl IntoIterator<Item = ConversationPart<'a>>,
-        page: Page,
+        page: PageRange,
         limit: usize,
     ) -> Query {
         Query::new(parts, page, limit, self.max_messages()).with_filter(RecordFilter::NONE)
@@ -212,20 +212,24 @@ impl Replicas {
         &self,
         conversation: &ReadableConversation<'_>,
         request: &HistoryRequest<'_>,
-    ) -> Result<(Page, u32, Keep), Selector> {
+    ) -> Result<(PageRange, u32, Keep), Selector> {
         let resolve = |selector: Selector| self.resolve_anchor(conversation, selector).ok_or(selector);
         Ok(match *request {
-            HistoryRequest::Before { at, limit, .. } => (Page::Before(resolve(at)?), limit, Keep::Newest),
-            HistoryRequest::After { at, limit, .. } => (Page::After(resolve(at)?), limit, Keep::Oldest),
-            HistoryRequest::Latest { after, limit, .. } => {
-                (Page::Latest(after.map(resolve).transpose()?), limit, Keep::Newest)
+            HistoryRequest::Before { at, limit, .. } => {
+                (PageRange::Before(resolve(at)?), limit, Keep::Newest)
             }
-            HistoryRequest::Around { at, limit, .. } => (Page::Around(resolve(at)?), limit, Keep::Middle),
+            HistoryRequest::After { at, limit, .. } => (PageRange::After(resolve(at)?), limit, Keep::Oldest),
+            HistoryRequest::Latest { after, limit, .. } => {
+                (PageRange::Latest(after.map(resolve).transpose()?), limit, Keep::Newest)
+            }
+            HistoryRequest::Around { at, limit, .. } => {
+                (PageRange::Around(resolve(at)?), limit, Keep::Middle)
+            }
             HistoryRequest::Between { from, to, limit, .. } => {
                 let keep = if is_backwards(from, to) { Keep::Newest } else { Keep::Oldest };
-                (Page::Between(resolve(from)?, resolve(to)?), limit, keep)
+                (PageRange::Between(resolve(from)?, resolve(to)?), limit, keep)
             }
-            HistoryRequest::Targets { .. } => (Page::Latest(None), 0, Keep::Oldest),
+            HistoryRequest::Targets { .. } => (PageRange::Latest(None), 0, Keep::Oldest),
         })
     }
 

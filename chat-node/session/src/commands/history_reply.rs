@@ -13,9 +13,9 @@ use chat_state::{
 use crate::{
     connection::{
         history_read::{HistoryReply, Keep, PendingHistoryRead},
-        pending::ReplyTarget,
+        pending_commands::ReplyTarget,
     },
-    lines::{Body, RecipientTags, label::LabelTag, msgid},
+    lines::{Body, RecipientTags, labeled_response::LabelTag, msgid},
     request::Request,
     types::{LineOutcome, Now},
     worker::{
@@ -251,7 +251,7 @@ impl<Who> Request<'_, Who> {
         let mut line = Vec::with_capacity(MAX_BODY_BYTES);
         body.write(
             replicas.event_meta_with_msgid(&record.event, msgid),
-            connection.variant,
+            connection.line_format,
             recipient,
             &mut line,
         );

@@ -5,7 +5,7 @@ use chat_protocol::{Capability, Line, LineError, numeric};
 use crate::{
     close::CloseReason,
     commands::table,
-    connection::{Phase, pending::ReplyTarget},
+    connection::{Phase, pending_commands::ReplyTarget},
     service::Service,
     types::{ConnectionId, LineOutcome, Now},
     worker::Worker,
@@ -53,11 +53,11 @@ impl Worker {
             return;
         }
         // A single multiline message may exceed the limit, so multiline clients are paused, not disconnected.
-        if connection.throttled && !connection.has(Capability::Multiline) {
+        if connection.is_throttled && !connection.has(Capability::Multiline) {
             self.counters.closed_flood += 1;
             self.close(id, CloseReason::ExcessFlood);
         } else {
-            connection.paused = true;
+            connection.is_reading_paused = true;
         }
     }
 
@@ -71,8 +71,8 @@ impl Worker {
         }
         // The dropped line counts as a command. It cannot be queued, so beyond the rate limit
         // reading pauses.
-        if !connection.bucket.take(&limits, now) && !connection.paused {
-            connection.paused = true;
+        if !connection.bucket.take(&limits, now) && !connection.is_reading_paused {
+            connection.is_reading_paused = true;
             self.throttled.push(id);
         }
         if connection.input.is_empty() {
@@ -144,8 +144,8 @@ impl Worker {
         let command = line.as_ref().ok().and_then(table::find);
         let uses_initial_allowance =
             command.is_some_and(|command| command.is_sent_per_channel) && connection.join_burst.take(ticks);
-        connection.throttled = !uses_initial_allowance && !connection.bucket.take(&limits, now);
-        if connection.throttled {
+        connection.is_throttled = !uses_initial_allowance && !connection.bucket.take(&limits, now);
+        if connection.is_throttled {
             self.throttled.push(id);
             return LineOutcome::Wait;
         }

@@ -8,7 +8,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::PendingKind,
+    connection::pending_commands::PendingKind,
     replicas::{ChannelRef, Replicas},
     request::Request,
     types::LineOutcome,

@@ -7,7 +7,7 @@ use chat_state::{
 };
 
 use crate::{
-    commands::channel::split_unique_names, connection::pending::PendingKind, replicas::ChannelRef,
+    commands::channel::split_unique_names, connection::pending_commands::PendingKind, replicas::ChannelRef,
     request::Request, service::Service,
 };
 
@@ -79,7 +79,7 @@ impl Request<'_> {
             return true;
         }
         let done = format!("{name} was not in {channel}, and is no longer invited or remembered there.");
-        let kind = PendingKind::Registration { name: channel.to_string(), done };
+        let kind = PendingKind::Registration { name: channel.to_string(), success_notice: done };
         let command = self
             .worker
             .with_operator_privileges(self.identity, ChannelCommand::KickAccount { channel: id, account });

@@ -34,7 +34,9 @@ impl Request<'_> {
                 budget.try_spend(WorkBudget::SCAN_COST + request.matching_cost(channel.name.len()))
             })
             .filter(|channel| is_channel_visible(channel, Some(self.identity.user)))
-            .filter(|channel| !self.worker.replicas.shard(channel.id.shard).is_dormant(channel))
+            .filter(|channel| {
+                !self.worker.replicas.shard(channel.id.shard).is_empty_and_awaiting_deletion(channel)
+            })
             .filter(|channel| request.accepts(&self.worker.channel_summary(channel)));
         for channel in shown {
             let topic = channel.topic.as_ref().map_or("", |topic| &topic.text);

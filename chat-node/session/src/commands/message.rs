@@ -13,7 +13,7 @@ use chat_state::{
 use smallvec::SmallVec;
 
 use crate::{
-    connection::pending::PendingKind,
+    connection::pending_commands::PendingKind,
     limits::MAX_TARGETS,
     lines::{ID_TAG, to_protocol_rank, verb},
     replicas::Replicas,
@@ -295,7 +295,7 @@ impl Worker {
 impl Replicas {
     fn resolve_recipient(&self, written: &str, has_mailboxes: bool) -> Option<Recipient> {
         let (status, plain) = name::split_status_target(written, "~&@%+");
-        let is_known = |rank: &MemberRank| rank.min_feature_level() <= self.level();
+        let is_known = |rank: &MemberRank| rank.min_feature_level() <= self.min_channel_shard_level();
         let rank_of_symbol =
             |symbol| MemberRank::ALL.into_iter().find(|rank| to_protocol_rank(*rank).prefix() == symbol);
         let at_least = status.and_then(rank_of_symbol).filter(is_known);

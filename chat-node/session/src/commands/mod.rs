@@ -51,7 +51,7 @@ use crate::{
     commands::table::{CommandInfo, Handler},
     connection::{
         credential_check::CredentialCheck,
-        pending::{PendingKind, ReplyTarget, TokenConfirmation},
+        pending_commands::{PendingKind, ReplyTarget, TokenConfirmation},
     },
     request::Request,
     types::{ConnectionId, LineOutcome},
@@ -161,7 +161,7 @@ impl Worker {
     /// Returns whether the connection's next command can run now, without waiting for earlier commands.
     fn can_run_now(&self, id: ConnectionId, is_message: bool) -> bool {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ReadWithoutBarrier) {
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::ReadWithoutBarrier) {
             return true;
         }
         let connection = self.connections.get(id);

@@ -18,7 +18,7 @@ use chat_state::{
 
 use crate::{
     commands::channel::is_channel_visible,
-    connection::pending::PendingKind,
+    connection::pending_commands::PendingKind,
     limits::MAX_MODES,
     lines::{channel_flag, flag_letter, format_mode_changes, to_protocol_rank},
     replicas::{ChannelRef, Replicas},
@@ -123,9 +123,9 @@ impl Request<'_> {
         Some(match change {
             ChannelModeChange::Rank { sign, rank, nick } => {
                 let known = MemberRank::ALL.into_iter().find(|known| to_protocol_rank(*known) == rank);
-                let Some(prefix) =
-                    known.filter(|known| known.min_feature_level() <= self.worker.replicas.level())
-                else {
+                let Some(prefix) = known.filter(|known| {
+                    known.min_feature_level() <= self.worker.replicas.min_channel_shard_level()
+                }) else {
                     self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&rank.letter().to_string()]);
                     return None;
                 };
@@ -167,7 +167,8 @@ impl Request<'_> {
             }
             // Chat nodes at a lower feature level could not decode this flag.
             ChannelModeChange::Flag { flag, .. }
-                if channel_flag(flag).min_feature_level() > self.worker.replicas.level() =>
+                if channel_flag(flag).min_feature_level()
+                    > self.worker.replicas.min_channel_shard_level() =>
             {
                 self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&flag.letter().to_string()]);
                 return None;
@@ -180,7 +181,7 @@ impl Request<'_> {
             ChannelModeChange::SetLimit(limit) => ModeChange::Limit { limit: Some(limit) },
             ChannelModeChange::RemoveLimit => ModeChange::Limit { limit: None },
             ChannelModeChange::SetFlood(..) | ChannelModeChange::RemoveFlood
-                if FloodLimit::SINCE > self.worker.replicas.level() =>
+                if FloodLimit::SINCE > self.worker.replicas.min_channel_shard_level() =>
             {
                 self.send_numeric(numeric::ERR_UNKNOWNMODE, &[&FLOOD_LETTER.to_string()]);
                 return None;

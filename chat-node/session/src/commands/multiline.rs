@@ -30,13 +30,13 @@ pub(crate) struct OpenBatch {
     kind: Option<MessageKind>,
     line_count: usize,
     /// The message assembled so far, or the first error. Lines after an error are discarded.
-    composition: Result<MultilineBuilder, MultilineError>,
+    builder: Result<MultilineBuilder, MultilineError>,
 }
 
 impl OpenBatch {
     fn fail(&mut self, error: MultilineError) {
-        if self.composition.is_ok() {
-            self.composition = Err(error);
+        if self.builder.is_ok() {
+            self.builder = Err(error);
         }
     }
 
@@ -53,7 +53,7 @@ impl OpenBatch {
         }
         let piece =
             Piece { text: line.params.get_or_empty(1), continues_line: line.tags.get(CONCAT_TAG).is_some() };
-        self.composition.as_mut().map_or(Ok(()), |composition| composition.push(piece))
+        self.builder.as_mut().map_or(Ok(()), |composition| composition.push(piece))
     }
 
     fn is_closed_by(&self, line: &Line<'_>) -> bool {
@@ -143,12 +143,12 @@ impl Request<'_> {
             label: label.and_then(|label| connection.labels.postpone(label)),
             kind: None,
             line_count: 0,
-            composition,
+            builder: composition,
         }));
     }
 
     fn send_batch(&mut self, batch: &OpenBatch) -> LineOutcome {
-        let text = match batch.composition.as_ref().map_err(Clone::clone).and_then(MultilineBuilder::text) {
+        let text = match batch.builder.as_ref().map_err(Clone::clone).and_then(MultilineBuilder::text) {
             Ok(text) => text,
             Err(error) => return self.reject_batch(&error),
         };

@@ -15,7 +15,7 @@ use chat_state::{
 
 use crate::{
     commands::channel::split_unique_names,
-    connection::pending::{PendingKind, ReplyTarget, Requester},
+    connection::pending_commands::{PendingKind, ReplyTarget, Requester},
     limits::MAX_TARGETS,
     replicas::Replicas,
     request::Request,
@@ -263,7 +263,7 @@ impl Replicas {
         let is_welcome = !preferences.contains(&Preference::AccountsOnly)
             || directory.account_of(sender).is_some()
             || preferences.contains(&Preference::Accept(sender))
-            || self.has_written_to(recipient, sender);
+            || self.has_sent_message_to(recipient, sender);
         (!is_welcome).then_some(numeric::ERR_NONONREG)
     }
 }

@@ -8,7 +8,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{PendingKind, ReplyTarget},
+    connection::pending_commands::{PendingKind, ReplyTarget},
     request::Request,
     worker::Worker,
 };

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use chat_protocol::{Line, name};
 use chat_state::{
-    channels::history::{ConversationKey, ConversationPart, Page, Query, Record, RecordFilter},
+    channels::history::{ConversationKey, ConversationPart, PageRange, Query, Record, RecordFilter},
     command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
     ids::{PersonId, UserId},
     outcome::Refusal,
 };
 
 use crate::{
-    connection::{history_read::HistoryReply, pending::PendingKind},
+    connection::{history_read::HistoryReply, pending_commands::PendingKind},
     lines::redaction::Redaction,
     request::Request,
     types::LineOutcome,
@@ -40,7 +40,7 @@ impl Request<'_> {
             return LineOutcome::Done;
         };
         let query: Query = replicas
-            .history_query(parts, Page::Only(position), 1)
+            .history_query(parts, PageRange::Only(position), 1)
             .with_filter(RecordFilter { reactions: true, redactions: false });
         if !is_read && !self.ensure_shard_access(&[shard]) {
             return LineOutcome::Wait;

@@ -14,7 +14,7 @@ use chat_state::{
 
 use crate::{
     commands::history_reply::OUTPUT_FULL_MESSAGE,
-    connection::{history_read::Keep, pending::ReplyTarget},
+    connection::{history_read::Keep, pending_commands::ReplyTarget},
     replicas::Replicas,
     request::Request,
     types::{LineOutcome, Now},

@@ -7,7 +7,7 @@ use chat_protocol::{
     name, numeric,
 };
 use chat_state::{
-    channels::KILLED,
+    channels::KILL_REASON_PREFIX,
     command::{ChannelCommand, DirectoryCommand, ProviderCommand},
     directory::{AccountKind, ServerBan, User},
     ids::UserId,
@@ -15,7 +15,7 @@ use chat_state::{
 use contract::duration::Span;
 
 use crate::{
-    connection::{credential_check::CheckPurpose, pending::PendingKind},
+    connection::{credential_check::CheckPurpose, pending_commands::PendingKind},
     replicas::Replicas,
     request::Request,
     types::Identity,
@@ -94,7 +94,7 @@ impl Request<'_> {
         let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let by = self.client_name();
         let reason = name::truncate(line.params.non_empty(1).unwrap_or("No reason given"), limit);
-        let reason = format!("{KILLED} ({by} ({reason}))");
+        let reason = format!("{KILL_REASON_PREFIX} ({by} ({reason}))");
         tracing::info!(operator = by, user = nick, reason, "a server operator disconnected a user");
         self.propose_account_command(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
     }
@@ -150,7 +150,7 @@ impl Request<'_> {
         let command = DirectoryCommand::BanFromServer { mask: mask.clone(), seconds, reason: reason.clone() };
         self.propose_account_command(command, PendingKind::ServerBan { mask });
         for (user, nick) in matched {
-            let reason = format!("{KILLED} ({by} ({reason}))");
+            let reason = format!("{KILL_REASON_PREFIX} ({by} ({reason}))");
             self.propose_account_command(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
         }
     }

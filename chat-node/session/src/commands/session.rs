@@ -2,13 +2,13 @@
 
 use chat_protocol::{Line, LineWriter, name, numeric};
 use chat_state::{
-    channels::QUIT,
+    channels::QUIT_REASON,
     command::{Command, DirectoryCommand},
     ids::ShardId,
 };
 
 use crate::{
-    connection::pending::{PendingKind, TokenConfirmation},
+    connection::pending_commands::{PendingKind, TokenConfirmation},
     request::Request,
     service::Service,
     types::Identity,
@@ -27,8 +27,8 @@ impl Request<'_> {
     pub(crate) fn quit(&mut self, line: &Line<'_>) {
         let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let reason = match line.params.non_empty(0) {
-            Some(text) => format!("{QUIT}: {}", name::truncate(text, limit)),
-            None => QUIT.to_owned(),
+            Some(text) => format!("{QUIT_REASON}: {}", name::truncate(text, limit)),
+            None => QUIT_REASON.to_owned(),
         };
         let Identity { session, generation, .. } = self.identity;
         let command = DirectoryCommand::Close { session, generation, reason };

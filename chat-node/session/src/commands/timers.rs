@@ -6,7 +6,7 @@ use contract::duration::Span;
 
 use crate::{
     close::CloseReason,
-    connection::{Phase, pending::TokenConfirmation},
+    connection::{Phase, pending_commands::TokenConfirmation},
     types::{ConnectionId, Now},
     worker::Worker,
 };
@@ -77,7 +77,7 @@ impl Worker {
             }
             Phase::Ready(_) => match connection.ping_sent_ms {
                 // A paused connection is not read, so its PONG could not have been received.
-                Some(sent) if !connection.paused && has_elapsed(sent, limits.pong_within) => {
+                Some(sent) if !connection.is_reading_paused && has_elapsed(sent, limits.pong_within) => {
                     Some(CloseReason::PingTimeout)
                 }
                 _ if !connection.input.is_empty()

@@ -13,7 +13,7 @@ use chat_state::{
 };
 
 use crate::{
-    commands::channel::rank_symbols, connection::pending::PendingKind, limits::MAX_REAL_NAME_BYTES,
+    commands::channel::rank_symbols, connection::pending_commands::PendingKind, limits::MAX_REAL_NAME_BYTES,
     replicas::Replicas, request::Request, worker::Worker,
 };
 

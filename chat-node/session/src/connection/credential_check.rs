@@ -70,9 +70,9 @@ pub(crate) struct Scram {
     pub(crate) account: String,
     /// The Base64-encoded GS2 header of the client's first message. The client must repeat it in its final
     /// message.
-    pub(crate) binding: String,
+    pub(crate) gs2_header_base64: String,
     /// The start of the SCRAM `AuthMessage`: `client-first-message-bare` followed by `server-first-message`.
-    pub(crate) messages: String,
+    pub(crate) auth_message_prefix: String,
     pub(crate) nonce: String,
     /// The account's password keys and sign-in data, or `None` if the account does not exist. The server does
     /// not reveal whether the account exists before the client has sent its proof.

@@ -1,13 +1,13 @@
 //! The state of one connection: its phase, pending commands, and queued input and output.
 //!
-//! - Parts of a connection: `registration.rs`, `credential_check.rs`, `pending.rs`, `output.rs`,
+//! - Parts of a connection: `registration.rs`, `credential_check.rs`, `pending_commands.rs`, `output.rs`,
 //!   `history_read.rs`, `rate_limit.rs`.
 //! - `table.rs`: all connections of a worker.
 
 pub(crate) mod credential_check;
 pub(crate) mod history_read;
 pub(crate) mod output;
-pub(crate) mod pending;
+pub(crate) mod pending_commands;
 pub(crate) mod rate_limit;
 pub(crate) mod registration;
 pub(crate) mod table;
@@ -23,11 +23,11 @@ use crate::{
         credential_check::{CheckPurpose, CredentialCheck, SaslExchange},
         history_read::PendingHistoryRead,
         output::Output,
-        pending::{Pending, PendingKind, TokenConfirmation},
+        pending_commands::{Pending, PendingKind, TokenConfirmation},
         rate_limit::{JoinBurst, TokenBucket},
         registration::{Registration, ResumeCursor},
     },
-    lines::{encode::LineFormat, label::LabeledResponses},
+    lines::{encode::LineFormat, labeled_response::LabeledResponses},
     token::Token,
     types::{ClientInfo, Framing, Identity, Now},
     worker::history_job::QueryResult,
@@ -64,7 +64,7 @@ pub(crate) enum Phase {
         attached_at: Position,
         /// Whether the client never acknowledged its previous resume, and so may have missed some of the
         /// lines replayed then.
-        unconfirmed: bool,
+        is_previous_resume_unconfirmed: bool,
     },
     Ready(Identity),
     Closed,
@@ -81,7 +81,7 @@ pub(crate) struct Connection {
     pub(crate) cap_version: CapVersion,
     /// The format in which IRC lines are encoded for this connection, which depends on its framing and
     /// capabilities.
-    pub(crate) variant: LineFormat,
+    pub(crate) line_format: LineFormat,
 
     pub(crate) output: Output,
     /// Replies that are waiting for history to be read from storage, ordered by their offset in `output`.
@@ -101,9 +101,9 @@ pub(crate) struct Connection {
     pub(crate) disconnect_reason: Option<String>,
     pub(crate) input_bytes: usize,
     /// Whether the I/O layer was told to stop reading from the socket.
-    pub(crate) paused: bool,
+    pub(crate) is_reading_paused: bool,
     /// Whether processing of the client's input is paused by the rate limit.
-    pub(crate) throttled: bool,
+    pub(crate) is_throttled: bool,
     pub(crate) bucket: TokenBucket,
     pub(crate) join_burst: JoinBurst,
 
@@ -136,7 +136,7 @@ pub(crate) struct Connection {
     /// session.
     pub(crate) is_resume_unconfirmed: bool,
     /// Whether the client has been asked to reconnect to another node.
-    pub(crate) is_drained: bool,
+    pub(crate) is_asked_to_reconnect: bool,
     /// The ID of the last broadcast sent to this connection. Prevents duplicate delivery of a broadcast.
     pub(crate) last_broadcast: u64,
 }
@@ -150,7 +150,7 @@ impl Connection {
             requested: Capabilities::EMPTY,
             capabilities: Capabilities::EMPTY,
             cap_version: CapVersion::V301,
-            variant,
+            line_format: variant,
             output: Output::EMPTY,
             history_reads: Vec::new(),
             held_bytes: 0,
@@ -160,8 +160,8 @@ impl Connection {
             has_hung_up: false,
             disconnect_reason: None,
             input_bytes: 0,
-            paused: false,
-            throttled: false,
+            is_reading_paused: false,
+            is_throttled: false,
             bucket,
             join_burst: JoinBurst::default(),
             rejected_nick: None,
@@ -181,7 +181,7 @@ impl Connection {
             ping_sent_ms: None,
             token_confirmation: None,
             is_resume_unconfirmed: false,
-            is_drained: false,
+            is_asked_to_reconnect: false,
             last_broadcast: 0,
         }
     }
@@ -227,7 +227,7 @@ impl Connection {
     /// client that is waiting for a history reply is also excluded, because the other node would not send
     /// that reply.
     pub(crate) fn can_be_drained(&self) -> bool {
-        !self.is_closed() && !self.is_drained && !self.has_hung_up && self.history_reads.is_empty()
+        !self.is_closed() && !self.is_asked_to_reconnect && !self.has_hung_up && self.history_reads.is_empty()
     }
 
     /// Returns whether the client has queued or running commands.

@@ -23,7 +23,7 @@ const MAX_REUSED_BUFFER_BYTES: usize = 32 * 1024;
 const PADDING_BYTES: usize = 64;
 /// Maximum number of already sent bytes to leave at the front of a connection's buffer. They are removed in
 /// batches, because each removal moves the unsent bytes.
-const MAX_SENT_BYTES: usize = 64 * 1024;
+const MAX_RETAINED_SENT_BYTES: usize = 64 * 1024;
 
 /// Buffers of encoded broadcast lines, shared by all connections of a worker.
 ///
@@ -59,9 +59,9 @@ impl SharedLines {
     /// Calls `write` to append a line to the shared buffer for `format`, and returns the line's byte range.
     ///
     /// The range is valid until the next call to [`Self::make_space`].
-    pub(crate) fn add(&mut self, variant: LineFormat, write: impl FnOnce(&mut Vec<u8>)) -> Span {
-        let at = self.buffers.iter().position(|(other, _)| *other == variant).unwrap_or_else(|| {
-            self.buffers.push((variant, vec![0; PADDING_BYTES]));
+    pub(crate) fn add(&mut self, format: LineFormat, write: impl FnOnce(&mut Vec<u8>)) -> Span {
+        let at = self.buffers.iter().position(|(other, _)| *other == format).unwrap_or_else(|| {
+            self.buffers.push((format, vec![0; PADDING_BYTES]));
             self.buffers.len() - 1
         });
         let bytes = &mut self.buffers[at].1;
@@ -170,7 +170,7 @@ impl Output {
             Storage::Shared(span) => span.start += offset(count),
             Storage::Own { bytes, sent } => {
                 *sent += count;
-                if *sent > MAX_SENT_BYTES {
+                if *sent > MAX_RETAINED_SENT_BYTES {
                     bytes.drain(..std::mem::take(sent));
                 }
             }

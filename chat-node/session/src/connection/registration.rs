@@ -26,7 +26,7 @@ pub(crate) struct Registration {
     pub(crate) username: Option<String>,
     pub(crate) real_name: String,
     /// Whether capability negotiation is in progress: CAP LS or CAP REQ was received, but not CAP END.
-    pub(crate) negotiating: bool,
+    pub(crate) is_negotiating_caps: bool,
     pub(crate) resume: Option<Resume>,
     pub(crate) pass: Option<String>,
     pub(crate) away: Option<String>,
@@ -49,7 +49,7 @@ impl Registration {
             nick: None,
             username: None,
             real_name: String::new(),
-            negotiating: false,
+            is_negotiating_caps: false,
             resume: None,
             pass: None,
             away: None,

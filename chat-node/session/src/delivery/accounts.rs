@@ -12,7 +12,7 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::pending::{PendingKind, Requester},
+    connection::pending_commands::{PendingKind, Requester},
     lines::Body,
     types::ConnectionId,
     worker::Worker,
@@ -99,7 +99,7 @@ impl Worker {
                 }
             }
             EventKind::PasswordChanged { account } => {
-                self.sign_ins.forget_failures(account);
+                self.sign_ins.clear_failures(account);
                 self.disconnect_if_locked(account);
                 self.close_ended_sessions(account, &CloseReason::PasswordChanged);
                 if let Some(requester) = requester {
@@ -140,7 +140,7 @@ impl Worker {
 
     fn reply_password_changed(&mut self, requester: &Requester, account: &str) {
         let Some(pending) = &requester.pending else { return };
-        if let PendingKind::SetPassword { of: Some(account) } = &pending.kind {
+        if let PendingKind::SetPassword { account: Some(account) } = &pending.kind {
             let operator = self.client_name(requester.id);
             tracing::info!(operator, account, "a server operator changed a password");
             self.reply_to(requester.reply_target())

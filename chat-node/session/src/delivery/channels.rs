@@ -13,7 +13,7 @@ use chat_state::{
 use smallvec::SmallVec;
 
 use crate::{
-    connection::pending::{PendingKind, ReplyTarget, Requester},
+    connection::pending_commands::{PendingKind, ReplyTarget, Requester},
     lines::{Body, statusmsg_prefix},
     replicas::ChannelRef,
     types::ConnectionId,
@@ -105,7 +105,7 @@ impl Worker {
                     }
                 }
             }
-            EventKind::Forgotten { user, channels } => self.on_user_forgotten(*user, channels),
+            EventKind::Forgotten { user, channels } => self.on_quitting_user_removed(*user, channels),
             _ => {}
         }
     }
@@ -114,9 +114,9 @@ impl Worker {
     /// longer exists.
     ///
     /// A user who is in the process of quitting still has a prefix.
-    fn current_prefix(&self, event: &Event, stored: &Arc<str>) -> Arc<str> {
+    fn current_prefix(&self, event: &Event, fallback: &Arc<str>) -> Arc<str> {
         let current = event.actor.and_then(|actor| self.replicas.directory().prefix(actor));
-        Arc::clone(current.unwrap_or(stored))
+        Arc::clone(current.unwrap_or(fallback))
     }
 
     /// Sends a message event to its recipients, and echoes it to the sender.
@@ -166,7 +166,7 @@ impl Worker {
             );
         }
         let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
-        self.counters.acknowledged += 1;
+        self.counters.committed_messages += 1;
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
             self.reply_to(requester.reply_target()).send_numeric_with_text(
@@ -231,7 +231,7 @@ impl Worker {
     /// user's QUIT.
     ///
     /// The QUIT is sent later, when the user's nick is released.
-    fn on_user_forgotten(&mut self, user: UserId, channels: &[ChannelId]) {
+    fn on_quitting_user_removed(&mut self, user: UserId, channels: &[ChannelId]) {
         let mut watchers = Vec::new();
         for channel in channels {
             self.connections.unsubscribe_user(user, *channel);

@@ -11,7 +11,7 @@ use chat_state::{
 use smallvec::SmallVec;
 
 use crate::{
-    connection::{output::Span, pending::ReplyTarget},
+    connection::{output::Span, pending_commands::ReplyTarget},
     lines::{
         Body, EventMetadata, RecipientTags,
         encode::{LineFormat, frame_with},
@@ -82,7 +82,7 @@ impl Worker {
                 continue;
             }
             connection.last_broadcast = mark;
-            let variant = connection.variant;
+            let variant = connection.line_format;
             let known = encoded.iter().find(|(other, _)| *other == variant).map(|(_, line)| *line);
             let line = known.unwrap_or_else(|| {
                 let write = |out: &mut Vec<u8>| body.write(meta, variant, RecipientTags::default(), out);
@@ -120,7 +120,7 @@ impl Worker {
             return;
         }
         let (tag, variant) =
-            (label.and_then(|label| connection.labels.tag_for_reply(label)), connection.variant);
+            (label.and_then(|label| connection.labels.tag_for_reply(label)), connection.line_format);
         self.send_with(id, |replicas, framing, out| {
             let meta = replicas.event_meta(shard, event);
             let tags = RecipientTags { tag: tag.as_ref(), id: id_tag, conversation: None };

@@ -29,7 +29,7 @@ use chat_state::{
 use crate::{
     connection::{
         Connection,
-        pending::{Pending, PendingKind, ReplyTarget, Requester},
+        pending_commands::{Pending, PendingKind, ReplyTarget, Requester},
     },
     lines::Body,
     replicas::Replicas,
@@ -53,7 +53,7 @@ impl Worker {
 
     fn mark_declared_dead(&mut self) {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::DroppedNodeContinues) {
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::DroppedNodeContinues) {
             return;
         }
         self.stop_reason = Some(StopReason::DeclaredDead);
@@ -80,7 +80,7 @@ impl Worker {
             Outcome::Refused(refusal) => match (&requester, &proposal.command) {
                 (Some(requester), _) => self.reply_refusal(requester, shard, &refusal),
                 (None, Command::Directory(DirectoryCommand::Attach(attach)))
-                    if is_from_this_node && self.is_own_request(attach.request) =>
+                    if is_from_this_node && self.is_own_open_request(attach.request) =>
                 {
                     self.on_resume_rejected(attach.request);
                 }
@@ -91,7 +91,7 @@ impl Worker {
                 }
                 (None, Command::Directory(command)) if is_from_this_node => {
                     if let Some(open) =
-                        command.session_to_open().filter(|open| self.is_own_request(open.request))
+                        command.session_to_open().filter(|open| self.is_own_open_request(open.request))
                     {
                         self.on_open_rejected(open.request, &refusal);
                     }
@@ -230,7 +230,7 @@ impl Worker {
             }
             EventKind::RegistrationChanged { .. } => {
                 if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
-                    && let PendingKind::Registration { done, .. } = &pending.kind
+                    && let PendingKind::Registration { success_notice: done, .. } = &pending.kind
                 {
                     self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, done);
                 }

@@ -23,18 +23,18 @@ impl Worker {
     ) {
         match &event.kind {
             EventKind::Opened { user, session, request, .. }
-                if is_from_this_node && self.is_own_request(*request) =>
+                if is_from_this_node && self.is_own_open_request(*request) =>
             {
                 self.on_session_opened(*request, *user, *session);
             }
             EventKind::SessionOpened { user, session, request, absent_since_ms }
-                if is_from_this_node && self.is_own_request(*request) =>
+                if is_from_this_node && self.is_own_open_request(*request) =>
             {
                 self.on_session_added(*request, *user, *session, *absent_since_ms);
             }
             EventKind::Attached { user, session, generation, request } => {
                 self.close_superseded_connection(*session, *generation);
-                if is_from_this_node && self.is_own_request(*request) {
+                if is_from_this_node && self.is_own_open_request(*request) {
                     let directory = self.replicas.directory();
                     let is_locked =
                         directory.account_of(*user).is_some_and(|found| directory.is_locked(&found.name));

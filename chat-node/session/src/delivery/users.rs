@@ -10,7 +10,7 @@ use chat_state::{
     ids::ShardId,
 };
 
-use crate::{connection::pending::ReplyTarget, lines::Body, worker::Worker};
+use crate::{connection::pending_commands::ReplyTarget, lines::Body, worker::Worker};
 
 impl Worker {
     pub(super) fn handle_user_event(

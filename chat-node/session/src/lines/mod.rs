@@ -5,7 +5,7 @@
 //! capability.
 
 pub(crate) mod encode;
-pub(crate) mod label;
+pub(crate) mod labeled_response;
 mod multiline;
 pub(crate) mod redaction;
 
@@ -20,7 +20,7 @@ use chat_state::{
     ids::{Lineage, Position, ShardId},
 };
 
-use crate::lines::{encode::LineFormat, label::LabelTag, redaction::Redaction};
+use crate::lines::{encode::LineFormat, labeled_response::LabelTag, redaction::Redaction};
 
 /// Message tag that advances the client's resume position. Its value is the msgid of another event, which the
 /// client should treat as already received.
@@ -59,9 +59,13 @@ struct TagContext<'a> {
 impl TagContext<'_> {
     /// Starts a line with the message tags that all lines of an event share: `time`, `account`, and
     /// `label_tag` if it is given.
-    fn begin_with_common_tags<'o>(&self, tag: Option<&LabelTag>, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+    fn begin_with_common_tags<'o>(
+        &self,
+        label_tag: Option<&LabelTag>,
+        out: &'o mut Vec<u8>,
+    ) -> LineWriter<'o> {
         let mut line = LineWriter::begin(out);
-        if let Some(tag) = tag {
+        if let Some(tag) = label_tag {
             line = line.tag(tag.key, &tag.value);
         }
         if self.variant.has_server_time() {
@@ -276,7 +280,7 @@ impl<'a> Body<'a> {
 
     /// Sets the msgid that a JOIN line sends in [`SEEN_TAG`] to advance the client's resume position. Other
     /// lines are returned unchanged.
-    pub(crate) fn with_seen(mut self, msgid: Option<MsgId>) -> Self {
+    pub(crate) fn with_seen_msgid(mut self, msgid: Option<MsgId>) -> Self {
         if let Self::Join { seen, .. } = &mut self {
             *seen = msgid;
         }

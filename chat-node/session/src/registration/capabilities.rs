@@ -57,7 +57,7 @@ impl<Who> Request<'_, Who> {
                 if no_token {
                     connection.capabilities = connection.capabilities.without(Capability::Resume);
                 }
-                connection.variant = LineFormat::new(connection.framing(), connection.capabilities);
+                connection.line_format = LineFormat::new(connection.framing(), connection.capabilities);
                 "ACK"
             }
             Err(Nak) => "NAK",

@@ -44,7 +44,7 @@ impl<Who> Request<'_, Who> {
         let check =
             self.start_credential_check(&account, CheckPurpose::Register(AuthMethod::RegisterCommand));
         let request = self.worker.next_open_request_id();
-        self.worker.registrations.early_accounts.insert(request, (self.id, check));
+        self.worker.registrations.pending_accounts.insert(request, (self.id, check));
         let command = DirectoryCommand::RegisterBeforeOpen { request, account, password };
         self.worker.request(ShardId::DIRECTORY, None, Command::Directory(command));
     }
@@ -68,7 +68,7 @@ impl Worker {
         request: u64,
         outcome: Result<&str, Option<&Refusal>>,
     ) {
-        let Some((id, number)) = self.registrations.early_accounts.remove(&request) else { return };
+        let Some((id, number)) = self.registrations.pending_accounts.remove(&request) else { return };
         let Some(check) = self.take_credential_check(id, number) else { return };
         let nick = self.client_name(id);
         if let Some(account) = outcome.ok().and_then(|name| self.replicas.directory().account(name)) {

@@ -1,12 +1,12 @@
 //! Connection registration: CAP, followed by NICK, USER and PASS, or by RESUME instead of those three.
 //!
-//! `capabilities.rs` negotiates capabilities, `opening.rs` requests the session from the directory shard, and
+//! `capabilities.rs` negotiates capabilities, `open_session.rs` requests the session from the directory shard, and
 //! `welcome.rs` sends the welcome numerics and ISUPPORT.
 
 mod capabilities;
 mod early_account;
 mod nick_requests;
-mod opening;
+mod open_session;
 pub(crate) mod welcome;
 
 use std::{
@@ -46,7 +46,7 @@ pub(crate) struct Registrations {
     opening: HashMap<u64, ConnectionId>,
     /// Pending `REGISTER` commands of clients that have no session yet, keyed by request ID. Each value is
     /// the client's connection and the ID of its credential check.
-    early_accounts: HashMap<u64, (ConnectionId, u64)>,
+    pending_accounts: HashMap<u64, (ConnectionId, u64)>,
     /// Requests for a nick that is still held by a user who is leaving, keyed by that user. They are retried
     /// when the nick is released.
     nick_requests: BTreeMap<UserId, Vec<NickRequest>>,
@@ -76,7 +76,7 @@ impl Connection {
     /// `CAP END`.
     fn set_negotiating(&mut self, is_negotiating: bool) {
         if let Phase::Registering(registration) = &mut self.phase {
-            registration.negotiating = is_negotiating;
+            registration.is_negotiating_caps = is_negotiating;
         }
     }
 
@@ -236,7 +236,7 @@ impl Worker {
 
     pub(crate) fn try_to_register(&mut self, id: ConnectionId) {
         let Phase::Registering(registration) = &self.connections.get(id).phase else { return };
-        if registration.negotiating || self.connections.get(id).credential_check.is_some() {
+        if registration.is_negotiating_caps || self.connections.get(id).credential_check.is_some() {
             return;
         }
         if registration.resume.is_some() {

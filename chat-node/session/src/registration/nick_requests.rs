@@ -11,7 +11,7 @@ use chat_state::{
 };
 
 use crate::{
-    connection::pending::{Pending, Requester},
+    connection::pending_commands::{Pending, Requester},
     replicas::Replicas,
     worker::Worker,
 };
@@ -43,7 +43,7 @@ impl Worker {
             command
                 if command
                     .session_to_open()
-                    .is_some_and(|open| is_own_proposal && self.is_own_request(open.request)) => {}
+                    .is_some_and(|open| is_own_proposal && self.is_own_open_request(open.request)) => {}
             DirectoryCommand::Nick { .. } | DirectoryCommand::OpenMailbox { .. } => {
                 let Some(Requester { id, pending: Some(pending) }) = requester.take() else { return false };
                 self.connections.get_mut(id).pending.push_front(pending);

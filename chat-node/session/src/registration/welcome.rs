@@ -124,7 +124,8 @@ impl Replicas {
     /// Returns whether all nodes support the extended membership prefixes (such as founder) and channel modes
     /// (such as no-CTCP). They require feature level (log format version) 3.
     fn supports_extended_modes(&self) -> bool {
-        self.level() >= ChannelFlag::NoCtcp.min_feature_level().max(MemberRank::Founder.min_feature_level())
+        self.min_channel_shard_level()
+            >= ChannelFlag::NoCtcp.min_feature_level().max(MemberRank::Founder.min_feature_level())
     }
 }
 

@@ -6,7 +6,7 @@ use chat_protocol::{Capability, LineWriter, Numeric};
 
 use crate::{
     connection::Connection,
-    lines::{encode::frame, label::write_tagged},
+    lines::{encode::frame, labeled_response::write_tagged},
     replicas::Replicas,
     request::Request,
     types::ConnectionId,

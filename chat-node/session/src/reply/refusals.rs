@@ -10,7 +10,7 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::pending::{PendingKind, ReplyTarget, Requester, TokenConfirmation},
+    connection::pending_commands::{PendingKind, ReplyTarget, Requester, TokenConfirmation},
     lines::msgid,
     request::Request,
     types::Identity,

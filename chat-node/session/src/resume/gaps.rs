@@ -171,7 +171,7 @@ impl Replicas {
             resume_positions.insert(shard, resume_at);
             #[cfg(feature = "mutations")]
             let last_common = last_common.filter(|_| {
-                !chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::LossUnreported)
+                !chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::LossUnreported)
             });
             lost.extend(last_common.map(|last_common| (shard, last_common)));
         }
@@ -187,12 +187,12 @@ impl Replicas {
         &self,
         user: UserId,
         seen: &BTreeMap<ShardId, Position>,
-        lost: &DivergencePoints,
+        divergence_points: &DivergencePoints,
         gaps: &mut Vec<Gap>,
     ) {
         let beyond = seen.iter().filter(|(shard, at)| self.position(**shard) < **at);
         let beyond = beyond.map(|(shard, _)| (*shard, self.position(*shard)));
-        for (shard, last) in lost.iter().map(|(shard, left)| (*shard, *left)).chain(beyond) {
+        for (shard, last) in divergence_points.iter().map(|(shard, left)| (*shard, *left)).chain(beyond) {
             let oldest = Position(last.0 + 1);
             let mut add = |gap: Gap| {
                 // An existing gap starts earlier, and so covers the new gap.

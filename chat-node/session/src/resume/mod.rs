@@ -26,8 +26,8 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::{Phase, pending::TokenConfirmation},
-    lines::{Body, RecipientTags, historical_body, label::LabelTag, statusmsg_prefix},
+    connection::{Phase, pending_commands::TokenConfirmation},
+    lines::{Body, RecipientTags, historical_body, labeled_response::LabelTag, statusmsg_prefix},
     resume::{gaps::may_have_missed_own_rename, relocation_state::Relocation},
     types::{ConnectionId, Identity, Now},
     worker::Worker,
@@ -141,7 +141,7 @@ impl Worker {
     ) {
         let identity = Identity { user, session, generation };
         let Some(id) = self.take_waiting_connection(request) else {
-            self.detach_orphan(identity);
+            self.detach_abandoned_resume(identity);
             return;
         };
         let PreAttachState { is_unconfirmed: unconfirmed, is_detached } = self.resumes.before_attach;
@@ -153,7 +153,14 @@ impl Worker {
         };
         self.propose_noops(&seen, attached_at);
         let connection = self.connections.get_mut(id);
-        connection.phase = Phase::CatchingUp { identity, token, seen, since, attached_at, unconfirmed };
+        connection.phase = Phase::CatchingUp {
+            identity,
+            token,
+            seen,
+            since,
+            attached_at,
+            is_previous_resume_unconfirmed: unconfirmed,
+        };
         connection.is_resume_unconfirmed = is_detached;
         self.resumes.catching_up.push_back(id);
     }
@@ -186,7 +193,7 @@ impl Worker {
                 self.replay(id, identity);
                 may_continue = has_time();
                 #[cfg(feature = "mutations")]
-                if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::TurnIsEndless) {
+                if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::TimeBudgetIgnored) {
                     may_continue = true;
                 }
             } else if self.now.monotonic_ms >= since.monotonic_ms + CATCH_UP_TIMEOUT_MS {
@@ -208,7 +215,9 @@ impl Worker {
 
     fn replay(&mut self, id: ConnectionId, identity: Identity) {
         let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
-        let Phase::CatchingUp { token, seen, unconfirmed, .. } = phase else { return };
+        let Phase::CatchingUp { token, seen, is_previous_resume_unconfirmed: unconfirmed, .. } = phase else {
+            return;
+        };
         self.connections.bind(id, identity);
         if self.connections.get(id).disconnect_reason.is_some() {
             // The client has disconnected. Its remaining commands still run, but it needs no replay.
@@ -232,7 +241,7 @@ impl Worker {
         missed
             .events
             .retain(|missed| seen.contains_key(&missed.shard) || self.may_postdate_session(identity, missed));
-        self.counters.events_read += missed.events_read as u64;
+        self.counters.resume_events_read += missed.events_read as u64;
         self.replicas.add_diverged_gaps(identity.user, &seen, &lost, &mut missed.gaps);
         let mut to_resync = self.send_gaps(id, identity.user, &missed.gaps);
         if unconfirmed {
@@ -330,7 +339,7 @@ impl Worker {
             return;
         }
         let Some(mut body) = historical_body(event, &target) else { return };
-        body = body.with_seen(self.replicas.directory_cursor(event, *directory_at));
+        body = body.with_seen_msgid(self.replicas.directory_cursor(event, *directory_at));
         let prefix_at_event = |user| nick_history.prefix(self.replicas.directory(), user, *directory_at);
         let (actor, recipient) = match shard {
             ShardId::DIRECTORY => (None, None),
@@ -409,7 +418,7 @@ impl Worker {
         let mut line = Vec::new();
         body.write(
             meta,
-            connection.variant,
+            connection.line_format,
             RecipientTags { tag: Some(&tag), id: own_message, conversation: None },
             &mut line,
         );
@@ -421,7 +430,7 @@ impl Worker {
 fn off_by_one(
     mut seen: std::collections::BTreeMap<ShardId, chat_state::ids::Position>,
 ) -> std::collections::BTreeMap<ShardId, chat_state::ids::Position> {
-    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::ResumeOffByOne) {
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::ResumeOffByOne) {
         seen.values_mut().for_each(|position| position.0 += 1);
     }
     seen
@@ -456,7 +465,7 @@ impl Worker {
                     session,
                     generation,
                     reason,
-                    connection.is_drained || connection.is_resume_unconfirmed,
+                    connection.is_asked_to_reconnect || connection.is_resume_unconfirmed,
                 );
             }
         }
@@ -495,7 +504,7 @@ impl Worker {
 
     /// Marks a resumed session as disconnected again, because its new connection closed before the resume was
     /// committed.
-    fn detach_orphan(&mut self, identity: Identity) {
+    fn detach_abandoned_resume(&mut self, identity: Identity) {
         let Identity { session, generation, .. } = identity;
         self.request_detach(
             session,
@@ -507,7 +516,7 @@ impl Worker {
 
     fn is_quitting(&self, id: ConnectionId) -> bool {
         let pending = &self.connections.get(id).pending;
-        pending.iter().any(|pending| pending.kind == crate::connection::pending::PendingKind::Quit)
+        pending.iter().any(|pending| pending.kind == crate::connection::pending_commands::PendingKind::Quit)
     }
 
     /// Unsubscribes the connection from all messages to its session, its user and its channels.

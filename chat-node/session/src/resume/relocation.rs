@@ -50,8 +50,8 @@ impl Worker {
     /// Also updates the count of clients that can move to another node. The caller scans one slice of the
     /// connections per tick, and passes the count for that slice as `movable_count`. `is_scan_complete` is
     /// set for the last slice.
-    pub(crate) fn tick_relocation(&mut self, movable: usize, is_scan_complete: bool, now: Now) {
-        self.resumes.relocation.count_movable(movable, is_scan_complete);
+    pub(crate) fn tick_relocation(&mut self, movable_count: usize, is_scan_complete: bool, now: Now) {
+        self.resumes.relocation.count_movable(movable_count, is_scan_complete);
         self.drain_clients(now);
         self.advance_rebalance(now);
     }
@@ -67,7 +67,7 @@ impl Worker {
                 pace.disconnected += 1;
             }
             if self.resumes.relocation.is_hibernating {
-                self.connections.get_mut(id).is_drained = true;
+                self.connections.get_mut(id).is_asked_to_reconnect = true;
                 self.close(id, CloseReason::Hibernating);
                 continue;
             }
@@ -128,7 +128,7 @@ impl Worker {
     /// If the client can resume its session, it is first sent a `RECONNECT` with a delay of `delay_secs`
     /// seconds. The server imposes no other delay.
     fn close_for_reconnect(&mut self, id: ConnectionId, delay_secs: u32, reason: CloseReason) {
-        self.connections.get_mut(id).is_drained = true;
+        self.connections.get_mut(id).is_asked_to_reconnect = true;
         if self.connections.get(id).has(Capability::Resume) && self.connections.get(id).identity().is_some() {
             let host = self.config.reconnect_to.clone();
             self.for_connection(id).reply(|server, out| {

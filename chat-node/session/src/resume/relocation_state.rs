@@ -41,7 +41,7 @@ pub(super) struct Relocation {
     pub(super) movable_clients: usize,
     /// Number of clients that can be moved to another node, as counted so far by the ongoing scan of the
     /// connections.
-    partial_count: usize,
+    partial_movable_count: usize,
 }
 
 /// The clients that are queued to move to other nodes in order to rebalance the load.
@@ -97,9 +97,9 @@ impl Relocation {
     ///
     /// If `is_scan_complete` is set, stores the total in `movable_clients` and resets the running count.
     pub(super) fn count_movable(&mut self, movable: usize, is_scan_complete: bool) {
-        self.partial_count += movable;
+        self.partial_movable_count += movable;
         if is_scan_complete {
-            self.movable_clients = mem::take(&mut self.partial_count);
+            self.movable_clients = mem::take(&mut self.partial_movable_count);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     connection::{
         Phase,
         credential_check::{AuthMethod, CheckPurpose, CredentialCheck},
-        pending::{PendingKind, ReplyTarget, Requester},
+        pending_commands::{PendingKind, ReplyTarget, Requester},
     },
     request::Request,
     service::Service,
@@ -241,10 +241,10 @@ impl<Who> Request<'_, Who> {
             }
             CheckPurpose::SetPassword => {
                 let command = DirectoryCommand::SetPassword { password: keys };
-                self.propose_account_command(command, PendingKind::SetPassword { of: None });
+                self.propose_account_command(command, PendingKind::SetPassword { account: None });
             }
             CheckPurpose::ResetPassword(account) => {
-                let kind = PendingKind::SetPassword { of: Some(account.clone()) };
+                let kind = PendingKind::SetPassword { account: Some(account.clone()) };
                 let command = DirectoryCommand::ModerateAccount { account, password: Some(keys) };
                 self.propose_account_command(command, kind);
             }

@@ -10,7 +10,7 @@ use chat_state::{
 
 use crate::{
     close::CloseReason,
-    connection::{credential_check::AuthMethod, pending::PendingKind},
+    connection::{credential_check::AuthMethod, pending_commands::PendingKind},
     request::Request,
     sign_in::accounts::password_sign_in,
     token::{self, Token},

@@ -10,7 +10,7 @@ use chat_state::{
 use crate::{
     connection::{
         credential_check::{AuthMethod, CheckPurpose, SaslStep},
-        pending::ReplyTarget,
+        pending_commands::ReplyTarget,
     },
     request::Request,
     service::Service,

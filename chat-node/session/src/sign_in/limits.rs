@@ -63,12 +63,12 @@ impl SignInLimits {
     ///
     /// If `is_shared_account` is set, `account` is the account that all guests share. Its per-account counter
     /// is then not incremented, so that a few clients cannot lock out all guests.
-    pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared: bool, now_ms: u64) {
+    pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared_account: bool, now_ms: u64) {
         if self.counters.len() >= COUNTER_CLEANUP_THRESHOLD {
             self.counters.retain(|_, failures| failures.is_current(now_ms));
         }
         for counted in CounterKey::for_sign_in(host, account) {
-            if !(is_shared && matches!(counted, CounterKey::Account(_))) {
+            if !(is_shared_account && matches!(counted, CounterKey::Account(_))) {
                 self.increment(counted, now_ms);
             }
         }

@@ -43,7 +43,7 @@ impl SignInState {
     }
 
     /// Clears the failed sign-in attempts recorded for `account`. Called when its password changes.
-    pub(crate) fn forget_failures(&mut self, account: &str) {
+    pub(crate) fn clear_failures(&mut self, account: &str) {
         self.limits.clear_account_failures(account);
     }
 

@@ -33,7 +33,7 @@ impl Worker {
 
     /// Returns the hashed claims from the account's latest identity provider token, or `None` if they are
     /// missing or have expired.
-    fn unexpired_facts(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
+    fn unexpired_claims(&self, account: &Account) -> Option<&BTreeSet<Fact>> {
         let directory = self.replicas.directory();
         let attested = directory.attested(&account.name)?;
         let age_ms = directory.attestation_age_ms(attested, self.now.unix_ms);
@@ -46,7 +46,7 @@ impl Worker {
         let rules = &self.config.sign_in_rules;
         rules.allow.is_empty()
             || account.kind != AccountKind::Identified
-            || self.unexpired_facts(account).is_some_and(|facts| rules.admits(facts))
+            || self.unexpired_claims(account).is_some_and(|facts| rules.admits(facts))
     }
 
     /// Returns whether the sign-in rules still allow this session to stay connected or be resumed.
@@ -74,7 +74,7 @@ impl Worker {
         let attested = self.replicas.directory().attested(&account.name);
         attested.is_some_and(|attested| attested.is_named_by_address)
             && !self
-                .unexpired_facts(account)
+                .unexpired_claims(account)
                 .is_some_and(|facts| self.config.sign_in_rules.matches_restrictive_rule(facts))
     }
 
@@ -104,11 +104,11 @@ impl Worker {
                 && !self.has_untrusted_name(account)
         };
         let meets_rule = || {
-            self.unexpired_facts(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
+            self.unexpired_claims(account).is_some_and(|facts| rules.iter().any(|rule| rule.is_met_by(facts)))
         };
         // Without attestations, the rules were already enforced at sign-in.
         let is_admitted = !self.supports_attestations() || self.may_sign_in_without_token(account);
-        account.can_have_rights() && is_admitted && (is_named() || meets_rule())
+        account.can_have_privileges() && is_admitted && (is_named() || meets_rule())
     }
 
     /// Returns whether the user still has server operator status although the account that granted it no

@@ -178,8 +178,13 @@ impl<Who> Request<'_, Who> {
             None => (self.worker.sign_ins.fake_salt(&account), self.worker.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
-        let scram =
-            Scram { account, binding, messages: format!("{bare},{answer}"), nonce, credentials: known };
+        let scram = Scram {
+            account,
+            gs2_header_base64: binding,
+            auth_message_prefix: format!("{bare},{answer}"),
+            nonce,
+            credentials: known,
+        };
         self.send_sasl_challenge(SaslStep::ScramFinal(Box::new(scram)), &answer);
         Some(())
     }
@@ -187,9 +192,10 @@ impl<Who> Request<'_, Who> {
     fn scram_final(&mut self, scram: Scram, message: &str) -> Option<()> {
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let (binding, rest) = without_proof.strip_prefix("c=")?.split_once(",r=")?;
-        let is_same_exchange = binding == scram.binding && rest.split(',').next() == Some(&scram.nonce);
+        let is_same_exchange =
+            binding == scram.gs2_header_base64 && rest.split(',').next() == Some(&scram.nonce);
         let proof = STANDARD.decode(proof).ok()?;
-        let messages = format!("{},{without_proof}", scram.messages);
+        let messages = format!("{},{without_proof}", scram.auth_message_prefix);
         let signature =
             scram.credentials.as_ref().and_then(|(keys, _)| verify_proof(keys, &messages, &proof));
         let (Some(signature), Some((_, signed_in)), true) = (signature, scram.credentials, is_same_exchange)

@@ -15,7 +15,7 @@ use crate::worker::Worker;
 
 /// Maximum time for which a shard delays new messages before it starts to reject them. It is longer than a
 /// snapshot takes, even under load.
-const MAX_WAIT_MS: u64 = 5_000;
+const MAX_BACKLOG_WAIT_MS: u64 = 5_000;
 
 const CANNOT_STORE: &str = "this node cannot store history fast enough, or not at all: an administrator should check its disk or store";
 
@@ -88,7 +88,7 @@ impl Worker {
     /// messages after it has delayed them for [`MAX_BACKLOG_WAIT_MS`].
     pub(crate) fn shard_overload_reason(&self, shard: ShardId) -> Option<&'static str> {
         let since_ms = self.backlog.waiting_since_ms.get(&shard)?;
-        (self.now.monotonic_ms >= since_ms + MAX_WAIT_MS)
+        (self.now.monotonic_ms >= since_ms + MAX_BACKLOG_WAIT_MS)
             .then(|| self.out_of_memory_reason().unwrap_or(CANNOT_STORE))
     }
 

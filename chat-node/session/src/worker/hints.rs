@@ -20,7 +20,7 @@ const MAX_HINTED_RECIPIENTS: usize = 16;
 impl Worker {
     /// Returns the chat nodes to wake once `requests` are in the log: this node, and the nodes that the
     /// recipients are connected to. Falls back to all nodes if the recipients are unknown.
-    pub fn hint_for(&self, requests: &[Request]) -> Hint {
+    pub fn wakeup_hint_for(&self, requests: &[Request]) -> Hint {
         let Some(own) = self.incarnation else { return Hint::All };
         let mut hint = Hint::Nodes(vec![own]);
         let nodes = self.replicas.directory().nodes().count();
@@ -78,8 +78,9 @@ impl Replicas {
                     hint.add(node);
                 }
                 #[cfg(feature = "mutations")]
-                if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::SecondSessionUnhinted)
-                {
+                if chat_state::known_bugs::is_active(
+                    chat_state::known_bugs::InjectedBug::OnlyFirstSessionNotified,
+                ) {
                     break;
                 }
             }

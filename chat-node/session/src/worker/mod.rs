@@ -180,12 +180,12 @@ impl Worker {
     }
 
     /// Records that the client closed or reset the connection before reading all of its output.
-    pub fn mark_output_unread(&mut self, id: ConnectionId) {
+    pub fn mark_output_undelivered(&mut self, id: ConnectionId) {
         self.connections.get_mut(id).has_unread_output = true;
     }
 
     /// Returns the connections that have opened a new session since the last call.
-    pub fn take_opened(&mut self) -> Vec<ConnectionId> {
+    pub fn take_newly_opened(&mut self) -> Vec<ConnectionId> {
         mem::take(&mut self.outbox.opened)
     }
 
@@ -193,7 +193,7 @@ impl Worker {
     /// already submitted to the log.
     fn cancel_session_request(&mut self, id: ConnectionId) {
         #[cfg(feature = "mutations")]
-        if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::GoneAreServed) {
+        if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::DisconnectedClientsServed) {
             return;
         }
         let (Phase::Opening { request, .. } | Phase::Attaching { request, .. }) =
@@ -211,7 +211,7 @@ impl Worker {
         if let Some(at) = self.outbox.requests.iter().rposition(asks) {
             self.outbox.requests.remove(at);
             self.registrations.cancel_request(request);
-            self.counters.left_early += 1;
+            self.counters.left_before_session += 1;
         }
     }
 
@@ -230,7 +230,7 @@ impl Worker {
     /// Handles a request that the log rejected. The request had no effect and never will.
     pub fn on_request_rejected(&mut self, origin: Option<Origin>, command: &Command, reason: &str, now: Now) {
         self.now = now;
-        self.counters.refused += 1;
+        self.counters.rejected_requests += 1;
         self.fail_request(origin, command, Some(reason));
         self.run_ready_connections();
     }
@@ -283,7 +283,7 @@ impl Worker {
     }
 
     /// Removes the first `written` bytes of [`Self::output`] after they were written to the socket.
-    pub fn consume(&mut self, id: ConnectionId, written: usize) {
+    pub fn consume_output(&mut self, id: ConnectionId, written: usize) {
         let connection = self.connections.get_mut(id);
         connection.output.consume(written, &mut self.shared_lines);
         connection.history_reads.iter_mut().for_each(|reading| reading.output_offset -= written);
@@ -334,7 +334,7 @@ impl Worker {
     /// Returns whether the caller may read from the socket. If not, it must wait for
     /// [`Self::take_resumed_reading`] to return the connection.
     pub fn wants_input(&self, id: ConnectionId) -> bool {
-        !self.connections.get(id).paused
+        !self.connections.get(id).is_reading_paused
     }
 
     /// Returns the paused connections whose sockets may be read again.
@@ -356,13 +356,13 @@ impl Worker {
 
     /// Returns the number of committed entries that are buffered because they depend on entries of another
     /// shard that have not arrived yet.
-    pub fn buffered_entries(&self) -> usize {
+    pub fn buffered_entry_count(&self) -> usize {
         self.reorder_buffer.len()
     }
 
     /// Returns the feature level (log format version) that all channel shards have reached.
-    pub fn level(&self) -> FeatureLevel {
-        self.replicas.level()
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.replicas.min_channel_shard_level()
     }
 
     /// Returns the ID of this run of the node's process, or `None` until the node's registration has been
@@ -426,8 +426,8 @@ impl Worker {
 
     pub(crate) fn resume_reading(&mut self, id: ConnectionId) {
         let connection = self.connections.get_mut(id);
-        if connection.paused {
-            connection.paused = false;
+        if connection.is_reading_paused {
+            connection.is_reading_paused = false;
             // Restart the ping timeout, since a PONG could not be read while the connection was paused.
             connection.ping_sent_ms = connection.ping_sent_ms.map(|_| self.now.monotonic_ms);
             self.outbox.resumed.push(id);

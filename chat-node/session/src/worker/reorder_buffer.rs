@@ -51,7 +51,7 @@ impl ReorderBuffer {
 
 fn may_deliver(shard: ShardId, entry: &Entry, position: &impl Fn(ShardId) -> Position) -> bool {
     #[cfg(feature = "mutations")]
-    if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::DeliveryBeforeDirectory) {
+    if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::CrossShardOrderIgnored) {
         return true;
     }
     if shard.is_directory() {

@@ -61,10 +61,10 @@ impl Claims {
 
     /// Hashes the user's claims into [`Fact`]s, which the sign-in rules are matched against.
     ///
-    /// `names` lists the claims that the rules refer to, and `wanted` lists the facts that the rules test
+    /// `claim_names` lists the claims that the rules refer to, and `wanted` lists the facts that the rules test
     /// for. Other facts are omitted. The exception is the email address, which is always included so that a
     /// new email rule does not force users to sign in again.
-    pub(super) fn facts(&self, names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
+    pub(super) fn facts(&self, claim_names: &BTreeSet<String>, wanted: &BTreeSet<Fact>) -> BTreeSet<Fact> {
         let (mut facts, mut others) = (BTreeSet::new(), Vec::new());
         if let Some((email, domain)) =
             self.text("email").and_then(|email| Some((email, email_domain(email)?)))
@@ -76,7 +76,7 @@ impl Claims {
             let wildcard_domains = domain.match_indices('.').map(|(at, _)| format!("*{}", &domain[at..]));
             others.extend(wildcard_domains.map(|pattern| UserAttribute::Domain(&pattern).to_fact()));
         }
-        for name in names {
+        for name in claim_names {
             others.extend(
                 self.values(name).map(|value| UserAttribute::Claim { name, value: &value }.to_fact()),
             );

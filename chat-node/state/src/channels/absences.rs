@@ -19,9 +19,9 @@ use crate::{
 const MAX_ABSENCE_ENTRIES: usize = 1024;
 
 /// The quit reason of a user who sent QUIT. The user's own message may follow after a colon.
-pub const QUIT: &str = "Quit";
+pub const QUIT_REASON: &str = "Quit";
 /// The prefix of the quit reason of a user who was disconnected by a server operator.
-pub const KILLED: &str = "Killed";
+pub const KILL_REASON_PREFIX: &str = "Killed";
 
 /// State that lets channel members rejoin after losing their connection: their ranks (such as operator), and
 /// the channels that became empty.
@@ -66,7 +66,7 @@ fn member_key(prefix: &str, account: Option<AccountNumber>) -> String {
 
 /// Returns whether the quit reason indicates QUIT or KILL rather than a lost connection.
 fn is_deliberate_quit(reason: &str) -> bool {
-    reason.split(':').next() == Some(QUIT) || reason.starts_with(KILLED)
+    reason.split(':').next() == Some(QUIT_REASON) || reason.starts_with(KILL_REASON_PREFIX)
 }
 
 impl ChannelShard {

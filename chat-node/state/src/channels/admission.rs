@@ -64,7 +64,7 @@ impl ChannelShard {
 
     /// Returns the event position at which `user` or `account` was last invited to the channel, or `None` if
     /// neither has an invitation.
-    fn invited_at(
+    fn invitation_position(
         &self,
         channel: ChannelId,
         user: UserId,
@@ -76,7 +76,8 @@ impl ChannelShard {
     }
 
     pub fn is_invited(&self, channel: &Channel, user: UserId, account: Option<AccountNumber>) -> bool {
-        channel.legacy_invitations.contains(&user) || self.invited_at(channel.id, user, account).is_some()
+        channel.legacy_invitations.contains(&user)
+            || self.invitation_position(channel.id, user, account).is_some()
     }
 
     /// Returns whether a joining user may bypass the channel's invite-only (`+i`) and key (`+k`) modes.
@@ -96,7 +97,7 @@ impl ChannelShard {
         let account = entrant.map(|entrant| entrant.account);
         let earlier = account.map(|account| self.account_exemptions(account, channel.id)).unwrap_or_default();
         JoinExemptions {
-            invite_only: earlier.invite_only || self.invited_at(channel.id, user, None).is_some(),
+            invite_only: earlier.invite_only || self.invitation_position(channel.id, user, None).is_some(),
             key: earlier.key || channel.key.as_deref() == key,
         }
     }
@@ -116,11 +117,12 @@ impl ChannelShard {
         let inherited = entrant.and_then(|entrant| entrant.previous_owner_period);
         let is_listed = |kind| {
             channel.list(kind).iter().any(|entry| {
-                let is_inherited = person.account.is_some_and(|name| is_for_account(entry, name, inherited));
+                let is_inherited =
+                    person.account.is_some_and(|name| is_account_mask_from_period(entry, name, inherited));
                 person.matches(&entry.mask) && !is_inherited
             })
         };
-        let invited_at = self.invited_at(channel.id, user, entrant.map(|entrant| entrant.account));
+        let invited_at = self.invitation_position(channel.id, user, entrant.map(|entrant| entrant.account));
         let applies = |ban: &ListEntry| {
             let set_at = || self.admission_state(channel.id)?.ban_positions.get(&folded(&ban.mask)).copied();
             person.matches(&ban.mask) && (invited_at.is_none() || set_at() > invited_at)
@@ -251,7 +253,8 @@ impl ChannelShard {
     /// any.
     pub(super) fn revoke_account_access(&mut self, account: AccountNumber, ended: &DeletedAccount) {
         self.account_channels.remove(&account);
-        let names_account = |entry: &ListEntry| is_for_account(entry, &ended.name, Some(ended.name_period));
+        let names_account =
+            |entry: &ListEntry| is_account_mask_from_period(entry, &ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {
             self.remove_invitation(channel, PersonId::Account(account));
             for kind in [ListKind::Exception, ListKind::Invitation] {
@@ -265,7 +268,7 @@ impl ChannelShard {
 
 /// Returns whether `entry` is a mask that matches only the account `name`, and was added during `period`.
 /// Returns `false` if `period` is `None`.
-fn is_for_account(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
+fn is_account_mask_from_period(entry: &ListEntry, name: &str, period: Option<Period>) -> bool {
     period.is_some_and(|period| period.contains(entry.at_ms))
         && account_pattern(&entry.mask).is_some_and(|named| named.eq_ignore_ascii_case(name))
 }

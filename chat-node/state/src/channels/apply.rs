@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use crate::{
-    channels::{Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS, copies::OriginalMessage},
+    channels::{
+        Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS, direct_message_copies::OriginalMessage,
+    },
     command::{ChannelCommand, Command, CommonCommand, Target},
     deletions::DeletionTarget,
     entry::{Entry, Origin, Proposal},

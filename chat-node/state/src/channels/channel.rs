@@ -207,8 +207,8 @@ impl Member {
 
     /// Returns whether the member's rank is `min_rank` or higher. Always returns `true` if `min_rank` is
     /// `None`.
-    pub fn is_at_least(&self, at_least: Option<MemberRank>) -> bool {
-        at_least.is_none() || self.highest_prefix() >= at_least
+    pub fn is_at_least(&self, min_rank: Option<MemberRank>) -> bool {
+        min_rank.is_none() || self.highest_prefix() >= min_rank
     }
 }
 
@@ -261,39 +261,39 @@ impl Channel {
     }
 
     /// Returns whether any mask in the given list matches the user.
-    pub(super) fn list_matches(&self, kind: ListKind, person: &MaskSubject<'_>) -> bool {
-        self.list(kind).iter().any(|entry| person.matches(&entry.mask))
+    pub(super) fn list_matches(&self, kind: ListKind, subject: &MaskSubject<'_>) -> bool {
+        self.list(kind).iter().any(|entry| subject.matches(&entry.mask))
     }
 
     /// Returns whether the user matches a ban and no ban exception.
-    fn is_banned(&self, person: &MaskSubject<'_>) -> bool {
-        self.list_matches(ListKind::Ban, person) && !self.list_matches(ListKind::Exception, person)
+    fn is_banned(&self, subject: &MaskSubject<'_>) -> bool {
+        self.list_matches(ListKind::Ban, subject) && !self.list_matches(ListKind::Exception, subject)
     }
 
     /// Returns whether the user matches a quiet ban and no ban exception. A quiet ban only prevents speaking.
-    fn is_quieted(&self, person: &MaskSubject<'_>) -> bool {
+    fn is_quieted(&self, subject: &MaskSubject<'_>) -> bool {
         let mut masks = self.bans.iter().filter_map(|ban| ban.mask.strip_prefix(QUIET_PREFIX));
-        person.level >= EXTENDED_MASKS_SINCE
-            && masks.any(|mask| person.matches(mask))
-            && !self.list_matches(ListKind::Exception, person)
+        subject.level >= EXTENDED_MASKS_SINCE
+            && masks.any(|mask| subject.matches(mask))
+            && !self.list_matches(ListKind::Exception, subject)
     }
 
     /// Checks that the user may send messages to this channel.
     ///
     /// With `+n`, only members may send. With `+m` or a matching ban, only members with voice or a higher
     /// rank may send.
-    pub(super) fn check_can_speak(&self, user: UserId, person: &MaskSubject<'_>) -> Result<(), Refusal> {
+    pub(super) fn check_can_speak(&self, user: UserId, subject: &MaskSubject<'_>) -> Result<(), Refusal> {
         let member = self.member(user);
         if member.is_none() && self.has(ChannelFlag::NoExternal) {
             return Err(Refusal::CannotSend);
         }
         let has_rank = member.is_some_and(|member| member.highest_prefix().is_some());
         if !has_rank
-            && (self.has(ChannelFlag::Moderated) || self.is_banned(person) || self.is_quieted(person))
+            && (self.has(ChannelFlag::Moderated) || self.is_banned(subject) || self.is_quieted(subject))
         {
             return Err(Refusal::CannotSend);
         }
-        if !has_rank && person.account.is_none() && self.has(ChannelFlag::OnlyAccountsSpeak) {
+        if !has_rank && subject.account.is_none() && self.has(ChannelFlag::OnlyAccountsSpeak) {
             return Err(Refusal::NeedsAccount);
         }
         Ok(())
@@ -308,17 +308,18 @@ impl Channel {
     pub(super) fn check_legacy_admission(
         &self,
         user: UserId,
-        person: &MaskSubject<'_>,
+        subject: &MaskSubject<'_>,
         key: Option<&str>,
     ) -> Result<(), Refusal> {
         let invited = self.legacy_invitations.contains(&user);
-        if !invited && self.is_banned(person) {
+        if !invited && self.is_banned(subject) {
             return Err(Refusal::Banned);
         }
-        if !invited && self.has(ChannelFlag::InviteOnly) && !self.list_matches(ListKind::Invitation, person) {
+        if !invited && self.has(ChannelFlag::InviteOnly) && !self.list_matches(ListKind::Invitation, subject)
+        {
             return Err(Refusal::InviteOnly);
         }
-        if !invited && self.has(ChannelFlag::AccountsOnly) && person.account.is_none() {
+        if !invited && self.has(ChannelFlag::AccountsOnly) && subject.account.is_none() {
             return Err(Refusal::NeedsAccount);
         }
         if self.key.is_some() && self.key.as_deref() != key {

@@ -120,7 +120,7 @@ impl ChannelShard {
 
     /// Returns whether a channel has no members and is awaiting deletion after its removal from the room's
     /// settings.
-    pub fn is_dormant(&self, channel: &Channel) -> bool {
+    pub fn is_empty_and_awaiting_deletion(&self, channel: &Channel) -> bool {
         channel.members.is_empty() && self.pending_deletion_before(channel.id).is_some()
     }
 

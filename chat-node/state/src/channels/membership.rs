@@ -216,8 +216,8 @@ impl ChannelShard {
     ///
     /// The ID is derived from the position of the event that creates the channel. If one event creates
     /// several channels, `ordinal` tells them apart.
-    pub(super) fn create_channel(&mut self, name: &str, folded: String, nth: u16) -> ChannelId {
-        let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), ordinal: nth };
+    pub(super) fn create_channel(&mut self, name: &str, folded: String, ordinal: u16) -> ChannelId {
+        let id = ChannelId { shard: self.shard(), created: self.state.common.next_position(), ordinal };
         let channel = Channel::new(id, name, self.state.common.time_ms);
         self.state.channels.insert(id, Arc::new(channel));
         self.indexes.channels_by_name.insert(folded, id);

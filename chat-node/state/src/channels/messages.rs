@@ -10,7 +10,7 @@ use crate::{
         Authority, ChannelShard,
         channel::MaskSubject,
         history::{ConversationKey, Record, SEGMENTS_SINCE},
-        sender::digest,
+        sender_sessions::message_digest,
     },
     command::{ChannelFlag, Message, MessageKind, Target},
     entry::Origin,
@@ -39,7 +39,7 @@ impl ChannelShard {
         // Check for a duplicate first, because the other checks may have different results than when the
         // original was stored.
         if let Some(id) = message.id {
-            self.state.ids(origin).map_or(Ok(()), |ids| ids.check(id, digest(target, message)))?;
+            self.state.ids(origin).map_or(Ok(()), |ids| ids.check(id, message_digest(target, message)))?;
         }
         // The message was in flight when its author's account was deleted and erased.
         if message.author().is_some_and(|author| self.is_account_erased(author.number)) {
@@ -82,7 +82,7 @@ impl ChannelShard {
         if let Some(id) = message.id {
             let position = self.state.common.next_position();
             if let Some(ids) = self.state.ids_mut(origin) {
-                ids.store(id, digest(target, message), position);
+                ids.store(id, message_digest(target, message), position);
             }
         }
         let number = self.next_message_number(origin.user, target, message);
@@ -182,8 +182,8 @@ impl ChannelShard {
     ) -> Result<EventKind, Refusal> {
         let limit = self.state.common.settings.limits.topic_length;
         #[cfg(feature = "mutations")]
-        let limit = if crate::known_bugs::is_active(crate::known_bugs::Mutation::NodeLocalSetting) {
-            crate::known_bugs::local_setting()
+        let limit = if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::NodeLocalSetting) {
+            crate::known_bugs::divergent_setting()
         } else {
             limit
         };

@@ -16,10 +16,10 @@ mod account_channels;
 mod admission;
 mod apply;
 mod channel;
-mod copies;
 mod declared;
+mod departed_users;
+mod direct_message_copies;
 mod flood_limits;
-mod forget;
 pub mod history;
 mod legacy_snapshot;
 mod membership;
@@ -28,7 +28,7 @@ mod modes;
 mod provider_ranks;
 mod redaction;
 mod registrations;
-mod sender;
+mod sender_sessions;
 mod snapshot;
 mod user_accounts;
 
@@ -49,17 +49,17 @@ use self::{
     flood_limits::FloodLimits,
     history::{ConversationKey, History, LegacyHistory, Tail},
     registrations::Registrations,
-    sender::Participant,
+    sender_sessions::Participant,
     user_accounts::UserAccounts,
 };
 pub use self::{
-    absences::{KILLED, QUIT},
+    absences::{KILL_REASON_PREFIX, QUIT_REASON},
     channel::{Channel, ListEntry, Member, Topic},
-    copies::CopyCursor,
-    forget::{Forgotten, MAX_FORGOTTEN_USERS},
+    departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
+    direct_message_copies::CopyCursor,
     messages::MAX_TIMESTAMP_LEAD_MS,
     registrations::Registration,
-    sender::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
+    sender_sessions::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
     snapshot::Snapshot,
 };
 use crate::{
@@ -91,7 +91,7 @@ pub struct ChannelShard {
     /// Users who left the room while signed in to an account. Their direct messages are retained.
     ///
     /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
-    forgotten_with_account: BTreeSet<UserId>,
+    departed_account_users: BTreeSet<UserId>,
     /// The message rate limit of each channel.
     ///
     /// Included in snapshots once the feature level (log format version) reaches [`Absences::SINCE`].
@@ -155,7 +155,7 @@ struct Indexes {
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users who have left the room and were removed from this shard, in order of departure. The position
     /// is that of the departure event in the directory shard.
-    forgotten_by_closing: BTreeSet<(Position, UserId)>,
+    departed_users_by_position: BTreeSet<(Position, UserId)>,
     /// For each other shard, the position of the latest direct message that must be copied to that shard.
     last_pending_copy: BTreeMap<ShardId, Position>,
 }
@@ -180,7 +180,7 @@ impl ChannelShard {
             absences: Absences::default(),
             registrations: Registrations::new(),
             identities: Identities::new(),
-            forgotten_with_account: BTreeSet::new(),
+            departed_account_users: BTreeSet::new(),
             flood_limits: FloodLimits::default(),
             undeclared: UndeclaredChannels::new(),
             user_accounts: UserAccounts::default(),

@@ -136,7 +136,7 @@ impl Snapshot {
 
     /// Returns the position up to which messages have been persisted and dropped from memory.
     pub fn stored_through(&self) -> Position {
-        self.tail.after
+        self.tail.stored_through
     }
 
     /// Returns the recent messages that have not been persisted yet, ordered by conversation and then by
@@ -174,7 +174,7 @@ impl ChannelShard {
             absences: self.absences.clone(),
             registrations: self.registrations.clone(),
             identities: self.identities.clone(),
-            forgotten_with_account: self.forgotten_with_account.clone(),
+            forgotten_with_account: self.departed_account_users.clone(),
             flood_limits: self.flood_limits.clone(),
             undeclared: self.undeclared.clone(),
             user_accounts: self.user_accounts.clone(),
@@ -249,7 +249,7 @@ impl ChannelShard {
             absences,
             registrations,
             identities,
-            forgotten_with_account,
+            departed_account_users: forgotten_with_account,
             flood_limits,
             undeclared,
             user_accounts,
@@ -271,7 +271,7 @@ impl Indexes {
                 .iter()
                 .map(|(id, channel)| (folded(&channel.name), *id))
                 .collect(),
-            forgotten_by_closing: state
+            departed_users_by_position: state
                 .forgotten
                 .iter()
                 .map(|(user, forgotten)| (forgotten.closing, *user))

@@ -184,7 +184,7 @@ impl Directory {
     /// Returns that account's number and the period during which it had the name.
     pub(super) fn displaced_account_period(&self, name: &str) -> Option<(AccountNumber, Period)> {
         let aside = self.accounts.pending_deletions.get(name)?;
-        let number = aside.number()?;
+        let number = aside.displaced_account_number()?;
         let current_owner_is_older = self.account_number(name).is_some_and(|owner| owner < number);
         let from_ms = if current_owner_is_older { aside.account.registered_at_ms } else { 0 };
         Some((number, Period { from_ms, until_ms: aside.deadline.since_ms }))

@@ -122,7 +122,7 @@ impl Account {
 
     /// Returns whether the configuration can grant privileges to this account. Self-registered accounts are
     /// excluded, because anyone could have registered the name.
-    pub fn can_have_rights(&self) -> bool {
+    pub fn can_have_privileges(&self) -> bool {
         self.kind != AccountKind::Registered
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     command::{Command, CommonCommand, DirectoryCommand},
     deletions::DeletionTarget,
-    directory::{Directory, detached::DetachedSessions},
+    directory::{Directory, detached_sessions::DetachedSessions},
     entry::{Entry, Origin, Proposal},
     event::{Event, EventKind},
     ids::{AccountNumber, Position, UserId},

@@ -65,7 +65,7 @@ struct SavedAccountData {
 impl PendingAccountDeletion {
     /// Returns the account's number if another account has taken over its name. Returns `None` if the account
     /// is only locked.
-    pub(super) fn number(&self) -> Option<AccountNumber> {
+    pub(super) fn displaced_account_number(&self) -> Option<AccountNumber> {
         self.saved_data.as_ref()?.number
     }
 }
@@ -110,12 +110,12 @@ impl Directory {
 
     /// Returns whether `name` is a managed account that has no credentials, so that no one can sign in to it.
     pub fn is_locked(&self, name: &str) -> bool {
-        self.is_managed_with(name, &Credentials::default())
+        self.is_managed_with_credentials(name, &Credentials::default())
     }
 
     /// Returns whether the account `name` is managed through the configuration and has exactly these
     /// credentials.
-    pub fn is_managed_with(&self, name: &str, credentials: &Credentials) -> bool {
+    pub fn is_managed_with_credentials(&self, name: &str, credentials: &Credentials) -> bool {
         self.account(name).is_some_and(|account| {
             account.is_managed()
                 && account.password == credentials.password
@@ -152,7 +152,7 @@ impl Directory {
         credentials: &Credentials,
         deadline: Option<Deadline>,
     ) -> Result<EventKind, Refusal> {
-        if self.is_managed_with(name, credentials) {
+        if self.is_managed_with_credentials(name, credentials) {
             return Err(Refusal::NoChange);
         }
         let key = folded(name);
@@ -175,7 +175,7 @@ impl Directory {
             self.restore_account(&key, Arc::unwrap_or_clone(returning));
         }
         // If the credentials are the same as before the lock, the account's devices stay signed in.
-        if !self.is_managed_with(name, credentials) {
+        if !self.is_managed_with_credentials(name, credentials) {
             let password = self.account(name).and_then(|account| account.password.as_ref());
             let is_password_revoked =
                 password.is_some_and(|password| Some(password) != credentials.password.as_ref());

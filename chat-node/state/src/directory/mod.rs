@@ -1,7 +1,7 @@
 //! The directory shard (shard 0): users, their sessions, and the nodes that the sessions are attached to.
 //!
 //! - Presence: `users.rs`, `sessions.rs`, `away.rs`, `nodes.rs`, and the limits on detached sessions in
-//!   `detached.rs`.
+//!   `detached_sessions.rs`.
 //! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `read_markers.rs`,
 //!   `preferences.rs`.
 //! - Sign-in methods: `certificates.rs`, `devices.rs`, and for identity providers `identities.rs` and
@@ -18,7 +18,7 @@ mod attestations;
 mod away;
 mod certificates;
 mod data_id;
-mod detached;
+mod detached_sessions;
 mod devices;
 mod former_users;
 mod hidden_hosts;
@@ -55,7 +55,7 @@ pub use self::{
     snapshot::Snapshot,
     tolerance::Tolerance,
 };
-use self::{away::AwaySessions, detached::DetachedSessions, preferences::Preferences};
+use self::{away::AwaySessions, detached_sessions::DetachedSessions, preferences::Preferences};
 use crate::{
     channels::MAX_FORGOTTEN_USERS,
     command::{TokenHash, UserModes},

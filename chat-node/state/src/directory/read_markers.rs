@@ -14,11 +14,11 @@ use crate::{
 };
 
 /// Maximum number of read markers per account or guest. The oldest markers are dropped first.
-const MAX_MARKERS_PER_READER: usize = 500;
+const MAX_MARKERS_PER_OWNER: usize = 500;
 
 /// The owner of a set of read markers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Reader {
+enum MarkerOwner {
     /// An account, identified by its case-folded name. Its markers persist after its users quit.
     Account(String),
     /// A user who is not signed in.
@@ -30,27 +30,27 @@ enum Reader {
 pub(super) type Markers = BTreeMap<String, u64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct ReadMarkers(BTreeMap<Reader, Markers>);
+pub(super) struct ReadMarkers(BTreeMap<MarkerOwner, Markers>);
 
 impl ReadMarkers {
     pub(super) fn remove_user(&mut self, user: UserId) {
-        self.0.remove(&Reader::User(user));
+        self.0.remove(&MarkerOwner::User(user));
     }
 
     /// Removes and returns the read markers of `account`.
     pub(super) fn remove_account(&mut self, account: &str) -> Markers {
-        self.0.remove(&Reader::Account(account.to_owned())).unwrap_or_default()
+        self.0.remove(&MarkerOwner::Account(account.to_owned())).unwrap_or_default()
     }
 
     pub(super) fn restore(&mut self, account: &str, markers: Markers) {
-        self.0.insert(Reader::Account(account.to_owned()), markers);
+        self.0.insert(MarkerOwner::Account(account.to_owned()), markers);
     }
 }
 
 impl Directory {
-    fn reader(&self, user: UserId) -> Reader {
+    fn reader(&self, user: UserId) -> MarkerOwner {
         let account = self.account_of(user).map(|account| folded(&account.name));
-        account.map_or(Reader::User(user), Reader::Account)
+        account.map_or(MarkerOwner::User(user), MarkerOwner::Account)
     }
 
     /// Returns the time up to which `user` has read the conversation with `target`, in Unix milliseconds.
@@ -68,7 +68,7 @@ impl Directory {
         let reader = self.reader(user);
         let markers = self.accounts.read_markers.0.entry(reader).or_default();
         markers.insert(folded(target), at_ms);
-        if markers.len() > MAX_MARKERS_PER_READER
+        if markers.len() > MAX_MARKERS_PER_OWNER
             && let Some(oldest) =
                 markers.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(name, _)| name.clone())
         {

@@ -303,7 +303,7 @@ fn rotate_token(session: &mut Session, presented: Token, new: Token) {
 /// or has been resumed since `generation`.
 fn expiry_is_stale(session: &Session, generation: Generation) -> bool {
     #[cfg(feature = "mutations")]
-    if crate::known_bugs::is_active(crate::known_bugs::Mutation::StaleExpiry) {
+    if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::StaleExpiry) {
         return false;
     }
     session.generation != generation || !session.is_detached()

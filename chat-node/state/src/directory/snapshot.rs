@@ -8,7 +8,7 @@ use crate::{
     deletions,
     directory::{
         Accounts, DataId, Directory, HiddenHosts, ServerBans, State, Tolerance, away::AwaySessions,
-        detached::DetachedSessions, preferences::Preferences,
+        detached_sessions::DetachedSessions, preferences::Preferences,
     },
     event::Event,
     ids::{AccountNumber, Index, Position},

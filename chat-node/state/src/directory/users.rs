@@ -166,10 +166,10 @@ impl Directory {
     pub(super) fn release_nick(
         &mut self,
         user: UserId,
-        forgotten: &[(ShardId, Position)],
+        removal_positions: &[(ShardId, Position)],
     ) -> Result<Effect, Refusal> {
         let closing = self.closing_user(user).ok_or(Refusal::NoChange)?;
-        if !covers_all_user_shards(&closing.user, forgotten) {
+        if !covers_all_user_shards(&closing.user, removal_positions) {
             return Err(Refusal::Malformed);
         }
         let closing = self.state.closing.remove(&user).expect("the user is closing");
@@ -183,7 +183,7 @@ impl Directory {
             user,
             prefix: Arc::clone(&closing.user.prefix),
             reason: closing.reason.clone(),
-            forgotten: forgotten.to_vec(),
+            forgotten: removal_positions.to_vec(),
         };
         Ok((Some(user), kind))
     }

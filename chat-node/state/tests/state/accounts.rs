@@ -223,7 +223,7 @@ fn an_identity_maps_to_one_account_and_cannot_take_over_another() {
     // Ann is signed in with her password, so the account is hers.
     expect_event(room.directory_request(ann, DirectoryCommand::SignIn(person("ann", 1))));
     let account = room.directory.account("ann").expect("an account");
-    assert!(account.can_have_rights() && account.password.is_none(), "nobody else knows how to sign in");
+    assert!(account.can_have_privileges() && account.password.is_none(), "nobody else knows how to sign in");
     expect_event(room.directory_request(ann, DirectoryCommand::DeleteAccount { with_messages: false }));
     assert_eq!(room.directory.account_of_identity(&IdentityHash([1; 32])), None);
 }

@@ -243,7 +243,7 @@ fn an_undeclared_channel_hides_its_history_from_new_members_and_is_restored_inta
     team.apply_settings(|settings| settings.channels.clear());
     assert_eq!(team.read(ann, ops), ["secret"], "its members notice nothing");
     team.room.part(ann, ops);
-    assert!(team.room.one().is_dormant(team.room.one().channel(ops).expect("it stays")));
+    assert!(team.room.one().is_empty_and_awaiting_deletion(team.room.one().channel(ops).expect("it stays")));
 
     let stranger = team.room.open(team.node, "stranger");
     assert_eq!(team.room.join(stranger, "#ops"), ops);

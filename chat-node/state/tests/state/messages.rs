@@ -4,7 +4,7 @@
 use chat_state::{
     channels::{
         MESSAGE_ID_WINDOW,
-        history::{Anchor, Page, Query},
+        history::{Anchor, PageRange, Query},
     },
     command::{
         ChannelCommand, ChannelFlag, Command, CommonCommand, ListKind, MemberRank, MessageKind, ModeChange,
@@ -512,27 +512,27 @@ fn pages_of_history() {
         records.expect("all are in memory").iter().map(text_of).collect::<String>()
     };
     for at in [at, times] {
-        assert_eq!(page(Page::Before(at[5]), 3), "234");
-        assert_eq!(page(Page::Before(at[1]), 3), "0");
-        assert_eq!(page(Page::After(at[5]), 3), "678");
-        assert_eq!(page(Page::After(at[8]), 3), "9");
-        assert_eq!(page(Page::After(at[9]), 3), "");
-        assert_eq!(page(Page::Latest(None), 3), "789");
-        assert_eq!(page(Page::Latest(Some(at[7])), 3), "89");
-        assert_eq!(page(Page::Around(at[5]), 5), "34567");
-        assert_eq!(page(Page::Around(at[0]), 5), "01234");
-        assert_eq!(page(Page::Around(at[9]), 5), "56789");
-        assert_eq!(page(Page::Between(at[2], at[8]), 3), "345");
-        assert_eq!(page(Page::Between(at[8], at[2]), 3), "567");
-        assert_eq!(page(Page::Between(at[2], at[4]), 30), "3");
-        assert_eq!(page(Page::Between(at[2], at[2]), 30), "");
-        assert_eq!(page(Page::Latest(None), 0), "");
-        assert_eq!(page(Page::Around(at[5]), 0), "");
+        assert_eq!(page(PageRange::Before(at[5]), 3), "234");
+        assert_eq!(page(PageRange::Before(at[1]), 3), "0");
+        assert_eq!(page(PageRange::After(at[5]), 3), "678");
+        assert_eq!(page(PageRange::After(at[8]), 3), "9");
+        assert_eq!(page(PageRange::After(at[9]), 3), "");
+        assert_eq!(page(PageRange::Latest(None), 3), "789");
+        assert_eq!(page(PageRange::Latest(Some(at[7])), 3), "89");
+        assert_eq!(page(PageRange::Around(at[5]), 5), "34567");
+        assert_eq!(page(PageRange::Around(at[0]), 5), "01234");
+        assert_eq!(page(PageRange::Around(at[9]), 5), "56789");
+        assert_eq!(page(PageRange::Between(at[2], at[8]), 3), "345");
+        assert_eq!(page(PageRange::Between(at[8], at[2]), 3), "567");
+        assert_eq!(page(PageRange::Between(at[2], at[4]), 30), "3");
+        assert_eq!(page(PageRange::Between(at[2], at[2]), 30), "");
+        assert_eq!(page(PageRange::Latest(None), 0), "");
+        assert_eq!(page(PageRange::Around(at[5]), 0), "");
     }
     // A message that was removed, or a position that never was a message, is still a valid anchor.
     let gone = Anchor::Message { source: ShardId(1), position: Position(1) };
-    assert_eq!(page(Page::After(gone), 2), "01");
-    assert_eq!(page(Page::Before(gone), 2), "");
+    assert_eq!(page(PageRange::After(gone), 2), "01");
+    assert_eq!(page(PageRange::Before(gone), 2), "");
 }
 
 #[test]
@@ -559,11 +559,11 @@ fn pages_of_a_direct_conversation_merge_originals_and_copies_of_the_same_time() 
         };
         for (n, record) in all.iter().enumerate() {
             let at = Anchor::Message { source: record.source, position: record.event.position };
-            assert_eq!(page(Page::Before(at), 99), (n.saturating_sub(3)..n).collect::<Vec<_>>());
-            assert_eq!(page(Page::After(at), 99), (n + 1..20.min(n + 4)).collect::<Vec<_>>());
+            assert_eq!(page(PageRange::Before(at), 99), (n.saturating_sub(3)..n).collect::<Vec<_>>());
+            assert_eq!(page(PageRange::After(at), 99), (n + 1..20.min(n + 4)).collect::<Vec<_>>());
         }
         assert_eq!(
-            page(Page::After(Anchor::Time(0)), 8),
+            page(PageRange::After(Anchor::Time(0)), 8),
             [12, 13, 14],
             "the limit is that of all parts together"
         );

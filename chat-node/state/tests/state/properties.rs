@@ -158,7 +158,7 @@ proptest! {
             }
         }
         let directory = scenario.room.directory;
-        for account in directory.accounts().filter(|account| !account.can_have_rights()) {
+        for account in directory.accounts().filter(|account| !account.can_have_privileges()) {
             let nick = account.name.to_ascii_lowercase();
             if let Some(user) = directory.user_by_nick(&nick) {
                 prop_assert!(signed_in.contains(&(user, nick)), "{user:?} has the nick {}", account.name);
@@ -208,7 +208,7 @@ proptest! {
         let room = scenario.room;
         for shard in &room.shards {
             for channel in shard.channels() {
-                let stays = channel.declared_topic.is_some() || shard.registration(channel.id).is_some() || shard.is_dormant(channel);
+                let stays = channel.declared_topic.is_some() || shard.registration(channel.id).is_some() || shard.is_empty_and_awaiting_deletion(channel);
                 prop_assert!(!channel.members.is_empty() || stays);
                 for user in channel.members.keys() {
                     prop_assert!(shard.channels_of(*user).any(|id| id == channel.id));

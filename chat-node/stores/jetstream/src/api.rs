@@ -18,7 +18,7 @@ use crate::{connection::Connection, error::ApiError};
 
 /// Delay before retrying a publish that conflicts with a message still being replicated. This is the typical
 /// replication time of a NATS cluster.
-const REPLICATION_TIME: Duration = Duration::from_millis(10);
+const PUBLISH_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize)]
 struct ApiResponse {
@@ -137,7 +137,7 @@ impl Connection {
                     if error.has_code(ApiError::SUBJECT_IN_FLIGHT)
                         && started.elapsed() < self.request_timeout =>
                 {
-                    tokio::time::sleep(REPLICATION_TIME).await;
+                    tokio::time::sleep(PUBLISH_RETRY_DELAY).await;
                 }
                 result => return Ok(result?.sequence),
             }

@@ -19,7 +19,7 @@ use async_nats::{
     client::RequestErrorKind,
 };
 use bytes::Bytes;
-use chat_log::shared::opening::OpenError;
+use chat_log::shared::open::OpenError;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{
     runtime::{Builder, Runtime},

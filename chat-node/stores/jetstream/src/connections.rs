@@ -11,7 +11,7 @@ use chat_entry::ids::{Index, Lineage, ShardId};
 use chat_log::{
     log::Durability,
     shared::{
-        opening::{self, CredentialFiles, OpenError},
+        open::{self, CredentialFiles, OpenError},
         store::StoreError,
     },
 };
@@ -21,9 +21,9 @@ use crate::{
     connection::Connection,
     credentials::{Endpoint, parse},
     error::ApiError,
+    free_space::SpaceTracker,
     index::ShardIndex,
     names::Names,
-    space::SpaceTracker,
     stream::{self, Stream},
 };
 
@@ -76,7 +76,7 @@ pub(crate) struct Connections {
     pub(crate) options: Options,
     pub(crate) names: Names,
     pub(crate) space: SpaceTracker,
-    endpoint: opening::ReloadableEndpoint<Endpoint>,
+    endpoint: open::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
     /// Sequence number of the last log message that the reader has processed.
     processed_sequence: watch::Sender<u64>,
@@ -120,7 +120,7 @@ impl VerifiedConnection {
 impl Connections {
     pub(crate) fn new(options: Options) -> Self {
         let names = Names::new(&options.room);
-        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
+        let endpoint = open::ReloadableEndpoint::new(options.files.clone(), parse);
         Self {
             options,
             names,

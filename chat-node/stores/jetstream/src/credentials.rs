@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use async_nats::ServerAddr;
-use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_log::shared::open::{CredentialFiles, Credentials, OpenError};
 use chat_trust::Trust;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 

@@ -5,7 +5,7 @@ use std::error::Error;
 use async_nats::{ConnectError, ConnectErrorKind};
 use chat_log::{
     log::RejectReason,
-    shared::{opening::OpenError, store::StoreError, tls_error},
+    shared::{open::OpenError, store::StoreError, tls_error},
 };
 
 /// The error of a failed JetStream request.

@@ -24,13 +24,13 @@ mod consumer;
 mod consumer_watchdog;
 mod credentials;
 mod error;
+mod free_space;
 mod heartbeats;
 mod index;
 mod lineage;
 mod names;
 mod reader;
 mod snapshots;
-mod space;
 mod store;
 mod stream;
 

@@ -11,7 +11,7 @@ use chat_entry::{
 };
 use chat_log::{
     clock::{Clock, SystemClock},
-    shared::{opening::OpenError, store::StoreError},
+    shared::{open::OpenError, store::StoreError},
 };
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use std::{
 use async_nats::jetstream::message::StreamMessage;
 use chat_entry::ids::{Index, Lineage, ShardId};
 use chat_log::shared::{
-    opening::OpenError,
+    open::OpenError,
     store::{Reader, StoreError, StoredEntry},
 };
 
@@ -271,7 +271,7 @@ impl JetStreamReader {
         let payload = &message.payload;
         match self.connections.names.parse_log_subject(&message.subject) {
             Some(LogSubject::Entry(shard, lineage)) => {
-                self.connections.space.record_entry(payload.len());
+                self.connections.space.subtract_entry_size(payload.len());
                 let slot = EntryLocation {
                     sequence,
                     time_ns,

@@ -10,7 +10,7 @@ use chat_entry::{
 use chat_log::{
     log::{Durability, RejectReason},
     shared::{
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},

@@ -6,7 +6,7 @@ use async_nats::{
     datetime::DateTime,
     jetstream::stream::{Config, DiscardPolicy, Info, PersistenceMode, RetentionPolicy, StorageType},
 };
-use chat_log::{log::Durability, shared::opening::OpenError};
+use chat_log::{log::Durability, shared::open::OpenError};
 
 use crate::{
     connection::Connection,

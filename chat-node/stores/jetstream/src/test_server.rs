@@ -10,7 +10,7 @@ use std::{
 };
 
 use async_nats::jetstream::{self, stream::Config};
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, replace_file, wait_until};
 use harness::{
     Deadline,
@@ -87,13 +87,13 @@ impl TestServer {
 
     /// Starts `server_count` servers, which must be version 2.10 or newer. If `fsync_always` is set, they
     /// fsync every message before acknowledging it.
-    pub fn start_flushing(server_count: usize, flushes_always: bool) -> Self {
-        Self::start_members(server_count, flushes_always, "", AdminAuth::Anonymous)
+    pub fn start_with_fsync(server_count: usize, fsync_always: bool) -> Self {
+        Self::start_members(server_count, fsync_always, "", AdminAuth::Anonymous)
     }
 
     /// Starts `server_count` servers using the given `nats-server` binary. The servers fsync every message
     /// before acknowledging it.
-    pub fn start_flushing_from(binary: &Path, server_count: usize) -> Self {
+    pub fn start_from_binary(binary: &Path, server_count: usize) -> Self {
         Self::start_on(binary, reserve_addresses(server_count), true, "", AdminAuth::Anonymous)
     }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use chat_log::shared::opening::OpenError;
+use chat_log::shared::open::OpenError;
 use futures::future::poll_fn;
 use tokio::{
     net::{TcpStream, lookup_host},

@@ -10,7 +10,7 @@ use chat_entry::ids::ShardId;
 use chat_log::{
     log::{Durability, RejectReason},
     shared::{
-        opening::{self, CredentialFiles, OpenError},
+        open::{self, CredentialFiles, OpenError},
         store::StoreError,
     },
 };
@@ -78,7 +78,7 @@ pub struct Connections {
     pub(crate) schema: Schema,
     pub(crate) reader_waker: Arc<ReaderWaker>,
     pub(crate) cleanup: FileCleanup,
-    endpoint: opening::ReloadableEndpoint<Endpoint>,
+    endpoint: open::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
     pub(crate) notifications: PendingNotifications,
 }
@@ -98,7 +98,7 @@ struct State {
 
 impl Connections {
     pub fn new(options: Options) -> Self {
-        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
+        let endpoint = open::ReloadableEndpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
         let news = Arc::new(ReaderWaker::new());
         let state = Mutex::default();

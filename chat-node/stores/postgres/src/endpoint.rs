@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, path::Path, str::FromStr};
 
-use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_log::shared::open::{CredentialFiles, Credentials, OpenError};
 use chat_trust::Verification;
 use tokio_postgres::{
     Config,

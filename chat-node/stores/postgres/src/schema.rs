@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use chat_log::{
     log::RejectReason,
-    shared::{opening::OpenError, store::StoreError},
+    shared::{open::OpenError, store::StoreError},
 };
 use tokio_postgres::types::Type;
 

@@ -16,7 +16,7 @@ use chat_log::{
     log::{Durability, RejectReason},
     shared::{
         leader_election::LeaderElection,
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},

@@ -13,7 +13,7 @@ use std::{
     sync::LazyLock,
 };
 
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, copy_directory, run, wait_until, with_timeout};
 use harness::process::{self, Process, find_program};
 use host::root::is_root;

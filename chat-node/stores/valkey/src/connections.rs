@@ -9,7 +9,7 @@ use chat_entry::ids::ShardId;
 use chat_log::{
     log::Durability,
     shared::{
-        opening::{self, CredentialFiles, OpenError},
+        open::{self, CredentialFiles, OpenError},
         store::StoreError,
     },
 };
@@ -66,7 +66,7 @@ pub struct Connections {
     /// Tracks which entries the replicas have confirmed. Relevant only if the URL requires confirmation by
     /// replicas.
     pub(crate) confirmations: Confirmations,
-    endpoint: opening::ReloadableEndpoint<Endpoint>,
+    endpoint: open::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
 }
 
@@ -107,7 +107,7 @@ pub(crate) struct ServerConnection {
 impl Connections {
     pub fn new(options: Options) -> Self {
         let keys = Arc::new(Keys::new(&options.room));
-        let endpoint = opening::ReloadableEndpoint::new(options.files.clone(), parse);
+        let endpoint = open::ReloadableEndpoint::new(options.files.clone(), parse);
         Self { options, keys, confirmations: Confirmations::new(), endpoint, state: Mutex::default() }
     }
 
@@ -293,7 +293,7 @@ impl Connections {
     ///
     /// A primary that is partitioned from its sentinels still accepts writes, but loses them when it rejoins
     /// as a replica.
-    pub(crate) fn check_in_background(self: &Arc<Self>) {
+    pub(crate) fn spawn_server_check_if_due(self: &Arc<Self>) {
         {
             let mut state = self.state();
             let is_due = match state.last_check {

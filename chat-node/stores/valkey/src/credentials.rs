@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use chat_log::shared::opening::{CredentialFiles, Credentials, OpenError};
+use chat_log::shared::open::{CredentialFiles, Credentials, OpenError};
 use chat_trust::Trust;
 use redis::{Client, ConnectionAddr, RedisConnectionInfo, RedisError};
 use rustls::ClientConfig;

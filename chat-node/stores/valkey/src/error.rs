@@ -4,7 +4,7 @@ use std::{error::Error, io, sync::Arc};
 
 use chat_log::{
     log::RejectReason,
-    shared::{opening::OpenError, store::StoreError, tls_error},
+    shared::{open::OpenError, store::StoreError, tls_error},
 };
 use redis::{ErrorKind, RedisError};
 

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use chat_entry::ids::ShardId;
-use chat_log::shared::opening::OpenError;
+use chat_log::shared::open::OpenError;
 use redis::{Client, RedisError, Value};
 use tokio::task::JoinSet;
 

@@ -9,7 +9,7 @@ use chat_entry::{
 use chat_log::{
     log::RejectReason,
     shared::{
-        opening::OpenError,
+        open::OpenError,
         store::{Batch, Reader, StoreError, StoredEntry},
     },
 };
@@ -69,7 +69,7 @@ impl ValkeyReader {
         }
         let timeout = self.connections.options.request_timeout + Duration::from_millis(READ_BLOCK_MS as u64);
         let ServerConnection { mut connection, identity, epoch } = self.connections.connect(timeout).await?;
-        self.verify_history(&mut connection).await?;
+        self.verify_last_read_entries(&mut connection).await?;
         self.resolve_lineages(&mut connection, &identity).await?;
         self.connections.set_verified(identity);
         self.log_keys =
@@ -82,7 +82,7 @@ impl ValkeyReader {
 
     /// Checks that the store still contains the last entry that this chat node read from each shard, and that
     /// the entry is unchanged.
-    async fn verify_history(&mut self, connection: &mut Connection) -> Result<(), StoreError> {
+    async fn verify_last_read_entries(&mut self, connection: &mut Connection) -> Result<(), StoreError> {
         let mut pipeline = redis::pipe();
         for (shard, (index, _)) in (0..).map(ShardId).zip(&self.last_read) {
             let id = format!("{index}-0");
@@ -188,7 +188,11 @@ impl ValkeyReader {
 
     /// Waits up to `timeout` for a notification of new entries, then reads them. Both commands are pipelined
     /// to save a round trip.
-    async fn read_after_hint(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
+    async fn read_after_notification(
+        &mut self,
+        node: Incarnation,
+        timeout: Duration,
+    ) -> Result<Batch, StoreError> {
         let mut connection = self.connection().await?;
         let read = self.read_command(None);
         let failed = |error| self.connections.classify_error(&error);
@@ -296,7 +300,7 @@ impl Reader for ValkeyReader {
     }
 
     async fn next_hinted(&mut self, node: Incarnation, timeout: Duration) -> Result<Batch, StoreError> {
-        self.read_after_hint(node, timeout).await.inspect_err(|_| self.disconnect())
+        self.read_after_notification(node, timeout).await.inspect_err(|_| self.disconnect())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chat_log::shared::{opening::OpenError, store::StoreError};
+use chat_log::shared::{open::OpenError, store::StoreError};
 use redis::RedisError;
 
 use crate::{

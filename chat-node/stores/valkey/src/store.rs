@@ -18,7 +18,7 @@ use chat_log::{
     log::{Durability, RejectReason},
     shared::{
         leader_election::LeaderElection,
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::{Extent, HeartbeatResponse, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewSnapshot, Snapshot, SnapshotError},
@@ -296,7 +296,7 @@ impl Store for ValkeyStore {
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
         self.connections.reload();
-        self.connections.check_in_background();
+        self.connections.spawn_server_check_if_due();
         let mut connection = self.connections.verified_writer().await?;
         let heartbeat_request = self.leader_election().heartbeat_request(incarnation, self.started.elapsed());
         let mut call = HEARTBEAT.key(self.connections.keys.nodes());

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, wait_until};
 use harness::{process::Process, valkey};
 

@@ -12,7 +12,7 @@ use std::{
 use chat_jetstream::{JetStreamStore, test_server::TestServer as JetStream};
 use chat_log::{
     shared::{
-        opening::OpenedStore,
+        open::OpenedStore,
         store::{Reader, Store as _},
     },
     snapshot::{NewSnapshot, SnapshotMeta},

@@ -9,7 +9,7 @@ use chat_valkey::test_server::TestServer;
 use contract::status::{Durability, Membership, NodeState};
 use fixtures::StoreServer;
 use released::{
-    data, name_lists,
+    json_values, name_lists,
     parsers::{RELEASE_PARSERS, variant_names},
 };
 use serde_json::Value;
@@ -24,7 +24,7 @@ use crate::{
 pub(super) fn check_status(sample: &str, status: &Value) {
     let text = serde_json::to_string_pretty(status).expect("plain data") + "\n";
     released::check(&format!("status/{sample}.json"), &text, |released, _| {
-        data::incompatible_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
+        json_values::incompatible_keys(&serde_json::from_str(released).expect("a sample of a status"), status)
     });
     for programs in RELEASE_PARSERS {
         let version = programs.version;

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, Result};
 use clap::Args;
 use clients::{
-    member::{LineOutcome, LoadClient, LoadClientConfig},
+    load_client::{LineOutcome, LoadClient, LoadClientConfig},
     sequence::DeliveryFaults,
 };
 use mio::{Events, Poll};

@@ -58,7 +58,7 @@ pub(super) fn skew_stateless_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<Faul
 /// recover.
 ///
 /// Timestamps are expected to be wrong while the clocks are ahead, because the room has no other time source.
-pub(super) fn skew_all_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
+pub(super) fn skew_stateful_clocks<T>(env: &mut FaultEnv<'_, T>) -> Result<FaultEffect> {
     let nodes = env.nodes_except(&[]);
     // A clock jump empties the replay buffers, so a client that is disconnected at that moment would resume
     // with a gap.

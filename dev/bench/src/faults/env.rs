@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clients::{flood::flood_until_read_only, random::Random};
 use tokio::{runtime::Runtime, task::JoinHandle};
 
-use super::load::{LoadSummary, Workload};
+use super::workload::{LoadSummary, Workload};
 use crate::{
     process::{open_descriptor_count, pss_bytes},
     room::Room,
@@ -131,7 +131,7 @@ impl<T> FaultEnv<'_, T> {
         let Self { room, load, runtime, affected_nodes: affected, restart_count: mut restarted, .. } = self;
         let affected = affected.iter().map(|node| room.name(*node).to_owned()).collect();
         let summary = block_on_supervised(room, runtime, &mut restarted, load.verify(affected))?;
-        room.wait_replicas_equal()?;
+        room.wait_for_replicas_to_converge()?;
         room.check_no_panic()?;
         Ok(VerifiedRun { summary, restarted })
     }

@@ -7,13 +7,13 @@
 //! the store of a stateless room. [`evidence`] saves diagnostic files if a scenario does not pass.
 
 mod clocks;
+mod diagnostics;
 mod env;
-mod evidence;
-mod load;
 mod report;
 mod small_disk;
 pub(crate) mod stateful;
 pub(crate) mod store;
+mod workload;
 
 use std::{
     collections::BTreeSet,
@@ -27,10 +27,10 @@ use clients::{random::Random, transcript::Transcript};
 use tokio::runtime::Runtime;
 
 use self::{
+    diagnostics::{Infrastructure, catch_panic},
     env::{FaultEffect, FaultEnv},
-    evidence::{Infrastructure, catch_panic},
-    load::Workload,
     report::{Outcome, ScenarioResult},
+    workload::Workload,
 };
 use crate::room::Room;
 
@@ -118,7 +118,7 @@ impl<'a> ScenarioRunner<'a> {
             report += &format!(
                 "\n    to repeat it: cargo xtask faults {repeat_args}{compacting} --only {name} --seconds {seconds} --seed {seed}"
             );
-            let directory = evidence::save_report(&mut room, &report);
+            let directory = diagnostics::save_report(&mut room, &report);
             report += &format!("\n    the evidence is in {}", directory.display());
         }
         eprintln!("{report}");
@@ -141,7 +141,7 @@ impl<'a> ScenarioRunner<'a> {
             self.inject_and_check(room, infrastructure, &transcript, row, inject_fault)
         });
         if !matches!(proof, Ok(FaultEffect::Observed(_))) {
-            evidence::save_state(room, infrastructure, &transcript);
+            diagnostics::save_state(room, infrastructure, &transcript);
         }
         proof
     }

@@ -7,7 +7,7 @@ use std::{
 
 use clients::group::Pause;
 
-use super::{env::ResourceUsage, load::LoadSummary};
+use super::{env::ResourceUsage, workload::LoadSummary};
 
 /// Maximum number of causes that the report lists for one client's pause. Further causes are mostly just
 /// failed retries.

@@ -87,7 +87,7 @@ pub(super) fn measure_searches(room: &mut Room, data_dir: &Path, check: bool) ->
     for (nth, (name, attributes)) in SEARCH_KINDS.into_iter().enumerate() {
         let searches = || {
             (0..SEARCHES_PER_KIND)
-                .map(|round| search(&mut reader, &attributes(round)))
+                .map(|round| run_search(&mut reader, &attributes(round)))
                 .collect::<Result<Vec<_>>>()
         };
         let (other, rounds) = with_concurrent_writer(
@@ -114,7 +114,7 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 /// Sends a `SEARCH` command with the given attributes. Returns its latency and the number of messages found.
-fn search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
+fn run_search(reader: &mut Connection, attributes: &str) -> Result<(Duration, usize)> {
     let (began, mut count) = (Instant::now(), 0);
     write!(reader.unsent, "SEARCH {attributes}\r\nPING end\r\n")?;
     reader.wait_for("the results", RESPONSE_TIMEOUT, |line| {

@@ -16,7 +16,7 @@ pub(crate) mod open_loop;
 pub(crate) mod stores;
 #[cfg(test)]
 mod tests;
-pub(crate) mod window;
+pub(crate) mod windowed_publisher;
 
 use std::{io::Write, time::Duration};
 

@@ -161,7 +161,7 @@ impl RunState<'_> {
         let faults = loop {
             poll.poll(&mut events, Some(POLL_INTERVAL))?;
             for n in events.iter().map(|event| event.token().0) {
-                self.read(n, &mut buffer, &mut all[n], &mut latencies)?;
+                self.receive_pending(n, &mut buffer, &mut all[n], &mut latencies)?;
             }
             if is_all_sent() {
                 let (now, faults) = (Instant::now(), self.count_faults(&all));
@@ -181,7 +181,7 @@ impl RunState<'_> {
 
     /// Reads all pending lines of the client at `index`. Records the messages in `received` and their
     /// delivery latencies in `latencies`.
-    fn read(
+    fn receive_pending(
         &self,
         index: usize,
         buffer: &mut [u8],

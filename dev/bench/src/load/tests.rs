@@ -13,7 +13,7 @@ use super::{
     connection::Connection,
     irc::{self, Echo},
     open_loop::{self, Client, Role},
-    window,
+    windowed_publisher,
 };
 
 const EXPECTED_ERROR: &str = "deliveries: 1 lost, 1 duplicated, 1 reordered";
@@ -101,7 +101,10 @@ fn the_window_reports_a_lost_a_duplicated_and_a_reordered_message() {
                 write!(reader, ":ann!bench@127.0.0.1 {}\r\n", lines[number]).unwrap();
             }
         });
-        assert_eq!(window::run(&clients, 5, Duration::ZERO).unwrap_err().to_string(), EXPECTED_ERROR);
+        assert_eq!(
+            windowed_publisher::run(&clients, 5, Duration::ZERO).unwrap_err().to_string(),
+            EXPECTED_ERROR
+        );
     });
 }
 

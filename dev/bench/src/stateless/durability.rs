@@ -74,5 +74,5 @@ fn valkey_with_replica(option: &str) -> RunningStore {
 }
 
 fn jetstream(servers: usize, flushes_always: bool) -> RunningStore {
-    with_url(Box::new(JetStreamServers::start_flushing(servers, flushes_always)))
+    with_url(Box::new(JetStreamServers::start_with_fsync(servers, flushes_always)))
 }

@@ -7,7 +7,7 @@ use chat_jetstream::test_server::TestServer as JetStreamServers;
 use chat_postgres::test_server::TestServer as PostgresServer;
 use chat_valkey::test_server::{
     TestServer as ValkeyServer,
-    sentinels::{MASTER, TestSentinels},
+    sentinels::{MASTER_NAME, TestSentinels},
 };
 use fixtures::StoreServer;
 use harness::wait_until;
@@ -47,7 +47,7 @@ impl Valkey {
 
 impl ReplicatedStore for Valkey {
     fn url(&self) -> String {
-        format!("redis-sentinel://{}/{MASTER}?replicas=1", self.sentinels.hosts())
+        format!("redis-sentinel://{}/{MASTER_NAME}?replicas=1", self.sentinels.hosts())
     }
 
     fn fail_over(&mut self) -> Result<()> {

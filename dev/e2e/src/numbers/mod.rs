@@ -93,7 +93,7 @@ async fn measure_rooms(page: &mut String, world: &World) -> Result<()> {
     let mut times = Vec::new();
     let mut stage_times = Vec::new();
     let mut timeline = StartupTimeline::start(cluster, NAMESPACE)?;
-    let memory_before = cluster_memory(cluster).await?;
+    let memory_before = cluster_memory_bytes(cluster).await?;
     for number in 0..ROOM_COUNT {
         let start = Instant::now();
         cluster.apply(&room_manifest(number, &world.node_image)).await?;
@@ -121,7 +121,7 @@ async fn measure_rooms(page: &mut String, world: &World) -> Result<()> {
         );
     }
     sleep(Duration::from_secs(20)).await;
-    let memory_after = cluster_memory(cluster).await?;
+    let memory_after = cluster_memory_bytes(cluster).await?;
     let memory_per_room = memory_after.saturating_sub(memory_before) / ROOM_COUNT as u64;
     append_row(
         page,
@@ -165,7 +165,7 @@ spec:
 }
 
 /// Returns the cluster's total memory usage in bytes, as reported by `devcluster status`.
-async fn cluster_memory(cluster: &Cluster) -> Result<u64> {
+async fn cluster_memory_bytes(cluster: &Cluster) -> Result<u64> {
     let status = cluster.devcluster(&["status"]).await?;
     let total = status
         .lines()
@@ -203,9 +203,9 @@ fn mean_pss_bytes(name: &str) -> Result<u64> {
 /// Counts the API server's write requests during `IDLE_PERIOD`. Returns one formatted count per verb and
 /// resource.
 async fn count_idle_writes(cluster: &Cluster) -> Result<Vec<String>> {
-    let before = write_counts(cluster).await?;
+    let before = read_write_request_counts(cluster).await?;
     sleep(IDLE_PERIOD).await;
-    let after = write_counts(cluster).await?;
+    let after = read_write_request_counts(cluster).await?;
     let grown = after.into_iter().filter_map(|(what, count)| {
         let was = before.iter().find(|(other, _)| *other == what).map_or(0, |(_, count)| *count);
         (count > was).then(|| format!("{} {what}", count - was))
@@ -215,7 +215,7 @@ async fn count_idle_writes(cluster: &Cluster) -> Result<Vec<String>> {
 
 /// Returns the number of write requests that the API server has handled, by verb and resource. Only resource
 /// types that the operator writes are included.
-async fn write_counts(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
+async fn read_write_request_counts(cluster: &Cluster) -> Result<Vec<(String, u64)>> {
     const KINDS: [&str; 8] = [
         "chatrooms",
         "statefulsets",

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::MetadataExt, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use clients::{
-    client::CHANNEL,
+    client::DEFAULT_CHANNEL,
     endpoints::Endpoints,
     flood::{connect_guest, flood_until_read_only},
     group::ClientGroup,
@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 
 use super::{
     World,
-    change::changed_spec,
     fault::{running_clients, wait_recovered},
     install::default_room_spec,
+    spec_changes::changed_spec,
 };
 use crate::room::{RoomSpec, SINGLE_NODE_ROOM_NAME, find_condition};
 
@@ -96,7 +96,7 @@ pub(super) async fn run_on_kubernetes_node(world: &World, node: usize, script: &
 
 pub(super) async fn corrupt_log_is_reported(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let node = world.single_node_room().first_pod_node_index().await?;
     // Pauses the room and stops its pod without deleting the room.
     world.cluster.apply(&RoomSpec { paused: true, ..changed_spec(world) }.manifest()).await?;
@@ -196,7 +196,7 @@ async fn fill_disk_and_recover(world: &World) -> Result<String> {
     let address = addresses[0];
     let mut group = ClientGroup::start(Endpoints::fixed(addresses), 3, 2).await?;
     let mut reader = connect_guest(address, "reader").await?;
-    reader.join(CHANNEL, WAIT_TIMEOUT).await?;
+    reader.join(DEFAULT_CHANNEL, WAIT_TIMEOUT).await?;
 
     // `dd` fills all free space and then fails, which is expected.
     run_on_kubernetes_node(
@@ -223,9 +223,9 @@ async fn fill_disk_and_recover(world: &World) -> Result<String> {
         "the STATUS column shows {}, not ReadOnly",
         status["status"]["summary"]
     );
-    reader.send(&format!("CHATHISTORY LATEST {CHANNEL} * 10")).await?;
+    reader.send(&format!("CHATHISTORY LATEST {DEFAULT_CHANNEL} * 10")).await?;
     reader.wait_for_reply(&["PRIVMSG"], WAIT_TIMEOUT).await.context("no history while the disk is full")?;
-    reader.send(&format!("NAMES {CHANNEL}")).await?;
+    reader.send(&format!("NAMES {DEFAULT_CHANNEL}")).await?;
     reader.wait_for_reply(&["366"], WAIT_TIMEOUT).await.context("no NAMES while the disk is full")?;
 
     run_on_kubernetes_node(world, VOLUME_NODE, &format!("rm {VOLUME_PATH}/filler")).await?;

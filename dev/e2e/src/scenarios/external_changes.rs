@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     World,
-    change::build_node_image_variant,
     fault::{running_clients, wait_recovered},
     install::install_operator,
+    spec_changes::build_node_image_variant,
 };
 use crate::room::{Room, SINGLE_NODE_ROOM_NAME, find_condition};
 
@@ -48,7 +48,7 @@ spec: {policyName: e2e-cpu"#;
 
 pub(super) async fn policy_changes_the_workload(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let cluster = world.cluster.clone();
     cluster.apply(&cpu_policy_manifests(namespace)).await?;
     // The policy takes effect after a short delay and only applies to writes, so keep annotating the
@@ -77,7 +77,7 @@ pub(super) async fn policy_changes_the_workload(world: &mut World) -> Result<Str
     ensure!(current_generation().await? == generation, "the operator keeps writing the StatefulSet");
     // Once the policy is deleted, the operator's next write restores its own value. Patch the StatefulSet to
     // trigger that write.
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     cluster.kubectl(&["delete", "mutatingadmissionpolicybinding,mutatingadmissionpolicy", "e2e-cpu"]).await?;
     cluster
         .wait_until("the operator restores the StatefulSet", WAIT_TIMEOUT, || async {
@@ -138,7 +138,7 @@ pub(super) async fn volume_grows_without_the_room(world: &mut World) -> Result<S
 
 pub(super) async fn room_is_created_again_around_its_objects(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let uid = |object: &serde_json::Value| object["metadata"]["uid"].clone();
     let old = uid(&world.single_node_room().get().await?);
     // Reuse the same spec, because a different spec would replace the pod.
@@ -154,7 +154,7 @@ pub(super) async fn room_is_created_again_around_its_objects(world: &mut World) 
     ensure!(room["status"]["identity"] == old, "the room does not continue the earlier one: {room}");
     ensure!(uid(&world.single_node_room().first_pod().await?) == pod, "the pod was replaced");
     let group = running_clients(world)?;
-    ensure!(group.reconnects() == before, "a client lost its connection");
+    ensure!(group.reconnect_count() == before, "a client lost its connection");
     group.wait_progress(WAIT_TIMEOUT).await?;
     group.check(WAIT_TIMEOUT).await
 }

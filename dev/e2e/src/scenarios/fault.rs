@@ -22,7 +22,7 @@ pub(super) fn running_clients(world: &mut World) -> Result<&mut ClientGroup> {
 /// fault has taken effect.
 pub(super) async fn wait_recovered(world: &mut World, reconnects_before: usize) -> Result<String> {
     // The room may still be Ready until the fault takes effect.
-    let reconnects = || world.clients.as_ref().map_or(0, ClientGroup::reconnects);
+    let reconnects = || world.clients.as_ref().map_or(0, ClientGroup::reconnect_count);
     world
         .cluster
         .wait_until("the fault disconnects a client", RECOVERY_TIMEOUT, || async {
@@ -36,7 +36,7 @@ pub(super) async fn wait_recovered(world: &mut World, reconnects_before: usize) 
 }
 
 pub(super) async fn process_is_killed(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let pod = world.single_node_room().first_pod().await?;
     let uid = pod["metadata"]["uid"].as_str().context("the pod has no uid")?.to_owned();
     let restarts = restart_count(&pod);
@@ -85,7 +85,7 @@ fn find_pod_process(pod_uid: &str, process_name: &str) -> Result<u32> {
 
 pub(super) async fn pod_is_deleted(world: &mut World) -> Result<String> {
     let namespace = world.namespace;
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     world
         .cluster
         .kubectl(&["delete", "pod", &format!("{SINGLE_NODE_ROOM_NAME}-0"), "--namespace", namespace])
@@ -94,7 +94,7 @@ pub(super) async fn pod_is_deleted(world: &mut World) -> Result<String> {
 }
 
 pub(super) async fn kubernetes_node_is_powered_off(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let node = world.single_node_room().first_pod_node_index().await?;
     world.cluster.devcluster(&["power-off", &node.to_string()]).await?;
     world

@@ -85,7 +85,7 @@ pub(super) async fn build_images(world: &mut World) -> Result<()> {
         .build_image("operator", &world.binaries.operator, &[chatctl_file_mapping(world)])
         .await?;
     world.node_image = world.cluster.build_image("chat-node", &world.binaries.chat_node, &[]).await?;
-    world.store_image = world.cluster.build_store_image(&world.binaries.store).await?;
+    world.store_image = world.cluster.build_store_image(&world.binaries.valkey_server).await?;
     Ok(())
 }
 

@@ -5,7 +5,6 @@
 
 mod accounts;
 mod bad_week;
-mod change;
 mod check_pod;
 mod cluster_policies;
 mod deletion;
@@ -22,9 +21,10 @@ mod monitoring;
 mod multi_node;
 mod operator_scope;
 mod plugin;
+mod routine_operations;
 mod scheduled_backup;
+mod spec_changes;
 mod split_history;
-mod team;
 mod team_day;
 mod tls;
 mod tracks;
@@ -55,7 +55,7 @@ pub struct Binaries {
     pub operator: PathBuf,
     pub chat_node: PathBuf,
     /// Path of a Valkey or Redis server binary on this host.
-    pub store: PathBuf,
+    pub valkey_server: PathBuf,
     /// Path of the `xtask` binary, which implements the project's development commands.
     pub xtask: PathBuf,
     /// Source directory of the older release that the rollback test uses. Its operator binary must already be
@@ -133,18 +133,18 @@ scenarios! {
     install::operator_is_installed_by_helm [Standard] "helm installs the CRDs and the operator, and the operator becomes ready",
     validation::invalid_specs_are_rejected [] "the API server rejects invalid rooms with messages that name the invalid field",
     }
-    Lounge {
+    SingleNode {
     install::room_becomes_ready [] "a new room becomes Ready, and clients inside and outside of the cluster use it",
     install::admin_port_is_closed_to_other_pods [] "other pods cannot reach the admin port",
     monitoring::prometheus_scrapes_the_rooms [Long] "Prometheus collects metrics with the configuration from the documentation, and no alert fires",
     fault::process_is_killed [] "kill -9 of the chat node: clients resume, no message is lost or duplicated",
     fault::pod_is_deleted [] "the pod is deleted: it drains, and its clients reconnect",
     fault::kubernetes_node_is_powered_off [Exclusive] "the Kubernetes node loses power and comes back",
-    change::settings_change [] "an edited topic takes effect in the channel, and no client reconnects",
-    change::image_is_rolled_out [] "a new image is rolled out under load",
-    change::operator_dies_during_rollout [] "the operator is killed during a rollout",
-    change::bad_image_is_undone [] "a bad image is reported, and correcting the spec is enough to recover",
-    change::edited_during_rollout [] "image and limits are edited twice during a rollout: the last spec wins",
+    spec_changes::settings_change [] "an edited topic takes effect in the channel, and no client reconnects",
+    spec_changes::image_is_rolled_out [] "a new image is rolled out under load",
+    spec_changes::operator_dies_during_rollout [] "the operator is killed during a rollout",
+    spec_changes::bad_image_is_undone [] "a bad image is reported, and correcting the spec is enough to recover",
+    spec_changes::edited_during_rollout [] "image and limits are edited twice during a rollout: the last spec wins",
     external_changes::policy_changes_the_workload [] "a policy of the cluster changes the room's StatefulSet: the operator accepts that and settles",
     external_changes::volume_grows_without_the_room [] "the volume is expanded manually: later changes to the room are not rejected",
     external_changes::room_is_created_again_around_its_objects [] "the room is deleted without its objects and created again: it adopts them, and no client notices",
@@ -153,10 +153,10 @@ scenarios! {
     disk::volume_is_full [] "the volume is full: writes are rejected, reads still work, and writes work again once there is space",
     operator_scope::second_operator_is_refused [] "a second operator for the same rooms reports the first one and changes nothing",
     operator_scope::namespace_has_its_own_operator [Exclusive Long] "an operator for one namespace manages only the rooms there, installed by helm and by manifest",
-    change::operator_is_not_needed [Exclusive] "clients can use the room while the operator is stopped",
-    change::room_is_deleted [] "deleting the room leaves no object behind",
+    spec_changes::operator_is_not_needed [Exclusive] "clients can use the room while the operator is stopped",
+    spec_changes::room_is_deleted [] "deleting the room leaves no object behind",
     }
-    Plaza {
+    Stateless {
     multi_node::stateless_room_becomes_ready [Standard] "a stateless room with a managed store becomes Ready, and clients on all nodes see each other's messages",
     multi_node::scaled_up_and_down [Standard] "the room is scaled from 2 to 8 nodes and back: only clients of removed pods reconnect",
     multi_node::new_nodes_take_over_clients [] "new nodes take over their share of the clients, and no message is lost",
@@ -173,7 +173,7 @@ scenarios! {
     multi_node::store_is_closed_to_other_pods [] "other pods cannot reach the store",
     multi_node::stateless_room_is_deleted [] "deleting the room leaves no object behind, nor the store's volume",
     }
-    Forum {
+    Stateful {
     multi_node::stateful_room_becomes_ready [Standard] "a stateful room of three nodes becomes Ready, reports its guarantees, and clients on all nodes see each other's messages",
     multi_node::stateful_room_loses_pods [Standard] "random pods of the stateful room are killed",
     multi_node::stateful_room_scales [Standard] "the stateful room is scaled from 3 to 5 nodes and back; scaling to 2 is limited to 3",
@@ -189,7 +189,7 @@ scenarios! {
     multi_node::stateful_room_recovers_from_quorum_loss [Long] "most disks of the stateful room are lost: it reports what it can recover, and does so on request",
     multi_node::stateful_room_is_deleted [] "deleting the room leaves no object behind, nor its nodes' volumes",
     }
-    Others {
+    Independent {
     tls::room_serves_over_tls [] "a room with TLS names the missing Secret, then serves IRC and the web page with it",
     accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
@@ -205,12 +205,12 @@ scenarios! {
     cluster_policies::mesh_adds_a_sidecar [Long] "a policy adds a sidecar with its own port to every node, as a service mesh does",
     }
     Team {
-    team::members_use_rooms [] "the roles `view` and `edit` of a namespace cover its rooms",
-    team::room_starts_under_a_quota [] "a room with only limits and a fixed port starts where a quota requires CPU limits, and a removed operator has left a stale Lease",
-    team::everyday_edit_restarts_no_pod [] "a channel is added: pods and connections stay",
-    team::stopping_node_accepts_clients [] "with externalTrafficPolicy Local, the address of a deleted pod keeps working for a while",
-    team::dead_kubernetes_node_blocks_nothing [Exclusive Long] "a Kubernetes node is off and not deleted: the connection count is still exported, and the room scales down",
-    team::failed_pod_blocks_nothing [] "a pod has failed and is not deleted: the room still scales down",
+    routine_operations::members_use_rooms [] "the roles `view` and `edit` of a namespace cover its rooms",
+    routine_operations::room_starts_under_a_quota [] "a room with only limits and a fixed port starts where a quota requires CPU limits, and a removed operator has left a stale Lease",
+    routine_operations::everyday_edit_restarts_no_pod [] "a channel is added: pods and connections stay",
+    routine_operations::stopping_node_accepts_clients [] "with externalTrafficPolicy Local, the address of a deleted pod keeps working for a while",
+    routine_operations::dead_kubernetes_node_blocks_nothing [Exclusive Long] "a Kubernetes node is off and not deleted: the connection count is still exported, and the room scales down",
+    routine_operations::failed_pod_blocks_nothing [] "a pod has failed and is not deleted: the room still scales down",
     volume_mistakes::volume_size_is_taken_back [] "a volume size that is 100 times too large is corrected",
     volume_mistakes::deleted_claim_is_saved [] "the PVC of a running room is deleted: the room warns, and the documented steps keep its messages",
     }
@@ -227,10 +227,10 @@ scenarios! {
     external_autoscalers::helm_upgrade_keeps_the_number_of_nodes [Long] "an autoscaler sets the number of nodes, and neither `helm upgrade` nor the operator changes it",
     split_history::room_holds_more_than_a_volume [Long] "a room whose history is 1.5 times a volume grows from 7 to 9 nodes, refuses to shrink to 3, loses a machine, and is backed up and restored",
     }
-    Week {
+    BadWeek {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",
     }
-    Last {
+    Installations {
     tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, back it up, restore it and upgrade the charts",
     deletion::older_crd_stops_the_operator [] "the CRD is rolled back and upgraded again: the operator says so, and the room keeps its backups and its spec",
     cluster_policies::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",

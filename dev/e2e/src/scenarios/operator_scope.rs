@@ -7,9 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     World,
-    change::scale_operator,
     fault::running_clients,
     install::{default_room_spec, helm_image_args},
+    spec_changes::scale_operator,
 };
 use crate::room::{OPERATOR_NAMESPACE, RoomSpec, find_condition};
 

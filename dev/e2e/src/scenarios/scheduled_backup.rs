@@ -102,7 +102,7 @@ pub(super) async fn check_restored_history(
 
 async fn verify_and_stop_clients(mut group: ClientGroup) -> Result<()> {
     group.check(WAIT_TIMEOUT).await?;
-    ensure!(group.reconnects() == 0, "clients had to reconnect");
+    ensure!(group.reconnect_count() == 0, "clients had to reconnect");
     group.quit(WAIT_TIMEOUT).await
 }
 

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::{
     World,
-    change::build_node_image_variant,
     install::{OPERATOR_SELECTOR, install_operator},
     scheduled_backup::{Bucket, check_restored_history, read_history, set_secret_key, start_backup},
+    spec_changes::build_node_image_variant,
 };
 use crate::{
     room::{OPERATOR_NAMESPACE, Room, node_index_of},
@@ -65,7 +65,7 @@ pub(super) async fn day_of_a_team(world: &mut World) -> Result<String> {
     deploy(room, &["#lounge", "#news"], json!({"backup": {"to": bucket.location(), "schedule": "@yearly"}}))
         .await?;
     group.wait_progress(WAIT_TIMEOUT).await?;
-    ensure!(group.reconnects() == 0, "a new channel or the backup's settings disconnected a client");
+    ensure!(group.reconnect_count() == 0, "a new channel or the backup's settings disconnected a client");
 
     let operators = cluster.list_objects("/api/v1/…/pods", OPERATOR_NAMESPACE, OPERATOR_SELECTOR).await?;
     let operator_nodes = operators.iter().map(node_index_of).collect::<Result<Vec<_>>>()?;

@@ -36,13 +36,13 @@ pub enum Track {
     /// Scenarios that install the CRDs and the operator. They run before all other scenarios.
     SetUp,
     /// Scenarios that share a single-node room.
-    Lounge,
+    SingleNode,
     /// Scenarios that share a stateless room with multiple nodes.
-    Plaza,
+    Stateless,
     /// Scenarios that share a stateful room with multiple nodes.
-    Forum,
+    Stateful,
     /// Independent scenarios, each of which creates its own rooms.
-    Others,
+    Independent,
     /// Scenarios that simulate a platform team operating a room, including routine changes and mistakes.
     Team,
     /// Scenarios that back up and restore rooms.
@@ -51,9 +51,9 @@ pub enum Track {
     /// running scenarios have finished.
     Scale,
     /// One long scenario that simulates a series of incidents, including operator rollbacks.
-    Week,
+    BadWeek,
     /// Scenarios that replace the installed operator. They run after all other scenarios.
-    Last,
+    Installations,
 }
 
 /// A section of the end-to-end suite that can be run separately, because the whole suite takes over an hour.
@@ -79,28 +79,33 @@ pub enum Stage {
 ///
 /// There are only five groups, because a sixth would saturate a two-core host and make the run four times
 /// slower.
-pub(super) const CONCURRENT_TRACK_GROUPS: [&[Track]; 5] =
-    [&[Track::Lounge], &[Track::Plaza], &[Track::Forum], &[Track::Others], &[Track::Team, Track::Backups]];
+pub(super) const CONCURRENT_TRACK_GROUPS: [&[Track]; 5] = [
+    &[Track::SingleNode],
+    &[Track::Stateless],
+    &[Track::Stateful],
+    &[Track::Independent],
+    &[Track::Team, Track::Backups],
+];
 
 impl Track {
     fn is_in(self, stage: Stage) -> bool {
         match self {
             Self::SetUp => true,
             Self::Scale => stage == Stage::Scale,
-            Self::Week => stage == Stage::BadWeek,
-            Self::Last => stage == Stage::Installations,
-            Self::Plaza | Self::Forum => stage == Stage::MultiNode,
-            Self::Lounge | Self::Others | Self::Team | Self::Backups => stage == Stage::Rooms,
+            Self::BadWeek => stage == Stage::BadWeek,
+            Self::Installations => stage == Stage::Installations,
+            Self::Stateless | Self::Stateful => stage == Stage::MultiNode,
+            Self::SingleNode | Self::Independent | Self::Team | Self::Backups => stage == Stage::Rooms,
         }
     }
 
     pub fn namespace(self) -> &'static str {
         match self {
-            Self::SetUp | Self::Lounge | Self::Scale | Self::Last => "e2e",
-            Self::Week => super::bad_week::NAMESPACE,
-            Self::Plaza => "e2e-plaza",
-            Self::Forum => "e2e-forum",
-            Self::Others => "e2e-others",
+            Self::SetUp | Self::SingleNode | Self::Scale | Self::Installations => "e2e",
+            Self::BadWeek => super::bad_week::NAMESPACE,
+            Self::Stateless => "e2e-plaza",
+            Self::Stateful => "e2e-forum",
+            Self::Independent => "e2e-others",
             Self::Team => "e2e-team",
             Self::Backups => "e2e-backups",
         }
@@ -238,8 +243,8 @@ pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<RunSummar
         world.pauses.extend(ended.pauses);
     }
     times.extend(run.run_track(Track::Scale, world).await);
-    times.extend(run.run_track(Track::Week, &mut world.for_namespace(Track::Week.namespace())).await);
-    times.extend(run.run_track(Track::Last, world).await);
+    times.extend(run.run_track(Track::BadWeek, &mut world.for_namespace(Track::BadWeek.namespace())).await);
+    times.extend(run.run_track(Track::Installations, world).await);
 
     times.sort_by_key(|(_, took)| Reverse(*took));
     eprintln!("\nThe slowest scenarios:");
@@ -333,7 +338,7 @@ async fn run_and_wait_for_other_rooms(scenario: &Scenario, world: &mut World) ->
 async fn wait_for_recovery(track: Track, world: &World) -> Result<()> {
     let Some(group) = &world.clients else { return Ok(()) };
     let room = match track {
-        Track::Plaza | Track::Forum => {
+        Track::Stateless | Track::Stateful => {
             Room { cluster: &world.cluster, namespace: world.namespace, name: world.multi_node_room.name }
         }
         _ => world.single_node_room(),

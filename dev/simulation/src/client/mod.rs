@@ -123,7 +123,7 @@ impl Client {
                 echo: true,
                 labels: !rng.one_in(3),
                 tags: true,
-                extra_bits: extras,
+                extra_capability_bits: extras,
             },
             2 => {
                 let tags = rng.one_in(2);
@@ -134,7 +134,7 @@ impl Client {
                     echo,
                     labels: tags,
                     tags,
-                    extra_bits: extras,
+                    extra_capability_bits: extras,
                 }
             }
             _ => Capabilities::default(),

@@ -61,7 +61,7 @@ pub(crate) struct Capabilities {
     pub(crate) tags: bool,
     /// Bit flags for additional capabilities, such as `server-time`. The flags change the lines that the
     /// server sends, but not which chat events the client receives.
-    pub(crate) extra_bits: u8,
+    pub(crate) extra_capability_bits: u8,
 }
 
 impl Capabilities {
@@ -76,12 +76,12 @@ impl Capabilities {
             (self.message_ids, "standard-replies"),
             (self.echo, "echo-message"),
             (self.labels, "labeled-response"),
-            (self.extra_bits & 1 != 0, "server-time"),
-            (self.extra_bits & 2 != 0, "extended-join"),
-            (self.extra_bits & 4 != 0, "multi-prefix"),
-            (self.extra_bits & 8 != 0, "away-notify"),
-            (self.extra_bits & 16 != 0, "setname"),
-            (self.tags && self.extra_bits & 32 != 0, "draft/chathistory"),
+            (self.extra_capability_bits & 1 != 0, "server-time"),
+            (self.extra_capability_bits & 2 != 0, "extended-join"),
+            (self.extra_capability_bits & 4 != 0, "multi-prefix"),
+            (self.extra_capability_bits & 8 != 0, "away-notify"),
+            (self.extra_capability_bits & 16 != 0, "setname"),
+            (self.tags && self.extra_capability_bits & 32 != 0, "draft/chathistory"),
         ] {
             if on {
                 names.push(name);
@@ -91,7 +91,7 @@ impl Capabilities {
     }
 
     pub(crate) fn reads_history(self) -> bool {
-        self.tags && self.extra_bits & 32 != 0
+        self.tags && self.extra_capability_bits & 32 != 0
     }
 }
 

@@ -8,7 +8,7 @@ mod process;
 mod quorum;
 mod raft_checker;
 mod raft_log;
-mod replicas;
+mod remote_history;
 mod split_history;
 mod stepping_disk;
 mod threads;
@@ -119,16 +119,16 @@ impl Cluster {
         chat_raft::runtime::seed(rng.next());
         Self {
             hosts: (0..plan.nodes).map(host).collect(),
-            network: SimNetwork::new(plan.nodes, plan.latency_ms, rng.fork()),
+            network: SimNetwork::new(plan.nodes, plan.max_latency_ms, rng.fork()),
             raft_checker: RaftChecker::new(plan),
             disk_checker: DiskChecker::default(),
             history_checker: HistoryChecker::default(),
             now_ms: 0,
-            time_slice_ms: plan.turn_ms,
+            time_slice_ms: plan.time_slice_ms,
             rng: rng.fork(),
             operator: SimOperator::default(),
             snapshot_stores: Arc::default(),
-            tolerance: ConfiguredTolerance { revision: 1, node_failures: plan.tolerate },
+            tolerance: ConfiguredTolerance { revision: 1, node_failures: plan.tolerated_failures },
         }
     }
 

@@ -37,7 +37,7 @@ struct NetworkState {
     hosts: Vec<Host>,
     /// The time until which each link is blocked, keyed by source and destination host.
     blocked_links: BTreeMap<(usize, usize), u64>,
-    dials: Vec<Dial>,
+    dials: Vec<ConnectAttempt>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
     /// Sequence number of the current time slice. It is incremented whenever a simulated process is
@@ -55,7 +55,7 @@ struct Host {
 }
 
 /// A pending connection attempt.
-struct Dial {
+struct ConnectAttempt {
     from: usize,
     to: usize,
     arrives_ms: u64,
@@ -239,7 +239,7 @@ impl SimNetwork {
             let mut state = self.state();
             state.now_ms = now_ms;
             state.blocked_links.retain(|_, until| *until > now_ms);
-            for dial in state.take_due_dials() {
+            for dial in state.take_due_connect_attempts() {
                 let NetworkState { hosts, connections, next_connection, .. } = &mut *state;
                 let host = &mut hosts[dial.to];
                 let answer = if host.is_listening {
@@ -271,8 +271,8 @@ impl NetworkState {
 
     /// Removes and returns the connection attempts that are due and can reach their destination. The
     /// remaining attempts stay queued.
-    fn take_due_dials(&mut self) -> Vec<Dial> {
-        let (due, later) = std::mem::take(&mut self.dials).into_iter().partition(|dial: &Dial| {
+    fn take_due_connect_attempts(&mut self) -> Vec<ConnectAttempt> {
+        let (due, later) = std::mem::take(&mut self.dials).into_iter().partition(|dial: &ConnectAttempt| {
             let cut = [(dial.from, dial.to), (dial.to, dial.from)]
                 .iter()
                 .any(|direction| self.blocked_links.contains_key(direction));
@@ -393,7 +393,7 @@ impl Net for HostNetwork {
         let mut state = self.network.state();
         let arrives_ms = state.random_arrival_ms();
         if let Some(to) = host_at(to) {
-            state.dials.push(Dial { from: self.host, to, arrives_ms, result_sender: answer });
+            state.dials.push(ConnectAttempt { from: self.host, to, arrives_ms, result_sender: answer });
         }
         async move {
             let socket = connected.await.unwrap_or_else(|_| Err(io::ErrorKind::HostUnreachable.into()))?;

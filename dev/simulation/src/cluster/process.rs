@@ -12,12 +12,12 @@ use std::{
 use chat_log::{
     clock::Clock,
     disk::Disk,
-    shared::{log_thread::SharedOptions, store::Snapshots},
+    shared::{log_thread::SharedLogOptions, store::Snapshots},
     wal::WalOptions,
 };
 use chat_raft::{
     control::Control,
-    open::{Environment, OpenedMember, Options, RaftLog, log_without_thread, open, report_fatal},
+    open::{Environment, OpenedMember, Options, RaftLog, create_log_future, open, report_fatal},
     peers::PeerOptions,
     types::{PeerNode, TypeConfig},
 };
@@ -96,7 +96,7 @@ impl Process {
         let node = |host: usize| format!("node-{host}:7000");
         let options = Options {
             room: "simulated".to_owned(),
-            shards: plan.shards,
+            shards: plan.channel_shards,
             node: PeerNode { name: format!("node-{host}"), address: node(host), ..PeerNode::default() },
             peers: (0..plan.nodes).filter(|other| *other != host).map(node).collect(),
             wal: WalOptions { segment_bytes: plan.segment_bytes, ..WalOptions::new(0) },
@@ -125,7 +125,7 @@ impl Process {
             tls: None,
             random: Arc::new(move || {
                 #[cfg(feature = "mutations")]
-                if chat_state::known_bugs::is_active(chat_state::known_bugs::Mutation::MemberReused) {
+                if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::MemberReused) {
                     return 1 + host as u64;
                 }
                 process_rng.lock().unwrap_or_else(PoisonError::into_inner).next()
@@ -133,7 +133,7 @@ impl Process {
             consistent_cut: Arc::new(|_, _| Err("the simulation does not use unsafe recovery".to_owned())),
             on_fatal: Arc::clone(&on_fatal),
         };
-        let log_options = log_options(plan, &SharedOptions::for_replicated_log());
+        let log_options = log_options(plan, &SharedLogOptions::for_replicated_log());
         let (own_control, reported) = (control.clone(), Arc::clone(&shared));
         runtime.spawn(async move {
             let waits = Arc::clone(&reported);
@@ -141,7 +141,7 @@ impl Process {
             let ended = match open(options, environment, own_control, orders, on_wait).await {
                 Ok(OpenedMember { store, member, extents, snapshots, .. }) => {
                     let on_fatal = Box::new(move |reason: &str| report_fatal(&on_fatal, reason));
-                    let (log, running) = log_without_thread(store, extents, log_options, on_fatal);
+                    let (log, running) = create_log_future(store, extents, log_options, on_fatal);
                     lock_state(&reported).ready = Some(OpenedLog { log: Arc::new(log), member, snapshots });
                     running.await;
                     Ok(())

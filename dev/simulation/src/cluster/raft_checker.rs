@@ -35,7 +35,7 @@ pub(crate) struct RaftChecker {
 
 impl RaftChecker {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let shards = usize::from(plan.shards) + 1;
+        let shards = usize::from(plan.channel_shards) + 1;
         Self {
             last_checked: vec![vec![Index(0); shards]; plan.nodes],
             leaders: BTreeMap::new(),

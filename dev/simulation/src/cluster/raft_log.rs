@@ -30,7 +30,7 @@ impl RaftNodeLog {
         let Some((OpenedLog { log, member, snapshots }, control)) = ready else {
             return Err(ExitCause::Exited("the process has not joined the room".to_owned()));
         };
-        let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
+        let latest = RecoveryPoint::from_store(snapshots, plan.channel_shards, Lineage::default());
         let node =
             control.node().ok_or_else(|| ExitCause::Exited("the process has left the room".to_owned()))?;
         cluster.snapshot_stores.lock().expect("one thread").insert(slot, (member, node.snapshots.clone()));

@@ -44,7 +44,7 @@ impl Disk for SteppingDisk {
         // The file was flushed just before the rename, so the job pauses here to simulate that flush.
         yield_to_simulation(match to.strip_prefix("snapshot-") {
             Some(shard) if shard.starts_with("00000") => WaitReason::DirectorySnapshot,
-            Some(_) => WaitReason::Snapshot,
+            Some(_) => WaitReason::ChannelSnapshot,
             None => WaitReason::Other,
         });
         self.0.rename(from, to)

@@ -57,7 +57,7 @@ pub(super) struct SimThreads {
 
 impl SimThreads {
     pub(super) fn new(plan: &Plan, rng: Rng, stall: Arc<SnapshotStall>) -> Self {
-        let Plan { sync_ms, background_step_ms, .. } = *plan;
+        let Plan { max_sync_ms: sync_ms, max_background_delay_ms: background_step_ms, .. } = *plan;
         Self { rng: Mutex::new(rng), sync_ms, background_step_ms, stall }
     }
 
@@ -80,10 +80,10 @@ impl Threads for SimThreads {
             while let Some(wait) = job.step() {
                 let mut ms = rng.between(1, slowest_ms);
                 match wait {
-                    WaitReason::Snapshot if stall.is_armed.swap(false, Ordering::Relaxed) => {
+                    WaitReason::ChannelSnapshot if stall.is_armed.swap(false, Ordering::Relaxed) => {
                         let _ = time::timeout(MAX_STALL_DURATION, stall.other_job_arrived.notified()).await;
                     }
-                    WaitReason::Snapshot | WaitReason::Lock => {
+                    WaitReason::ChannelSnapshot | WaitReason::Lock => {
                         stall.other_job_arrived.notify_waiters();
                         // The snapshot of the state is the largest file, so flushing it takes longer.
                         ms *= 4;
@@ -103,7 +103,7 @@ impl Threads for SimThreads {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitReason {
     /// Waiting for the snapshot of a channel shard to be flushed to disk.
-    Snapshot,
+    ChannelSnapshot,
     /// Waiting for the snapshot of the directory shard (users and accounts) to be flushed to disk.
     DirectorySnapshot,
     Lock,

@@ -8,7 +8,7 @@ use chat_log::{chunks::Chunks, disk::memory::MemoryDisk, snapshot::SnapshotStore
 use chat_state::{
     channels::{
         self, ChannelShard,
-        history::{Anchor, Page, Query, Record},
+        history::{Anchor, PageRange, Query, Record},
     },
     ids::{ChannelId, Index, ShardId},
 };
@@ -66,18 +66,18 @@ fn read_and_check_channel(
     shard: &ChannelShard,
     channel: ChannelId,
     store: &SegmentStore,
-    plain: &HistoryModel,
+    model: &HistoryModel,
     compacted_through: Index,
 ) -> Result<Vec<Record>, AuditError> {
     let read = store.execute_query(&Query::new(
         [shard.history(channel)],
-        Page::Latest(None),
+        PageRange::Latest(None),
         usize::MAX,
         u32::MAX,
     ))?;
     let mut shown = read.iter().map(|record| record.event.position).peekable();
     let stored =
-        plain.channel_messages(channel).iter().filter(|stored| stored.event.position <= shard.position());
+        model.channel_messages(channel).iter().filter(|stored| stored.event.position <= shard.position());
     for (position, gone_at) in stored.map(|stored| (stored.event.position, stored.deleted_at)) {
         if shown.next_if_eq(&position).is_some() {
             // The replica may have applied only part of its last entry.
@@ -108,7 +108,7 @@ fn read_and_check_channel(
 
 /// Returns a random pagination request for up to `limit` records, and the range of `records` that is the
 /// correct response.
-fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<usize>) {
+fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (PageRange, Range<usize>) {
     let len = records.len();
     let [at, other] = [(); 2].map(|()| rng.index(len));
     let by_time = rng.one_in(2) && records.is_sorted_by(|one, next| one.event.time_ms < next.event.time_ms);
@@ -121,17 +121,18 @@ fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (Page, Range<
         }
     };
     match rng.below(5) {
-        0 => (Page::Before(anchor(at)), at.saturating_sub(limit)..at),
-        1 => (Page::After(anchor(at)), at + 1..len.min(at + 1 + limit)),
-        2 => (Page::Latest(Some(anchor(at))), (at + 1).max(len.saturating_sub(limit))..len),
+        0 => (PageRange::Before(anchor(at)), at.saturating_sub(limit)..at),
+        1 => (PageRange::After(anchor(at)), at + 1..len.min(at + 1 + limit)),
+        2 => (PageRange::Latest(Some(anchor(at))), (at + 1).max(len.saturating_sub(limit))..len),
         3 => {
             let start = at.saturating_sub(limit / 2).min(len.saturating_sub(limit));
-            (Page::Around(anchor(at)), start..len.min(start + limit))
+            (PageRange::Around(anchor(at)), start..len.min(start + limit))
         }
-        _ if at < other => (Page::Between(anchor(at), anchor(other)), at + 1..other.min(at + 1 + limit)),
-        _ => {
-            (Page::Between(anchor(at), anchor(other)), (other + 1).max(at.saturating_sub(limit)).min(at)..at)
-        }
+        _ if at < other => (PageRange::Between(anchor(at), anchor(other)), at + 1..other.min(at + 1 + limit)),
+        _ => (
+            PageRange::Between(anchor(at), anchor(other)),
+            (other + 1).max(at.saturating_sub(limit)).min(at)..at,
+        ),
     }
 }
 
@@ -143,12 +144,12 @@ impl NodeHistory {
     pub(crate) fn audit(
         &mut self,
         shard: &ChannelShard,
-        plain: &HistoryModel,
+        model: &HistoryModel,
         last_committed: Index,
         rng: &mut Rng,
     ) -> Result<(), AuditError> {
         match self.pending_backup.take_if(|(id, _)| *id == shard.shard() && rng.one_in(2)) {
-            Some((id, snapshot)) => self.check_backup(id, &snapshot, plain, last_committed)?,
+            Some((id, snapshot)) => self.check_backup(id, &snapshot, model, last_committed)?,
             None if self.pending_backup.is_none() && rng.one_in(2) => {
                 self.pending_backup = Some((shard.shard(), shard.snapshot()));
             }
@@ -160,7 +161,7 @@ impl NodeHistory {
         }
         let (channel, catalog) = (*rng.pick(&channels), self.store.catalog(shard.shard()));
         // A lagging replica may read segments written by a replica that is further ahead.
-        let all = read_and_check_channel(shard, channel, &self.store, plain, last_committed)?;
+        let all = read_and_check_channel(shard, channel, &self.store, model, last_committed)?;
         if all.is_empty() {
             return Ok(());
         }
@@ -191,7 +192,7 @@ impl NodeHistory {
         &self,
         id: ShardId,
         snapshot: &channels::Snapshot,
-        plain: &HistoryModel,
+        model: &HistoryModel,
         last_committed: Index,
     ) -> Result<(), AuditError> {
         let Some(retention) = snapshot.retention() else { return Ok(()) };
@@ -209,7 +210,7 @@ impl NodeHistory {
         let store = SegmentStore::new(Arc::new(disk), id.0, MEMORY_LIMITS);
         store.reload(id)?;
         shard.channels().try_for_each(|channel| {
-            read_and_check_channel(&shard, channel.id, &store, plain, last_committed).map(drop)
+            read_and_check_channel(&shard, channel.id, &store, model, last_committed).map(drop)
         })
     }
 }

@@ -32,7 +32,7 @@ impl World {
         if !self.accepts_clients(slot) {
             return;
         }
-        if departed.is_empty() || self.reference.lowest_level() < SEGMENTS_SINCE {
+        if departed.is_empty() || self.reference.lowest_feature_level() < SEGMENTS_SINCE {
             let client = self.env.rng.index(self.clients.len());
             self.clients[client].should_quit |= self.env.rng.one_in(2);
             return;
@@ -47,7 +47,9 @@ impl World {
     /// compaction follows the last random erasure, which would hide a missing rewrite.
     pub(super) fn erase_first_authors(&mut self) {
         let slot = (0..self.node_slots.len()).find(|slot| self.accepts_clients(*slot));
-        let Some(slot) = slot.filter(|_| self.reference.lowest_level() >= SEGMENTS_SINCE) else { return };
+        let Some(slot) = slot.filter(|_| self.reference.lowest_feature_level() >= SEGMENTS_SINCE) else {
+            return;
+        };
         for shard in self.reference.channels.iter().map(ChannelShard::shard).collect::<Vec<_>>() {
             if let Some(user) = self.reference.events(shard).iter().find_map(|event| event.author()?.guest())
             {
@@ -72,7 +74,7 @@ impl World {
     pub(crate) fn change_history_limits(&mut self) {
         let max_messages = *self.env.rng.pick(&[5, 40, 10_000, 10_000]);
         let max_age_ms = *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29]);
-        if self.reference.lowest_level() >= SEGMENTS_SINCE {
+        if self.reference.lowest_feature_level() >= SEGMENTS_SINCE {
             let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
             nodes.for_each(|node| node.set_history_limits(&self.plan, max_messages, max_age_ms));
         }

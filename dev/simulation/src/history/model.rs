@@ -95,7 +95,7 @@ impl HistoryModel {
 
     /// Marks the messages of channels that no longer exist as deleted. Must be called after `shard` has
     /// applied a log entry.
-    pub(crate) fn finish_entry(&mut self, shard: &ChannelShard) {
+    pub(crate) fn on_entry_applied(&mut self, shard: &ChannelShard) {
         let has_ended =
             |channel: &ChannelId| channel.shard == shard.shard() && shard.channel(*channel).is_none();
         for stored in

@@ -52,7 +52,7 @@ impl World {
     /// Single-node rooms are not checked. Removal depends on snapshots, which the simulation takes at random
     /// times in those rooms.
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
-        if self.plan.has_short_history {
+        if self.plan.deletes_history {
             self.erase_first_authors();
             self.run_for(CATCH_UP_MS)?;
         }
@@ -63,7 +63,7 @@ impl World {
                 _ => None,
             })
             .collect();
-        self.catch_up_with_log_time();
+        self.advance_clocks_to_log_time();
         let mut found = None;
         for _ in (0..MAX_PURGE_HOURS).take_while(|_| !texts.is_empty()) {
             let files = match &mut self.backend {
@@ -94,7 +94,7 @@ impl World {
     ///
     /// Log timestamps never decrease. If the clocks stayed behind the log, moving them forward later might
     /// not advance the log's time.
-    fn catch_up_with_log_time(&mut self) {
+    fn advance_clocks_to_log_time(&mut self) {
         self.correct_clocks();
         let times = self.reference.channels.iter().map(ChannelShard::time_ms);
         let log_ms = times.fold(self.reference.directory.time_ms(), u64::max);
@@ -108,7 +108,7 @@ impl World {
         let mut nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
         let Some(node) = nodes.find(|node| node.accepts_clients()) else { return };
         let directory_position = node.sim_workers[0].worker.directory().position();
-        let command = Command::Common(CommonCommand::RaiseLevel(self.reference.lowest_level()));
+        let command = Command::Common(CommonCommand::RaiseLevel(self.reference.lowest_feature_level()));
         let touch = |shard| (shard, Request { origin: None, directory_position, command: command.clone() });
         node.sim_workers[0].enqueue(self.reference.shards().map(touch).collect());
     }

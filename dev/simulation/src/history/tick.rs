@@ -21,7 +21,7 @@ impl Node {
         let (sim_worker, history) = (&mut self.sim_workers[worker], self.log.history());
         sim_worker.process_history(env.now(), |error| history.is_expected_error(error))?;
         let shard = env.rng.pick(sim_worker.worker.channels());
-        if !self.has_lost_entries && env.rng.one_in(TICKS_PER_AUDIT) {
+        if !self.has_read_lost_entries && env.rng.one_in(TICKS_PER_AUDIT) {
             match history.audit(shard, &reference.history, reference.last_index(shard.shard()), &mut env.rng)
             {
                 Err(AuditError::Unreadable(error)) if history.is_expected_error(&error) => {}

@@ -1,7 +1,7 @@
 //! Switches that reintroduce known bugs in the simulated store and its client, for mutation testing.
 
 #[cfg(feature = "mutations")]
-use chat_state::known_bugs::{Mutation, is_active};
+use chat_state::known_bugs::{InjectedBug, is_active};
 
 /// Returns whether the `AppendWithoutLineage` bug is injected.
 ///
@@ -9,7 +9,7 @@ use chat_state::known_bugs::{Mutation, is_active};
 /// entries.
 pub(super) fn skips_lineage_check() -> bool {
     #[cfg(feature = "mutations")]
-    if is_active(Mutation::AppendWithoutLineage) {
+    if is_active(InjectedBug::AppendWithoutLineage) {
         return true;
     }
     false
@@ -21,7 +21,7 @@ pub(super) fn skips_lineage_check() -> bool {
 /// a restarted store keeps its old number.
 pub(super) fn reuses_lineage() -> bool {
     #[cfg(feature = "mutations")]
-    if is_active(Mutation::LineageReused) {
+    if is_active(InjectedBug::LineageReused) {
         return true;
     }
     false

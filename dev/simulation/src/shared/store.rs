@@ -532,11 +532,11 @@ impl Store {
 /// Applies the log entry in `change` to the reference replica, the model against which nodes are checked.
 /// Does nothing if `change` contains no entry.
 fn commit_to_reference(
-    effect: &Change,
+    change: &Change,
     env: &mut Env,
     reference: &mut ReferenceReplica,
 ) -> Result<(), Violation> {
-    let (Change::Append(stored) | Change::Lineage { entry: stored, .. }) = effect else { return Ok(()) };
+    let (Change::Append(stored) | Change::Lineage { entry: stored, .. }) = change else { return Ok(()) };
     let StoredEntry { shard, index, time_ms, payload } = &**stored;
     let entry = Entry::decode_proposals(*index, *time_ms, payload).map_err(|error| {
         Violation::new(Checker::Recovery, format!("cannot decode entry {index} of shard {shard}: {error}"))

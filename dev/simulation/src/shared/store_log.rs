@@ -12,7 +12,7 @@ use std::{
 use chat_history::RecoveryPoint;
 use chat_log::{
     shared::{
-        log_thread::{SharedLogHandle, SharedOptions},
+        log_thread::{SharedLogHandle, SharedLogOptions},
         store::{StoreError, StoredEntry},
     },
     subscriber::Subscriber,
@@ -57,7 +57,7 @@ pub(crate) struct StoreNodeLog {
     client: StoreClient,
     /// The connection for sending commands to the store, or `None` if it is not open. New log entries are
     /// read on a separate connection.
-    writer: Option<ConnectionHandle>,
+    command_connection: Option<ConnectionHandle>,
     /// ID of the store process that has passed the data loss check, if any. The check verifies that the store
     /// still has all entries that this node has read.
     verified_process_id: Option<u64>,
@@ -65,7 +65,7 @@ pub(crate) struct StoreNodeLog {
     /// Incremented to force the log reader to reconnect and check again whether the store has lost entries.
     verification_epoch: u64,
     /// Sent commands that have not received a reply yet, keyed by connection ID.
-    in_flight: BTreeMap<u64, VecDeque<Call>>,
+    in_flight: BTreeMap<u64, VecDeque<InFlightCommand>>,
     reader: ReaderState,
     hint_wait: Option<HintWait>,
     /// Whether the store had more entries than the last read returned. If so, the next read starts without
@@ -91,14 +91,14 @@ struct ReadCursor {
 }
 
 /// A command that was sent to the store and is awaiting its reply.
-struct Call {
+struct InFlightCommand {
     /// The channel that passes the store's reply to the caller, or `None` if the command has timed out.
     reply_to: Option<ResultSender<Reply>>,
     sent_ms: u64,
     is_save: bool,
 }
 
-impl Call {
+impl InFlightCommand {
     fn has_timed_out(&self, now_ms: u64) -> bool {
         self.reply_to.is_some() && self.sent_ms + COMMAND_TIMEOUT_MS <= now_ms
     }
@@ -123,7 +123,7 @@ enum ReaderState {
 
 /// An I/O step between a node and the store. The simulation schedules these steps in random order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SharedWork {
+pub(crate) enum StoreIoStep {
     /// Sends the log's queued commands to the store.
     Send,
     /// Receives the next reply on the connection with this ID, or detects that the connection has closed.
@@ -145,7 +145,7 @@ impl StoreNodeLog {
     ) -> Result<(Self, RecoveryPoint), ExitCause> {
         let StartupData { extents, last_entries, snapshots, lineages } =
             store.read_startup_data(env, reference)?;
-        let latest = RecoveryPoint::from_store(snapshots, plan.shards, Lineage::default());
+        let latest = RecoveryPoint::from_store(snapshots, plan.channel_shards, Lineage::default());
         let history =
             crate::history::NodeHistory::open(store.chunks(), &latest, Arc::new(chat_history::NoReplicas));
         let history = history.map_err(|error| Violation::new(Checker::Recovery, error.to_string()))?;
@@ -162,7 +162,7 @@ impl StoreNodeLog {
         let fatal = Arc::new(OnceLock::new());
         let reported = Arc::clone(&fatal);
         let on_fatal = Box::new(move |reason: &str| drop(reported.set(reason.to_owned())));
-        let options = log_options(plan, &SharedOptions::default());
+        let options = log_options(plan, &SharedLogOptions::default());
         let (log, event_loop) = SharedLogHandle::new(Arc::new(client.clone()), extents, options, on_fatal);
         let (log, event_loop) = (Arc::new(log), runtime.spawn(event_loop));
         drop(inside);
@@ -175,7 +175,7 @@ impl StoreNodeLog {
             event_loop,
             fatal_error: fatal,
             client,
-            writer: store.connect(slot, now),
+            command_connection: store.connect(slot, now),
             verified_process_id: None,
             lineages,
             verification_epoch: 0,
@@ -244,7 +244,7 @@ impl StoreNodeLog {
     }
 
     /// Returns whether the node has read all entries in the store and has no outstanding work.
-    pub(crate) fn is_quiet(&self, store: &Store) -> bool {
+    pub(crate) fn is_idle(&self, store: &Store) -> bool {
         let waits = |calls: &PendingCalls| calls.pending_read.is_some() && calls.range_reads.is_empty();
         matches!(self.reader, ReaderState::Ready { .. })
             && !self.is_behind(store)
@@ -258,18 +258,18 @@ impl StoreNodeLog {
 
     /// Appends the I/O steps that are currently possible for this node to `out`. Each step is paired with its
     /// weight for random scheduling.
-    pub(crate) fn collect_ready_work(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, SharedWork)>) {
+    pub(crate) fn collect_ready_work(&self, now_ms: u64, store: &Store, out: &mut Vec<(u64, StoreIoStep)>) {
         let pending = self.client.calls();
         if !pending.commands.is_empty() {
-            out.push((30, SharedWork::Send));
+            out.push((30, StoreIoStep::Send));
         }
         let cut = store.is_partitioned(self.slot, now_ms);
         for (connection, calls) in &self.in_flight {
             if !cut && store.is_readable(*connection) {
-                out.push((30, SharedWork::Receive(*connection)));
+                out.push((30, StoreIoStep::Receive(*connection)));
             }
             if calls.iter().any(|call| call.has_timed_out(now_ms)) {
-                out.push((20, SharedWork::Timeout(*connection)));
+                out.push((20, StoreIoStep::Timeout(*connection)));
             }
         }
         let can_read = match &self.reader {
@@ -282,47 +282,52 @@ impl StoreNodeLog {
             }
         };
         if can_read && pending.pending_read.is_some() {
-            out.push((20, SharedWork::Read));
+            out.push((20, StoreIoStep::Read));
         }
-        out.extend((0..pending.range_reads.len()).map(|at| (20, SharedWork::Fetch(at))));
+        out.extend((0..pending.range_reads.len()).map(|at| (20, StoreIoStep::Fetch(at))));
     }
 
     pub(crate) fn run_work(
         &mut self,
-        work: SharedWork,
+        work: StoreIoStep,
         env: &mut Env,
         store: &mut Store,
         reference: &mut ReferenceReplica,
     ) -> Result<(), Violation> {
         match work {
-            SharedWork::Send => self.send(env, store),
-            SharedWork::Receive(connection) => self.receive_reply(connection, env, store)?,
-            SharedWork::Timeout(connection) => self.time_out(connection, env, store),
-            SharedWork::Read => self.read(env, store, reference)?,
-            SharedWork::Fetch(at) => self.fetch_range(at, env, store, reference)?,
+            StoreIoStep::Send => self.send(env, store),
+            StoreIoStep::Receive(connection) => self.receive_reply(connection, env, store)?,
+            StoreIoStep::Timeout(connection) => self.time_out(connection, env, store),
+            StoreIoStep::Read => self.read(env, store, reference)?,
+            StoreIoStep::Fetch(at) => self.complete_range_read(at, env, store, reference)?,
         }
         Ok(())
     }
 
     /// Returns the connection for sending commands, and opens it if necessary.
-    fn ensure_writer(&mut self, store: &mut Store, now_ms: u64) -> Result<ConnectionHandle, StoreError> {
-        if self.writer.is_none() {
-            self.writer = store.connect(self.slot, now_ms);
+    fn ensure_command_connection(
+        &mut self,
+        store: &mut Store,
+        now_ms: u64,
+    ) -> Result<ConnectionHandle, StoreError> {
+        if self.command_connection.is_none() {
+            self.command_connection = store.connect(self.slot, now_ms);
         }
-        self.writer.ok_or_else(unreachable_error)
+        self.command_connection.ok_or_else(unreachable_error)
     }
 
     /// Returns the ID of the connection for sending commands.
     ///
     /// Fails until the node has verified that the connected store process still has all entries that the node
     /// has read.
-    fn verified_writer(&mut self, env: &mut Env, store: &mut Store) -> Result<u64, StoreError> {
-        let ConnectionHandle { id: connection, process_id } = self.ensure_writer(store, env.now_ms())?;
+    fn verified_connection_id(&mut self, env: &mut Env, store: &mut Store) -> Result<u64, StoreError> {
+        let ConnectionHandle { id: connection, process_id } =
+            self.ensure_command_connection(store, env.now_ms())?;
         if self.verified_process_id == Some(process_id) || known_bugs::skips_lineage_check() {
             return Ok(connection);
         }
         if self.verified_process_id.is_some() {
-            self.drop_writer(env, store);
+            self.drop_command_connection(env, store);
         }
         Err(StoreError::Unavailable("its history is still being compared with the node's".to_owned()))
     }
@@ -332,14 +337,14 @@ impl StoreNodeLog {
         for (command, reply_to) in commands {
             let is_save = matches!(command, Command::Save(_));
             let connection = if is_save {
-                self.ensure_writer(store, env.now_ms()).map(|writer| writer.id)
+                self.ensure_command_connection(store, env.now_ms()).map(|writer| writer.id)
             } else {
-                self.verified_writer(env, store)
+                self.verified_connection_id(env, store)
             };
             match connection {
                 Ok(connection) => {
                     store.send(connection, self.build_request(command));
-                    let call = Call { reply_to: Some(reply_to), sent_ms: env.now_ms(), is_save };
+                    let call = InFlightCommand { reply_to: Some(reply_to), sent_ms: env.now_ms(), is_save };
                     self.in_flight.entry(connection).or_default().push_back(call);
                 }
                 Err(error) => self.complete_call(reply_to, Err(error), env),
@@ -381,7 +386,7 @@ impl StoreNodeLog {
                 }
             }
             None => {
-                self.drop_writer(env, store);
+                self.drop_command_connection(env, store);
                 let calls = self.in_flight.remove(&connection).into_iter().flatten();
                 for reply_to in calls.filter_map(|call| call.reply_to) {
                     self.complete_call(reply_to, Err(connection_lost_error()), env);
@@ -396,7 +401,7 @@ impl StoreNodeLog {
         match reply {
             Reply::OtherLineage => {
                 self.verified_process_id = None;
-                self.drop_writer(env, store);
+                self.drop_command_connection(env, store);
                 self.verification_epoch += 1;
             }
             Reply::Saved(saved) => drop(self.shards_with_unknown_chunks.remove(&saved.meta.shard)),
@@ -417,7 +422,7 @@ impl StoreNodeLog {
             self.in_flight.get_mut(&connection).into_iter().flatten().filter(|call| call.has_timed_out(now));
         let late: Vec<_> = calls.filter_map(|call| Some((call.reply_to.take()?, call.is_save))).collect();
         if late.iter().any(|(_, is_save)| !is_save) {
-            self.drop_writer(env, store);
+            self.drop_command_connection(env, store);
         }
         for (reply_to, _) in late {
             self.complete_call(
@@ -436,15 +441,15 @@ impl StoreNodeLog {
             .in_flight
             .get(&connection)
             .is_some_and(|calls| calls.iter().any(|call| call.reply_to.is_some()));
-        let in_use = self.writer.is_some_and(|writer| writer.id == connection);
+        let in_use = self.command_connection.is_some_and(|writer| writer.id == connection);
         if !waits && !in_use {
             self.in_flight.remove(&connection);
             store.close_connection(connection, &mut env.rng);
         }
     }
 
-    fn drop_writer(&mut self, env: &mut Env, store: &mut Store) {
-        if let Some(writer) = self.writer.take() {
+    fn drop_command_connection(&mut self, env: &mut Env, store: &mut Store) {
+        if let Some(writer) = self.command_connection.take() {
             self.close_if_unused(writer.id, env, store);
         }
     }

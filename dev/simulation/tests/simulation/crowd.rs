@@ -2,15 +2,15 @@
 
 #[test]
 fn clients_reconnect_without_a_storm() {
-    chat_simulation::crowd::check().unwrap();
+    chat_simulation::crowd::check_node_loss_recovery().unwrap();
 }
 
 #[cfg(feature = "mutations")]
 #[test]
 fn every_reconnect_storm_bug_is_caught() {
-    for (name, mutation) in chat_simulation::mutations::STORM_MUTATIONS {
+    for (name, mutation) in chat_simulation::injected_bugs::RECONNECT_STORM_BUGS {
         assert!(
-            chat_simulation::mutations::check_storm_with_mutation(mutation).is_err(),
+            chat_simulation::injected_bugs::check_reconnect_storm_with_bug(mutation).is_err(),
             "this bug was not caught: {name}"
         );
     }

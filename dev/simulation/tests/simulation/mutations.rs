@@ -1,7 +1,7 @@
 //! Checks that the simulation catches every known bug.
 #![cfg(feature = "mutations")]
 
-use chat_simulation::mutations::{ALL, MAX_SEEDS};
+use chat_simulation::injected_bugs::{ALL, MAX_SEEDS};
 
 /// Environment variable that limits the test to the known bugs whose names contain its value.
 const BUG_FILTER_VAR: &str = "SIMULATION_BUG";

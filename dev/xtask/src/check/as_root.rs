@@ -73,7 +73,7 @@ pub(super) fn run_e2e_tests<S: AsRef<OsStr>>(
     binaries: &Binaries,
     arguments: &[S],
 ) -> Result<()> {
-    let store = requirements::valkey_server()?;
+    let store = requirements::ensure_valkey_server()?;
     // `current_exe` would not work, because building the tests has replaced this process's executable.
     let xtask = build::debug_binary_path("xtask");
     // The scenarios need an empty cluster. Remove any cluster left by `xtask up` or by a killed run.
@@ -94,7 +94,7 @@ pub(super) fn run_e2e_tests<S: AsRef<OsStr>>(
 
 /// Tries to obtain root privileges, and returns whether it succeeded. On failure, records the test step named
 /// `tests` as skipped.
-pub(super) fn require_root(runner: &Runner, tests: &str) -> bool {
+pub(super) fn obtain_root_or_skip(runner: &Runner, tests: &str) -> bool {
     root::obtain("for this").inspect_err(|error| runner.record_skipped(tests, &error.to_string())).is_ok()
 }
 
@@ -105,7 +105,7 @@ pub(super) fn run_or_skip(
     timeout: Duration,
     step: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    if require_root(runner, title) { runner.run(title, timeout, step) } else { Ok(()) }
+    if obtain_root_or_skip(runner, title) { runner.run(title, timeout, step) } else { Ok(()) }
 }
 
 fn run_devcluster(arguments: &[&str]) -> Result<()> {

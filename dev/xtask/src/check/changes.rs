@@ -8,7 +8,7 @@ use super::tiers::Check;
 use crate::cmd::Cmd;
 
 /// Files and directories that affect how every package is built or tested.
-const WORKSPACE_SETTINGS: [&str; 6] =
+const WORKSPACE_CONFIG_PATHS: [&str; 6] =
     ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "rustfmt.toml", ".cargo/", ".config/"];
 
 /// Files that affect a Cargo package although they are outside its directory, as
@@ -59,7 +59,7 @@ impl Changes {
             self.files.iter().any(|file| suffixes.iter().any(|suffix| file.ends_with(suffix)))
         };
         let has_prefix = |prefixes: &[&str]| self.files.iter().any(|file| starts_with_any(file, prefixes));
-        let has_rust = has_suffix(&[".rs", "Cargo.toml"]) || has_prefix(&WORKSPACE_SETTINGS);
+        let has_rust = has_suffix(&[".rs", "Cargo.toml"]) || has_prefix(&WORKSPACE_CONFIG_PATHS);
         let has_javascript =
             has_suffix(&[".js", ".mjs"]) || has_prefix(&["chat-node/web/", "dev/javascript/"]);
         let affects_generator =
@@ -89,7 +89,7 @@ fn starts_with_any(file: &str, prefixes: &[&str]) -> bool {
 ///
 /// A package is affected if it contains the file or depends on it.
 fn affected_packages(file: &str, workspace: &Path) -> Vec<String> {
-    if starts_with_any(file, &WORKSPACE_SETTINGS) {
+    if starts_with_any(file, &WORKSPACE_CONFIG_PATHS) {
         return vec!["*".to_owned()];
     }
     let owner = Path::new(file).ancestors().find_map(|directory| member_name(&workspace.join(directory)));

@@ -100,7 +100,7 @@ fn run_part(runner: &Runner, part: Part) -> Result<()> {
         Part::KnownBugs => run_mutation_tests(runner),
         Part::Tools => test_tooling(runner),
         // The remaining parts need root. Without root, skip them before spending minutes on compilation.
-        _ if !as_root::require_root(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
+        _ if !as_root::obtain_root_or_skip(runner, &format!("--full {}", cli_name(&part))) => Ok(()),
         Part::Valkey => store_faults(runner, "valkey"),
         Part::Postgres => store_faults(runner, "postgres"),
         Part::Jetstream => store_faults(runner, "jetstream"),
@@ -110,8 +110,11 @@ fn run_part(runner: &Runner, part: Part) -> Result<()> {
         Part::Scale => in_newest_cluster(runner, "scale", &[]),
         Part::Installations => in_newest_cluster(runner, "installations", &[]),
         Part::BadWeek => {
-            let sources =
-                runner.run("the operator of the last release", LONG_TIMEOUT, build::rollback_release)?;
+            let sources = runner.run(
+                "the operator of the last release",
+                LONG_TIMEOUT,
+                build::build_rollback_release,
+            )?;
             in_newest_cluster(runner, "bad-week", &["--last-release", &sources.to_string_lossy()])
         }
         Part::Prebuilt => in_other_clusters(runner, &[["--kubernetes", "prebuilt"], ["--ip-family", "ipv6"]]),
@@ -178,7 +181,7 @@ fn test_history(runner: &Runner) -> Result<()> {
     let bench = runner.run("system packages and release binaries", LONG_TIMEOUT, || {
         packages::install(runner, true)?;
         Binaries::build_release()?;
-        build::bench()
+        build::build_bench()
     })?;
     as_root::test_long_history(runner, &bench)
 }

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use super::{
     as_root,
     changes::Changes,
-    cli_name, packages, products,
+    cli_name, integration, packages,
     rust_tests::{self, TestSelection},
     site, sources,
     tools::Tools,
@@ -132,9 +132,9 @@ pub(super) fn run(runner: &Runner, tier: &Tier) -> Result<()> {
     run.run_if_selected(Check::Formatting, || sources::formatting(runner))?;
     run_concurrently(|| run.build_tool_installer(), || run.check_scripts())?;
     let ((), tools) = run_concurrently(|| run.lint_and_build(), || run.install_tools())?;
-    run.run_if_selected(Check::Generated, || products::generated_files(runner))?;
+    run.run_if_selected(Check::Generated, || integration::generated_files(runner))?;
     run.run_if_selected(Check::DocTests, || rust_tests::run_doc_tests(runner))?;
-    run.run_if_selected(Check::Charts, || products::charts(runner, &tools))?;
+    run.run_if_selected(Check::Charts, || integration::charts(runner, &tools))?;
     run.run_if_selected(Check::Rust, || rust_tests::run(runner, &tools, &tier.rust_tests()))?;
     run.run_system_tests(&tools)
 }
@@ -178,7 +178,7 @@ impl TierRun<'_> {
         if !self.any_check(Check::needs_binaries) {
             return Ok(());
         }
-        self.runner.run("compiling binaries and tests", LONG_TIMEOUT, build::debug_with_tests)
+        self.runner.run("compiling binaries and tests", LONG_TIMEOUT, build::build_with_tests)
     }
 
     fn install_tools(&self) -> Result<Tools> {
@@ -202,19 +202,19 @@ impl TierRun<'_> {
         let Self { runner, tier, .. } = self;
         let browser = || {
             self.run_if_selected(Check::Browser, || {
-                products::run_browser_tests(runner, &tier.browser_arguments())
+                integration::run_browser_tests(runner, &tier.browser_arguments())
             })
         };
         let local_rooms = || {
-            self.run_if_selected(Check::Experiment, || products::experiment(runner))?;
-            self.run_if_selected(Check::StoreFaults, || products::store_faults(runner, tools))?;
+            self.run_if_selected(Check::Experiment, || integration::experiment(runner))?;
+            self.run_if_selected(Check::StoreFaults, || integration::store_faults(runner, tools))?;
             // Compile metrics-server in advance, so that the time does not count towards a scenario's
             // timeout.
             if tier.needs_metrics_server() { as_root::prepare_metrics_server(runner) } else { Ok(()) }
         };
         let cluster = || {
             self.run_if_selected(Check::Cluster, || {
-                products::run_cluster_tests(runner, tools, &tier.cluster_arguments())
+                integration::run_cluster_tests(runner, tools, &tier.cluster_arguments())
             })
         };
         if matches!(tier, Tier::Standard) {

@@ -77,7 +77,7 @@ impl Prediction {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forecaster {
     /// Demand and forecast of the most recent time steps, latest first.
-    history: VecDeque<Step>,
+    history: VecDeque<TimeStep>,
     /// How far ahead demand is forecast, in time steps.
     horizon_steps: usize,
     moving_average: Option<f64>,
@@ -92,7 +92,7 @@ pub(super) struct Forecaster {
 
 /// The observed client count, regression features and forecast of one time step.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct TimeStep {
     clients: f64,
     features: [f64; FEATURE_COUNT],
     predicted_change: f64,
@@ -139,7 +139,7 @@ impl Forecaster {
             + PREDICTED_CHANGE_WEIGHT * f64::abs(predicted_change);
         // Even a load that has been flat for hours has Poisson noise, because users come and go at random.
         let error_scale = mixed.max(MIN_ERROR_SIGMAS * clients.sqrt()).max(1.0);
-        self.history.push_front(Step { clients, features, predicted_change, error_scale });
+        self.history.push_front(TimeStep { clients, features, predicted_change, error_scale });
         self.history.truncate(MAX_HISTORY_STEPS);
     }
 
@@ -148,7 +148,7 @@ impl Forecaster {
     ///
     /// `allowed_waiting` is the fraction of their time that clients may spend waiting for a connection.
     pub(super) fn predict(&self, allowed_waiting: f64) -> Option<Prediction> {
-        let Step { clients, predicted_change, error_scale, .. } = *self.history.front()?;
+        let TimeStep { clients, predicted_change, error_scale, .. } = *self.history.front()?;
         let headroom = error_scale * self.errors.headroom_multiple(allowed_waiting, error_scale, clients);
         // No amount of headroom covers every spike, so cap the headroom to bound what one spike can cost.
         let recent = self.history.iter().take(RECENT_PEAK_STEPS).map(|step| step.clients).fold(0.0, f64::max);

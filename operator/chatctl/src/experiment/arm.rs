@@ -12,7 +12,7 @@ use operator::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{file::parse_duration, hpa::Hpa, yaml::deserialize_strict};
+use super::{file::parse_duration, hpa_config::Hpa, yaml::deserialize_strict};
 
 const MAX_START_TIME: Duration = Duration::from_secs(3_600);
 

@@ -96,7 +96,7 @@ struct Calibration {
     clients: u32,
     /// Whether any measurement missed the SLO. If `false`, the search ended at the maximum number of clients
     /// that this host can run.
-    reached_limit: bool,
+    slo_was_missed: bool,
     /// Whether the host's CPU was saturated in the last measurement that missed the SLO.
     host_was_busy: bool,
 }
@@ -145,7 +145,7 @@ impl CapacitySearch {
         }
         Ok(Calibration {
             clients: highest_passed * channel_size,
-            reached_limit: lowest_failed.is_some(),
+            slo_was_missed: lowest_failed.is_some(),
             host_was_busy,
         })
     }
@@ -198,7 +198,7 @@ impl Calibration {
             );
         }
         let clients = self.clients;
-        let limit = match (self.reached_limit, self.host_was_busy) {
+        let limit = match (self.slo_was_missed, self.host_was_busy) {
             (false, _) => " Its capacity may be higher, because this host cannot run more clients.",
             (true, true) => {
                 " Its capacity may be higher, because this host's CPU was saturated. Limit the nodes' CPU with room.node.resources.limits.cpu."

@@ -41,9 +41,9 @@ use tokio::{net::lookup_host, time::sleep};
 use super::{
     admin::admin_request,
     arm::{Arm, Scaler},
-    conditions,
     environment::Room,
-    hpa::Target,
+    hpa_config::Target,
+    run_conditions,
     scaling::{Scaling, Trial},
 };
 
@@ -332,7 +332,7 @@ impl Room for ClusterRoom {
     async fn software_versions(&self) -> Vec<String> {
         let pods = self.pods().await.unwrap_or_default();
         let pod = pods.iter().find(|pod| pods::is_ready(pod));
-        let node = conditions::fetch_node_version(pod.and_then(admin_address)).await;
+        let node = run_conditions::fetch_node_version(pod.and_then(admin_address)).await;
         let containers = pod.and_then(|pod| pod.spec.as_ref()).into_iter().flat_map(|spec| &spec.containers);
         let node_containers = containers.filter(|container| container.name == names::NODE_CONTAINER);
         let images =

@@ -7,7 +7,7 @@ use super::results::{ArmRuns, Results, Run};
 /// Maximum percentage of a run's duration in which the SLO may be missed although the room has enough nodes.
 ///
 /// Above this limit, the configured capacity per node is considered too high.
-const MAX_MISSED_PERCENT: f64 = 10.0;
+const MAX_SLO_MISS_PERCENT: f64 = 10.0;
 
 /// Legend that explains the symbols used in the metric formulas.
 pub(crate) const FORMULA_LEGEND: &str = "Sums are over the samples of a run. Δt is the sampling interval (one second), and T is \
@@ -350,7 +350,7 @@ impl Column {
 ///
 /// This is inferred if the run often missed the SLO although, by that capacity, it had enough nodes.
 pub(crate) fn is_capacity_overstated(run: &Run) -> bool {
-    run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_MISSED_PERCENT)
+    run.summary.slo.is_some_and(|slo| slo.missed_with_enough_nodes_percent > MAX_SLO_MISS_PERCENT)
 }
 
 pub(crate) fn format_lost_messages(results: &Results, runs: &ArmRuns<'_>) -> String {

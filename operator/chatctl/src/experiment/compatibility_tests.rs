@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use released::data;
+use released::json_values;
 
 use super::{file::parse, pareto::ParetoFront, report, results::Results, simulation::tests::simulated};
 
@@ -63,7 +63,7 @@ fn results_of_every_release_are_still_read_and_written() {
                 let html = report::html(&results, &ParetoFront::from_results(&results));
                 assert!(html.contains("HPA"), "the report must list the arms");
                 let values = [released, current].map(|text| serde_json::from_str(text).unwrap());
-                data::incompatible_keys(&values[0], &values[1])
+                json_values::incompatible_keys(&values[0], &values[1])
             }
             Err(error) => vec![format!("cannot be read: {error}")],
         }

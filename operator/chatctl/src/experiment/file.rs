@@ -56,7 +56,7 @@ pub(super) fn read_bytes(file: &Path) -> Result<Vec<u8>> {
 }
 
 pub(crate) fn read(file: &Path) -> Result<Experiment> {
-    let text = contract::text::decode(&read_bytes(file)?);
+    let text = contract::text_encoding::decode(&read_bytes(file)?);
     let text =
         text.with_context(|| format!("{} is not UTF-8 text: save it with UTF-8 encoding", file.display()))?;
     let directory = file.parent().filter(|parent| *parent != "").unwrap_or(Path::new("."));

@@ -5,7 +5,7 @@ use anyhow::{Result, bail, ensure};
 use super::{
     arm::{Arm, Scaler},
     file::Experiment,
-    hpa::Target,
+    hpa_config::Target,
 };
 
 /// Maximum number of chat nodes in a room that runs on a single host.
@@ -17,7 +17,7 @@ pub(crate) const MAX_CLIENTS: u32 = 20_000;
 ///
 /// A path that ends in a dot matches all nested fields. The list includes pod settings, which are accepted
 /// but ignored.
-const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
+const LOCAL_RUN_FIELDS: [&str; 15] = [
     "replicas",
     "autoscaling.",
     "mode.stateless.shards",
@@ -38,7 +38,7 @@ const FIELDS_WITHOUT_CLUSTER: [&str; 15] = [
 pub(crate) fn ensure_no_cluster_needed(experiment: &Experiment) -> Result<()> {
     let is_supported = |field: &String| {
         let is_match = |path: &str| if path.ends_with('.') { field.starts_with(path) } else { field == path };
-        FIELDS_WITHOUT_CLUSTER.into_iter().any(is_match)
+        LOCAL_RUN_FIELDS.into_iter().any(is_match)
     };
     for arm in &experiment.arms {
         let name = &arm.name;

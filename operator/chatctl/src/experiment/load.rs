@@ -7,7 +7,7 @@ use elasticity::demand::{Curve, Demand};
 use k8s_openapi::{apimachinery::pkg::util::intstr::IntOrString, jiff::Timestamp};
 use operator::api;
 
-use self::recorded::{DEFAULT_START_TIMESTAMP, Recording, Selection, parse_csv};
+use self::recorded::{CsvOptions, DEFAULT_START_TIMESTAMP, Recording, parse_csv};
 use super::file::{self, parse_duration};
 
 mod recorded;
@@ -92,7 +92,7 @@ fn parse_recording(csv: &str, spec: &api::Load) -> Result<Recording> {
         IntOrString::String(heading) => heading.clone(),
     });
     let (from, to) = (spec.from.as_deref(), spec.to.as_deref());
-    parse_csv(csv, &Selection { column: column.as_deref(), scale: validated_scale(spec)?, from, to })
+    parse_csv(csv, &CsvOptions { column: column.as_deref(), scale: validated_scale(spec)?, from, to })
 }
 
 fn parse_stages(spec: &api::Load) -> Result<Recording> {

@@ -30,10 +30,10 @@ use tokio::{sync::watch, time::sleep};
 use super::{
     admin::admin_request,
     arm::Arm,
-    conditions,
     environment::Room,
     local_log,
     local_node::{LocalNode, Phase},
+    run_conditions,
     scaling::{Scaling, Trial},
 };
 
@@ -292,7 +292,7 @@ impl Room for LocalRoom {
     }
 
     async fn software_versions(&self) -> Vec<String> {
-        vec![conditions::fetch_node_version(self.nodes.first().map(|node| node.spec.admin)).await]
+        vec![run_conditions::fetch_node_version(self.nodes.first().map(|node| node.spec.admin)).await]
     }
 
     async fn kill(&mut self, nodes: u32) -> Result<bool> {

@@ -2,9 +2,9 @@
 //! load to a separate room for each arm.
 //!
 //! - Input: `file.rs` parses the manifest, using `sweep.rs`, `arm.rs` and `load.rs`. `limits.rs` rejects
-//!   unsupported settings, `advice.rs` warns of likely mistakes, and `manifest.rs` converts the experiment
+//!   unsupported settings, `settings_warnings.rs` warns of likely mistakes, and `manifest.rs` converts the experiment
 //!   for use in a cluster.
-//! - Scaling: `scaling.rs` decides the node count, using `hpa.rs` and `policy_process.rs`.
+//! - Scaling: `scaling.rs` decides the node count, using `hpa_config.rs` and `policy_process.rs`.
 //! - Real runs: `run.rs` drives the clients (`population.rs`) in an `environment.rs`, which is either this
 //!   host (`host.rs`, `local_room.rs`) or a cluster (`job.rs`, `cluster_room.rs`). `calibrate.rs` measures
 //!   the capacity of one node.
@@ -14,7 +14,6 @@
 //! - Output: `table.rs` (terminal), `charts.rs` (SVG), `report.rs` (HTML) and `output.rs` (files).
 
 mod admin;
-mod advice;
 mod arm;
 mod calibrate;
 mod charts;
@@ -22,12 +21,11 @@ mod cluster_room;
 mod columns;
 #[cfg(test)]
 mod compatibility_tests;
-mod conditions;
 mod cpu_limit;
 mod environment;
 mod file;
 mod host;
-mod hpa;
+mod hpa_config;
 mod job;
 mod limits;
 mod load;
@@ -42,7 +40,9 @@ mod population;
 mod report;
 mod results;
 mod run;
+mod run_conditions;
 mod scaling;
+mod settings_warnings;
 mod simulate_command;
 mod simulation;
 mod simulation_check;
@@ -121,7 +121,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<()> {
         experiment.name,
         duration.as_secs()
     );
-    for warning in advice::settings_warnings(&experiment) {
+    for warning in settings_warnings::settings_warnings(&experiment) {
         eprintln!("{warning}");
     }
 

@@ -13,7 +13,7 @@ use clients::{
     endpoints::Endpoints,
     group::ClientGroup,
     history,
-    record::{Record, SeenMessage},
+    record::{ClientRecord, SeenMessage},
 };
 use elasticity::{
     RandomStream,
@@ -64,7 +64,7 @@ struct Channel {
     clients: ClientGroup,
     size: u32,
     /// Recorded messages and connections of the clients that have left the channel.
-    departed_records: Vec<Record>,
+    departed_records: Vec<ClientRecord>,
     /// Total number of reconnects by the clients that have left the channel.
     departed_reconnects: usize,
     /// Number of messages that had been acknowledged in the channel when each client joined, keyed by client
@@ -109,12 +109,12 @@ fn cpu_time() -> Duration {
     Duration::try_from(time).unwrap_or_default()
 }
 
-fn count_acknowledged(records: &[Record]) -> usize {
+fn count_acknowledged(records: &[ClientRecord]) -> usize {
     records.iter().map(|record| record.acknowledged.len()).sum()
 }
 
 /// Returns how many times a client was disconnected, including by injected faults.
-fn count_reconnects(record: &Record) -> usize {
+fn count_reconnects(record: &ClientRecord) -> usize {
     record.connection_records.iter().filter(|connection| connection.close_reason.is_some()).count()
 }
 
@@ -159,7 +159,11 @@ impl Channel {
         ChannelOutcome { reconnects, violations }
     }
 
-    async fn check_against_history(&self, records: &[Record], endpoints: &Endpoints) -> Option<Vec<String>> {
+    async fn check_against_history(
+        &self,
+        records: &[ClientRecord],
+        endpoints: &Endpoints,
+    ) -> Option<Vec<String>> {
         let name = format!("checker-{}", self.name.trim_start_matches('#'));
         let read = timeout(HISTORY_TIMEOUT, async {
             loop {
@@ -173,10 +177,10 @@ impl Channel {
         });
         let history = read.await.ok()?;
         let total_acknowledged = count_acknowledged(records);
-        let expects_messages = |record: &Record| {
+        let expects_messages = |record: &ClientRecord| {
             self.acknowledged_at_join.get(&record.name).is_some_and(|before| *before < total_acknowledged)
         };
-        let records: Vec<Record> = records
+        let records: Vec<ClientRecord> = records
             .iter()
             .filter_map(|record| comparable_record(record, &history, expects_messages(record)))
             .collect();
@@ -362,7 +366,11 @@ impl Population {
 ///
 /// Returns `None` if there is nothing to check: the client saw no messages, and was not expected to.
 /// `expects_messages` is whether any message was acknowledged after the client joined.
-fn comparable_record(record: &Record, history: &[SeenMessage], expects_messages: bool) -> Option<Record> {
+fn comparable_record(
+    record: &ClientRecord,
+    history: &[SeenMessage],
+    expects_messages: bool,
+) -> Option<ClientRecord> {
     let is_connected =
         record.connection_records.last().is_some_and(|connection| connection.close_reason.is_none());
     let has_seen_nothing = record.acknowledged.is_empty() && record.sessions.iter().all(Vec::is_empty);

@@ -5,10 +5,10 @@ use operator::api::InitialState;
 use super::{
     charts::{self, ArmCharts, escape_html},
     columns::{Column, FORMULA_LEGEND, LOST_MESSAGES_HEADING, format_lost_messages},
-    conditions::RunConditions,
     pareto::{ParetoFront, Recommendation},
     results::{Results, Run},
-    table::DIFFERENCES,
+    run_conditions::RunConditions,
+    table::DIFFERENCES_LEGEND,
     thresholds, warnings,
 };
 
@@ -116,7 +116,7 @@ fn differences_section(results: &Results, front: &ParetoFront<'_>) -> String {
         [escape_html(&point.runs.arm.name)].into_iter().chain(columns.iter().map(cell)).collect()
     });
     let explanation = paragraph(&format!(
-        "The table shows each arm minus the baseline arm, {}. {DIFFERENCES}",
+        "The table shows each arm minus the baseline arm, {}. {DIFFERENCES_LEGEND}",
         base.runs.arm.name
     ));
     format!(
@@ -231,13 +231,13 @@ fn describe_environment(results: &Results) -> Vec<String> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::{
-        super::{columns::COLUMNS, conditions::RunConditions, simulation},
+        super::{columns::COLUMNS, run_conditions::RunConditions, simulation},
         *,
     };
 
     /// Returns test results for a single-node room that becomes overloaded after a quarter of the run. The
     /// data comes from a simulation, but is labelled as a real run.
-    pub(crate) fn results(name: &str) -> Results {
+    pub(crate) fn overloaded_room_results(name: &str) -> Results {
         let load = "{start: 50, stages: [{duration: 10s, target: 50}, {duration: 0s, target: 300}, {duration: 30s, target: 300}]}";
         let results =
             simulation::tests::results(load, &format!("[{{name: {name:?}, room: {{replicas: 1}}}}]"), &[]);
@@ -250,14 +250,14 @@ pub(crate) mod tests {
 
     #[test]
     fn arm_names_are_html_escaped() {
-        let html = render(&results("<script>alert(1)</script> & \"x\""));
+        let html = render(&overloaded_room_results("<script>alert(1)</script> & \"x\""));
         assert!(!html.contains("<script>alert") && !html.contains("NaN"));
         assert!(html.contains("&lt;script&gt;alert(1)&lt;/script&gt; &amp; &quot;x&quot;"));
     }
 
     #[test]
     fn report_lists_run_conditions_and_warns_of_a_busy_host() {
-        let mut results = results("one");
+        let mut results = overloaded_room_results("one");
         results.runs[0].conditions = Some(RunConditions {
             started: "2026-01-31T12:00:00Z".into(),
             software_versions: vec!["chat-node 0.3.0 (optimised)".into()],
@@ -275,7 +275,7 @@ pub(crate) mod tests {
 
     #[test]
     fn report_defines_every_metric() {
-        let html = render(&results("one"));
+        let html = render(&overloaded_room_results("one"));
         for column in COLUMNS.iter().filter(|column| !column.key.starts_with("slo.")) {
             assert!(html.contains(column.key), "{}", column.key);
         }

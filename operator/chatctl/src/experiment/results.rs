@@ -12,13 +12,14 @@ use operator::api::{ChatExperimentSpec, InitialState};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    advice, conditions::RunConditions, file::Experiment, scaling::Trial, simulation_check::SimulationCheck,
+    file::Experiment, run_conditions::RunConditions, scaling::Trial, settings_warnings,
+    simulation_check::SimulationCheck,
 };
 
 pub(crate) const FILE: &str = "results.json";
 /// Number of seconds at the end of a run that are inspected to decide whether the room recovered from
 /// overload.
-const COLLAPSE_WINDOW_SECONDS: f64 = 10.0;
+const RECOVERY_WINDOW_SECONDS: f64 = 10.0;
 /// Minimum fraction of clients that must be connected for a room to count as recovered. Clients beyond the
 /// capacity of the serving nodes are not counted.
 const MIN_CONNECTED_FRACTION: f64 = 0.9;
@@ -128,7 +129,8 @@ impl Trial<'_> {
 
 impl Results {
     pub(crate) fn new(experiment: &Experiment, intervals: Intervals) -> Self {
-        let mut notes = [experiment.load.notes.clone(), advice::settings_warnings(experiment)].concat();
+        let mut notes =
+            [experiment.load.notes.clone(), settings_warnings::settings_warnings(experiment)].concat();
         if intervals.rows > 1 {
             notes.push(format!(
                 "samples.csv is downsampled to the worst second of every {} s. The metrics still use every second. For full resolution, use fewer or shorter runs.",
@@ -250,10 +252,10 @@ impl Run {
     pub(crate) fn last_sample_if_unrecovered(&self) -> Option<&Totals> {
         let (first, last) = (self.totals().next()?, self.totals().next_back()?);
         let final_samples =
-            self.totals().rev().take_while(|totals| totals.seconds > last.seconds - COLLAPSE_WINDOW_SECONDS);
+            self.totals().rev().take_while(|totals| totals.seconds > last.seconds - RECOVERY_WINDOW_SECONDS);
         // A single sample may be the one bad second of a long interval.
         let has_enough_samples =
-            last.seconds - first.seconds > COLLAPSE_WINDOW_SECONDS && final_samples.clone().count() > 1;
+            last.seconds - first.seconds > RECOVERY_WINDOW_SECONDS && final_samples.clone().count() > 1;
         let is_collapsed = |totals: &Totals| {
             let connectable = totals.clients.min(self.capacity.saturating_mul(totals.serving));
             f64::from(totals.connected) < MIN_CONNECTED_FRACTION * f64::from(connectable)

@@ -8,10 +8,10 @@ use operator::api::InitialState;
 use tokio::time::{MissedTickBehavior, interval_at, sleep};
 
 use super::{
-    conditions::HostMonitor,
     environment::{Environment, Room},
     population::{DeliveryReport, Population},
     results::Run,
+    run_conditions::HostMonitor,
     scaling::Trial,
 };
 
@@ -76,7 +76,7 @@ pub(crate) async fn run(
     let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
     room.shut_down().await?;
     let mut recording = recorder.finish(reconnects as u64);
-    let start_seconds = Some(std::mem::take(&mut recording.start_times));
+    let start_seconds = Some(std::mem::take(&mut recording.scale_up_seconds));
     Ok(Run { conditions, violations, unread_channels, start_seconds, ..Run::new(trial, recording) })
 }
 

@@ -15,7 +15,7 @@ use operator::{api::InitialState, autoscaling::required_nodes, schedule::Schedul
 use super::{
     arm::{Arm, Scaler},
     file::Experiment,
-    hpa::Target,
+    hpa_config::Target,
     load::CalendarClock,
     policy_process::{PolicyFailed, PolicyProcess},
 };

@@ -31,7 +31,7 @@ pub(crate) struct SimulationCheck {
     pub(crate) experiment: String,
     /// Median node startup time in the real runs, in seconds.
     pub(crate) start_seconds: f64,
-    pub(crate) arms: Vec<CheckedArm>,
+    pub(crate) arms: Vec<ArmComparison>,
     /// Names of the experiment arms that were excluded from the validation because they cannot be simulated.
     pub(crate) left_out: Vec<String>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct SimulationCheck {
 /// averaged over its runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct CheckedArm {
+pub(crate) struct ArmComparison {
     pub(crate) arm: String,
     /// Mean absolute percentage error of the simulated number of serving nodes, sampled every second.
     pub(crate) nodes_error_percent: f64,
@@ -133,7 +133,7 @@ impl SimulationCheck {
                 }
                 has_checked_scaling |= has_scaled(real) && !matches!(arm.scaler, Scaler::Hindsight { .. });
             }
-            match CheckedArm::from_pairs(&arm.name, measured, &pairs) {
+            match ArmComparison::from_pairs(&arm.name, measured, &pairs) {
                 Some(checked) => arms.push(checked),
                 None => left_out.push(arm.name.clone()),
             }
@@ -174,7 +174,7 @@ impl SimulationCheck {
     /// Returns the comparison of real and simulated results as a table. It has one row per metric, and one
     /// column per arm (configuration under test).
     pub(crate) fn table_rows(&self) -> Vec<Vec<String>> {
-        let row = |first: &str, cell: &dyn Fn(&CheckedArm) -> String| {
+        let row = |first: &str, cell: &dyn Fn(&ArmComparison) -> String| {
             [first.to_owned()].into_iter().chain(self.arms.iter().map(cell)).collect::<Vec<_>>()
         };
         let mut rows = vec![
@@ -182,7 +182,7 @@ impl SimulationCheck {
             row("node count error", &|arm| format!("{:.0}%", arm.nodes_error_percent)),
         ];
         for column in COLUMNS {
-            let cell = |arm: &CheckedArm| {
+            let cell = |arm: &ArmComparison| {
                 let MetricComparison { real, simulated, .. } =
                     arm.figures.iter().find(|figure| figure.key == column.key)?;
                 Some(format!(
@@ -200,7 +200,7 @@ impl SimulationCheck {
     }
 }
 
-impl CheckedArm {
+impl ArmComparison {
     fn from_pairs(arm: &str, measured: &Results, pairs: &[(&Run, Run)]) -> Option<Self> {
         let figures = COLUMNS.into_iter().filter(|column| column.can_be_simulated()).filter_map(|column| {
             Some(MetricComparison {

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Legend that is printed with a table of differences between the experiment's configurations (arms).
-pub(crate) const DIFFERENCES: &str = "Values are mean differences between runs with the same seed, with 95% confidence \
+pub(crate) const DIFFERENCES_LEGEND: &str = "Values are mean differences between runs with the same seed, with 95% confidence \
     intervals (Student's t). * marks a significant difference, whose interval excludes 0.";
 
 fn columns(results: &Results) -> Vec<&'static Column> {
@@ -58,7 +58,7 @@ pub(crate) fn summary(results: &Results) -> String {
             rows.push([format!("  {}", point.runs.arm.name)].into_iter().chain(differences).collect());
         }
         parts.push(format!(
-            "Differences from {}. {DIFFERENCES}\n{}",
+            "Differences from {}. {DIFFERENCES_LEGEND}\n{}",
             base.runs.arm.name,
             format_table(&rows)
         ));
@@ -148,7 +148,7 @@ pub(crate) fn format_table(rows: &[Vec<String>]) -> String {
 mod tests {
     use elasticity::metrics::SloSummary;
 
-    use super::{super::report::tests::results, *};
+    use super::{super::report::tests::overloaded_room_results, *};
 
     fn first_arm(results: &Results) -> String {
         summary(results).lines().nth(1).unwrap().to_owned()
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn table_has_a_line_for_each_arm() {
-        let table = summary(&results("one"));
+        let table = summary(&overloaded_room_results("one"));
         let lines: Vec<&str> = table.lines().collect();
         assert_eq!(lines.len(), 2, "{table}");
         assert!(lines[0].starts_with("arm") && lines[1].starts_with("one"), "{table}");
@@ -165,18 +165,23 @@ mod tests {
 
     #[test]
     fn comparison_shows_arms_before_and_after() {
-        let (mut before, mut after) = (results("one"), results("one"));
+        let (mut before, mut after) = (overloaded_room_results("one"), overloaded_room_results("one"));
         (before.runs[0].summary.p99_ms, after.runs[0].summary.p99_ms) = (77.0, 2.0);
         let text = comparison(&before, &after).unwrap();
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].contains("before") && lines[1].contains("77.0 ms"), "{text}");
         assert!(lines[2].contains("after") && lines[2].contains("2.0 ms"), "{text}");
-        assert!(comparison(&before, &results("two")).unwrap_err().to_string().contains("nothing to compare"));
+        assert!(
+            comparison(&before, &overloaded_room_results("two"))
+                .unwrap_err()
+                .to_string()
+                .contains("nothing to compare")
+        );
     }
 
     #[test]
     fn an_unrecovered_room_is_not_reported_as_message_loss() {
-        let mut results = results("one");
+        let mut results = overloaded_room_results("one");
         assert!(!summary(&results).contains("at the end"), "clients wait because the node is full");
         results.runs[0].samples.iter_mut().skip(15).for_each(|sample| sample.totals.connected = 7);
         results.runs[0].unread_channels = 3;
@@ -187,7 +192,7 @@ mod tests {
 
     #[test]
     fn provisioning_metrics_are_omitted_if_node_capacity_is_overstated() {
-        let mut results = results("one");
+        let mut results = overloaded_room_results("one");
         assert!(first_arm(&results).contains("75"), "{}", summary(&results));
         let slo = SloSummary { missed_with_enough_nodes_percent: 30.0, ..SloSummary::default() };
         results.runs[0].summary.slo = Some(slo);

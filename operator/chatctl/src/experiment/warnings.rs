@@ -2,8 +2,8 @@
 
 use super::{
     columns::is_capacity_overstated,
-    conditions::RunConditions,
     results::{Results, Run},
+    run_conditions::RunConditions,
 };
 
 /// Returns warnings about failed arms and about conditions that may have distorted the results.

@@ -46,7 +46,7 @@ fn a_node_serves_after_its_start_time_and_gets_its_share() {
     let demand = Demand::exact(&curve(90, &[(30, 90)]));
     let size = |second| if second < 5 { 1 } else { 2 };
     let recording = run_with_replicas(&scenario(&demand, 1), size);
-    assert_eq!(recording.start_times, [3.0]);
+    assert_eq!(recording.scale_up_seconds, [3.0]);
     assert!(last_clients(&recording).iter().all(|clients| (40..=50).contains(clients)));
     assert_eq!(
         last_clients(&run_with_replicas(&Scenario { rebalance_rate: 0, ..scenario(&demand, 1) }, size)),

@@ -43,7 +43,7 @@ const CPU_LIMIT: &str = "1";
 pub(in crate::build) fn build(room: &Room, store: &ManagedStore, build_inputs: &BuildInputs) -> StatefulSet {
     let name = names::store(&room.name);
     let mut metadata = store_metadata(room, name.clone());
-    if build_inputs.limits_store_cpu {
+    if build_inputs.needs_store_cpu_limit {
         metadata
             .annotations
             .get_or_insert_default()
@@ -139,7 +139,7 @@ fn resources(room: &Room, max_memory_mib: u32, build_inputs: &BuildInputs) -> Re
     let quantity = |text: &str| Quantity(text.into());
     // Twice the data size leaves room for a copy while the server rewrites its append-only file.
     let memory = ("memory".to_owned(), Quantity(format!("{}Mi", 2 * max_memory_mib + SERVER_OVERHEAD_MIB)));
-    let cpu = build_inputs.limits_store_cpu.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
+    let cpu = build_inputs.needs_store_cpu_limit.then(|| ("cpu".to_owned(), quantity(CPU_LIMIT)));
     let raise_to_request = |(name, limit): (String, Quantity)| {
         let request = overrides.requests.as_ref().and_then(|requests| requests.get(&name));
         let larger =

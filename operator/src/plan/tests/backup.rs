@@ -41,7 +41,7 @@ fn restore_from(model: &mut Model, name: &str) {
 }
 
 pub(super) fn condition(model: &Model, type_: &str) -> String {
-    crate::testing::condition(model.status(), type_)
+    crate::testing::format_condition(model.status(), type_)
 }
 
 /// Returns a finished backup pod that reports a backup taken at the given minute of the previous hour.

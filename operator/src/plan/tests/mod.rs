@@ -142,7 +142,7 @@ fn recreated_room_has_a_higher_revision() {
 fn bad_image_is_reported_and_reverted_by_the_spec() {
     for waits_for_bad_pods in [false, true] {
         let mut model = started();
-        model.waits_for_bad_pods = waits_for_bad_pods;
+        model.waits_for_unready_pods = waits_for_bad_pods;
         model.edit(|spec| spec.node.image = Some("registry/bad:2".into()));
         model.settle();
         let ready = find(&model.status().conditions, condition_types::READY).unwrap().clone();
@@ -168,7 +168,7 @@ fn manual_changes_are_reverted() {
 #[test]
 fn mutating_admission_policy_causes_no_reconcile_loop() {
     let mut model = Model::new(small_room());
-    model.policy = Some(|set| {
+    model.admission_policy = Some(|set| {
         let resources = &mut set.spec.template.spec.as_mut().unwrap().containers[0].resources;
         let requests = resources.get_or_insert_default().requests.get_or_insert_default();
         requests.insert("cpu".into(), Quantity("500m".into()));
@@ -190,7 +190,7 @@ fn recreated_room_adopts_the_objects_that_were_left() {
     for mut model in [started(), stateless::managed(2)] {
         model.settle();
         let (pods, certificates) = (model.observed.pods.clone(), model.certificates.clone());
-        model.recreate_orphaning_objects();
+        model.recreate_room_leaving_orphans();
         model.settle();
         assert_eq!(model.status().summary, "Serving", "{:#?}", model.status());
         assert_eq!(model.status().identity.as_deref(), Some("room-uid"));

@@ -12,7 +12,7 @@ use crate::{
     testing::{
         Model,
         backup::{exited_pod, pod_with_container_state},
-        condition, stateless_room,
+        format_condition, stateless_room,
     },
 };
 
@@ -60,7 +60,7 @@ fn advance_to(model: &mut Model, time: &str) {
 
 #[track_caller]
 fn assert_backed_up(model: &Model, prefix: &str, substring: &str) {
-    let text = condition(model.status(), BACKED_UP);
+    let text = format_condition(model.status(), BACKED_UP);
     assert!(text.starts_with(prefix) && text.contains(substring), "{text}");
 }
 
@@ -233,5 +233,5 @@ fn run_skipped_by_daylight_saving_time_is_reported() {
     set_backup_field(&mut model, "timeZone", json!("Europe/Helsinki"));
     assert_backed_up(&model, "True", "will skip the run of 2027-03-28 at 03:00");
     set_backup_field(&mut model, "timeZone", json!("Europe/Berlin"));
-    assert!(!condition(model.status(), BACKED_UP).contains("will skip"));
+    assert!(!format_condition(model.status(), BACKED_UP).contains("will skip"));
 }

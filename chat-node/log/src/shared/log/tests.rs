@@ -35,7 +35,7 @@ fn stored_entry(index: u64) -> StoredEntry {
 #[test]
 fn a_node_registers_after_its_workers_caught_up() {
     let extent = Extent { first: Index(1), last: Index(2), snapshot: Index(0) };
-    let mut log = SharedLog::new(vec![extent], SharedOptions::default());
+    let mut log = SharedLog::new(vec![extent], SharedLogOptions::default());
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     log.enqueue(subscriber.id(), SHARD, vec![registration_request()], Hint::All);
     let wanted = log.catch_up_reads();
@@ -52,7 +52,7 @@ fn a_node_registers_after_its_workers_caught_up() {
 fn a_node_registers_after_its_workers_processed_what_they_received() {
     let last = 20_000;
     let extent = Extent { first: Index(1), last: Index(last), snapshot: Index(0) };
-    let mut log = SharedLog::new(vec![extent], SharedOptions::default());
+    let mut log = SharedLog::new(vec![extent], SharedLogOptions::default());
     let was_notified = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let on_drained = {
         let was_notified = Arc::clone(&was_notified);
@@ -74,7 +74,7 @@ fn a_node_registers_after_its_workers_processed_what_they_received() {
 #[test]
 fn workers_catch_up_while_other_nodes_write() {
     let extent = Extent { first: Index(1), last: Index(1), snapshot: Index(0) };
-    let mut log = SharedLog::new(vec![extent; 3], SharedOptions::default());
+    let mut log = SharedLog::new(vec![extent; 3], SharedLogOptions::default());
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     let entry = |shard: u16, index| StoredEntry { shard: ShardId(shard), ..stored_entry(index) };
     let mut reads = 0;
@@ -97,12 +97,12 @@ fn workers_catch_up_while_other_nodes_write() {
 
 #[test]
 fn the_log_is_read_only_while_the_store_is_unreachable() {
-    let mut log = SharedLog::new(vec![Extent::default()], SharedOptions::default());
+    let mut log = SharedLog::new(vec![Extent::default()], SharedLogOptions::default());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     log.catch_up_reads();
     let unavailable = || Err(StoreError::Unavailable("silence".to_owned()));
-    let later = SharedOptions::default().unreachable_timeout;
+    let later = SharedLogOptions::default().unreachable_timeout;
     log.on_read(unavailable(), NOW).expect("it may come back");
     assert!(subscriber.is_empty(), "not at once");
     log.on_read(unavailable(), later).expect("it may come back");
@@ -118,7 +118,7 @@ fn the_log_is_read_only_while_the_store_is_unreachable() {
 #[test]
 fn a_read_only_shard_does_not_block_others() {
     const OTHER: ShardId = ShardId(1);
-    let mut log = SharedLog::new(vec![Extent::default(); 2], SharedOptions::default());
+    let mut log = SharedLog::new(vec![Extent::default(); 2], SharedLogOptions::default());
     log.set_incarnation(Incarnation(1));
     let mut subscriber = log.subscribe(&BTreeMap::new(), || {}).expect("from the oldest on");
     let message = |n| Request {
@@ -134,7 +134,7 @@ fn a_read_only_shard_does_not_block_others() {
     assert_eq!(log.next_appends(NOW).len(), 1, "the other shard does not wait");
     log.enqueue(subscriber.id(), OTHER, vec![message(3)], Hint::All);
 
-    let later = SharedOptions::default().unreachable_timeout;
+    let later = SharedLogOptions::default().unreachable_timeout;
     assert_eq!(log.next_appends(later).len(), 1);
     // The node's heartbeats succeed all the time.
     log.on_heartbeat(Ok(HeartbeatResponse::default()), later).expect("not fatal");
@@ -157,7 +157,7 @@ fn a_read_only_shard_does_not_block_others() {
 
 #[test]
 fn heartbeats_to_an_unreachable_store_back_off() {
-    let mut log = SharedLog::new(vec![Extent::default()], SharedOptions::default());
+    let mut log = SharedLog::new(vec![Extent::default()], SharedLogOptions::default());
     let mut fail_at = |seconds: u64| {
         let now = Duration::from_secs(seconds);
         log.on_heartbeat_started();

@@ -20,13 +20,17 @@ fn stores(cutoff: u64, end: u64) -> ShardInventory {
 
 /// Returns a healthy shard with the voters 1 to 3 and the learner 4. Voter 1 has the shortest history.
 fn healthy() -> LeaderView {
-    let reports =
-        Reports::from([(1, stores(0, 100)), (2, stores(0, 120)), (3, stores(0, 130)), (4, stores(0, 90))]);
+    let reports = HistoryReports::from([
+        (1, stores(0, 100)),
+        (2, stores(0, 120)),
+        (3, stores(0, 130)),
+        (4, stores(0, 90)),
+    ]);
     LeaderView {
         term: TERM,
         voters: [1, 2, 3].into(),
         target_voters: [1, 2, 3].into(),
-        is_split: true,
+        is_split_history_enabled: true,
         is_membership_settled: true,
         has_enough_voters: true,
         all_reports: reports.clone(),
@@ -50,7 +54,7 @@ fn a_learner_deletes_history_only_when_all_voters_have_it() {
     // The expected action of learner 4, and the position up to which the voters must store the history.
     let table: [(&str, Change<LeaderView>, HistoryAction, u64); 11] = [
         ("healthy", |_| (), Release, 100),
-        ("split history is disabled", |view| view.is_split = false, Hold, 0),
+        ("split history is disabled", |view| view.is_split_history_enabled = false, Hold, 0),
         ("a membership change is in progress", |view| view.is_membership_settled = false, Hold, 100),
         ("too few voters", |view| view.has_enough_voters = false, Hold, 100),
         ("a voter's report is stale", |view| _ = view.fresh_reports.remove(&1), Hold, 100),
@@ -67,7 +71,7 @@ fn a_learner_deletes_history_only_when_all_voters_have_it() {
         (
             "split history was disabled after a learner deleted some",
             |view| {
-                view.is_split = false;
+                view.is_split_history_enabled = false;
                 report(view, 4, stores(50, 90));
             },
             Hold,
@@ -121,10 +125,10 @@ fn a_decision_continues_the_previous_one_of_the_same_term() {
 #[test]
 fn a_learner_is_promoted_only_with_a_complete_copy() {
     const VERSION: DirectiveVersion = DirectiveVersion { term: TERM, sequence: 1 };
-    fn learner(reports: &mut Reports) -> &mut ShardInventory {
+    fn learner(reports: &mut HistoryReports) -> &mut ShardInventory {
         reports.get_mut(&4).expect("the learner's report")
     }
-    let table: [(&str, Change<Reports>, bool); 8] = [
+    let table: [(&str, Change<HistoryReports>, bool); 8] = [
         ("a complete copy", |_| (), true),
         ("no recent report", |reports| _ = reports.remove(&4), false),
         ("follows an earlier directive", |reports| learner(reports).directive_version.sequence = 0, false),
@@ -149,5 +153,8 @@ fn a_learner_is_promoted_only_with_a_complete_copy() {
 
     acknowledged.insert(5, acknowledged[&4]);
     assert!(!decision.may_promote(&[1, 2, 5].into(), &acknowledged), "member 5 was not told to keep history");
-    assert!(decision.may_promote(&[1, 2].into(), &Reports::new()), "removing a voter promotes no learner");
+    assert!(
+        decision.may_promote(&[1, 2].into(), &HistoryReports::new()),
+        "removing a voter promotes no learner"
+    );
 }

@@ -144,7 +144,7 @@ impl Room {
     pub(crate) fn start(&mut self) {
         self.run_until_idle();
         self.advance_until("the node is ready", |room| {
-            room.background_jobs.is_initialized(&room.worker) && room.worker.level() >= room.level
+            room.background_jobs.is_initialized(&room.worker) && room.worker.feature_level() >= room.level
         });
     }
 
@@ -261,7 +261,7 @@ impl Room {
 
     pub(crate) fn output(&mut self, id: ConnectionId) -> Vec<u8> {
         let bytes = self.worker.output(id).to_vec();
-        self.worker.consume(id, bytes.len());
+        self.worker.consume_output(id, bytes.len());
         bytes
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chat_protocol::mode::parse_flood;
+use chat_protocol::mode::parse_flood_limit;
 use chat_session::{ClientInfo, ConnectionId, DeclaredModes, Framing};
 use chat_state::{
     command::{Fingerprint, FloodLimit},
@@ -102,7 +102,7 @@ impl Options {
             }
             "channel-flood" => {
                 let (channel, limit) = value.split_once(' ').ok_or("`channel-flood <channel> <limit>`")?;
-                let (messages, seconds) = parse_flood(limit).ok_or("the limit is like 5:10")?;
+                let (messages, seconds) = parse_flood_limit(limit).ok_or("the limit is like 5:10")?;
                 self.channel_modes.entry(channel.into()).or_default().flood =
                     Some(FloodLimit { messages, seconds });
             }

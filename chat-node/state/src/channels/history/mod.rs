@@ -3,43 +3,44 @@
 //! The replicated state records which messages exist, but does not contain them. The latest messages are in
 //! memory (`tail.rs`). Older messages are in segments on disk or in a store.
 //!
-//! - State: metadata of one conversation (`summary.rs`), limits across conversations (`summaries.rs`),
+//! - State: metadata of one conversation (`conversation_summary.rs`), limits across conversations (`summaries.rs`),
 //!   `erasure.rs`, and early deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a
 //!   stored message is still part of history.
-//! - Reading: `query.rs` reads a page from the parts of one conversation (`part.rs`), and `search.rs` covers
+//! - Reading: `query.rs` reads a page from the parts of one conversation (`conversation_part.rs`), and `search.rs` covers
 //!   many conversations.
 //! - `legacy.rs`: the rules below feature level 5.
 
+mod conversation_part;
+mod conversation_summary;
 mod erasure;
 mod legacy;
-mod part;
 mod query;
 mod record;
 mod retention;
 mod search;
 mod shedding;
 mod summaries;
-mod summary;
 mod tail;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 pub use chat_entry::conversation::{ConversationKey, MessageStamp};
 
-pub(super) use self::{
-    legacy::{Conversation, LegacyHistory, LegacyLimits},
-    summaries::Summaries,
-    tail::Tail,
-};
 pub use self::{
-    part::{
-        ConversationPart, DirectPart, Direction, LatestMessage, MessageWindow, RecordFilter, Scan, Segments,
+    conversation_part::{
+        ConversationPart, DirectConversationPart, Direction, LatestMessage, MessageWindow, RecordFilter,
+        SegmentScan, Segments,
     },
-    query::{Anchor, Page, Query},
+    query::{Anchor, PageRange, Query},
     record::Record,
     retention::Retention,
     search::{Matches, Search, SearchScope},
     shedding::SheddingStep,
+};
+pub(super) use self::{
+    legacy::{Conversation, LegacyHistory, LegacyLimits},
+    summaries::Summaries,
+    tail::Tail,
 };
 use crate::{
     channels::{ChannelShard, Indexes},
@@ -119,12 +120,12 @@ impl ChannelShard {
     ///
     /// Each direct message is stored in the shard assigned to its recipient, so a conversation may span
     /// several shards.
-    pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectPart<'_>> {
+    pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectConversationPart<'_>> {
         let keys = self.indexes.direct_conversations.get(&person).into_iter().flatten();
         keys.flat_map(|key| [Some(*key), self.legacy_copies_key(*key)]).flatten().filter_map(move |key| {
             let (one, other) = key.participants()?;
             let early_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
-            Some(DirectPart {
+            Some(DirectConversationPart {
                 peer: if one == person { other } else { one },
                 legacy_user: early_user,
                 messages: self.conversation_part(key),
@@ -165,7 +166,7 @@ impl ChannelShard {
     /// Returns the position up to which messages are read from segment files. Later messages are still in
     /// memory.
     pub fn stored_through(&self) -> Position {
-        self.tail.after
+        self.tail.stored_through
     }
 
     /// Returns the size in bytes of the messages that are not yet stored in a segment.
@@ -176,7 +177,7 @@ impl ChannelShard {
     /// Returns the size in bytes of the messages that are only in memory and not yet in a segment file.
     /// Excludes messages that were migrated from the legacy history format.
     pub fn tail_bytes_since_upgrade(&self) -> u64 {
-        self.tail.bytes - self.tail.inherited_bytes
+        self.tail.bytes - self.tail.pre_upgrade_bytes
     }
 
     /// Frees the in-memory copies of the messages up to position `through`.
@@ -184,7 +185,7 @@ impl ChannelShard {
     /// The messages must already be stored in segments that are part of a durable snapshot.
     pub fn drop_stored_messages(&mut self, through: Position) {
         let through = through.min(self.position());
-        if self.level() >= SEGMENTS_SINCE && through > self.tail.after {
+        if self.level() >= SEGMENTS_SINCE && through > self.tail.stored_through {
             self.tail.drop_through(through);
         }
     }
@@ -317,7 +318,7 @@ impl ChannelShard {
             }
         }
         summaries.removed_keys.clear();
-        self.tail.inherited_bytes = self.tail.bytes;
+        self.tail.pre_upgrade_bytes = self.tail.bytes;
         self.history = History::Summarized(summaries);
         self.indexes.last_pending_copy.clear();
         self.indexes.direct_conversations.clear();

@@ -6,8 +6,8 @@ use std::{cmp::Ordering, ops::ControlFlow};
 use super::{
     ConversationPart,
     Direction::{self, Backward, Forward},
-    MessageWindow, Record, RecordFilter, Scan, Segments,
-    part::DetachedPart,
+    MessageWindow, Record, RecordFilter, SegmentScan, Segments,
+    conversation_part::DetachedConversationPart,
 };
 use crate::ids::{Position, ShardId};
 
@@ -24,7 +24,7 @@ pub enum Anchor {
 ///
 /// Only `Around` includes the messages at the anchor itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Page {
+pub enum PageRange {
     Before(Anchor),
     After(Anchor),
     /// The latest messages. If an anchor is given, only messages after the anchor are included.
@@ -40,8 +40,8 @@ pub enum Page {
 /// on any thread.
 #[derive(Clone, Debug)]
 pub struct Query {
-    parts: Vec<DetachedPart>,
-    page: Page,
+    parts: Vec<DetachedConversationPart>,
+    page: PageRange,
     limit: usize,
     max_messages: u64,
     events: RecordFilter,
@@ -71,7 +71,7 @@ impl Boundary {
         Self { sort_key: (time_ms, ShardId::DIRECTORY, Position(0)), msgid: None }
     }
 
-    fn position_in(self, part: &DetachedPart) -> Option<Position> {
+    fn position_in(self, part: &DetachedConversationPart) -> Option<Position> {
         self.msgid.filter(|(source, _)| *source == part.source()).map(|(_, position)| position)
     }
 
@@ -79,7 +79,7 @@ impl Boundary {
     ///
     /// Returns `None` if the boundary is a `msgid` from the same shard as these messages. They are then
     /// compared by position only.
-    fn sort_key_in(self, part: &DetachedPart) -> Option<(u64, Position)> {
+    fn sort_key_in(self, part: &DetachedConversationPart) -> Option<(u64, Position)> {
         let (time_ms, shard, at) = self.sort_key;
         self.position_in(part).is_none().then_some(match part.shard.cmp(&shard) {
             Ordering::Less => (time_ms.saturating_add(1), Position(0)),
@@ -100,7 +100,7 @@ struct NoSegments;
 impl Segments for NoSegments {
     type Error = ();
 
-    fn scan(&self, _: &Scan, _: &mut dyn FnMut(&Record) -> ControlFlow<()>) -> Result<(), ()> {
+    fn scan(&self, _: &SegmentScan, _: &mut dyn FnMut(&Record) -> ControlFlow<()>) -> Result<(), ()> {
         Err(())
     }
 }
@@ -113,7 +113,7 @@ impl Query {
     /// enforce this limit, because each shard applies it only to its own part.
     pub fn new<'a>(
         parts: impl IntoIterator<Item = ConversationPart<'a>>,
-        page: Page,
+        page: PageRange,
         limit: usize,
         max_messages: u32,
     ) -> Self {
@@ -123,8 +123,8 @@ impl Query {
 
     /// Restricts the query to the selected kinds of records. Excluded records do not count against the limit.
     #[must_use]
-    pub fn with_filter(self, events: RecordFilter) -> Self {
-        Self { events, ..self }
+    pub fn with_filter(self, filter: RecordFilter) -> Self {
+        Self { events: filter, ..self }
     }
 
     /// Runs the query on the in-memory messages. Returns `None` if older messages would have to be read from
@@ -139,17 +139,17 @@ impl Query {
         let reader = Reader { parts: &self.parts, segments, oldest_ms, events: self.events };
         let limit = self.limit;
         match self.page {
-            Page::Before(at) => {
+            PageRange::Before(at) => {
                 reader.read_page((Boundary::START, reader.resolve_anchor(at)?.before), Backward, limit)
             }
-            Page::After(at) => {
+            PageRange::After(at) => {
                 reader.read_page((reader.resolve_anchor(at)?.after, Boundary::END), Forward, limit)
             }
-            Page::Latest(None) => reader.read_page((Boundary::START, Boundary::END), Backward, limit),
-            Page::Latest(Some(at)) => {
+            PageRange::Latest(None) => reader.read_page((Boundary::START, Boundary::END), Backward, limit),
+            PageRange::Latest(Some(at)) => {
                 reader.read_page((reader.resolve_anchor(at)?.after, Boundary::END), Backward, limit)
             }
-            Page::Around(at) => {
+            PageRange::Around(at) => {
                 // If there are too few messages on one side, the other side fills the limit.
                 let middle = reader.resolve_anchor(at)?.before;
                 let mut later = reader.read_page((middle, Boundary::END), Forward, limit)?;
@@ -159,7 +159,7 @@ impl Query {
                 page.append(&mut later);
                 Ok(page)
             }
-            Page::Only(position) => {
+            PageRange::Only(position) => {
                 let window = MessageWindow {
                     positions: position..Position(position.0.saturating_add(1)),
                     events: self.events,
@@ -168,7 +168,7 @@ impl Query {
                 let found = self.parts.iter().map(|part| part.read_messages(&window, Forward, 1, segments));
                 Ok(found.collect::<Result<Vec<_>, _>>()?.concat())
             }
-            Page::Between(from, to) => {
+            PageRange::Between(from, to) => {
                 let (from, to) = (reader.resolve_anchor(from)?, reader.resolve_anchor(to)?);
                 let forward = reader.read_page((from.after, to.before), Forward, limit)?;
                 if forward.is_empty() {
@@ -182,7 +182,7 @@ impl Query {
 }
 
 struct Reader<'a, S> {
-    parts: &'a [DetachedPart],
+    parts: &'a [DetachedConversationPart],
     segments: &'a S,
     /// The timestamp of the oldest visible message, in Unix milliseconds. Older messages are hidden because
     /// the conversation has reached its message limit.
@@ -217,7 +217,7 @@ impl<S: Segments> Reader<'_, S> {
         Ok(AnchorBoundaries { before: cut(position), after: cut(Position(position.0.saturating_add(1))) })
     }
 
-    fn window(&self, (from, to): (Boundary, Boundary), part: &DetachedPart) -> MessageWindow {
+    fn window(&self, (from, to): (Boundary, Boundary), part: &DetachedConversationPart) -> MessageWindow {
         let MessageWindow { positions: all, sort_keys: places, .. } = MessageWindow::ALL;
         let start = from.sort_key_in(part).unwrap_or(places.start).max((self.oldest_ms, Position(0)));
         let positions = from.position_in(part).unwrap_or(all.start)..to.position_in(part).unwrap_or(all.end);
@@ -258,7 +258,7 @@ impl<S: Segments> Reader<'_, S> {
 
     fn read_part(
         &self,
-        part: &DetachedPart,
+        part: &DetachedConversationPart,
         window: &MessageWindow,
         direction: Direction,
         limit: usize,
@@ -273,11 +273,13 @@ impl<S: Segments> Reader<'_, S> {
 ///
 /// Returns 0 if the limit excludes no messages, or if there is only one part.
 pub(super) fn oldest_visible_time_ms<S: Segments>(
-    parts: &[DetachedPart],
+    parts: &[DetachedConversationPart],
     max_messages: u64,
     segments: &S,
 ) -> Result<u64, S::Error> {
-    if parts.len() < 2 || parts.iter().map(DetachedPart::max_message_count).sum::<u64>() <= max_messages {
+    if parts.len() < 2
+        || parts.iter().map(DetachedConversationPart::max_message_count).sum::<u64>() <= max_messages
+    {
         return Ok(0);
     }
     let count = |time_ms| {

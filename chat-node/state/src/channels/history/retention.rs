@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConversationKey, MessageStamp, summaries::Summaries, summary::Summary};
+use super::{ConversationKey, MessageStamp, conversation_summary::Summary, summaries::Summaries};
 use crate::ids::{PersonId, Position};
 
 /// Records which messages have expired or were erased. Applies to all conversations of a shard.
@@ -41,7 +41,7 @@ pub(super) struct RetainedRange {
     ///
     /// Sequence numbers alone are ambiguous, because an earlier conversation between the same users used the
     /// same numbers.
-    pub(super) at: Position,
+    pub(super) min_position: Position,
     pub(super) number: u64,
     pub(super) redacted: Option<Arc<VecDeque<u64>>>,
 }
@@ -50,11 +50,11 @@ impl RetainedRange {
     /// Returns the retained range of a conversation, or `None` if the conversation has no messages.
     pub(super) fn from_summary(summary: &Summary) -> Option<Self> {
         let (at, number) = (summary.runs.front()?.first, summary.first_number());
-        Some(Self { at, number, redacted: summary.redacted.clone() })
+        Some(Self { min_position: at, number, redacted: summary.redacted.clone() })
     }
 
     fn starts_at_or_before(&self, stamp: &MessageStamp) -> bool {
-        stamp.at >= self.at && stamp.number >= self.number
+        stamp.at >= self.min_position && stamp.number >= self.number
     }
 
     pub(super) fn contains(&self, stamp: &MessageStamp) -> bool {

@@ -6,8 +6,8 @@ use std::ops::Range;
 use chat_protocol::search::SearchRequest;
 
 use super::{
-    ConversationKey, ConversationPart, Direction, MessageWindow, Record, RecordFilter, Scan, Segments,
-    part::DetachedPart, query::oldest_visible_time_ms,
+    ConversationKey, ConversationPart, Direction, MessageWindow, Record, RecordFilter, SegmentScan, Segments,
+    conversation_part::DetachedConversationPart, query::oldest_visible_time_ms,
 };
 use crate::ids::ShardId;
 
@@ -16,7 +16,7 @@ use crate::ids::ShardId;
 #[derive(Clone, Debug)]
 pub struct Search {
     pub request: SearchRequest,
-    conversations: Vec<Vec<DetachedPart>>,
+    conversations: Vec<Vec<DetachedConversationPart>>,
     max_messages: u64,
 }
 
@@ -33,11 +33,11 @@ pub struct Matches {
 /// The messages to search in one shard's part of a conversation: its text messages within the requested time
 /// range.
 pub struct SearchScope<'a> {
-    part: &'a DetachedPart,
+    part: &'a DetachedConversationPart,
     window: MessageWindow,
     /// The query that reads these messages from on-disk segments, or `None` if no segment contains any of
     /// them.
-    pub scan: Option<Scan>,
+    pub scan: Option<SegmentScan>,
 }
 
 impl Search {

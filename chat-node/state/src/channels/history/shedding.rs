@@ -2,7 +2,7 @@
 //!
 //! Shedding removes the oldest of the messages that the lowered limits will remove anyway.
 
-use super::{History, summaries::Summaries, summary::Summary};
+use super::{History, conversation_summary::Summary, summaries::Summaries};
 use crate::{
     channels::ChannelShard, deletions::HistoryLimits, event::EventKind, ids::Position, outcome::Refusal,
 };

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ConversationKey, MessageStamp, Record,
+    conversation_summary::Summary,
     retention::{Redactions, Tombstones},
-    summary::Summary,
 };
 use crate::{
     deletions::HistoryLimits,
@@ -116,7 +116,7 @@ impl Summaries {
 
     pub(super) fn expire(&mut self, before_ms: u64) {
         #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::ExpiredReturn) {
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ExpiredMessagesReappear) {
             self.tombstones.expired_before_ms = 0;
         }
         self.tombstones.expired_before_ms = self.tombstones.expired_before_ms.max(before_ms);
@@ -163,7 +163,7 @@ impl Summaries {
         let marks = Arc::make_mut(&mut self.tombstones.erased);
         marks.retain(|_, erased_at| *erased_at > oldest);
         #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::ErasureForgotten) {
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::TombstonesDiscarded) {
             marks.clear();
         }
         marks.extend(with_messages.into_iter().map(|person| (person, at)));

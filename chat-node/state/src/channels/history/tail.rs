@@ -15,19 +15,19 @@ use crate::ids::Position;
 pub(crate) struct Tail {
     /// The log position up to which messages have been written to segments. Only later messages are held
     /// here.
-    pub(crate) after: Position,
+    pub(crate) stored_through: Position,
     /// The messages of each conversation that are not in a segment yet, oldest first. May include messages
     /// that have since been removed from the history.
     pub(crate) conversations: BTreeMap<ConversationKey, Arc<VecDeque<Record>>>,
     pub(super) bytes: u64,
     /// The part of `bytes` that comes from messages sent before the upgrade to log format version (feature
     /// level) 5.
-    pub(super) inherited_bytes: u64,
+    pub(super) pre_upgrade_bytes: u64,
 }
 
 impl Tail {
     pub(crate) fn after(position: Position) -> Self {
-        Self { after: position, ..Self::default() }
+        Self { stored_through: position, ..Self::default() }
     }
 
     pub(super) fn push(&mut self, key: ConversationKey, record: Record) {
@@ -36,7 +36,7 @@ impl Tail {
     }
 
     pub(super) fn drop_through(&mut self, position: Position) {
-        self.after = position;
+        self.stored_through = position;
         self.conversations.retain(|_, records| {
             let stored = records.partition_point(|record| record.at <= position);
             self.bytes -= records.range(..stored).map(Record::bytes).sum::<u64>();
@@ -45,6 +45,6 @@ impl Tail {
             }
             !records.is_empty()
         });
-        self.inherited_bytes = 0;
+        self.pre_upgrade_bytes = 0;
     }
 }

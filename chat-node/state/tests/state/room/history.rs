@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, convert::Infallible, ops::ControlFlow};
 use chat_state::{
     channels::{
         ChannelShard,
-        history::{ConversationKey, ConversationPart, Direction, Page, Query, Record, Scan, Segments},
+        history::{
+            ConversationKey, ConversationPart, Direction, PageRange, Query, Record, SegmentScan, Segments,
+        },
     },
     ids::{PersonId, Position, UserId},
 };
@@ -18,7 +20,11 @@ pub struct StoredMessages(BTreeMap<(ConversationKey, Position), Record>);
 impl Segments for StoredMessages {
     type Error = Infallible;
 
-    fn scan(&self, scan: &Scan, visit: &mut dyn FnMut(&Record) -> ControlFlow<()>) -> Result<(), Infallible> {
+    fn scan(
+        &self,
+        scan: &SegmentScan,
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> Result<(), Infallible> {
         let mut all = self.0.iter().filter(|((key, _), _)| *key == scan.key).map(|(_, record)| record);
         let _ = if scan.direction == Direction::Forward {
             all.try_for_each(visit)
@@ -39,7 +45,7 @@ impl StoredMessages {
     }
 
     pub fn read<'a>(&self, parts: impl IntoIterator<Item = ConversationPart<'a>>) -> Vec<Record> {
-        let Ok(records) = Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX).execute(self);
+        let Ok(records) = Query::new(parts, PageRange::Latest(None), usize::MAX, u32::MAX).execute(self);
         records
     }
 }
@@ -50,7 +56,7 @@ pub fn restarted(shard: &ChannelShard) -> ChannelShard {
 
 /// Returns all messages of `parts`. Panics unless they are all in memory.
 pub fn records<'a>(parts: impl IntoIterator<Item = ConversationPart<'a>>) -> Vec<Record> {
-    Query::new(parts, Page::Latest(None), usize::MAX, u32::MAX)
+    Query::new(parts, PageRange::Latest(None), usize::MAX, u32::MAX)
         .execute_in_memory()
         .expect("all are in memory")
 }

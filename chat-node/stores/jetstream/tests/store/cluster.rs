@@ -9,7 +9,7 @@ use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
 use chat_log::{
     log::Durability,
     shared::{
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::Store,
     },
 };

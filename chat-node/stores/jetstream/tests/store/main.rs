@@ -12,7 +12,7 @@ mod tls;
 use std::time::Duration;
 
 use chat_jetstream::{JetStreamStore, Options, test_server::TestServer};
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use fixtures::store_tests::{self, Node, open_on_new_runtime};
 use tokio::runtime::Runtime;
 

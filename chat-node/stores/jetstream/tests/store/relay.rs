@@ -11,7 +11,7 @@ use std::{
 };
 
 use chat_jetstream::{Options, test_server::TestServer};
-use chat_log::shared::opening::CredentialFiles;
+use chat_log::shared::open::CredentialFiles;
 use fixtures::{StoreServer, relay};
 
 pub(crate) struct Relay {

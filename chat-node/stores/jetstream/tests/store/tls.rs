@@ -5,7 +5,7 @@ use chat_jetstream::{
     Options,
     test_server::{AdminAuth, TestServer},
 };
-use chat_log::{log::RejectReason, shared::opening::CredentialFiles};
+use chat_log::{log::RejectReason, shared::open::CredentialFiles};
 use fixtures::{CertificateAndKey, CertificateAuthority, StoreServer};
 
 use crate::{node, open_error};

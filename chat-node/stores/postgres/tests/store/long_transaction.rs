@@ -5,7 +5,7 @@ use chat_entry::ids::{FeatureLevel, Incarnation, Index, Lineage, Position};
 use chat_log::{
     log::Log,
     shared::{
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::Store,
     },
     snapshot::{NewSnapshot, SnapshotMeta},

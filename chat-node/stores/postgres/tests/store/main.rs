@@ -8,7 +8,7 @@ mod tls;
 
 use std::time::Duration;
 
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use chat_postgres::{Options, PostgresStore, test_server::TestServer};
 use fixtures::store_tests::{self, Node, open_on_new_runtime};
 use tokio::runtime::Runtime;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use chat_log::shared::opening::CredentialFiles;
+use chat_log::shared::open::CredentialFiles;
 use chat_postgres::{Options, test_server::TestServer};
 use fixtures::{CertificateAuthority, StoreServer};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};

@@ -12,7 +12,7 @@ use super::{TestServer, connect, wait_until};
 const DOWN_AFTER_MS: u64 = 3_000;
 
 /// The name under which the sentinels monitor the primary.
-pub const MASTER: &str = "lounge";
+pub const MASTER_NAME: &str = "lounge";
 
 /// Three sentinel processes. Dropping this value kills them.
 pub struct TestSentinels {
@@ -37,8 +37,8 @@ impl TestSentinels {
             let file = directory.path().join(format!("{port}.conf"));
             let text = format!(
                 "bind {ip}\nport {port}\ndir {}\nlogfile log\nprotected-mode no\nsentinel announce-ip {ip}\n\
-                 sentinel monitor {MASTER} {} {} 2\nsentinel down-after-milliseconds {MASTER} {DOWN_AFTER_MS}\n\
-                 sentinel failover-timeout {MASTER} 5000\n{password}",
+                 sentinel monitor {MASTER_NAME} {} {} 2\nsentinel down-after-milliseconds {MASTER_NAME} {DOWN_AFTER_MS}\n\
+                 sentinel failover-timeout {MASTER_NAME} 5000\n{password}",
                 directory.path().display(),
                 watched.ip(),
                 watched.port(),
@@ -56,7 +56,7 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
     /// Waits until the sentinels have discovered each other and the replicas, which a failover requires.
     fn wait_for_discovery(&self, replica_count: usize) {
         let knows = |address: &SocketAddr, what: &str, count: usize| {
-            let found: Option<Vec<redis::Value>> = self.query(*address, &[what, MASTER]);
+            let found: Option<Vec<redis::Value>> = self.query(*address, &[what, MASTER_NAME]);
             found.is_some_and(|found| found.len() >= count)
         };
         wait_until("the sentinels find each other and the replicas", || {
@@ -83,7 +83,7 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
 
     /// Triggers a manual failover with `SENTINEL FAILOVER`, while the primary is still running.
     pub fn fail_over(&self) {
-        let done: Option<String> = self.query(self.addresses[0], &["FAILOVER", MASTER]);
+        let done: Option<String> = self.query(self.addresses[0], &["FAILOVER", MASTER_NAME]);
         done.expect("a failover begins");
     }
 
@@ -91,8 +91,9 @@ Process::start_with_log(command.arg(file).arg("--sentinel"), Stdio::inherit()).e
     pub fn redirect(&self, primary: &TestServer) {
         let (ip, port) = (primary.address().ip().to_string(), primary.address().port().to_string());
         for address in &self.addresses {
-            let _: String = self.query(*address, &["REMOVE", MASTER]).expect("removed");
-            let _: String = self.query(*address, &["MONITOR", MASTER, &ip, &port, "2"]).expect("monitored");
+            let _: String = self.query(*address, &["REMOVE", MASTER_NAME]).expect("removed");
+            let _: String =
+                self.query(*address, &["MONITOR", MASTER_NAME, &ip, &port, "2"]).expect("monitored");
         }
     }
 

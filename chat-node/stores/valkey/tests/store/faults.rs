@@ -10,7 +10,7 @@ use chat_entry::ids::{Incarnation, Index, ShardId};
 use chat_log::{
     log::{Durability, Log},
     shared::{
-        opening::OpenError,
+        open::OpenError,
         store::{Reader as _, Store as _},
     },
 };

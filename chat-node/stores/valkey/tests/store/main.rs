@@ -13,7 +13,7 @@ mod tls;
 
 use std::{marker::PhantomData, time::Duration};
 
-use chat_log::shared::opening::{OpenError, OpenedStore};
+use chat_log::shared::open::{OpenError, OpenedStore};
 use chat_valkey::{Options, ValkeyStore, test_server::TestServer};
 use fixtures::{
     StoreServer, StoreSetup,

@@ -11,7 +11,7 @@ use chat_valkey::{
     ValkeyStore,
     test_server::{
         TestServer,
-        sentinels::{MASTER, TestSentinels},
+        sentinels::{MASTER_NAME, TestSentinels},
     },
 };
 use fixtures::{
@@ -36,7 +36,7 @@ impl FailoverSetup {
         let (primary, replica) = (TestServer::start(), TestServer::start());
         replica.replicate_from(&primary);
         let sentinels = TestSentinels::start(&primary, 1, None);
-        replica.write_url(&format!("redis-sentinel://{}/{MASTER}", sentinels.hosts()));
+        replica.write_url(&format!("redis-sentinel://{}/{MASTER_NAME}", sentinels.hosts()));
         Self { primary, replica, _sentinels: sentinels }
     }
 
@@ -162,7 +162,7 @@ fn a_promotion_keeps_everything_that_a_replica_confirmed() {
     replicas.iter().for_each(|replica| replica.replicate_from(&primary));
     let sentinels = TestSentinels::start(&primary, 2, None);
     let files = &replicas[0];
-    files.write_url(&format!("redis-sentinel://{}/{MASTER}?replicas=1", sentinels.hosts()));
+    files.write_url(&format!("redis-sentinel://{}/{MASTER_NAME}?replicas=1", sentinels.hosts()));
     wait_until("the replicas confirm", || open(files.options(1)).is_ok());
     let mut node = node(files.options(1));
     let mut acknowledged = BTreeSet::new();

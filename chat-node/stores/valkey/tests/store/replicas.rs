@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use chat_log::{
     log::{Delivery, Durability, RejectReason},
     shared::{
-        opening::{OpenError, OpenedStore},
+        open::{OpenError, OpenedStore},
         store::Store,
     },
 };

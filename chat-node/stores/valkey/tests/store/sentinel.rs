@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use chat_log::shared::opening::OpenError;
+use chat_log::shared::open::OpenError;
 use chat_valkey::{
     Options,
     test_server::{
         TestServer,
-        sentinels::{MASTER, TestSentinels},
+        sentinels::{MASTER_NAME, TestSentinels},
     },
 };
 use fixtures::{StoreServer, wait_until};
@@ -26,7 +26,7 @@ fn nodes_find_the_new_primary_when_the_old_one_dies() {
     let (mut primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
     // The URL file belongs to the replica's test server, but the URL points to the sentinels.
-    replica.write_url(&format!("redis-sentinel://{}/{MASTER}", sentinels.hosts()));
+    replica.write_url(&format!("redis-sentinel://{}/{MASTER_NAME}", sentinels.hosts()));
     let mut node = node(replica.options(1));
     node.commit_message();
     replica.wait_until_caught_up(&primary);
@@ -42,7 +42,7 @@ fn nodes_find_the_new_primary_when_the_old_one_dies() {
 fn nodes_follow_a_failover_that_an_administrator_starts() {
     let (primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
-    replica.write_url(&format!("redis+sentinel://{}/{MASTER}/0", sentinels.hosts()));
+    replica.write_url(&format!("redis+sentinel://{}/{MASTER_NAME}/0", sentinels.hosts()));
     let mut node = node(replica.options(1));
     node.commit_message();
     replica.wait_until_caught_up(&primary);
@@ -56,7 +56,7 @@ fn nodes_follow_a_failover_that_an_administrator_starts() {
 fn nodes_leave_a_primary_that_the_sentinels_have_replaced() {
     let (primary, replica) = start_primary_and_replica();
     let sentinels = TestSentinels::start(&primary, 1, None);
-    primary.write_url(&format!("redis-sentinel://{}?sentinelMasterId={MASTER}", sentinels.hosts()));
+    primary.write_url(&format!("redis-sentinel://{}?sentinelMasterId={MASTER_NAME}", sentinels.hosts()));
     let mut node = node(Options { check_interval: Duration::from_millis(100), ..primary.options(1) });
     node.commit_message();
     replica.take_over_from(&primary);
@@ -75,7 +75,7 @@ fn sentinels_and_servers_may_have_different_passwords() {
         server.write_url(url);
         open(server.options(1)).err().expect("refused").to_string()
     };
-    let url = format!("redis-sentinel://:of-the-server@{}/{MASTER}", sentinels.hosts());
+    let url = format!("redis-sentinel://:of-the-server@{}/{MASTER_NAME}", sentinels.hosts());
     let missing = refusal(&url);
     assert!(missing.contains("requires a password") && missing.contains("?sentinel_password="), "{missing}");
     let wrong = refusal(&format!("{url}?sentinel_password=mistyped"));
@@ -90,7 +90,7 @@ fn sentinels_may_share_the_password_of_the_servers() {
     let server = TestServer::start();
     let sentinels = TestSentinels::start(&server, 0, Some("shared"));
     server.set_config("requirepass", "shared");
-    server.write_url(&format!("redis-sentinel://:shared@{}/{MASTER}", sentinels.hosts()));
+    server.write_url(&format!("redis-sentinel://:shared@{}/{MASTER_NAME}", sentinels.hosts()));
     open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
 }
 
@@ -104,8 +104,8 @@ fn mistaken_addresses_and_names_are_explained() {
             format!("redis://{sentinel}"),
             "is a sentinel, but the store's URL names it as the store".to_owned(),
         ),
-        (format!("redis-sentinel://{}/{MASTER}", server.address()), "is not a sentinel".to_owned()),
-        (format!("redis-sentinel://{sentinel}/cafe"), format!("named \"cafe\", but {MASTER}")),
+        (format!("redis-sentinel://{}/{MASTER_NAME}", server.address()), "is not a sentinel".to_owned()),
+        (format!("redis-sentinel://{sentinel}/cafe"), format!("named \"cafe\", but {MASTER_NAME}")),
     ] {
         server.write_url(&url);
         match open(server.options(1)).err().expect("refused") {

@@ -6,7 +6,7 @@ use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};
 use chat_log::{
     log::{Durability, RejectReason},
     shared::{
-        opening::{CredentialFiles, OpenError},
+        open::{CredentialFiles, OpenError},
         store::Store,
     },
 };

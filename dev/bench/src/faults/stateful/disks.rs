@@ -81,7 +81,7 @@ pub(super) fn stall_fsync(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     // Stall the first fsync of every thread, which includes the thread that writes the log.
     let once = format!("delay_enter={}:when=1", FSYNC_STALL_DURATION.as_micros());
     let injection = FsyncFaultInjector::attach(env.room.process(victim)?.id(), &once, strace_output)?;
-    env.room.wait_leaders_moved(victim)?;
+    env.room.wait_for_leadership_to_leave(victim)?;
     let after = began.elapsed();
     env.wait_progress_at(&env.nodes_except(&[victim]))?;
     thread::sleep(FSYNC_STALL_DURATION.saturating_sub(began.elapsed()) + Duration::from_secs(1));
@@ -103,7 +103,7 @@ pub(super) fn stall_fsync(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
 /// Delays every fsync on every node, like a throttled network disk. The room must keep making progress
 /// without any election.
 pub(super) fn slow_down_fsyncs(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
-    env.room.wait_leaders_stable()?;
+    env.room.wait_for_stable_leaders()?;
     let before = env.term_sum()?;
     let slow = format!("delay_enter={}", SLOW_FSYNC_DELAY.as_micros());
     let inject = |node| {

@@ -17,8 +17,8 @@ use harness::wait_until;
 use self::switch::Switch;
 use super::{
     RunOptions, ScenarioRunner, clocks,
+    diagnostics::Infrastructure,
     env::{self, FaultEffect},
-    evidence::Infrastructure,
     report::ScenarioResult,
 };
 use crate::{
@@ -72,7 +72,7 @@ impl FaultEnv<'_> {
 
     /// Returns whether the node accepts channel mode `+C`. The first release does not support this mode, so
     /// it shows whether an upgrade has taken effect.
-    pub(super) fn accepts_new_mode(&mut self, node: usize) -> Result<bool> {
+    pub(super) fn accepts_channel_mode_c(&mut self, node: usize) -> Result<bool> {
         let name = format!("modest{}", self.random.below(usize::MAX));
         self.runtime.block_on(accepts_mode(self.room.irc_address(node), &name, 'C'))
     }
@@ -146,13 +146,13 @@ const SCENARIOS: [Scenario; 22] = [
     scenario("clock-ahead", "the leader's clock is 30 days ahead, then corrected", |env| {
         clocks::skew_leader_clock(
             env,
-            busiest_leader(&env.room.wait_leaders_stable()?[1..], env.room.node_count()),
+            busiest_leader(&env.room.wait_for_stable_leaders()?[1..], env.room.node_count()),
         )
     }),
     scenario(
         "clocks-ahead",
         "the clocks of all nodes are 30 days ahead, then corrected",
-        clocks::skew_all_clocks,
+        clocks::skew_stateful_clocks,
     ),
     Scenario {
         name: "upgrade",
@@ -192,7 +192,7 @@ fn inject_fault(
     row: &mut ScenarioResult,
 ) -> Result<FaultEffect> {
     switch.heal()?;
-    switch.connect(room)?;
+    switch.attach_nodes(room)?;
     let _disk = scenario.uses_small_disk.then(|| disks::mount_small_disk(room)).transpose()?;
     if scenario.starts_with_earlier_version {
         room.use_earlier_version(options.earlier.as_deref());

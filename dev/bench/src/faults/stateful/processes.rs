@@ -16,7 +16,7 @@ pub(super) fn kill_leader(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
         let victim = env.busiest_leader()?;
         env.affected_nodes.insert(victim);
         env.room.kill(victim);
-        env.room.wait_leaders_moved(victim)?;
+        env.room.wait_for_leadership_to_leave(victim)?;
         thread::sleep(env.random_duration(0, 2_000));
         env.room.start_node(victim)?;
         env.wait_settled()?;
@@ -98,7 +98,7 @@ pub(super) fn rolling_upgrade(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
             "the feature level rose while {name} ran a version that does not support it"
         );
         ensure!(
-            earlier >= NEW_MODE_FEATURE_LEVEL || !env.accepts_new_mode(*node)?,
+            earlier >= NEW_MODE_FEATURE_LEVEL || !env.accepts_channel_mode_c(*node)?,
             "{name} accepts a command that other nodes cannot read"
         );
         env.room.signal(*node, Signal::TERM)?;
@@ -109,7 +109,7 @@ pub(super) fn rolling_upgrade(env: &mut FaultEnv<'_>) -> Result<FaultEffect> {
     }
     wait_until("the feature level has risen", || (env.feature_level().ok()? == supported).then_some(()))?;
     wait_until("the room accepts the new channel mode", || {
-        env.accepts_new_mode(nodes[0]).ok()?.then_some(())
+        env.accepts_channel_mode_c(nodes[0]).ok()?.then_some(())
     })?;
     Ok(FaultEffect::Observed(format!(
         "{} nodes upgraded, from feature level {earlier} to {supported}",

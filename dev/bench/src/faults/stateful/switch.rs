@@ -56,7 +56,7 @@ impl Switch {
 
     /// Attaches the nodes of `room` to this switch, each in its own network namespace. Must be called before
     /// the nodes start.
-    pub(super) fn connect(&self, room: &mut Room) -> Result<()> {
+    pub(super) fn attach_nodes(&self, room: &mut Room) -> Result<()> {
         for (n, holder) in self.namespace_holders.iter().enumerate() {
             room.move_to_network(n, holder.id(), node_ip(n).parse()?);
         }

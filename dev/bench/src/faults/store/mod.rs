@@ -13,8 +13,8 @@ use tokio::runtime::Runtime;
 use self::link::Link;
 use super::{
     RunOptions, ScenarioRunner, clocks,
+    diagnostics::Infrastructure,
     env::{FaultEffect, FaultEnv},
-    evidence::Infrastructure,
     report::ScenarioResult,
     small_disk::SmallDisk,
 };

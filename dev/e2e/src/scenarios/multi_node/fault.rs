@@ -92,7 +92,7 @@ pub(super) async fn find_node_with_clients(world: &mut World) -> Result<(usize, 
 }
 
 /// Waits until Kubernetes marks the node as unreachable.
-async fn wait_unreachable(world: &World, node: usize) -> Result<()> {
+async fn wait_until_node_unreachable(world: &World, node: usize) -> Result<()> {
     let name = format!("node/node{node}");
     let wait = ["wait", &name, "--for=condition=Ready=Unknown", "--timeout=60s"];
     world.cluster.kubectl(&wait).await.map(drop)
@@ -111,7 +111,7 @@ async fn fail_kubernetes_node(
     let (node, pods_on_node) = find_node_with_clients(world).await?;
     world.cluster.devcluster(&[fail_command, &node.to_string()]).await?;
     let during_outage = async {
-        wait_unreachable(world, node).await?;
+        wait_until_node_unreachable(world, node).await?;
         // Clients on other Kubernetes nodes, and those that reconnected there, get
         // acknowledgements.
         let group = world.clients.as_ref().context("no clients are running")?;

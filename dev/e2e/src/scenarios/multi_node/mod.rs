@@ -3,12 +3,12 @@
 //! Clients whose pod keeps running may see a delay, but must stay connected. Clients whose pod stops
 //! reconnect to another pod. No message may be lost or duplicated.
 
-mod change;
 mod disruption;
 mod external_database;
 mod external_store;
 mod fault;
 mod kubernetes_nodes;
+mod rollout;
 mod scale;
 mod stateful_room;
 mod store;
@@ -35,9 +35,6 @@ use crate::{
     service_endpoints::watch_ready_endpoints,
 };
 
-pub(super) use change::{
-    bad_image_harms_nobody, operator_is_down_during_rollout, rollout_moves_each_client_once,
-};
 pub use disruption::OperationPauses;
 pub(super) use external_database::{room_uses_jetstream, room_uses_postgres};
 pub(super) use external_store::room_uses_an_external_store;
@@ -46,6 +43,9 @@ pub(super) use fault::{
 };
 pub(super) use kubernetes_nodes::{
     stateful_room_is_on_a_drained_kubernetes_node, stateful_room_loses_a_kubernetes_node_for_good,
+};
+pub(super) use rollout::{
+    bad_image_harms_nobody, operator_is_down_during_rollout, rollout_moves_each_client_once,
 };
 pub(super) use scale::{
     autoscaler_scales, built_in_autoscaler_follows_the_load, new_nodes_take_over_clients, scaled_up_and_down,
@@ -164,5 +164,5 @@ pub(super) async fn stateless_room_becomes_ready(world: &mut World) -> Result<St
 
 pub(super) async fn stateless_room_is_deleted(world: &mut World) -> Result<String> {
     world.clients = None;
-    super::change::delete_room_and_verify_cleanup(world, STATELESS_ROOM.name).await
+    super::spec_changes::delete_room_and_verify_cleanup(world, STATELESS_ROOM.name).await
 }

@@ -94,13 +94,13 @@ pub(in crate::scenarios) async fn built_in_autoscaler_follows_the_load(world: &m
 
     let arrival = Instant::now();
     crowd.add_clients("late", 100, &pods, READER);
-    wait_replicas(world, |replicas| replicas == nodes).await?;
+    wait_for_replicas(world, |replicas| replicas == nodes).await?;
     let decided = arrival.elapsed();
     multi_node_room(world).wait_nodes(nodes, WAIT_TIMEOUT).await?;
     let ready = arrival.elapsed();
     let found = crowd.check(WAIT_TIMEOUT).await?;
     crowd.quit(WAIT_TIMEOUT).await?;
-    wait_replicas(world, |replicas| replicas < nodes).await?;
+    wait_for_replicas(world, |replicas| replicas < nodes).await?;
     let decision = multi_node_room(world).get().await?["status"]["autoscaling"]["reason"].to_string();
     ensure!(decision.contains("connections need"), "the status does not explain the decision: {decision}");
 
@@ -123,7 +123,7 @@ async fn set_autoscaling(world: &World, autoscaling: &str) -> Result<()> {
 }
 
 /// Waits until the room's `spec.replicas` satisfies `is_desired`.
-async fn wait_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Result<()> {
+async fn wait_for_replicas(world: &World, is_desired: impl Fn(u64) -> bool) -> Result<()> {
     world
         .cluster
         .wait_until("the autoscaler has set another number of nodes", WAIT_TIMEOUT, || async {

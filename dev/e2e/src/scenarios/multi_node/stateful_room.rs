@@ -15,7 +15,7 @@ use super::{
 use crate::{
     membership_history::MembershipHistory,
     room::{RoomSpec, find_condition},
-    scenarios::change::delete_room_and_verify_cleanup,
+    scenarios::spec_changes::delete_room_and_verify_cleanup,
 };
 
 /// Timeout for scaling down from seven chat nodes to three, one node at a time.
@@ -147,7 +147,7 @@ pub(in crate::scenarios) async fn stateful_room_scales_far(world: &mut World) ->
 pub(in crate::scenarios) async fn stateful_room_is_rolled_out(world: &mut World) -> Result<String> {
     select_stateful_room(world);
     wait_for_feature_level(world, INITIAL_FEATURE_LEVEL, false).await?;
-    let found = super::change::rollout_moves_each_client_once(world).await?;
+    let found = super::rollout::rollout_moves_each_client_once(world).await?;
     wait_for_feature_level(world, feature_level::MAX_SUPPORTED, true).await?;
     Ok(format!("{found}; the feature level rose after it"))
 }
@@ -193,7 +193,7 @@ async fn wait_for_feature_level(world: &World, level: u16, accepts_new_mode: boo
 
 pub(in crate::scenarios) async fn stateful_room_survives_a_bad_image(world: &mut World) -> Result<String> {
     select_stateful_room(world);
-    let undone = super::change::bad_image_harms_nobody(world).await?;
+    let undone = super::rollout::bad_image_harms_nobody(world).await?;
     let kept = check_bad_image_stays_on_one_pod(world).await?;
     Ok(format!("{undone}; with another pod deleted during the rollout: {kept}"))
 }

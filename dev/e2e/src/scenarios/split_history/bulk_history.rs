@@ -89,10 +89,10 @@ impl BulkHistory {
 async fn send_until_acknowledged(
     connection: &mut Connection,
     channel: &str,
-    mut tags: BTreeMap<usize, &String>,
+    mut filler_tags: BTreeMap<usize, &String>,
 ) -> Result<()> {
     loop {
-        for (number, tag) in &tags {
+        for (number, tag) in &filler_tags {
             let id = number + 1;
             connection
                 .send(&format!("@chatroom.dev/id={id};+filler={tag} PRIVMSG {channel} :{number}"))
@@ -100,8 +100,8 @@ async fn send_until_acknowledged(
         }
         while let Ok(reply) = connection.wait_for_reply(&["PRIVMSG", "NOTE"], RESEND_AFTER).await {
             let id = reply.tags.get("chatroom.dev/id").map_or(reply.param(2), String::as_str);
-            tags.remove(&(id.parse::<usize>()? - 1));
-            if tags.is_empty() {
+            filler_tags.remove(&(id.parse::<usize>()? - 1));
+            if filler_tags.is_empty() {
                 return Ok(());
             }
         }

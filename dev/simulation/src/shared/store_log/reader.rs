@@ -181,7 +181,7 @@ impl StoreNodeLog {
 
     /// Completes a pending range read, with which a lagging worker fetches the older entries that it missed.
     /// `read_index` is the read's position in the list of pending range reads.
-    pub(super) fn fetch_range(
+    pub(super) fn complete_range_read(
         &mut self,
         read_index: usize,
         env: &mut Env,
@@ -190,7 +190,7 @@ impl StoreNodeLog {
     ) -> Result<(), Violation> {
         let now = env.now_ms();
         let (shard, after, reply_to) = self.client.calls().range_reads.swap_remove(read_index);
-        let result = match self.ensure_writer(store, now) {
+        let result = match self.ensure_command_connection(store, now) {
             Ok(writer)
                 if writer.process_id == store.process_id()
                     && store.is_up()
@@ -201,7 +201,7 @@ impl StoreNodeLog {
                 Ok(store.entries_after(shard, after, limit, env, reference)?)
             }
             Ok(_) => {
-                self.drop_writer(env, store);
+                self.drop_command_connection(env, store);
                 Err(connection_lost_error())
             }
             Err(error) => Err(error),

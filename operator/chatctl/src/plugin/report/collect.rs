@@ -19,7 +19,7 @@ use kube::{
 use operator::names;
 use serde_json::{Value, json};
 
-use super::objects::OWN_CONTAINERS;
+use super::object_redaction::OWN_CONTAINERS;
 use crate::plugin::{
     cluster::{Cluster, RequestError, labelled},
     installation,

@@ -1,11 +1,11 @@
 //! `report`: writes a support archive that contains no secrets or chat messages.
 //!
-//! `collect.rs` reads from the cluster, and never requests a Secret. `objects.rs` redacts private data in
-//! objects, and `text.rs` in logs and status messages.
+//! `collect.rs` reads from the cluster, and never requests a Secret. `object_redaction.rs` redacts private data in
+//! objects, and `redaction.rs` in logs and status messages.
 
 mod collect;
-mod objects;
-mod text;
+mod object_redaction;
+mod redaction;
 
 use std::{
     fs::{self, File},
@@ -30,7 +30,7 @@ use super::{
     status::Overview,
 };
 use collect::CollectedData;
-use text::Redactor;
+use redaction::Redactor;
 
 /// Placeholder that replaces redacted values.
 const REDACTED: &str = "[redacted]";
@@ -98,10 +98,10 @@ fn build_archive_files(
     let mut redactor = Redactor::with_public_values([room.name(), room.namespace()]);
     // A message may quote a value from any object, so collect all private values before cleaning messages.
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
-        objects::redact(object, &mut redactor);
+        object_redaction::redact(object, &mut redactor);
     }
     for object in lists.values_mut().flatten().chain([&mut chat_room]) {
-        objects::redact_strings(object, &redactor);
+        object_redaction::redact_strings(object, &redactor);
     }
     let missing: Vec<_> = missing.iter().map(|why| redactor.redact_line(why)).collect();
 

@@ -135,7 +135,7 @@ fn volumes_of_another_room_are_reported() {
 #[test]
 fn bootstrap_recovers_from_a_bad_image() {
     let mut model = Model::new(stateful_room(3, 1));
-    model.waits_for_bad_pods = true;
+    model.waits_for_unready_pods = true;
     model.edit(|spec| spec.node.image = Some("bad:1".into()));
     model.settle();
     model.edit(|spec| spec.node.image = None);

@@ -210,7 +210,7 @@ proptest! {
         spec_replicas in 0..8_i32,
     ) {
         let mut model = Model::new(stateful_room(2 * i32::from(failures) + 1, failures));
-        model.waits_for_bad_pods = waits_for_bad_pods;
+        model.waits_for_unready_pods = waits_for_bad_pods;
         run_and_settle(&mut model, &events, spec_replicas, failures);
         prop_assert!(model.reconcile().is_empty());
         let status = model.status();

@@ -136,7 +136,7 @@ fn rollout_replaces_one_node_at_a_time() {
 fn bad_template_stops_the_rollout_at_one_node() {
     for waits_for_bad_pods in [false, true] {
         let mut model = started(3);
-        model.waits_for_bad_pods = waits_for_bad_pods;
+        model.waits_for_unready_pods = waits_for_bad_pods;
         let before = uids(&model);
         model.edit(|spec| spec.node.image = Some("registry/bad:2".into()));
         model.settle();

@@ -54,7 +54,7 @@ struct Column<'a> {
     kind: ValueKind,
     has_distinct_values: bool,
     /// Whether the column has equal values in two adjacent rows. Only the first 16 rows are checked.
-    has_repeats: bool,
+    has_adjacent_duplicates: bool,
     /// The column's numeric values, taken from the first 16 rows only.
     numbers: Vec<f64>,
 }
@@ -77,7 +77,7 @@ impl<'a> Column<'a> {
             heading: table.heading(at),
             kind,
             has_distinct_values: cells.windows(2).any(|pair| pair[0] != pair[1]),
-            has_repeats: first.windows(2).any(|pair| pair[0] == pair[1]),
+            has_adjacent_duplicates: first.windows(2).any(|pair| pair[0] == pair[1]),
             numbers: first.iter().filter_map(|cell| numbers::parse_with_any_decimal_mark(cell)).collect(),
         }
     }
@@ -214,11 +214,11 @@ fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
     let date_columns = columns.iter().filter(|column| column.kind == ValueKind::Day);
     let date = date_columns.min_by_key(|column| !column.has_distinct_values)?;
     let is_time_of_day = |column: &&Column<'_>| match column.kind {
-        ValueKind::TimeOfDay => date.has_repeats || column.index.abs_diff(date.index) == 1,
+        ValueKind::TimeOfDay => date.has_adjacent_duplicates || column.index.abs_diff(date.index) == 1,
         ValueKind::Number => {
             let is_hour_column =
                 column.has_time_heading() && headings::time_unit_seconds(column.heading) == Some(HOUR);
-            date.has_repeats && is_hour_column
+            date.has_adjacent_duplicates && is_hour_column
         }
         _ => false,
     };
@@ -235,8 +235,8 @@ fn find_date_and_time(columns: &[Column<'_>]) -> Option<DateAndTimeColumns> {
 fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>) -> Option<usize> {
     let first = columns.first()?;
     let first_is_clearly_time = match first.kind {
-        ValueKind::Day => !first.has_repeats,
-        ValueKind::Number => first.has_time_heading() && !first.has_repeats,
+        ValueKind::Day => !first.has_adjacent_duplicates,
+        ValueKind::Number => first.has_time_heading() && !first.has_adjacent_duplicates,
         ValueKind::Text => false,
         ValueKind::DateTime | ValueKind::TimeOfDay | ValueKind::Duration => first.has_distinct_values,
     };
@@ -256,7 +256,8 @@ fn find_later_time_column(columns: &[Column<'_>], clients_column: Option<usize>)
     let has_timestamps = |column: &Column<'_>| {
         column.kind == ValueKind::DateTime || (column.has_time_heading() && column.has_unix_timestamps())
     };
-    let has_unique_dates = |column: &Column<'_>| column.kind == ValueKind::Day && !column.has_repeats;
+    let has_unique_dates =
+        |column: &Column<'_>| column.kind == ValueKind::Day && !column.has_adjacent_duplicates;
     let absolute_time = find_best(&has_timestamps).or_else(|| find_best(&has_unique_dates));
     // An hour column next to a day column, or a day next to a month, holds only part of the time.
     if absolute_time.is_some() || first.has_time_heading() {

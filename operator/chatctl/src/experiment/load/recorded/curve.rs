@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::{
-    Recording, Selection, excerpt,
+    CsvOptions, Recording, excerpt,
     table::Table,
     times::{Times, format_duration},
 };
@@ -74,7 +74,7 @@ impl<'a> Curve<'a> {
         Ok(Self { times, start_time: seconds[rows[0]], end_time: seconds[rows[rows.len() - 1]], points })
     }
 
-    pub(super) fn select(&self, selection: &Selection<'_>, mut notes: Vec<String>) -> Result<Recording> {
+    pub(super) fn select(&self, selection: &CsvOptions<'_>, mut notes: Vec<String>) -> Result<Recording> {
         let from = self.parse_bound("load.from", selection.from, self.start_time)?;
         // `to: 18:00` after `from: 18:00` is on the next day.
         let to = self.parse_bound("load.to", selection.to, from.unwrap_or(self.start_time) + 0.5)?;

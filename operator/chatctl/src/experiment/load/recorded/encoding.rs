@@ -27,10 +27,10 @@ pub(super) fn decode_text(bytes: &[u8]) -> Result<String> {
     let has_zero_bytes_at =
         |parity| bytes.iter().skip(parity).step_by(2).filter(|byte| **byte == 0).count() > bytes.len() / 4;
     let text = match bytes {
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => contract::text::decode(bytes),
-        _ if has_zero_bytes_at(1) => contract::text::decode(&[&[0xFF, 0xFE], bytes].concat()),
-        _ if has_zero_bytes_at(0) => contract::text::decode(&[&[0xFE, 0xFF], bytes].concat()),
-        _ => contract::text::decode(bytes)
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => contract::text_encoding::decode(bytes),
+        _ if has_zero_bytes_at(1) => contract::text_encoding::decode(&[&[0xFF, 0xFE], bytes].concat()),
+        _ if has_zero_bytes_at(0) => contract::text_encoding::decode(&[&[0xFE, 0xFF], bytes].concat()),
+        _ => contract::text_encoding::decode(bytes)
             .or_else(|| Some(decode_windows_1252(bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes)))),
     };
     let Some(text) = text else { bail!("the file is damaged UTF-16 or is not text: {SAVE_AS_CSV_HINT}") };

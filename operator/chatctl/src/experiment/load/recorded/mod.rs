@@ -29,7 +29,7 @@ pub(super) type Stages = Vec<(Duration, u32)>;
 
 /// Options for reading a load from CSV: the column, the time range and the scale factor.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Selection<'a> {
+pub(super) struct CsvOptions<'a> {
     /// Heading or 1-based number of the column that contains the client counts. If `None`, the column is
     /// detected automatically.
     pub(super) column: Option<&'a str>,
@@ -41,7 +41,7 @@ pub(super) struct Selection<'a> {
     pub(super) to: Option<&'a str>,
 }
 
-impl Default for Selection<'_> {
+impl Default for CsvOptions<'_> {
     fn default() -> Self {
         Self { column: None, scale: 1.0, from: None, to: None }
     }
@@ -64,7 +64,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String> {
 }
 
 /// Parses CSV with a time and a client count in each row, as exported by monitoring systems and spreadsheets.
-pub(super) fn parse_csv(csv: &str, selection: &Selection<'_>) -> Result<Recording> {
+pub(super) fn parse_csv(csv: &str, selection: &CsvOptions<'_>) -> Result<Recording> {
     ensure!(selection.scale.is_finite() && selection.scale > 0.0, "`load.scale` must be a number above 0");
     let mut notes = Vec::new();
     let table = Table::parse(csv, &mut notes)?;

@@ -1,8 +1,8 @@
 use super::*;
 
-const ALL: Selection<'static> = Selection { column: None, scale: 1.0, from: None, to: None };
+const ALL: CsvOptions<'static> = CsvOptions { column: None, scale: 1.0, from: None, to: None };
 
-fn read(csv: &str, selection: &Selection<'_>) -> Recording {
+fn read(csv: &str, selection: &CsvOptions<'_>) -> Recording {
     parse_csv(csv, selection).unwrap_or_else(|error| panic!("{csv}: {error:#}"))
 }
 
@@ -15,7 +15,7 @@ fn points(recording: &Recording) -> Vec<(u64, u32)> {
     [(0, recording.initial_clients)].into_iter().chain(stages).collect()
 }
 
-fn assert_rejected(csv: &str, selection: &Selection<'_>, cause: &str) {
+fn assert_rejected(csv: &str, selection: &CsvOptions<'_>, cause: &str) {
     let result = parse_csv(csv, selection).map_err(|error| format!("{error:#}"));
     assert!(result.as_ref().is_err_and(|error| error.contains(cause)), "{csv}: {result:?}");
 }
@@ -239,7 +239,7 @@ fn a_column_is_selected_and_scaled() {
         [("a", 1.0, 1), ("A", 1.0, 2), ("3", 1.0, 2), ("2", 0.5, 2), (" UP{pod=\"b\"} ", 100.0, 26)]
     {
         assert_eq!(
-            read(csv, &Selection { column: Some(column), scale, ..ALL }).initial_clients,
+            read(csv, &CsvOptions { column: Some(column), scale, ..ALL }).initial_clients,
             expected,
             "{column}"
         );
@@ -254,7 +254,7 @@ fn a_column_is_selected_and_scaled() {
         ("a", f64::NAN, "above 0"),
         ("a", 1e10, "line 2: too many clients"),
     ] {
-        assert_rejected(csv, &Selection { column: Some(column), scale, ..ALL }, cause);
+        assert_rejected(csv, &CsvOptions { column: Some(column), scale, ..ALL }, cause);
     }
 }
 
@@ -279,7 +279,7 @@ fn from_and_to_select_an_exact_time_range() {
         (&table("t", ["18:00", "00:00", "06:00"]), "21:00", "01:00", "2024-01-01T21:00:00Z"),
         (&hours, "5", "7h", "2024-01-01T03:00:00Z"),
     ] {
-        let recording = read(csv, &Selection { from: Some(from), to: Some(to), ..ALL });
+        let recording = read(csv, &CsvOptions { from: Some(from), to: Some(to), ..ALL });
         assert_eq!(points(&recording), [(0, 300), (10_800, 600), (14_400, 500)], "{csv}: {from}");
         assert_eq!(recording.start_time.to_string(), first, "{csv}: {from}");
     }
@@ -288,7 +288,7 @@ fn from_and_to_select_an_exact_time_range() {
         (None, Some("2026-02-01"), [(0, 0), (21_600, 600)]),
         (Some("1h"), Some("2h"), [(0, 100), (3_600, 200)]),
     ] {
-        assert_eq!(points(&read(&dates, &Selection { from, to, ..ALL })), expected);
+        assert_eq!(points(&read(&dates, &CsvOptions { from, to, ..ALL })), expected);
     }
     let range = "from 2026-01-31T18:00:00Z to 2026-02-01T06:00:00Z (12h)";
     for (csv, from, to, cause) in [
@@ -299,7 +299,7 @@ fn from_and_to_select_an_exact_time_range() {
         (&dates, Some("6"), None, "`load.from`: `6` is not a valid time"),
         (&hours, None, Some("2026-01-31"), "`load.to`: `2026-01-31` is not a valid time"),
     ] {
-        assert_rejected(csv, &Selection { from, to, ..ALL }, cause);
+        assert_rejected(csv, &CsvOptions { from, to, ..ALL }, cause);
     }
 }
 

@@ -15,8 +15,8 @@ use super::{
     table::{Row, Table},
 };
 
+mod date_order;
 mod numeric;
-mod order;
 mod time_of_day;
 
 /// Smallest number of seconds that is interpreted as a Unix timestamp. Smaller numbers are interpreted as
@@ -95,7 +95,7 @@ impl Times {
             Ok(Some(ParsedTime { date: date.date, ..time_of_day }))
         };
         let parsed = table.rows.iter().map(parse_row).collect::<Result<Vec<_>>>()?;
-        let order = order::infer_order(table, columns.time, &parsed, notes)?;
+        let order = date_order::infer_order(table, columns.time, &parsed, notes)?;
 
         let mut times = Self {
             seconds: Vec::new(),

@@ -97,7 +97,7 @@ impl RecentMessageIds {
 ///
 /// The hash must stay the same if the sender changes nick and resends the message. It therefore excludes the
 /// `nick!user@host` prefix, and covers the text before truncation, which depends on the prefix length.
-pub(crate) fn digest(target: &Target, message: &Message) -> u64 {
+pub(crate) fn message_digest(target: &Target, message: &Message) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut update = |bytes: &[u8]| {
         for byte in bytes {
@@ -172,7 +172,7 @@ impl State {
 
     #[cfg(feature = "mutations")]
     pub(super) fn without_ids(mut self) -> Self {
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::DeduplicationNotInSnapshot) {
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::DeduplicationNotInSnapshot) {
             for participant in self.participants.values_mut().map(Arc::make_mut) {
                 for sender in participant.sessions.values_mut() {
                     sender.ids = RecentMessageIds::default();

@@ -65,7 +65,7 @@ pub fn pods_with_stale_config(observed: &Observed) -> impl Iterator<Item = (&Pod
 /// The kubelet can take over a minute to refresh a ConfigMap volume, but does so immediately when the pod
 /// changes. It may not have seen the new ConfigMap at the first attempt, so the annotation is updated
 /// repeatedly during [`REFRESH_WINDOW`].
-pub(super) fn due_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRefresh> {
+pub(super) fn due_config_refreshes(observed: &Observed, now: Timestamp) -> Vec<ConfigRefresh> {
     let now = u64::try_from(now.as_second()).unwrap_or_default();
     let refresh = |(pod, revision): (&Pod, u64)| {
         let last = pod.annotations().get(names::REFRESHED_ANNOTATION).and_then(|at| at.parse::<u64>().ok());

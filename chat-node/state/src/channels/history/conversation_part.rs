@@ -127,14 +127,16 @@ impl<'a> ConversationPart<'a> {
 
     /// Returns an owned copy of this view that can be sent to another thread, or `None` if there are no
     /// messages.
-    pub(super) fn detach(&self) -> Option<DetachedPart> {
+    pub(super) fn detach(&self) -> Option<DetachedConversationPart> {
         let (shard, key) = (self.shard.shard(), self.key);
         let History::Summarized(summaries) = &self.shard.history else {
             let tail = Arc::clone(self.legacy_records()?);
-            let (start, removed) =
-                (RetainedRange { at: self.since, ..RetainedRange::default() }, Tombstones::default());
+            let (start, removed) = (
+                RetainedRange { min_position: self.since, ..RetainedRange::default() },
+                Tombstones::default(),
+            );
             let numbers = 0..tail.len() as u64;
-            return Some(DetachedPart {
+            return Some(DetachedConversationPart {
                 shard,
                 key,
                 retained: start,
@@ -146,11 +148,13 @@ impl<'a> ConversationPart<'a> {
         };
         let (summary, tail) = (summaries.conversations.get(&key)?, &self.shard.tail);
         let start = RetainedRange::from_summary(summary)
-            .map(|start| RetainedRange { at: start.at.max(self.since), ..start })?;
-        let first = start.at;
-        let spans =
-            summary.runs.iter().map(|run| (run.first.max(first)..=run.last.min(tail.after), run.newest_ms));
-        Some(DetachedPart {
+            .map(|start| RetainedRange { min_position: start.min_position.max(self.since), ..start })?;
+        let first = start.min_position;
+        let spans = summary
+            .runs
+            .iter()
+            .map(|run| (run.first.max(first)..=run.last.min(tail.stored_through), run.newest_ms));
+        Some(DetachedConversationPart {
             shard,
             key,
             numbers: start.number..summary.last_number + 1,
@@ -164,7 +168,7 @@ impl<'a> ConversationPart<'a> {
 
 /// The direct messages between a user and `peer` that are stored in one shard.
 #[derive(Clone, Copy, Debug)]
-pub struct DirectPart<'a> {
+pub struct DirectConversationPart<'a> {
     pub peer: PersonId,
     /// The ID of the user who is reading, if the messages were stored in the legacy format (below feature
     /// level 5).
@@ -238,7 +242,7 @@ impl MessageWindow {
 /// A request to read one conversation's messages from a shard's stored history segments. The fields let the
 /// reader skip blocks without matching messages.
 #[derive(Clone, Debug)]
-pub struct Scan {
+pub struct SegmentScan {
     pub shard: ShardId,
     pub key: ConversationKey,
     pub direction: Direction,
@@ -248,7 +252,7 @@ pub struct Scan {
     pub spans: Vec<RangeInclusive<Position>>,
 }
 
-impl Scan {
+impl SegmentScan {
     /// Returns whether `record` lies at or before the last position of this scan. Later records must be read
     /// from memory instead of from a segment.
     pub(super) fn covers(&self, record: &Record) -> bool {
@@ -270,13 +274,16 @@ pub trait Segments {
 
     /// Calls `visit` for every message that matches `scan`, in the scan's direction. May also visit other
     /// messages of the same conversation, but never of another conversation.
-    fn scan(&self, scan: &Scan, visit: &mut dyn FnMut(&Record) -> ControlFlow<()>)
-    -> Result<(), Self::Error>;
+    fn scan(
+        &self,
+        scan: &SegmentScan,
+        visit: &mut dyn FnMut(&Record) -> ControlFlow<()>,
+    ) -> Result<(), Self::Error>;
 }
 
 /// An owned copy of a [`ConversationPart`] that can be sent to another thread.
 #[derive(Clone, Debug)]
-pub(super) struct DetachedPart {
+pub(super) struct DetachedConversationPart {
     pub(super) shard: ShardId,
     pub(super) key: ConversationKey,
     retained: RetainedRange,
@@ -288,7 +295,7 @@ pub(super) struct DetachedPart {
     pub(super) tail: Arc<VecDeque<Record>>,
 }
 
-impl DetachedPart {
+impl DetachedConversationPart {
     pub(super) fn source(&self) -> ShardId {
         self.key.source_shard(self.shard)
     }
@@ -351,11 +358,12 @@ impl DetachedPart {
 
     /// Plans a scan of the stored history segments for messages in `window`. Returns `None` if no segment
     /// needs to be read.
-    pub(super) fn plan_scan(&self, window: &MessageWindow, direction: Direction) -> Option<Scan> {
+    pub(super) fn plan_scan(&self, window: &MessageWindow, direction: Direction) -> Option<SegmentScan> {
         let oldest_ms = window.times_ms.start.max(self.tombstones.expired_before_ms);
         let window = MessageWindow { times_ms: oldest_ms..window.times_ms.end, ..window.clone() };
         let begins_in_tail = self.tail.front().is_some_and(|first| {
-            let is_conversation_start = first.number <= self.retained.number && first.at >= self.retained.at;
+            let is_conversation_start =
+                first.number <= self.retained.number && first.at >= self.retained.min_position;
             let precedes_window = first.event.position <= window.positions.start;
             is_conversation_start || precedes_window
         });
@@ -371,6 +379,6 @@ impl DetachedPart {
         let is_window_empty = window.times_ms.is_empty() || window.positions.is_empty();
         let is_needed = !begins_in_tail && !spans.is_empty() && !is_window_empty;
         let (shard, key, first_number) = (self.shard, self.key, self.retained.number);
-        is_needed.then_some(Scan { shard, key, direction, window, first_number, spans })
+        is_needed.then_some(SegmentScan { shard, key, direction, window, first_number, spans })
     }
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     REDACTED,
-    text::{self, Redactor},
+    redaction::{self, Redactor},
 };
 use crate::plugin::installation;
 
@@ -126,7 +126,7 @@ pub(super) fn redact(value: &mut Value, redactor: &mut Redactor) {
 pub(super) fn redact_strings(value: &mut Value, redactor: &Redactor) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(|value| redact_strings(value, redactor)),
-        Value::String(text) => *text = text::redact_url_credentials(text),
+        Value::String(text) => *text = redaction::redact_url_credentials(text),
         Value::Object(fields) => {
             for (field, value) in fields {
                 match value {

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
-use chat_protocol::{mode::parse_flood, name};
+use chat_protocol::{mode::parse_flood_limit, name};
 use contract::{
     config::{
         CHANNEL_FLAGS, ChatLimits, IdentityProvider, LogConfig, MAX_MOTD_LINE_BYTES, MAX_MOTD_LINES,
         NodeConfig, RaftLog,
     },
     duration::Span,
-    ranges,
+    setting_ranges,
 };
 
 /// Separator for listing several conflicting configuration keys in one error.
@@ -61,7 +61,7 @@ fn check_channel_modes(config: &NodeConfig) -> Result<(), (String, String)> {
         ensure(is_known, &format!("chat.channels[{n}].modes"), || {
             format!("`{}` has a letter that is not one of {CHANNEL_FLAGS}", channel.modes)
         })?;
-        let is_limit = channel.flood.as_ref().is_none_or(|flood| parse_flood(flood).is_some());
+        let is_limit = channel.flood.as_ref().is_none_or(|flood| parse_flood_limit(flood).is_some());
         ensure(is_limit, &format!("chat.channels[{n}].flood"), || {
             "must have the form MESSAGES:SECONDS, such as '5:10'".to_owned()
         })?;
@@ -319,11 +319,12 @@ fn ensure(condition: bool, key: &str, reason: impl FnOnce() -> String) -> Result
 }
 
 fn check_range(key: &str, value: u64) -> Result<(), (String, String)> {
-    let (low, high) = ranges::number_range(key).expect("every number that is checked has a range");
+    let (low, high) = setting_ranges::number_range(key).expect("every number that is checked has a range");
     ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }
 
 fn check_duration(key: &str, value: Span) -> Result<(), (String, String)> {
-    let (low, high) = ranges::duration_range(key).expect("every duration that is checked has a range");
+    let (low, high) =
+        setting_ranges::duration_range(key).expect("every duration that is checked has a range");
     ensure((low..=high).contains(&value), key, || format!("is {value}, must be from {low} to {high}"))
 }

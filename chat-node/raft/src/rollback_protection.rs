@@ -77,7 +77,7 @@ impl AckTracker {
     /// not respond to a leader before then.
     ///
     /// Returns immediately if the node started with an empty log.
-    pub(crate) async fn wait_for_terms(&self) {
+    pub(crate) async fn wait_for_peer_terms(&self) {
         if !self.is_new {
             // Cannot fail, because `self` owns the sender.
             let _ = self.acked_before_start.subscribe().wait_for(Option::is_some).await;
@@ -191,9 +191,9 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     let PeerReports { known_acked: certain, possibly_acked: before, terms } = node.query_acknowledged().await;
     #[cfg(feature = "mutations")]
     let (before, terms) = {
-        use chat_entry::known_bugs::{Mutation, is_active};
-        let before = if is_active(Mutation::OldDiskVotes) { Vec::new() } else { before };
-        (before, if is_active(Mutation::OldDiskForgetsTerm) { Vec::new() } else { terms })
+        use chat_entry::known_bugs::{InjectedBug, is_active};
+        let before = if is_active(InjectedBug::VoteWithStaleDisk) { Vec::new() } else { before };
+        (before, if is_active(InjectedBug::StaleTermKept) { Vec::new() } else { terms })
     };
     join_all(node.groups.iter().zip(terms).map(|(group, term)| advance_to_term(group, term))).await;
     node.acknowledged.acked_before_start.send_replace(Some(before));

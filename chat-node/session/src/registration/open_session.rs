@@ -59,7 +59,7 @@ impl Worker {
             return;
         }
         if self.connections.get(id).client_info.must_resume {
-            self.counters.closed_full += 1;
+            self.counters.rejected_node_full += 1;
             self.close(id, CloseReason::NodeFull);
             return;
         }
@@ -156,7 +156,7 @@ impl Worker {
 
     /// Returns whether `request`, the ID of a request to open or resume a session, was allocated by this
     /// worker.
-    pub(crate) fn is_own_request(&self, request: u64) -> bool {
+    pub(crate) fn is_own_open_request(&self, request: u64) -> bool {
         request >> 48 == u64::from(self.config.worker)
     }
 
@@ -260,7 +260,7 @@ impl Worker {
         let (name, real_name) = (&*channel.name, &*found.real_name);
         let body = Body::Join { prefix: &found.prefix, name, real_name, seen: Some(at(directory)) };
         let mut line = Vec::new();
-        body.write(meta, self.connections.get(id).variant, RecipientTags::default(), &mut line);
+        body.write(meta, self.connections.get(id).line_format, RecipientTags::default(), &mut line);
         self.send(id, &line);
     }
 

@@ -1,9 +1,9 @@
 //! Implements split history, where each node stores the older history of only some shards.
 //!
-//! Depending on its [`HistoryDuty`] for a shard, a node drops, imports or copies older segments. Each change takes
+//! Depending on its [`LocalHistoryPolicy`] for a shard, a node drops, imports or copies older segments. Each change takes
 //! effect with the next snapshot.
 
-use chat_catalog::{Catalog, HistoryDuty};
+use chat_catalog::{Catalog, LocalHistoryPolicy};
 use chat_log::snapshot::ChunkRef;
 use chat_state::ids::{Position, ShardId};
 
@@ -22,7 +22,7 @@ const MAX_RELEASE_ATTEMPTS: u8 = 3;
 /// A node's progress in copying a shard's older message history from other nodes, or in deleting its own
 /// copy.
 #[derive(Default)]
-pub(super) struct SplitProgress {
+pub(super) struct SplitHistoryProgress {
     copy: Option<SegmentCopy>,
     /// Number of bytes copied since the last snapshot.
     unsaved_bytes: u64,
@@ -37,7 +37,7 @@ pub(super) struct SplitProgress {
     has_warned: bool,
 }
 
-impl SplitProgress {
+impl SplitHistoryProgress {
     /// Returns the chunks received so far for the segment that is being copied from another node.
     pub(super) fn copied_chunks(&self) -> impl Iterator<Item = ChunkRef> {
         self.copy.iter().flat_map(|copy| &copy.copied_chunks).copied()
@@ -61,13 +61,15 @@ impl SnapshotWriter {
         let store = &self.store;
         let snapshot_after_bytes = SNAPSHOT_AFTER_COPIED_CHUNKS * self.options.chunk_bytes as u64;
         for (&shard, draft) in &mut self.drafts {
-            if draft.saving.is_some() {
+            if draft.catalog_being_saved.is_some() {
                 continue;
             }
             // The copy is only put back after a successful step. Skipping the shard or failing cancels it.
             let in_progress = draft.split_progress.copy.take();
             let is_missing_history = !draft.catalog.cutoff.is_none();
-            if !is_missing_history || !matches!(store.replicas.duty(shard), HistoryDuty::Keep(_)) {
+            if !is_missing_history
+                || !matches!(store.replicas.history_policy(shard), LocalHistoryPolicy::Keep(_))
+            {
                 continue;
             }
             let started = in_progress.map_or_else(|| SegmentCopy::start(store, shard, &draft.catalog), Ok);
@@ -115,13 +117,13 @@ impl SnapshotWriter {
             draft.catalog.prepend(&import);
         }
         let is_imported = draft.catalog.cutoff != previous_cutoff;
-        match self.store.replicas.duty(shard) {
+        match self.store.replicas.history_policy(shard) {
             // An import is only complete once a snapshot lists its segments, so they must not be dropped yet.
-            HistoryDuty::Release(cutoff) if !is_imported => {
+            LocalHistoryPolicy::Release(cutoff) if !is_imported => {
                 if self.frees_enough_space(&draft.catalog, cutoff.position) {
                     draft.split_progress.snapshots_until_freed = 2;
                 }
-                draft.catalog.release_up_to(cutoff);
+                draft.catalog.remove_segments_up_to(cutoff);
                 let attempts = draft.split_progress.release_attempts_at(cutoff.position).saturating_add(1);
                 draft.split_progress.release_position = cutoff.position;
                 draft.split_progress.release_attempts = attempts;
@@ -129,7 +131,7 @@ impl SnapshotWriter {
                     running.shard == shard && running.after < draft.catalog.cutoff.position
                 });
             }
-            HistoryDuty::Abandon if !draft.catalog.cutoff.is_none() => {
+            LocalHistoryPolicy::Abandon if !draft.catalog.cutoff.is_none() => {
                 tracing::warn!(
                     shard = shard.0,
                     "abandoned the older history of a shard, because no node stores it and an administrator has accepted the loss"
@@ -155,7 +157,7 @@ impl SnapshotWriter {
 
     /// Returns whether a snapshot is needed to make progress with copying, importing or deleting the shard's
     /// older history.
-    pub(super) fn split_needs_snapshot(&self, shard: ShardId) -> bool {
+    pub(super) fn split_history_needs_snapshot(&self, shard: ShardId) -> bool {
         if shard.is_directory() {
             return false;
         }
@@ -172,24 +174,24 @@ impl SnapshotWriter {
             return true;
         }
         let is_missing_history = !catalog.cutoff.is_none();
-        match self.store.replicas.duty(shard) {
-            HistoryDuty::Keep(through) => {
+        match self.store.replicas.history_policy(shard) {
+            LocalHistoryPolicy::Keep(through) => {
                 // A copy adds its segments to a draft, and only a snapshot creates the first draft.
                 let copy_needs_draft = is_missing_history && draft.is_none();
                 catalog.through < through || copy_needs_draft
             }
-            HistoryDuty::Hold => false,
+            LocalHistoryPolicy::Hold => false,
             // A segment that extends beyond the voters' segments can only be dropped after their next
             // snapshot. An idle shard would never get one, but a snapshot that this node requests is written
             // by all nodes.
-            HistoryDuty::Release(cutoff) => {
+            LocalHistoryPolicy::Release(cutoff) => {
                 let attempts =
                     draft.map_or(0, |draft| draft.split_progress.release_attempts_at(cutoff.position));
                 let droppable_through =
                     if attempts >= MAX_RELEASE_ATTEMPTS { cutoff.position } else { catalog.through };
                 self.frees_enough_space(&catalog, droppable_through)
             }
-            HistoryDuty::Abandon => is_missing_history,
+            LocalHistoryPolicy::Abandon => is_missing_history,
         }
     }
 }

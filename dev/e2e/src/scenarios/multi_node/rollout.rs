@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use super::{WAIT_TIMEOUT, World, disruption::Disruption, multi_node_room, room_spec};
 use crate::{
     room::{LogBackend, OPERATOR_NAMESPACE, RoomSpec},
-    scenarios::{change::scale_operator, install::OPERATOR_SELECTOR},
+    scenarios::{install::OPERATOR_SELECTOR, spec_changes::scale_operator},
 };
 
 pub(in crate::scenarios) async fn rollout_moves_each_client_once(world: &mut World) -> Result<String> {

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use chat_history::{HistoryError, SegmentStore, check_catalog_reaches};
+use chat_history::{HistoryError, SegmentStore, check_catalog_covers};
 use chat_session::Worker;
 use chat_state::{
     channels::ChannelShard,
@@ -51,7 +51,7 @@ impl TailLimiter {
     pub(crate) fn trim(&self, worker: &mut Worker) -> Result<(), HistoryError> {
         for (at, shard) in self.store.shards().enumerate() {
             let catalog = self.store.catalog(shard);
-            check_catalog_reaches(&catalog, shard, worker.channels()[at].stored_through())?;
+            check_catalog_covers(&catalog, shard, worker.channels()[at].stored_through())?;
             worker.on_history_stored(shard, catalog.lineage, catalog.through);
         }
         Ok(())

@@ -17,8 +17,8 @@ use chat_log::{
     log_thread::{LocalLogHandle, OnFatal},
     restore::{StorageContent, inspect_store, may_be_partial_restore},
     shared::{
-        log_thread::{SharedLogHandle, SharedOptions},
-        opening::{CredentialFiles, OpenError, OpenedStore},
+        log_thread::{SharedLogHandle, SharedLogOptions},
+        open::{CredentialFiles, OpenError, OpenedStore},
         store::Store,
     },
     wal::WalOptions,
@@ -169,7 +169,7 @@ async fn open_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore
         let opened = runtime.block_on(open_with_retry(open, on_wait)).map_err(NodeError::Store)?;
         let store = Arc::new(opened.store);
         let chunks = Arc::new(BlockingChunks::new(Arc::clone(&store), runtime.handle().clone()));
-        let options = budget::with_log_queue_sizes(&SharedOptions::default());
+        let options = budget::with_log_queue_sizes(&SharedLogOptions::default());
         let log = SharedLogHandle::start(store, opened.extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
         let start = RecoveryPoint::from_store(opened.snapshots, shards, Lineage::default());
@@ -284,9 +284,9 @@ pub(crate) async fn raft(
             opened.map_err(NodeError::Raft)
         })?;
         let chat_raft::open::OpenedMember { store, member, lineage, extents, snapshots } = opened;
-        let options = budget::with_log_queue_sizes(&SharedOptions {
+        let options = budget::with_log_queue_sizes(&SharedLogOptions {
             snapshot_threshold_bytes: snapshot_bytes,
-            ..SharedOptions::for_replicated_log()
+            ..SharedLogOptions::for_replicated_log()
         });
         let chunks = Arc::new(store.node().snapshots.clone());
         let replicas =

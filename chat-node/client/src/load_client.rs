@@ -33,7 +33,7 @@ pub struct LoadClientConfig {
 /// A lightweight IRC client for load tests. The caller provides the socket and the clock.
 pub struct LoadClient {
     session: Session,
-    behavior: LoadClientConfig,
+    config: LoadClientConfig,
     is_writer: bool,
     pub is_joined: bool,
     connected_at: Duration,
@@ -64,19 +64,19 @@ pub enum LineOutcome {
 impl LoadClient {
     /// Creates a client. `index` determines its nick and channel, and must be unique among all clients that
     /// connect to the same server.
-    pub fn new(index: usize, behavior: LoadClientConfig, now: Duration) -> Self {
-        let index_in_channel = index % behavior.channel_size;
+    pub fn new(index: usize, config: LoadClientConfig, now: Duration) -> Self {
+        let index_in_channel = index % config.channel_size;
         let phase = index as f64 * 0.618;
         Self {
-            session: Session::new(format!("m{index}"), format!("#crowd{}", index / behavior.channel_size)),
-            behavior,
+            session: Session::new(format!("m{index}"), format!("#crowd{}", index / config.channel_size)),
+            config,
             is_writer: index_in_channel == 0,
             is_joined: false,
             connected_at: now,
             last_sent: 0,
             sent_at: None,
             // Stagger the writers, so that they do not all send at the same time.
-            next_write: now + behavior.write_every.mul_f64(phase.fract()),
+            next_write: now + config.write_every.mul_f64(phase.fract()),
             retry_at: None,
             received: None,
             earlier_faults: DeliveryFaults::default(),
@@ -85,7 +85,7 @@ impl LoadClient {
     }
 
     pub fn channel_size(&self) -> usize {
-        self.behavior.channel_size
+        self.config.channel_size
     }
 
     /// Returns whether a sent message is still waiting for its acknowledgement.
@@ -119,7 +119,7 @@ impl LoadClient {
         self.is_joined = false;
         self.connected_at = now;
         push_line(out, format_args!("CAP REQ :{CAPABILITIES}"));
-        if self.behavior.resumes {
+        if self.config.resumes {
             push_line(out, format_args!("CAP REQ :{RESUME}"));
         }
         self.session.write_handshake(out);
@@ -127,7 +127,7 @@ impl LoadClient {
 
     pub fn on_disconnect(&mut self) {
         self.is_joined = false;
-        if !self.behavior.resumes {
+        if !self.config.resumes {
             self.reset_session();
         }
     }
@@ -151,7 +151,7 @@ impl LoadClient {
         if may_send_new && is_idle_writer && now >= self.next_write {
             self.last_sent += 1;
             self.sent_at = Some(now);
-            self.next_write = (self.next_write + self.behavior.write_every).max(now);
+            self.next_write = (self.next_write + self.config.write_every).max(now);
             self.send(out);
         }
     }

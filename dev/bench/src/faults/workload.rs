@@ -21,7 +21,7 @@ use clients::{
     group::{ClientGroup, Pause},
     history,
     random::Random,
-    record::{Record, SeenMessage},
+    record::{ClientRecord, SeenMessage},
     transcript::Transcript,
 };
 use tokio::{
@@ -210,8 +210,8 @@ impl Workload {
                 }
             }
         }
-        let records: Vec<Record> = groups.iter().flat_map(ClientGroup::records).collect();
-        let sum = |of: fn(&Record) -> usize| records.iter().map(of).sum();
+        let records: Vec<ClientRecord> = groups.iter().flat_map(ClientGroup::records).collect();
+        let sum = |of: fn(&ClientRecord) -> usize| records.iter().map(of).sum();
         Ok(LoadSummary {
             acknowledged: sum(|record| record.acknowledged.len()),
             in_doubt: sum(|record| record.in_doubt.len()),
@@ -229,12 +229,12 @@ fn fork_random(random: &mut Random) -> Random {
 /// Repeatedly forces a random read-only client to reconnect, until `should_stop` is set.
 async fn reconnect_random_readers(
     groups: Arc<Vec<ClientGroup>>,
-    readers_stay: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
     mut random: Random,
 ) {
     loop {
         sleep(Duration::from_millis(100 + random.below(400) as u64)).await;
-        if readers_stay.load(Ordering::Relaxed) {
+        if should_stop.load(Ordering::Relaxed) {
             return;
         }
         let group = random.below(groups.len());

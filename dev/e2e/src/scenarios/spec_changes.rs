@@ -23,10 +23,10 @@ pub(super) fn changed_spec(world: &World) -> RoomSpec {
 }
 
 pub(super) async fn settings_change(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     world.cluster.apply(&changed_spec(world).manifest()).await?;
     world.single_node_room().wait_rolled_out().await?;
-    ensure!(running_clients(world)?.reconnects() == before, "the change has disconnected clients");
+    ensure!(running_clients(world)?.reconnect_count() == before, "the change has disconnected clients");
     let found = running_clients(world)?.check(WAIT_TIMEOUT).await?;
     let address = world.single_node_room().irc_addresses(&[]).await?[0];
     let mut connection = Connection::open(address, WAIT_TIMEOUT).await?;
@@ -63,7 +63,7 @@ async fn wait_for_image(world: &World, image: &str) -> Result<()> {
 }
 
 pub(super) async fn image_is_rolled_out(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     world.node_image = build_node_image_variant(world, "second").await?;
     world.cluster.apply(&changed_spec(world).manifest()).await?;
     wait_for_image(world, &world.node_image).await?;
@@ -71,7 +71,7 @@ pub(super) async fn image_is_rolled_out(world: &mut World) -> Result<String> {
 }
 
 pub(super) async fn operator_dies_during_rollout(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     world.node_image = build_node_image_variant(world, "third").await?;
     world.cluster.apply(&changed_spec(world).manifest()).await?;
     // The rollout has started by now and is not finished.
@@ -112,7 +112,7 @@ async fn wait_for_rollout_start(world: &World, image: &str) -> Result<()> {
 }
 
 pub(super) async fn edited_during_rollout(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let first = build_node_image_variant(world, "fourth").await?;
     let last = build_node_image_variant(world, "fifth").await?;
     let uid = |pod: &serde_json::Value| pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
@@ -137,7 +137,7 @@ pub(super) async fn edited_during_rollout(world: &mut World) -> Result<String> {
 }
 
 pub(super) async fn bad_image_is_undone(world: &mut World) -> Result<String> {
-    let before = running_clients(world)?.reconnects();
+    let before = running_clients(world)?.reconnect_count();
     let bad = RoomSpec { image: "localhost/chat/chat-node:no-such-tag".into(), ..changed_spec(world) };
     world.cluster.apply(&bad.manifest()).await?;
     world.single_node_room().wait_condition("Ready", "False", &["no-such-tag"], WAIT_TIMEOUT).await?;

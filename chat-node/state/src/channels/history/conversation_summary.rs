@@ -31,7 +31,7 @@ pub(crate) struct Summary {
     /// Statistics for the conversation's messages, grouped into runs of consecutive messages, oldest first.
     ///
     /// The last run ends with the message numbered `last_number`. Erased messages are still counted.
-    pub(super) runs: VecDeque<Run>,
+    pub(super) runs: VecDeque<MessageRun>,
     /// The latest message from each of the two most recent authors, newest first.
     ///
     /// The second message becomes the conversation's latest message if the first author's messages are
@@ -44,7 +44,7 @@ pub(crate) struct Summary {
 
 /// Aggregate statistics for a run of consecutive messages in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Run {
+pub(super) struct MessageRun {
     /// Lower bound on the log positions of the messages in this run.
     pub(super) first: Position,
     pub(super) last: Position,
@@ -62,7 +62,7 @@ pub(super) struct LastMessage {
     pub(super) to_nick: String,
 }
 
-impl Run {
+impl MessageRun {
     fn from_record(record: &Record) -> Self {
         Self {
             first: record.at,
@@ -126,11 +126,11 @@ impl Summary {
         self.last_number = record.number;
         let full = self.bytes() / RUN_SIZE_DIVISOR;
         match self.runs.back_mut() {
-            Some(run) if run.bytes < full => run.append(Run::from_record(record)),
+            Some(run) if run.bytes < full => run.append(MessageRun::from_record(record)),
             _ => {
                 self.merge_smallest_runs();
                 self.runs.reserve_exact(1);
-                self.runs.push_back(Run::from_record(record));
+                self.runs.push_back(MessageRun::from_record(record));
             }
         }
         let EventKind::Message { message, .. } = &record.event.kind else { return };
@@ -205,7 +205,7 @@ impl Summary {
     /// summary cannot overflow.
     pub(super) fn is_valid(&self, position: Position) -> bool {
         const MAX: u64 = 1 << 52;
-        let is_valid = |run: &Run| {
+        let is_valid = |run: &MessageRun| {
             run.first <= run.last && run.last <= position && (1..MAX).contains(&run.count) && run.bytes < MAX
         };
         self.runs.len() <= MAX_RUNS

@@ -195,7 +195,7 @@ mod tests {
 
     /// Returns whether `text` contains `phrase`. If it does, also asserts that the search index would return
     /// `text` for this phrase.
-    fn is_found(text: &str, phrase: &str) -> bool {
+    fn phrase_matches(text: &str, phrase: &str) -> bool {
         let (mut folded, mut wanted) = (String::new(), String::new());
         normalize(text, &mut folded);
         normalize(phrase, &mut wanted);
@@ -237,7 +237,7 @@ mod tests {
             ("\x01ACTION waves\x01", "waves"),
             ("one\ntw\ro", "one two"),
         ] {
-            assert!(is_found(text, phrase), "{phrase} in {text}");
+            assert!(phrase_matches(text, phrase), "{phrase} in {text}");
         }
     }
 
@@ -252,7 +252,7 @@ mod tests {
             ("\x0304red", "04"),
             ("anything", "\u{200b}"),
         ] {
-            assert!(!is_found(text, phrase), "{phrase} in {text}");
+            assert!(!phrase_matches(text, phrase), "{phrase} in {text}");
         }
     }
 }

@@ -52,7 +52,7 @@ impl State {
         directory_position: Position,
     ) -> Result<(), Refusal> {
         #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::Mutation::ForgottenRejoins) {
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::RemovedUserAccepted) {
             return Ok(());
         }
         if self.forgotten.contains_key(&user) {
@@ -92,7 +92,7 @@ impl ChannelShard {
             self.record_absence(*channel, user, prefix, reason);
             self.remove_member(*channel, user);
         }
-        if !self.forgotten_with_account.contains(&user) {
+        if !self.departed_account_users.contains(&user) {
             for key in
                 self.indexes.direct_conversations.get(&PersonId::Guest(user)).cloned().unwrap_or_default()
             {
@@ -105,7 +105,7 @@ impl ChannelShard {
         self.state.last_evicted_for_user.remove(&user);
         let at = self.state.common.next_position();
         self.state.forgotten.insert(user, Forgotten { closing, at, channels: channels.clone() });
-        self.indexes.forgotten_by_closing.insert((closing, user));
+        self.indexes.departed_users_by_position.insert((closing, user));
         Ok(EventKind::Forgotten { user, channels })
     }
 
@@ -113,7 +113,7 @@ impl ChannelShard {
     /// be called before the user is removed from the shard.
     pub(super) fn retain_direct_conversations(&mut self, user: UserId) {
         if !self.state.forgotten.contains_key(&user) {
-            self.forgotten_with_account.insert(user);
+            self.departed_account_users.insert(user);
         }
     }
 
@@ -122,7 +122,7 @@ impl ChannelShard {
     /// The messages are stored while the user is in the room. They are kept afterwards only if the user was
     /// signed in to an account.
     pub(super) fn stores_direct_messages_of(&self, user: UserId) -> bool {
-        !self.state.forgotten.contains_key(&user) || self.forgotten_with_account.contains(&user)
+        !self.state.forgotten.contains_key(&user) || self.departed_account_users.contains(&user)
     }
 
     /// Returns the subset of `one` and `other` whose direct messages are stored in this shard.
@@ -156,7 +156,7 @@ impl ChannelShard {
     /// its node has read the directory shard, so even a no-op proposal is enough.
     pub fn needs_proposal_from(&self, node: Incarnation) -> bool {
         let has_backlog = self.state.forgotten.len() >= MAX_FORGOTTEN_USERS + MAX_PRUNING_BACKLOG;
-        let oldest = self.indexes.forgotten_by_closing.first().filter(|_| has_backlog);
+        let oldest = self.indexes.departed_users_by_position.first().filter(|_| has_backlog);
         oldest
             .zip(self.producers().get(node))
             .is_some_and(|((closing, _), producer)| producer.directory_seen < *closing)
@@ -170,12 +170,12 @@ impl ChannelShard {
         }
         let directory_seen = self.state.common.producers.min_directory_seen();
         while self.state.forgotten.len() > MAX_FORGOTTEN_USERS {
-            match self.indexes.forgotten_by_closing.first() {
+            match self.indexes.departed_users_by_position.first() {
                 Some((closing, user)) if *closing <= directory_seen => {
                     self.state.pruned_through = self.state.pruned_through.max(*closing);
                     self.state.forgotten.remove(user);
-                    self.forgotten_with_account.remove(user);
-                    self.indexes.forgotten_by_closing.pop_first();
+                    self.departed_account_users.remove(user);
+                    self.indexes.departed_users_by_position.pop_first();
                 }
                 _ => break,
             }

@@ -3,8 +3,8 @@
 
 use crate::{
     config::{
-        ChatLimits, MAX_CONNECTIONS, MAX_HISTORY_MESSAGES, MAX_RESUME_WINDOW, MAX_SHARDS, MAX_TOLERATED,
-        MAX_WORKERS,
+        ChatLimits, MAX_CONNECTIONS, MAX_HISTORY_MESSAGES, MAX_RESUME_WINDOW, MAX_SHARDS,
+        MAX_TOLERATED_FAILURES, MAX_WORKERS,
     },
     duration::{MAX_SECONDS, Span},
     feature_level,
@@ -21,7 +21,7 @@ const NUMBER_RANGES: &[(&str, u64, u64)] = &[
     ("log.postgres.shards", 1, MAX_SHARDS as u64),
     ("log.valkey.shards", 1, MAX_SHARDS as u64),
     ("log.raft.shards", 1, MAX_SHARDS as u64),
-    ("log.raft.tolerate", 0, MAX_TOLERATED as u64),
+    ("log.raft.tolerate", 0, MAX_TOLERATED_FAILURES as u64),
     ("limits.maxConnections", 1, MAX_CONNECTIONS as u64),
     ("limits.maxConnectionsPerAddress", 1, MAX_CONNECTIONS as u64),
     ("limits.commandBurst", 1, 1_000_000_000),

@@ -8,7 +8,7 @@ use chat_state::{
     ids::{Index, Position, ShardId},
 };
 
-use crate::legacy;
+use crate::legacy_snapshot;
 
 /// The captured state of a shard, waiting to be written as a snapshot. Capturing the state is cheap.
 pub struct PendingSnapshot {
@@ -61,7 +61,9 @@ impl PendingSnapshot {
     pub fn to_restored_snapshot(&self, catalog: Option<Catalog>) -> NewSnapshot {
         match (&self.state, catalog) {
             (PendingState::Directory(directory), _) => NewSnapshot::new(self.meta, directory.encode_state()),
-            (PendingState::Channels(channels), None) => legacy::build_snapshot(self.meta, channels, &[]),
+            (PendingState::Channels(channels), None) => {
+                legacy_snapshot::build_snapshot(self.meta, channels, &[])
+            }
             (PendingState::Channels(channels), Some(mut catalog)) => {
                 catalog.build_snapshot(self.meta, channels.encode_state())
             }

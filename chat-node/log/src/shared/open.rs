@@ -72,7 +72,7 @@ pub struct Credentials {
 
 impl CredentialFiles {
     fn read(&self) -> Result<Credentials, OpenError> {
-        let url = contract::text::decode(&read_limited(&self.url, MAX_URL_BYTES)?)
+        let url = contract::text_encoding::decode(&read_limited(&self.url, MAX_URL_BYTES)?)
             .unwrap_or_default()
             .trim()
             .to_owned();

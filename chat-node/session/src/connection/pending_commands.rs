@@ -77,7 +77,7 @@ pub(crate) enum PendingKind {
     Register(AuthMethod),
     /// A password change for `account`, or for the client's own account if `account` is `None`.
     SetPassword {
-        of: Option<String>,
+        account: Option<String>,
     },
     /// A change of an account setting through `NickServ`, which confirms it with a notice.
     AccountSetting,
@@ -89,7 +89,7 @@ pub(crate) enum PendingKind {
     /// the change is applied.
     Registration {
         name: String,
-        done: String,
+        success_notice: String,
     },
     DeleteAccount {
         of: Option<String>,

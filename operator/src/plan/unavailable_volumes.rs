@@ -24,7 +24,7 @@ impl MembershipPlanner<'_> {
     /// unavailable Kubernetes node.
     ///
     /// Returns `Some(Err(message))` if an administrator must intervene, and `None` if there is nothing to do.
-    pub(super) fn stranded_node_step(&self) -> Option<Result<Step, String>> {
+    pub(super) fn unavailable_volume_step(&self) -> Option<Result<Step, String>> {
         let all = self.cluster_view.nodes.iter().filter_map(|node| {
             let claim = self.unschedulable_pod_claim(node.pod)?;
             self.resolve_stranded(node, claim, self.observed.volume_hosts.get(&claim.name_any())?)
@@ -72,7 +72,7 @@ impl MembershipPlanner<'_> {
             return None;
         }
         if let Some(additional) = self.unlabelled_replacement_pod() {
-            return Some(Ok(Step::MarkAdditional { target: Target::from_object(additional) }));
+            return Some(Ok(Step::MarkTemporaryReplacement { target: Target::from_object(additional) }));
         }
         if *state == KubernetesNodeState::Forbidden {
             return Some(Err(format!(

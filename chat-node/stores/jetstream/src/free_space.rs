@@ -108,7 +108,7 @@ impl SpaceTracker {
     }
 
     /// Subtracts the size of a new log entry from the estimated space that is left for appends.
-    pub(crate) fn record_entry(&self, payload_bytes: usize) {
+    pub(crate) fn subtract_entry_size(&self, payload_bytes: usize) {
         let bytes = i64::try_from(payload_bytes + MESSAGE_OVERHEAD_BYTES).unwrap_or(i64::MAX);
         self.appendable_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }

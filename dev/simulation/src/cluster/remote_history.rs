@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use chat_history::{Catalog, HistoryDuty, Replicas};
+use chat_history::{Catalog, LocalHistoryPolicy, Replicas};
 use chat_log::{
     chunks::{ChunkError, Chunks},
     snapshot::{ChunkRef, NewChunk, SnapshotStore},
@@ -51,9 +51,9 @@ impl Replicas for SimReplicas {
         members.into_iter().map(|member| Arc::new(Peer(self.link.clone(), member)) as _).collect()
     }
 
-    fn duty(&self, shard: ShardId) -> HistoryDuty {
+    fn history_policy(&self, shard: ShardId) -> LocalHistoryPolicy {
         let _inside = self.real.runtime.enter();
-        self.real.duty(shard)
+        self.real.history_policy(shard)
     }
 
     fn completed_import(&self, shard: ShardId) -> Option<Arc<Catalog>> {

@@ -96,8 +96,8 @@ impl LabeledResponses {
     pub(crate) fn finish_command(
         &mut self,
         id: u32,
-        remaining: usize,
-        single: bool,
+        outstanding_results: usize,
+        is_single_line: bool,
         server: &str,
         out: &mut Vec<u8>,
     ) {
@@ -107,16 +107,16 @@ impl LabeledResponses {
             return;
         };
         let count = lines.iter().filter(|byte| **byte == b'\n').count();
-        label.outstanding_results = remaining;
+        label.outstanding_results = outstanding_results;
         label.replied = count > 0;
-        if label.has_own_batch && remaining == 0 {
+        if label.has_own_batch && outstanding_results == 0 {
             let tag = LabelTag { key: "label", value: label.label.clone() };
             let opening = lines.iter().position(|byte| *byte == b'\n').map_or(lines.len(), |at| at + 1);
             write_tagged(&tag, &lines[..opening], out);
             out.extend_from_slice(&lines[opening..]);
             return self.close_if_complete(id, server, out);
         }
-        let tag = if count > 1 || (remaining > 0 && (count > 0 || !single)) {
+        let tag = if count > 1 || (outstanding_results > 0 && (count > 0 || !is_single_line)) {
             label.style = ResponseMode::Batch;
             open_batch(label, server, out);
             batch_tag(id)

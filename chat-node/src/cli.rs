@@ -209,8 +209,15 @@ pub fn run() -> ExitCode {
     // installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match command {
-        Some(Command::Check(CheckArguments { server, tls, trust, name, channel, timeout })) => {
-            let tls = tls.then_some(TlsOptions { trust_file: trust, server_name: name });
+        Some(Command::Check(CheckArguments {
+            server,
+            tls,
+            trust: trust_file,
+            name: server_name,
+            channel,
+            timeout,
+        })) => {
+            let tls = tls.then_some(TlsOptions { trust_file, server_name });
             let check = CheckOptions { server, tls, channel, timeout: Duration::from_secs(timeout) };
             match check::run(&check, &mut io::stdout().lock()) {
                 Ok(()) => ExitCode::SUCCESS,

@@ -106,7 +106,7 @@ pub async fn apply(
         default_replicas,
         step,
         claim_annotations,
-        data_record_update: copy_data_record,
+        data_record_update,
         config_refreshes,
         relocations,
         hibernation_notices,
@@ -141,7 +141,7 @@ pub async fn apply(
     for ClaimAnnotations { claim, missing } in &claim_annotations {
         writer.annotate_claim(claim, serde_json::json!(missing)).await;
     }
-    if let Some((config_map, record)) = &copy_data_record {
+    if let Some((config_map, record)) = &data_record_update {
         let metadata = serde_json::json!({"annotations": {names::DATA_RECORD_ANNOTATION: record}});
         writer.patch_metadata::<ConfigMap>("ConfigMap", config_map, metadata).await;
     }

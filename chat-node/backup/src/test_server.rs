@@ -44,9 +44,9 @@ struct GrpcPort {
 }
 
 impl GrpcPort {
-    fn reserve(part: &'static str) -> Self {
+    fn reserve(component: &'static str) -> Self {
         let mark = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        Self { component: part, number: mark.local_addr().expect("bound").port(), _reservation: mark }
+        Self { component, number: mark.local_addr().expect("bound").port(), _reservation: mark }
     }
 }
 
@@ -99,8 +99,11 @@ impl TestServer {
             command.arg(format!("-{flag}={value}"));
         }
         let addresses = [master, harness::reserve(), harness::reserve(), address];
-        for (GrpcPort { component: part, number, .. }, address) in grpc_ports.iter().zip(addresses) {
-            command.args([format!("-{part}.port={}", address.port()), format!("-{part}.port.grpc={number}")]);
+        for (GrpcPort { component, number, .. }, address) in grpc_ports.iter().zip(addresses) {
+            command.args([
+                format!("-{component}.port={}", address.port()),
+                format!("-{component}.port.grpc={number}"),
+            ]);
         }
         if let Some((certificate, key)) = tls {
             command

@@ -132,11 +132,11 @@ impl SegmentBuilder {
             &mut bytes,
             &postcard::to_allocvec(&blocks).expect("writing to memory does not fail"),
         );
-        let words = std::mem::take(&mut self.words).append_to(&mut bytes);
+        let word_index = std::mem::take(&mut self.words).append_to(&mut bytes);
         self.segment.chunks.push(Chunk {
             file: store(NewChunk { first, last, bytes })?,
             index,
-            word_index: words,
+            word_index,
             extent,
         });
         Ok(())

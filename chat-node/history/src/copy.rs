@@ -32,8 +32,9 @@ impl SegmentCopy {
     ) -> Result<Self, HistoryError> {
         let cutoff = local_catalog.cutoff.position;
         let source = store.remote_source(shard, (cutoff, cutoff))?;
-        let left = source.catalog.segments_between(source.catalog.cutoff.position, cutoff).collect();
-        Ok(Self { shard, source, remaining_segments: left, copied_chunks: Vec::new() })
+        let remaining_segments =
+            source.catalog.segments_between(source.catalog.cutoff.position, cutoff).collect();
+        Ok(Self { shard, source, remaining_segments, copied_chunks: Vec::new() })
     }
 
     pub(crate) fn is_complete(&self) -> bool {

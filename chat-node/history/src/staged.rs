@@ -24,8 +24,8 @@ pub(crate) struct StagedChunks {
 }
 
 impl StagedChunks {
-    pub(crate) fn new(stored: Arc<dyn Chunks>, max_bytes: u64) -> Self {
-        Self { storage: stored, max_bytes, buffered: Mutex::default() }
+    pub(crate) fn new(storage: Arc<dyn Chunks>, max_bytes: u64) -> Self {
+        Self { storage, max_bytes, buffered: Mutex::default() }
     }
 
     fn lock_buffered(&self) -> MutexGuard<'_, BTreeMap<ChunkRef, NewChunk>> {

@@ -104,9 +104,9 @@ struct TestRoom {
 impl TestRoom {
     fn at_legacy_level() -> Self {
         let (mut room, node) = Room::small();
-        let people = ["ann", "bob"].map(|nick| room.open(node, nick));
-        let channels = ["#a", "#b", "#c"].map(|name| people.map(|person| room.join(person, name))[0]);
-        Self { room, node, users: people, channels, sent: Vec::new() }
+        let users = ["ann", "bob"].map(|nick| room.open(node, nick));
+        let channels = ["#a", "#b", "#c"].map(|name| users.map(|person| room.join(person, name))[0]);
+        Self { room, node, users, channels, sent: Vec::new() }
     }
 
     fn new() -> Self {

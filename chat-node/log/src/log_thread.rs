@@ -160,8 +160,8 @@ impl Log for LocalLogHandle {
     ///
     /// On a healthy disk this takes at most one fsync. Call it before the workers start.
     fn subscribe(&self, from: BTreeMap<ShardId, Index>) -> Result<Subscriber, SubscribeError> {
-        let (answer, result) = mpsc::sync_channel(1);
-        if !self.shared.queue.push(QueueItem::Subscribe { from, reply: answer }) {
+        let (reply, result) = mpsc::sync_channel(1);
+        if !self.shared.queue.push(QueueItem::Subscribe { from, reply }) {
             return Err(SubscribeError::Stopped);
         }
         result.recv().unwrap_or(Err(SubscribeError::Stopped))
@@ -224,7 +224,7 @@ impl Log for LocalLogHandle {
 
 /// Runs the snapshot thread, which writes snapshots while the storage thread keeps committing.
 fn write_snapshots(store: &SnapshotStore, shared: &Shared, jobs: &mpsc::Receiver<SnapshotJob>) {
-    for (snapshot, answer) in jobs {
+    for (snapshot, reply) in jobs {
         let (shard, given) = (snapshot.meta.shard, snapshot.meta.index);
         let last = shared.status().shards.get(&shard).map_or(Index(0), |status| status.last);
         let saved = if given > last {
@@ -236,10 +236,10 @@ fn write_snapshots(store: &SnapshotStore, shared: &Shared, jobs: &mpsc::Receiver
             Ok(saved) => {
                 // If the log has stopped, the reply channel is dropped with the item, which notifies the
                 // caller.
-                shared.queue.push(QueueItem::Compact { saved, reply: answer });
+                shared.queue.push(QueueItem::Compact { saved, reply });
             }
             Err(error) => {
-                let _ = answer.send(Err(error));
+                let _ = reply.send(Err(error));
             }
         }
     }

@@ -266,8 +266,8 @@ impl SnapshotStore {
     /// The protection lasts until the snapshot is received or another snapshot is registered.
     pub fn register_incoming(&self, shard: ShardId, index: Index, chunks: impl Iterator<Item = ChunkRef>) {
         let expected = self.incoming_snapshot(shard);
-        let files = chunks.map(|chunk| format::chunk_name(shard, &chunk)).collect();
-        *self.lock(&expected) = IncomingSnapshot { index, chunk_files: files };
+        let chunk_files = chunks.map(|chunk| format::chunk_name(shard, &chunk)).collect();
+        *self.lock(&expected) = IncomingSnapshot { index, chunk_files };
     }
 
     /// Returns those of `chunks` whose file is missing or has the wrong length.

@@ -33,8 +33,8 @@ impl<'a> Glob<'a> {
     /// `\*` and `\?` match a literal `*` and `?`. Any other `\` is a literal backslash, because nicks may
     /// contain backslashes (RFC 2812 section 2.5).
     pub fn new(pattern: &'a str) -> Self {
-        let least = tokens(pattern).filter(|token| !matches!(token, Token::Any)).count();
-        Self { pattern, min_chars: least, automaton: OnceCell::new() }
+        let min_chars = tokens(pattern).filter(|token| !matches!(token, Token::Any)).count();
+        Self { pattern, min_chars, automaton: OnceCell::new() }
     }
 
     /// Returns whether the pattern matches the whole of `text`.

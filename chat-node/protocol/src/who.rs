@@ -108,8 +108,8 @@ impl<'a> WhoRequest<'a> {
             Some((flags, extended)) => (flags, Some(extended)),
             None => (options, None),
         };
-        let who = if flags.contains(['o', 'O']) { WhoFilter::Operators } else { WhoFilter::Everyone };
-        Self { mask, filter: who, whox: extended.map(Whox::parse) }
+        let filter = if flags.contains(['o', 'O']) { WhoFilter::Operators } else { WhoFilter::Everyone };
+        Self { mask, filter, whox: extended.map(Whox::parse) }
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn plain_who() {
-        let plain = |mask, who| WhoRequest { mask, filter: who, whox: None };
+        let plain = |mask, filter| WhoRequest { mask, filter, whox: None };
         assert_eq!(WhoRequest::parse(&["#a"]), plain("#a", WhoFilter::Everyone));
         assert_eq!(WhoRequest::parse(&["*", "o"]), plain("*", WhoFilter::Operators));
         assert_eq!(WhoRequest::parse(&["0"]), plain("*", WhoFilter::Everyone));

@@ -99,11 +99,9 @@ impl Control {
                 Err(AdminError::Rejected("this node is already part of a room".to_owned()))
             };
         }
-        let (answer, done) = oneshot::channel();
+        let (reply_tx, done) = oneshot::channel();
         let not_ready = || AdminError::Failed("this node is not ready to bootstrap a room".to_owned());
-        self.bootstrap_requests
-            .try_send(BootstrapRequest { member, reply_tx: answer })
-            .map_err(|_| not_ready())?;
+        self.bootstrap_requests.try_send(BootstrapRequest { member, reply_tx }).map_err(|_| not_ready())?;
         done.await.map_err(|_| not_ready())?.map_err(AdminError::Rejected)?;
         Ok(AdminOutcome::Accepted)
     }

@@ -188,7 +188,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
         }
     }
     node.update_peer_addresses();
-    let PeerReports { known_acked: certain, possibly_acked: before, terms } = node.query_acknowledged().await;
+    let PeerReports { known_acked, possibly_acked: before, terms } = node.query_acknowledged().await;
     #[cfg(feature = "mutations")]
     let (before, terms) = {
         use chat_entry::known_bugs::{InjectedBug, is_active};
@@ -197,7 +197,7 @@ pub(crate) async fn track_acknowledged(node: Arc<Node>) {
     };
     join_all(node.groups.iter().zip(terms).map(|(group, term)| advance_to_term(group, term))).await;
     node.acknowledged.acked_before_start.send_replace(Some(before));
-    let lacking = node.log_ends().into_iter().zip(certain).filter(|(end, certain)| end < certain).count();
+    let lacking = node.log_ends().into_iter().zip(known_acked).filter(|(end, certain)| end < certain).count();
     if lacking > 0 {
         tracing::warn!(
             shards = lacking,

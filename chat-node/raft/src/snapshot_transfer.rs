@@ -51,9 +51,9 @@ where
     if snapshot.meta.index < index {
         return Err(format!("cannot read the snapshot at entry {index}, and the previous one is too old"));
     }
-    let place = LastIncluded::from_snapshot(&snapshot).map_err(|error| error.to_string())?.encode();
+    let last_included = LastIncluded::from_snapshot(&snapshot).map_err(|error| error.to_string())?.encode();
     let Snapshot { meta, state, chunks, .. } = snapshot;
-    let offer = SnapshotOffer { meta, last_included: place, chunks, state_bytes: state.len() as u64 };
+    let offer = SnapshotOffer { meta, last_included, chunks, state_bytes: state.len() as u64 };
     // The receiver reads the chunks that it already has, which takes time.
     let timeout = request_timeout(offer.chunks.iter().map(|chunk| chunk.bytes).sum());
     // With a catalog, the first round transfers the catalog, and the second round the missing segments.
@@ -173,7 +173,7 @@ impl SnapshotReceiver {
         store.register_incoming(shard, offer.meta.index, offer.chunks.iter().copied().chain(own.files()));
         let absent =
             |chunks: &[ChunkRef]| store.missing_chunks(shard, chunks).map_err(|error| error.to_string());
-        let mut skipped = Cutoff::default();
+        let mut skipped_up_to = Cutoff::default();
         let (wanted, catalog) = match offered_catalog(&offer)
             .map(|file| (file, Catalog::read(store, shard, &file)))
         {
@@ -192,20 +192,14 @@ impl SnapshotReceiver {
                 let previous_cutoff = catalog.cutoff;
                 catalog.remove_segments_up_to(skip);
                 if catalog.cutoff != previous_cutoff {
-                    skipped = catalog.cutoff;
+                    skipped_up_to = catalog.cutoff;
                 }
                 let missing = absent(&catalog.files())?;
                 (missing.into_iter().filter(|chunk| offer.chunks.contains(chunk)).collect(), Some(catalog))
             }
         };
-        self.incoming = Some(IncomingSnapshot {
-            from,
-            offer,
-            catalog,
-            skipped_up_to: skipped,
-            chunk: None,
-            state: Vec::new(),
-        });
+        self.incoming =
+            Some(IncomingSnapshot { from, offer, catalog, skipped_up_to, chunk: None, state: Vec::new() });
         Ok(wanted)
     }
 

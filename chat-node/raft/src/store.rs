@@ -93,8 +93,8 @@ impl Store for RaftStore {
         }
     }
 
-    fn reader(&self, after: Vec<Index>) -> RaftReader {
-        RaftReader { node: Arc::clone(&self.node), last_read: after }
+    fn reader(&self, last_read: Vec<Index>) -> RaftReader {
+        RaftReader { node: Arc::clone(&self.node), last_read }
     }
 
     async fn read_range(
@@ -166,8 +166,8 @@ impl Store for RaftStore {
             Err(reason) => return Err(StoreError::Unavailable(reason)),
         };
         let alive = live_members::live_incarnations(&live_members);
-        let leads = node.directory().leader() == Some(node.me.0);
-        if !leads {
+        let is_leader = node.directory().leader() == Some(node.me.0);
+        if !is_leader {
             node.failure_detector().update_from_leader(live_members);
         }
         if full {
@@ -176,7 +176,7 @@ impl Store for RaftStore {
                     .to_owned();
             return Err(StoreError::Refused(RejectReason::DiskFull, reason));
         }
-        Ok(HeartbeatResponse { is_leader: leads, alive, is_full: false })
+        Ok(HeartbeatResponse { is_leader, alive, is_full: false })
     }
 
     fn compaction_blocked_by(&self) -> Option<ShardId> {

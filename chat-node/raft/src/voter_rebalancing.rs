@@ -285,9 +285,9 @@ async fn execute_step(node: &Node, shard: ShardId, group: &Group, step: Rebalanc
     raft.change_membership(change, true).await.map(drop).map_err(|error| error.to_string())
 }
 
-fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long: bool) -> GroupView {
+fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long_enough: bool) -> GroupView {
     let nodes = group.members();
-    let members = if shard.is_directory() {
+    let desired_members = if shard.is_directory() {
         let mut announced = node.announced_nodes();
         // The leader sends no announcement, but its own address may have changed too.
         let own = AnnouncedNode { node: node.settings.node.clone(), was_member: true };
@@ -309,12 +309,12 @@ fn build_group_view(node: &Node, shard: ShardId, group: &Group, has_led_long: bo
         history_placement: joint_config.last().and_then(|voters| node.assigned_voters(shard, voters)),
         joint_config,
         nodes,
-        desired_members: members,
+        desired_members,
         in_other_groups,
         caught_up: group.caught_up_members(node.me.0),
         alive,
         serving: live_members.incarnations.into_keys().collect(),
-        has_led_long_enough: has_led_long,
+        has_led_long_enough,
         disk_unhealthy: !node.is_disk_healthy(),
     }
 }

@@ -183,7 +183,7 @@ impl CertificateFiles {
         let provider = Arc::new(ring::default_provider());
         let (identity, not_after) = self.load_certified_key(contents, &provider)?;
         let identity = Arc::new(SingleCertAndKey::from(identity));
-        let client = match &contents.client_ca {
+        let client_config = match &contents.client_ca {
             Some(ca) if self.listener == TlsListener::Peer => {
                 Some(self.build_client_config(ca, &identity, &provider)?)
             }
@@ -205,7 +205,7 @@ impl CertificateFiles {
         // a restart.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(LoadedCertificate { config: Arc::new(config), client_config: client, not_after })
+        Ok(LoadedCertificate { config: Arc::new(config), client_config, not_after })
     }
 
     /// Returns the certificate chain with its private key, and the leaf's expiry time in Unix seconds.

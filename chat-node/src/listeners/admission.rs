@@ -146,8 +146,8 @@ impl RejectReason {
 
 impl Admission {
     pub(crate) fn new(max: u32, max_per_address: u32) -> Arc<Self> {
-        let open = Mutex::new(AdmissionState { max, max_per_address, ..AdmissionState::default() });
-        Arc::new(Self { state: open, rejected: Default::default() })
+        let state = Mutex::new(AdmissionState { max, max_per_address, ..AdmissionState::default() });
+        Arc::new(Self { state, rejected: Default::default() })
     }
 
     /// Sets the limits for new connections. Existing connections stay open.

@@ -66,8 +66,8 @@ pub(crate) fn log_queue_options() -> LocalLogOptions {
 
 /// Returns a copy of `options` whose queue sizes are scaled to the memory limit.
 pub(crate) fn with_log_queue_sizes(options: &SharedLogOptions) -> SharedLogOptions {
-    let LocalLogOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
-    SharedLogOptions { max_queued_bytes: queue_bytes, subscriber_buffer_bytes, ..options.clone() }
+    let LocalLogOptions { max_queued_bytes, subscriber_buffer_bytes, .. } = log_queue_options();
+    SharedLogOptions { max_queued_bytes, subscriber_buffer_bytes, ..options.clone() }
 }
 
 /// Returns how many channel events to retain for resuming clients. The events use about an eighth of
@@ -88,16 +88,16 @@ impl MemoryBudget {
         let limit = capped_limit_bytes();
         let (shards, workers) = (u64::from(config.log.shards()), config.workers as u64);
         let has_disk = matches!(config.log, LogConfig::Local { .. } | LogConfig::Raft(_));
-        let tail_bytes = (limit / 10 / shards / workers).clamp(2 * MIB, 64 * MIB);
+        let max_tail_bytes = (limit / 10 / shards / workers).clamp(2 * MIB, 64 * MIB);
         let budget = Self {
             replay: replay_budget(*STARTUP_LIMIT_BYTES, shards, workers),
             segments: MemoryLimits {
                 cache_bytes: to_usize(limit / 32),
                 recent_bytes: if has_disk { 0 } else { (limit / 16).min(32 * MIB) },
             },
-            max_tail_bytes: tail_bytes,
+            max_tail_bytes,
             // Larger snapshots would save little work.
-            tail_snapshot_threshold_bytes: (tail_bytes / 2).min(16 * MIB),
+            tail_snapshot_threshold_bytes: (max_tail_bytes / 2).min(16 * MIB),
             segment_options: SegmentOptions::default(),
             snapshot_bytes: (limit / 16 / shards).clamp(MIB, 16 * MIB),
             lag_limit_bytes: to_usize((limit / 8).min(64 * MIB)),

@@ -247,12 +247,13 @@ impl Node {
         flushes: Arc<FlushHistogram>,
         notices: &NotificationSender,
     ) -> Result<Self, NodeError> {
-        let OpenLog { log, member, recovery_point: start, chunks, replicas, cluster } = opened;
+        let OpenLog { log, member, recovery_point, chunks, replicas, cluster } = opened;
         let budget = MemoryBudget::from_config(config);
-        let segments =
-            SegmentStore::open(chunks, &start, budget.segments).map(|store| store.with_replicas(replicas));
+        let segments = SegmentStore::open(chunks, &recovery_point, budget.segments)
+            .map(|store| store.with_replicas(replicas));
         let segments = Arc::new(segments.map_err(|error| NodeError::Failed(error.to_string()))?);
-        let writer = SnapshotWriter::new(Arc::clone(&segments), start.snapshots(), budget.segment_options);
+        let writer =
+            SnapshotWriter::new(Arc::clone(&segments), recovery_point.snapshots(), budget.segment_options);
         let (snapshot_queue, snapshot_writer) =
             snapshots::start(Arc::clone(&log), Arc::clone(&segments), writer)
                 .map_err(system_error("a thread"))?;
@@ -289,12 +290,12 @@ impl Node {
         let managed = managed_accounts::watch(config.accounts.directory.clone(), config.network.clone());
         let mut managed = Some(managed.map_err(system_error("a thread"))?);
         let nonce = random_number();
-        let starts = std::iter::repeat_n(Arc::new(start), config.workers);
+        let starts = std::iter::repeat_n(Arc::new(recovery_point), config.workers);
         let mut workers = Vec::new();
-        for ((number, inbox), start) in (0_u16..).zip(inboxes).zip(starts) {
+        for ((index, inbox), start) in (0_u16..).zip(inboxes).zip(starts) {
             let caught_up = notices.clone();
             let setup = WorkerSetup {
-                index: number,
+                index,
                 worker_count: u16::try_from(config.workers).expect("the configuration rules limit it"),
                 job_runner: managed
                     .take()
@@ -313,7 +314,7 @@ impl Node {
                     let _ = caught_up.send(Notification::CaughtUp);
                 })),
             };
-            let session = session_config(config, number, clock);
+            let session = session_config(config, index, clock);
             let run = move || {
                 let restored =
                     Arc::try_unwrap(start).map_or_else(|shared| shared.restore(), RecoveryPoint::into_state);
@@ -322,9 +323,9 @@ impl Node {
                 core.set_strict_transport(strict_transport);
                 WorkerThread::new(setup, inbox, core).run().map_err(|error| error.to_string())
             };
-            let exit_guard = ExitGuard { number, notices: notices.clone(), reported: false };
+            let exit_guard = ExitGuard { number: index, notices: notices.clone(), reported: false };
             let thread = std::thread::Builder::new()
-                .name(format!("worker-{number}"))
+                .name(format!("worker-{index}"))
                 .spawn(move || exit_guard.report(run()))
                 .map_err(system_error("a thread"))?;
             workers.push(thread);

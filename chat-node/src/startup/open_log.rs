@@ -240,7 +240,8 @@ pub(crate) async fn raft(
     let disk = FileDisk::open(&config.data)
         .map_err(|source| NodeError::Data { path: config.data.display().to_string(), source })?;
     let disk = Arc::new(MeasuredDisk::new(disk, Arc::clone(flushes)));
-    let MemoryBudget { snapshot_bytes, lag_limit_bytes, .. } = MemoryBudget::from_config(config);
+    let MemoryBudget { snapshot_bytes: snapshot_threshold_bytes, lag_limit_bytes, .. } =
+        MemoryBudget::from_config(config);
     let options = chat_raft::open::Options {
         room: config.network.clone(),
         shards: raft.shards,
@@ -285,7 +286,7 @@ pub(crate) async fn raft(
         })?;
         let chat_raft::open::OpenedMember { store, member, lineage, extents, snapshots } = opened;
         let options = budget::with_log_queue_sizes(&SharedLogOptions {
-            snapshot_threshold_bytes: snapshot_bytes,
+            snapshot_threshold_bytes,
             ..SharedLogOptions::for_replicated_log()
         });
         let chunks = Arc::new(store.node().snapshots.clone());
@@ -294,8 +295,8 @@ pub(crate) async fn raft(
         let on_fatal: OnFatal = Box::new(move |reason| chat_raft::open::report_fatal(&log_on_fatal, reason));
         let log = chat_raft::open::start_log(store, extents, runtime, options, on_fatal)
             .map_err(system_error("a thread"))?;
-        let start = RecoveryPoint::from_store(snapshots, shards, lineage);
-        Ok(OpenLog { log, member, recovery_point: start, chunks, replicas, cluster: Some(cluster) })
+        let recovery_point = RecoveryPoint::from_store(snapshots, shards, lineage);
+        Ok(OpenLog { log, member, recovery_point, chunks, replicas, cluster: Some(cluster) })
     })
     .await
 }

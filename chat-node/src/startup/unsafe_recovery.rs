@@ -74,15 +74,15 @@ fn describe_loss(node: &str, member: &str, cluster: &Cluster) -> String {
                 A node that has just started needs a few seconds to detect a loss\n"
             .to_owned();
     };
-    let QuorumLoss { unreachable_members: silent, preferred_member: better, .. } = loss;
+    let QuorumLoss { unreachable_members, preferred_member, .. } = loss;
     let name = |id: &String| {
         let member = cluster.members.iter().find(|member| member.id == *id);
         format!("{} (member {id})", member.map_or("a node", |member| &member.name))
     };
-    let silent: Vec<_> = silent.iter().map(name).collect();
+    let silent: Vec<_> = unreachable_members.iter().map(name).collect();
     let mut report = format!("These nodes are unreachable: {}.\n", silent.join(", "));
-    if !better.is_empty() {
-        let better = name(better);
+    if !preferred_member.is_empty() {
+        let better = name(preferred_member);
         return report
             + &format!(
                 "{better} is reachable and has more data than this node: run the command on that node.\n"

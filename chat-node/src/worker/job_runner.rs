@@ -49,14 +49,14 @@ impl JobRunner {
         log: Arc<dyn Log>,
         managed_accounts: mpsc::Receiver<AccountsScan>,
         on_initialized: Box<dyn FnOnce() + Send>,
-        publish: Box<dyn FnMut(StateSummary) + Send>,
+        publish_summary: Box<dyn FnMut(StateSummary) + Send>,
     ) -> Self {
         Self {
             background_jobs,
             log,
             announced_incarnation: None,
             on_initialized: Some(on_initialized),
-            publish_summary: publish,
+            publish_summary,
             managed_accounts,
             loaded_accounts: None,
             warnings: Arc::default(),

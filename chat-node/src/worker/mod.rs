@@ -468,8 +468,8 @@ impl WorkerThread {
 
     /// Returns a predicate that tests whether this worker is responsible for a shard's snapshots.
     fn owned_shard_filter(&self) -> impl Fn(ShardId) -> bool + use<> {
-        let WorkerSetup { index: number, worker_count: workers, .. } = self.setup;
-        move |shard| shard.0 % workers == number
+        let WorkerSetup { index, worker_count, .. } = self.setup;
+        move |shard| shard.0 % worker_count == index
     }
 
     /// Frees the in-memory messages that a snapshot has already saved, and starts the next snapshot if one is

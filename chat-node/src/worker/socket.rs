@@ -150,7 +150,7 @@ impl Socket {
         buffers: &mut Buffers,
         now: Now,
     ) -> ReadResult {
-        let Buffers { wire, plaintext: plain } = buffers;
+        let Buffers { wire, plaintext } = buffers;
         let count = loop {
             match self.transport.read(wire) {
                 // The failed write has already consumed the socket error.
@@ -187,7 +187,7 @@ impl Socket {
             return ReadResult::Disconnected("Connection closed");
         }
         if self.transport.is_tls() {
-            self.decrypt(id, core, &wire[..count], plain, now);
+            self.decrypt(id, core, &wire[..count], plaintext, now);
         } else {
             self.receive(id, core, &mut wire[..count], now);
         }

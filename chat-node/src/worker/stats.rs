@@ -144,27 +144,27 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn add(&mut self, other: &Self) {
         let Counters {
-            committed_messages: acknowledged,
+            committed_messages,
             deliveries,
             closed_flood,
             closed_send_queue,
             closed_timeout,
-            rejected_node_full: closed_full,
-            rejected_requests: refused,
+            rejected_node_full,
+            rejected_requests,
             resumed_after_loss,
-            resume_events_read: events_read,
-            left_before_session: left_early,
+            resume_events_read,
+            left_before_session,
         } = other.counters;
-        self.counters.committed_messages += acknowledged;
+        self.counters.committed_messages += committed_messages;
         self.counters.deliveries += deliveries;
         self.counters.closed_flood += closed_flood;
         self.counters.closed_send_queue += closed_send_queue;
         self.counters.closed_timeout += closed_timeout;
-        self.counters.rejected_node_full += closed_full;
-        self.counters.rejected_requests += refused;
+        self.counters.rejected_node_full += rejected_node_full;
+        self.counters.rejected_requests += rejected_requests;
         self.counters.resumed_after_loss += resumed_after_loss;
-        self.counters.resume_events_read += events_read;
-        self.counters.left_before_session += left_early;
+        self.counters.resume_events_read += resume_events_read;
+        self.counters.left_before_session += left_before_session;
         self.commit_latency.add(&other.commit_latency);
         self.iteration_durations.add(&other.iteration_durations);
     }

@@ -215,11 +215,11 @@ impl Decoder {
                 (TEXT | BINARY, None) => PartialMessage { is_text: frame.opcode == TEXT, total_bytes: 0 },
                 _ => return Err(Violation::Fragments),
             };
-            let total = message.total_bytes.saturating_add(frame.remaining);
-            if total > MAX_MESSAGE_BYTES {
+            let total_bytes = message.total_bytes.saturating_add(frame.remaining);
+            if total_bytes > MAX_MESSAGE_BYTES {
                 return Err(Violation::TooBig);
             }
-            self.message = Some(PartialMessage { total_bytes: total, ..message });
+            self.message = Some(PartialMessage { total_bytes, ..message });
         }
         Ok(Some(frame))
     }

@@ -112,7 +112,7 @@ pub fn replay<'a>(
     let read =
         view.directory_events.len() + view.shards.values().map(|view| view.events.len()).sum::<usize>();
     #[cfg(feature = "mutations")]
-    let read = if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ReplayReadsAll) {
+    let events_read = if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ReplayReadsAll) {
         view.shards.values().map(|view| view.shard.replay_buffer().len()).sum()
     } else {
         read
@@ -126,7 +126,7 @@ pub fn replay<'a>(
         gaps.insert(Gap::Direct { shard: ShardId::DIRECTORY, oldest: directory.replay_buffer().oldest() });
     }
     view.add_earlier_pending_quits(directory);
-    Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read: read }
+    Replay { gaps: gaps.into_iter().collect(), events, pending_quits: view.pending_quits, events_read }
 }
 
 /// Returns the missed events that can no longer be replayed. This is the `gaps` field of [`replay`]'s result.
@@ -305,32 +305,30 @@ impl<'a> ReplayState<'a> {
             }
         }
         let events = replay_buffer.events_for(after, &concerned);
-        let mut changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
+        let mut membership_changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
         for FoundEvent { event, .. } in events.iter().rev() {
-            for (who, channel, is_in) in membership_changes(event) {
+            for (who, channel, is_join) in membership_changes(event) {
                 if who == self.user {
-                    if is_in {
+                    if is_join {
                         self.membership.remove(&channel);
                     } else if let Some(member) = shard.departed_member(event.position) {
                         self.membership.insert(channel, ReplayMember(*member));
                     }
                 } else if changed_users.contains(&who) {
-                    changes
+                    membership_changes
                         .entry((who, channel))
                         .or_default()
-                        .push(MembershipChange { position: event.position, is_join: is_in });
+                        .push(MembershipChange { position: event.position, is_join });
                 }
             }
             self.apply_mode_change(event, true);
         }
-        for list in changes.values_mut() {
+        for list in membership_changes.values_mut() {
             list.reverse();
         }
         let cursor = position_before(events.first(), shard);
-        self.shards.insert(
-            shard.shard(),
-            ShardReplayState { shard, after, events, cursor, membership_changes: changes },
-        );
+        self.shards
+            .insert(shard.shard(), ShardReplayState { shard, after, events, cursor, membership_changes });
     }
 
     /// Finds the events of one shard that the user missed and that are no longer in the replay buffer.
@@ -507,11 +505,11 @@ impl<'a> ReplayState<'a> {
             EventKind::Invited { channel, target, .. } => {
                 *target == self.user || self.membership.contains_key(channel)
             }
-            EventKind::Message { target: Target::Channel { channel, min_rank: at_least }, .. } => {
+            EventKind::Message { target: Target::Channel { channel, min_rank }, .. } => {
                 own || self
                     .membership
                     .get(channel)
-                    .is_some_and(|membership| membership.0.is_at_least(*at_least))
+                    .is_some_and(|membership| membership.0.is_at_least(*min_rank))
             }
             EventKind::Message { target: Target::User { user }, .. } => own || *user == self.user,
             EventKind::Settings { topics, .. } => {

@@ -50,8 +50,8 @@ impl ReplayLimits {
     pub(crate) fn for_shard(common: &CommonState, shard_count: u16) -> Self {
         let (now_ms, window_ms) = (common.time_ms, common.settings.resume_window_ms);
         let share = max_events_for_shard(common.replay_budget, common.shard, shard_count);
-        let events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
-        Self { now_ms, window_ms, max_lead_ms: 0, max_events: events }
+        let max_events = if common.level >= ReplayBudget::SINCE { share } else { MAX_REPLAY_EVENTS };
+        Self { now_ms, window_ms, max_lead_ms: 0, max_events }
     }
 }
 
@@ -313,11 +313,12 @@ impl ReplayBuffer {
     /// Evicts and returns the oldest event if it has expired or the buffer exceeds a size limit. Call this
     /// repeatedly until it returns `None`.
     pub(crate) fn pop_expired(&mut self, limits: ReplayLimits) -> Option<Arc<Event>> {
-        let ReplayLimits { now_ms, window_ms, max_lead_ms: lead_ms, max_events: events } = limits;
+        let ReplayLimits { now_ms, window_ms, max_lead_ms, max_events } = limits;
         let time_ms = self.get(self.oldest)?.time_ms;
         // An event far in the future was timestamped by a wrong clock, and also counts as expired.
-        let is_recent = time_ms.abs_diff(time_ms.clamp(now_ms, now_ms.saturating_add(lead_ms))) <= window_ms;
-        if is_recent && self.len <= events && self.bytes <= events * BYTE_BUDGET_PER_EVENT {
+        let is_recent =
+            time_ms.abs_diff(time_ms.clamp(now_ms, now_ms.saturating_add(max_lead_ms))) <= window_ms;
+        if is_recent && self.len <= max_events && self.bytes <= max_events * BYTE_BUDGET_PER_EVENT {
             return None;
         }
         self.pop_oldest()

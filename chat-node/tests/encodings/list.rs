@@ -83,8 +83,8 @@ impl SampleList {
 
 impl fmt::Display for SampleList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|Sample { name, hex: bytes, debug_text: meaning }| {
-            writeln!(f, "{name} {bytes} {meaning}")
-        })
+        self.0
+            .iter()
+            .try_for_each(|Sample { name, hex, debug_text }| writeln!(f, "{name} {hex} {debug_text}"))
     }
 }

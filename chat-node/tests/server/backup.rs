@@ -81,14 +81,14 @@ impl BackupWitness {
         let mut ann = Client::tcp(node).register("ann", RESUMABLE);
         let token = read_resume_token(&mut ann);
         ann.join("#lounge");
-        let kept = say(&mut ann, "kept 0");
+        let kept_msgid = say(&mut ann, "kept 0");
         (1..20).for_each(|n| drop(say(&mut ann, &format!("kept {n}"))));
         let backup = back_up();
-        let mut lost = String::new();
+        let mut lost_msgid = String::new();
         for n in 0..10 {
-            lost = say(&mut ann, &format!("lost {n}"));
+            lost_msgid = say(&mut ann, &format!("lost {n}"));
         }
-        (Self { token, kept_msgid: kept, lost_msgid: lost }, backup)
+        (Self { token, kept_msgid, lost_msgid }, backup)
     }
 
     /// Resumes the session in the restored room, and asserts that exactly the messages after the backup are

@@ -84,8 +84,8 @@ pub(crate) enum Disconnect {
 }
 
 impl Client {
-    fn new(wire: Transport) -> Self {
-        let mut client = Self { transport: wire, timeout: TIMEOUT, retry: RetryState::default() };
+    fn new(transport: Transport) -> Self {
+        let mut client = Self { transport, timeout: TIMEOUT, retry: RetryState::default() };
         client.stream().set_write_timeout(Some(TIMEOUT)).expect("set");
         client
     }

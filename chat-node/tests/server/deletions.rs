@@ -29,17 +29,17 @@ impl Fixture {
     /// section.
     fn start(lines: &str, chat: &str) -> Self {
         let dir = temp_dir();
-        let accounts = dir.path().join("accounts");
-        fs::create_dir(&accounts).expect("created");
+        let accounts_dir = dir.path().join("accounts");
+        fs::create_dir(&accounts_dir).expect("created");
         for name in ["olga", "ann"] {
-            fs::write(accounts.join(name), "correct-horse").expect("written");
+            fs::write(accounts_dir.join(name), "correct-horse").expect("written");
         }
-        let fixed = format!(
+        let base_yaml = format!(
             "{NO_RATE_LIMIT}{lines}accounts: {{directory: {}, operators: [ann]}}\n",
-            accounts.display()
+            accounts_dir.display()
         );
-        let node = Node::start_with(&dir.path().join("node"), &format!("{fixed}chat: {{{chat}}}\n"));
-        let fixture = Self { node, accounts_dir: accounts, base_yaml: fixed, dir };
+        let node = Node::start_with(&dir.path().join("node"), &format!("{base_yaml}chat: {{{chat}}}\n"));
+        let fixture = Self { node, accounts_dir, base_yaml, dir };
         let mut guest = fixture.guest("first");
         wait_until("the accounts exist", || {
             service_info(&mut guest, "NickServ", "olga").contains("was registered")
@@ -57,11 +57,11 @@ impl Fixture {
     }
 
     fn restart(self, lines: &str, chat: &str) -> Self {
-        let Self { node, accounts_dir: accounts, base_yaml: fixed, dir } = self;
+        let Self { node, accounts_dir, base_yaml, dir } = self;
         node.kill();
-        let fixed = format!("{}{lines}", fixed.replace("featureLevel: 4\n", ""));
-        let node = Node::start_with(&dir.path().join("node"), &format!("{fixed}chat: {{{chat}}}\n"));
-        Self { node, accounts_dir: accounts, base_yaml: fixed, dir }
+        let base_yaml = format!("{}{lines}", base_yaml.replace("featureLevel: 4\n", ""));
+        let node = Node::start_with(&dir.path().join("node"), &format!("{base_yaml}chat: {{{chat}}}\n"));
+        Self { node, accounts_dir, base_yaml, dir }
     }
 
     fn write_olga_password_file(&self, content: &str) {

@@ -62,13 +62,13 @@ impl StartingNode {
 
     /// Waits until the node serves clients.
     pub(crate) fn wait_until_ready(mut self) -> Node {
-        let ready = eventually("the node is ready", || {
+        let ready_line = eventually("the node is ready", || {
             assert_eq!(self.0.process.exit_status(), None, "the node ended before it was ready");
             let is_ready = |line: &&str| line.contains(" ready ") && line.ends_with('\n');
             self.log_output().split_inclusive('\n').find(is_ready).map(str::to_owned)
         });
-        let [irc, web, admin] = ["irc", "web", "admin"].map(|name| parse_listener_address(&ready, name));
-        Node { started: self, ready_line: ready, irc, web, admin, _directory: None }
+        let [irc, web, admin] = ["irc", "web", "admin"].map(|name| parse_listener_address(&ready_line, name));
+        Node { started: self, ready_line, irc, web, admin, _directory: None }
     }
 }
 

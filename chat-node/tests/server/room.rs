@@ -55,12 +55,12 @@ impl Room {
         let irc = ANY_PORT.parse().expect("an address");
         let node_specs =
             (0..nodes).map(|n| NodeSpec { irc, ..NodeSpec::new(temp_dir.path(), format!("lounge-{n}")) });
-        let (node_specs, shared) = (node_specs.collect(), config_with("network: lounge"));
+        let (node_specs, shared_config) = (node_specs.collect(), config_with("network: lounge"));
         Self {
             _temp_dir: temp_dir,
             tls,
             node_specs,
-            shared_config: shared,
+            shared_config,
             tolerate: DEFAULT_TOLERATED,
             shards: SHARDS,
         }

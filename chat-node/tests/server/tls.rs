@@ -58,8 +58,8 @@ impl Fixture {
         let mount =
             SecretMount::new(data.path().join("secret"), &authority.issue_until(SERVER_NAME, until_year));
         let node = Node::spawn(command, &data.path().join("node"), &yaml(&mount.listener_yaml()));
-        let trusting = client_config(&authority.certificate, None);
-        Self { node, client_config: trusting, authority, mount, data }
+        let client_config = client_config(&authority.certificate, None);
+        Self { node, client_config, authority, mount, data }
     }
 
     pub(crate) fn stream(&self, listener: &str) -> pki::TlsStream {

@@ -362,14 +362,14 @@ impl ClientProcesses {
     fn combined_report(&self) -> Report {
         self.0.iter().fold(Report::default(), |sum, process| {
             let report = process.latest().report.clone();
-            let ended = report.disconnects_by_node.iter().enumerate();
+            let disconnects_by_node = report.disconnects_by_node.iter().enumerate();
             Report {
                 joined_clients: sum.joined_clients + report.joined_clients,
                 connection_attempts: sum.connection_attempts + report.connection_attempts,
                 max_latency_ms: 0,
                 faults: [sum.faults, report.faults].into_iter().sum(),
                 lost_sessions: sum.lost_sessions + report.lost_sessions,
-                disconnects_by_node: ended
+                disconnects_by_node: disconnects_by_node
                     .map(|(n, count)| count + sum.disconnects_by_node.get(n).unwrap_or(&0))
                     .collect(),
             }

@@ -100,10 +100,15 @@ pub(crate) fn daemon(
     daemon_at(program, binaries.path_in_machine(program), after, args)
 }
 
-pub(crate) fn daemon_at(name: &str, program: PathBuf, after: Option<Endpoint>, args: Vec<String>) -> Daemon {
+pub(crate) fn daemon_at(
+    name: &str,
+    program: PathBuf,
+    wait_for: Option<Endpoint>,
+    args: Vec<String>,
+) -> Daemon {
     let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let env = [("PATH", path), ("HOME", "/root")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Daemon { name: name.to_owned(), program, args, env: env.into(), wait_for: after }
+    Daemon { name: name.to_owned(), program, args, env: env.into(), wait_for }
 }
 
 pub(crate) fn format_flags<const N: usize>(flags: [(&str, String); N]) -> Vec<String> {

@@ -66,8 +66,17 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: Arguments) -> Result<RunSummary> {
     let selected = arguments.selection.scenarios()?;
-    let Arguments { devcluster, operator, chat_node, store, xtask, nodes, kubernetes, ip_family, .. } =
-        arguments;
+    let Arguments {
+        devcluster,
+        operator,
+        chat_node,
+        store: valkey_server,
+        xtask,
+        nodes,
+        kubernetes,
+        ip_family,
+        ..
+    } = arguments;
     let cluster = Cluster::start_or_reuse(&devcluster, nodes, &kubernetes, &ip_family).await?;
     let mut world = World {
         cluster,
@@ -75,7 +84,7 @@ async fn run(arguments: Arguments) -> Result<RunSummary> {
         binaries: Binaries {
             operator,
             chat_node,
-            valkey_server: store,
+            valkey_server,
             xtask,
             last_release: arguments.last_release,
         },

@@ -145,14 +145,14 @@ pub(crate) fn snapshot_transfer_seeds() -> Vec<Vec<u8>> {
             ChunkRef { first: Position(1), last: Position(index), bytes: 4, crc: crc32c::crc32c(b"text") };
         let meta =
             SnapshotMeta { shard: SHARD, lineage: Lineage(0), index: Index(index), position: chunk.last };
-        let place = samples::read_encodings(&["snapshot-place"]).remove(0);
+        let last_included = samples::read_encodings(&["snapshot-place"]).remove(0);
         let piece = |chunk, offset, text: &'static str| {
             Request::SnapshotPiece(1, SnapshotPiece { chunk, offset, bytes: text.into() })
         };
         let requests = [
             Request::SnapshotOffer(
                 1,
-                SnapshotOffer { meta, last_included: place, chunks: vec![chunk], state_bytes: 5 },
+                SnapshotOffer { meta, last_included, chunks: vec![chunk], state_bytes: 5 },
             ),
             piece(Some(chunk), 0, "te"),
             piece(Some(chunk), 2, "xt"),

@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn an_earlier_node_rejects_unknown_keys() {
-        let ReleaseParsers { parse_config: read_config, parse_status: read_status, .. } = &RELEASE_PARSERS[0];
-        assert_eq!(read_config("workers: 2"), Ok(()));
-        assert!(read_config("threads: 2").is_err_and(|error| error.contains("threads")));
-        assert!(read_status("{}").is_err_and(|error| error.contains("version")));
+        let ReleaseParsers { parse_config, parse_status, .. } = &RELEASE_PARSERS[0];
+        assert_eq!(parse_config("workers: 2"), Ok(()));
+        assert!(parse_config("threads: 2").is_err_and(|error| error.contains("threads")));
+        assert!(parse_status("{}").is_err_and(|error| error.contains("version")));
     }
 }

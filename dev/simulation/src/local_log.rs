@@ -193,12 +193,12 @@ impl LocalNodeLog {
         host.in_flight.clone_from(&requests);
         let count = requests.len();
         let result = self.committer.commit(requests, env.now().unix_ms);
-        let CommitResult { committed, rejected: refused, new_read_only: read_only } =
+        let CommitResult { committed, rejected, new_read_only } =
             result.map_err(|error| classify_log_error(&host.faulty_disk, &error.to_string()))?;
         host.in_flight.clear();
-        env.trace_event(format_args!("commit of {count}, {} refused", refused.len()));
-        announce_read_only(sim_workers, read_only);
-        for (pending, reason) in refused {
+        env.trace_event(format_args!("commit of {count}, {} refused", rejected.len()));
+        announce_read_only(sim_workers, new_read_only);
+        for (pending, reason) in rejected {
             let worker = usize::try_from(pending.from.0).expect("every subscriber is a worker");
             sim_workers[worker].push(pending.shard, InboxItem::Refused(pending.request, reason));
         }

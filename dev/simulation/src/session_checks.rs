@@ -108,11 +108,12 @@ fn check_received_events(
     let seen = session.seen_events.get(&shard.0).unwrap_or(&none);
     let gaps = session.gaps.get(&shard.0).map_or(&[][..], Vec::as_slice);
     let mut next = expected.iter().peekable();
-    for (n, SeenEvent { position, description: what }) in seen.iter().enumerate() {
+    for (n, SeenEvent { position, description }) in seen.iter().enumerate() {
         // Events before the end of a reported gap may be missing.
         let gap_end = gaps.iter().filter(|(at, _)| *at <= n).map(|(_, oldest)| *oldest).max().unwrap_or(0);
-        let same =
-            |due: &ExpectedEvent| position.unwrap_or(due.position) == due.position && *what == due.what;
+        let same = |due: &ExpectedEvent| {
+            position.unwrap_or(due.position) == due.position && *description == due.what
+        };
         while next.peek().is_some_and(|due| (due.position < gap_end || due.may_be_missing) && !same(due)) {
             next.next();
         }
@@ -120,7 +121,7 @@ fn check_received_events(
         ensure!(
             due.is_some_and(same),
             Subscription,
-            "{} (user {user}) saw {what:?} at {position:?} in shard {shard} instead of {due:?}, after {:?}",
+            "{} (user {user}) saw {description:?} at {position:?} in shard {shard} instead of {due:?}, after {:?}",
             session.username,
             n.checked_sub(1).map(|before| &seen[before])
         );

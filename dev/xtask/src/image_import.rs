@@ -41,13 +41,8 @@ impl KubernetesNodes {
             }
         }
         let column = |at: usize| first.get(at).copied().unwrap_or_default();
-        let minikube = Some(column(2)).filter(|profile| !profile.is_empty()).map(str::to_owned);
-        Ok(Self {
-            platforms,
-            count: rows.len(),
-            is_k3s: column(1).contains("+k3s"),
-            minikube_profile: minikube,
-        })
+        let minikube_profile = Some(column(2)).filter(|profile| !profile.is_empty()).map(str::to_owned);
+        Ok(Self { platforms, count: rows.len(), is_k3s: column(1).contains("+k3s"), minikube_profile })
     }
 
     /// Returns the command that loads an image archive into the cluster, or `None` if the cluster needs a

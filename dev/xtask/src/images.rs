@@ -86,8 +86,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let archives = build(&options.platform, &TagStrategy::Version)?;
     print_heading("images: digest, name, archive");
-    for ImageArchive { digest, reference: image, file } in &archives {
-        println!("{digest}  {image}  {}", file.display());
+    for ImageArchive { digest, reference, file } in &archives {
+        println!("{digest}  {reference}  {}", file.display());
     }
     let Some(registry) = &options.push else { return Ok(()) };
     push::images(registry, &archives)?;

@@ -143,11 +143,11 @@ impl Runner {
         print_heading(title);
         let start = Instant::now();
         let outcome = with_command_timeout(timeout, step);
-        let took = start.elapsed();
-        let finished = FinishedStep { title: title.to_owned(), duration: took, has_passed: outcome.is_ok() };
+        let duration = start.elapsed();
+        let finished = FinishedStep { title: title.to_owned(), duration, has_passed: outcome.is_ok() };
         self.finished.lock().expect("no step panics").push(finished);
         outcome.map_err(|error| {
-            let error = error.context(format!("{title}, after {} s", took.as_secs()));
+            let error = error.context(format!("{title}, after {} s", duration.as_secs()));
             self.first_error.get_or_init(|| format!("{error:#}"));
             error
         })
@@ -197,10 +197,14 @@ impl Runner {
     /// If a check failed, the returned error includes the command that reruns the check.
     pub(crate) fn finish(&self, outcome: Result<()>) -> Result<()> {
         eprintln!("\nSummary (some steps ran concurrently):");
-        for FinishedStep { title, duration: took, has_passed } in
+        for FinishedStep { title, duration, has_passed } in
             self.finished.lock().expect("no step panics").iter()
         {
-            eprintln!("  {:<6} {:>5} s  {title}", if *has_passed { "ok" } else { "FAILED" }, took.as_secs());
+            eprintln!(
+                "  {:<6} {:>5} s  {title}",
+                if *has_passed { "ok" } else { "FAILED" },
+                duration.as_secs()
+            );
         }
         if !self.has_run_all_tests() {
             eprintln!("\nSkipped:");

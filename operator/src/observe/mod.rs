@@ -153,7 +153,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         }
     };
     let backups = backup::observe(&mut lookup, caches).await?;
-    let ObjectLookup { foreign_objects, mut terminating, .. } = lookup;
+    let ObjectLookup { foreign_objects: conflicting_objects, mut terminating, .. } = lookup;
     let namespace = room.namespace().unwrap_or_default();
     let mut claims = caches.claims.list_for_room(&namespace, &name);
     let store_claim = adoption::find_store_claim(room, &objects, &claims, &mut terminating);
@@ -205,7 +205,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         autoscalers,
         scaling_decision: None,
         nodes,
-        conflicting_objects: foreign_objects,
+        conflicting_objects,
         terminating,
     })
 }

@@ -216,7 +216,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         .data_record
         .clone()
         .filter(|text| Some(text) != data_record::current_annotation(&observed.objects));
-    let copy_data_record =
+    let data_record_update =
         observed.objects.config_map.as_deref().map(Target::from_object).zip(changed_record);
     let is_on_hold = room.paused
         || !observed.terminating.is_empty()
@@ -224,7 +224,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
     if is_on_hold {
         // Volumes that are to be retained must be safe even if the room is deleted now.
         let step = set_claim_owners.filter(|step| matches!(step, Step::SetClaimOwners { keep: true, .. }));
-        return Plan { step, claim_annotations, data_record_update: copy_data_record, ..Plan::default() };
+        return Plan { step, claim_annotations, data_record_update, ..Plan::default() };
     }
     let WorkloadPlan { replicas, partition, step } = match view {
         Some(view) => plan_stateful_workload(room, view, observed),
@@ -305,7 +305,7 @@ pub fn plan(room: &Room, observed: &Observed, view: Option<&StatefulView<'_>>, n
         }),
         step,
         claim_annotations,
-        data_record_update: copy_data_record,
+        data_record_update,
         config_refreshes: config_reload::due_config_refreshes(observed, now),
         relocations,
         hibernation_notices: if stops_pods { hibernation::hibernation_notices(observed) } else { Vec::new() },

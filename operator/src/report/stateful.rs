@@ -95,7 +95,7 @@ fn may_hold_unique_history(view: &StatefulView<'_>, clusters: &[String]) -> bool
 ///
 /// The room then accepts no messages until an administrator decides how to recover it.
 pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> Option<ReasonAndMessage> {
-    let RecoveryCandidate { nodes_without_disk: gone, unreachable, pod, member, cluster, loss } =
+    let RecoveryCandidate { nodes_without_disk, unreachable, pod, member, cluster, loss } =
         view.recovery.as_ref()?;
     let first = match &unreachable[..] {
         [] => String::new(),
@@ -112,7 +112,7 @@ pub(super) fn majority_lost_reason(view: &StatefulView<'_>, namespace: &str) -> 
              cannot accept messages. If these disks still exist, reattach them. Otherwise, the room can \
              continue with the data of node {pod}, which is the most complete{first}. To continue from \
              {pod}, run {annotate}. Data loss: {}",
-            gone.join(", "),
+            nodes_without_disk.join(", "),
             loss.describe(nodes::format_unix_millis),
         ),
     ))
@@ -172,18 +172,20 @@ pub(super) fn reconciling_reason(view: &StatefulView<'_>) -> Option<ReasonAndMes
 
 /// Returns the reason why the fault tolerance requested in the spec is not in effect yet, or `None` if it is.
 fn pending_tolerance_reason(stateful: &Stateful, cluster: &ClusterView<'_>) -> Option<ReasonAndMessage> {
-    let Stateful { effective_tolerance: tolerate, requested_tolerance: declared_tolerance, .. } = *stateful;
-    if tolerate != declared_tolerance {
+    let Stateful { effective_tolerance, requested_tolerance, .. } = *stateful;
+    if effective_tolerance != requested_tolerance {
         let message = format!(
-            "spec.mode.stateful.tolerate.nodeFailures stays {tolerate} until the room reaches feature level \
+            "spec.mode.stateful.tolerate.nodeFailures stays {effective_tolerance} until the room reaches feature level \
              {AGREED_TOLERANCE}: upgrade the nodes' image, and remove spec.node.featureLevel and the \
              operator's --feature-level flag if they are set to a lower level"
         );
         return Some(ReasonAndMessage::new(condition_types::CHANGING_MEMBERS, message));
     }
-    let agreed = cluster.directory_report?.tolerate.filter(|&agreed| agreed != tolerate)?;
+    let agreed = cluster.directory_report?.tolerate.filter(|&agreed| agreed != effective_tolerance)?;
     Some(ReasonAndMessage::new(
         condition_types::CHANGING_MEMBERS,
-        format!("the nodes are changing the number of tolerated node failures from {agreed} to {tolerate}"),
+        format!(
+            "the nodes are changing the number of tolerated node failures from {agreed} to {effective_tolerance}"
+        ),
     ))
 }

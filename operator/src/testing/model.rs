@@ -245,7 +245,7 @@ impl Model {
             default_replicas,
             step,
             claim_annotations,
-            data_record_update: copy_data_record,
+            data_record_update,
             config_refreshes,
             relocations,
             hibernation_notices,
@@ -272,7 +272,7 @@ impl Model {
             outcome.written.push("Secret".into());
         }
         self.delete_network_policies(&delete_network_policies);
-        self.apply_objects(objects, copy_data_record.map(|(_, record)| record), &mut outcome);
+        self.apply_objects(objects, data_record_update.map(|(_, record)| record), &mut outcome);
         self.apply_backup(backup, &mut outcome);
         if let Some(replicas) = default_replicas {
             self.room.spec.replicas = Some(replicas);

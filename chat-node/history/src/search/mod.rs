@@ -232,13 +232,13 @@ impl<'a> SearchRun<'a> {
             for segment in
                 source.catalog.segments.iter().filter(|segment| last.is_none_or(|last| segment.after < last))
             {
-                for (nth, Chunk { file, extent, .. }) in segment.chunks.iter().enumerate() {
+                for (chunk_index, Chunk { file, extent, .. }) in segment.chunks.iter().enumerate() {
                     let (reader, segment) =
                         (self.store.reader(&source.chunks, shard, *file), Arc::clone(segment));
                     let chunk = CandidateChunk {
                         reader,
                         segment,
-                        chunk_index: nth,
+                        chunk_index,
                         remote: last.map(|last| (source.clone(), last)),
                     };
                     self.queue_step(SearchStep { chunk: chunk.into(), block: None }, extent);

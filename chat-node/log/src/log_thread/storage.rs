@@ -144,18 +144,18 @@ impl Storage {
                     self.commit(std::mem::take(&mut pending))?;
                     self.committer.set_incarnation(incarnation);
                 }
-                QueueItem::Subscribe { from, reply: answer } => {
+                QueueItem::Subscribe { from, reply } => {
                     self.commit(std::mem::take(&mut pending))?;
                     // If the caller has gone, the subscriber is dropped with the reply.
-                    let _ = answer.send(self.subscribe(&from));
+                    let _ = reply.send(self.subscribe(&from));
                     self.retain_unread_segments()?;
                 }
-                QueueItem::Compact { saved, reply: answer } => {
+                QueueItem::Compact { saved, reply } => {
                     self.commit(std::mem::take(&mut pending))?;
                     let (shard, index) = (saved.meta.shard, saved.meta.index);
                     self.run_disk_operation(|committer| committer.log_mut().compact(shard, index))?;
                     self.refresh_status();
-                    let _ = answer.send(Ok(saved));
+                    let _ = reply.send(Ok(saved));
                     self.request_snapshot_for_compaction();
                 }
             }
@@ -171,11 +171,11 @@ impl Storage {
         let segments = self.committer.log().segment_count();
         let now_ms = self.clock.now_ms();
         let result = self.run_disk_operation(|committer| committer.commit(pending, now_ms))?;
-        let CommitResult { committed, rejected: refused, new_read_only: read_only } = result;
-        if let Some(read_only) = read_only {
+        let CommitResult { committed, rejected, new_read_only } = result;
+        if let Some(read_only) = new_read_only {
             self.announce_read_only(read_only);
         }
-        for (pending, reason) in refused {
+        for (pending, reason) in rejected {
             self.reject(pending, reason);
         }
         if let Some(batch) = committed {

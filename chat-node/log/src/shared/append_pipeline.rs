@@ -311,11 +311,11 @@ impl AppendPipeline {
         let number = self.next_append_number;
         self.next_append_number += 1;
         let payload: Arc<[u8]> = Entry::encode_proposals(&proposals).into();
-        let stamps = stamp_range(&proposals);
+        let stamp_range = stamp_range(&proposals);
         pipeline.in_flight = Some(InFlightAppend {
             number,
             payload: Arc::clone(&payload),
-            stamp_range: stamps,
+            stamp_range,
             registrations,
             is_awaiting_response: true,
             in_doubt_since: None,

@@ -354,10 +354,7 @@ impl SharedLog {
         self.subscribers.broadcast(&Delivery::Fatal(Arc::clone(reason)));
     }
 
-    fn deliver_entries(
-        &mut self,
-        Batch { entries, wait_timed_out: is_by_timer }: &Batch,
-    ) -> Result<(), FatalError> {
+    fn deliver_entries(&mut self, Batch { entries, wait_timed_out }: &Batch) -> Result<(), FatalError> {
         let before = self.last_read_indexes();
         let mut batch = Vec::with_capacity(entries.len());
         let mut bytes = 0;
@@ -400,7 +397,7 @@ impl SharedLog {
             status.queued_requests = self.append_pipeline.queued_request_count();
         }
         self.publish_read_only();
-        if *is_by_timer {
+        if *wait_timed_out {
             self.subscribers.broadcast(&Delivery::FoundByPolling);
         }
         self.subscribers.deliver(&batch, bytes, &before, self.options.subscriber_buffer_bytes);

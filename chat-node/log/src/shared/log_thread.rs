@@ -218,9 +218,9 @@ impl<S: Store> SharedLogHandle<S> {
         &self,
         from: BTreeMap<ShardId, Index>,
     ) -> std_mpsc::Receiver<Result<Subscriber, SubscribeError>> {
-        let (answer, result) = std_mpsc::sync_channel(1);
+        let (reply, result) = std_mpsc::sync_channel(1);
         // If the log has stopped, the reply sender is dropped with the item.
-        self.inbox.push(Item::Subscribe { from, reply: answer });
+        self.inbox.push(Item::Subscribe { from, reply });
         result
     }
 }
@@ -284,9 +284,9 @@ impl<S: Store> Log for SharedLogHandle<S> {
     }
 
     fn save_snapshot(&self, snapshot: NewSnapshot) -> oneshot::Receiver<Result<Snapshot, SnapshotError>> {
-        let (answer, result) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         // If the thread has stopped, the reply sender is dropped with the item, which notifies the caller.
-        self.inbox.push(Item::Save { snapshot: Box::new(snapshot), reply: answer });
+        self.inbox.push(Item::Save { snapshot: Box::new(snapshot), reply });
         result
     }
 
@@ -368,12 +368,12 @@ impl<S: Store> LogThread<S> {
         after: Vec<Index>,
     ) -> Result<(), FatalError> {
         let (batches, mut read) = mpsc::channel(MAX_READ_AHEAD_BATCHES);
-        let SharedLogOptions { busy_read_threshold: busy_reads, backoff, .. } = self.options;
+        let SharedLogOptions { busy_read_threshold, backoff, .. } = self.options;
         let reading = tokio::spawn(run_reader(
             self.store.reader(after),
             batches,
             self.hint_recipient.subscribe(),
-            busy_reads,
+            busy_read_threshold,
             backoff,
         ));
         let mut heartbeats = interval(self.options.heartbeat_interval);
@@ -458,21 +458,21 @@ impl<S: Store> LogThread<S> {
                 self.log.set_incarnation(incarnation);
                 self.start_heartbeat();
             }
-            Item::Subscribe { from, reply: answer } => {
+            Item::Subscribe { from, reply } => {
                 let inbox = self.inbox.clone();
                 let subscriber = self.log.subscribe(&from, move || {
                     inbox.push(Item::Drained);
                 });
                 // If the caller has gone, the subscriber is dropped with the reply.
-                let _ = answer.send(subscriber);
+                let _ = reply.send(subscriber);
             }
-            Item::Save { snapshot, reply: answer } => {
+            Item::Save { snapshot, reply } => {
                 if let Err(error) = self.log.check_snapshot(&snapshot) {
-                    let _ = answer.send(Err(error));
+                    let _ = reply.send(Err(error));
                     return;
                 }
                 let store = Arc::clone(&self.store);
-                self.saves.push(async move { (store.save_snapshot(*snapshot).await, answer) }.boxed());
+                self.saves.push(async move { (store.save_snapshot(*snapshot).await, reply) }.boxed());
             }
             Item::LastIndexes(answer) => {
                 let store = Arc::clone(&self.store);

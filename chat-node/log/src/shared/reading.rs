@@ -149,10 +149,14 @@ mod tests {
     /// leave the reader in [`WaitMode::ForHints`].
     ///
     /// `is_by_timer` is whether the reads are triggered by a timeout rather than a notification.
-    fn count_hinted_waits(mut waiting: WaitMode, every_ms: u64, entries: usize, is_by_timer: bool) -> usize {
+    fn count_hinted_waits(
+        mut waiting: WaitMode,
+        every_ms: u64,
+        entries: usize,
+        wait_timed_out: bool,
+    ) -> usize {
         let entry = StoredEntry { shard: ShardId(1), index: Index(1), time_ms: 0, payload: Vec::new() };
-        let (batch, mut now) =
-            (Batch { entries: vec![entry; entries], wait_timed_out: is_by_timer }, Instant::now());
+        let (batch, mut now) = (Batch { entries: vec![entry; entries], wait_timed_out }, Instant::now());
         let is_hinted = |_: &u32| {
             now += Duration::from_millis(every_ms);
             waiting = waiting.after_read(&batch, SharedLogOptions::default().busy_read_threshold, now);

@@ -165,8 +165,8 @@ impl Subscribers {
     ) -> Vec<CatchUpRead> {
         let mut reads = Vec::new();
         for (id, subscription) in &mut self.subscriptions {
-            let Progress::Behind { after, catch_up: reading } = &mut subscription.progress else { continue };
-            if reading.is_some() {
+            let Progress::Behind { after, catch_up } = &mut subscription.progress else { continue };
+            if catch_up.is_some() {
                 continue;
             }
             let missing = (0_u16..).zip(after.iter().zip(last_read)).find(|(_, (after, read))| after < read);
@@ -181,7 +181,7 @@ impl Subscribers {
             }
             let shard = ShardId(shard);
             reads.push(CatchUpRead { subscriber: *id, shard, after: *after });
-            *reading = Some(PendingCatchUp { shard, appended: Vec::new(), bytes: 0 });
+            *catch_up = Some(PendingCatchUp { shard, appended: Vec::new(), bytes: 0 });
         }
         reads
     }
@@ -190,8 +190,8 @@ impl Subscribers {
     /// bytes, or is `None` if the read failed and must be retried.
     pub(super) fn on_catch_up_read(&mut self, request: CatchUpRead, batch: Option<(CommittedBatch, usize)>) {
         let Some(subscription) = self.subscriptions.get_mut(&request.subscriber) else { return };
-        let Progress::Behind { after, catch_up: reading } = &mut subscription.progress else { return };
-        let reading = reading.take();
+        let Progress::Behind { after, catch_up } = &mut subscription.progress else { return };
+        let reading = catch_up.take();
         let (Some((batch, bytes)), Some(reading)) = (batch, reading) else { return };
         let Some((shard, last)) = batch.last() else { return };
         let last_read = &mut after[usize::from(shard.0)];

@@ -73,7 +73,7 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     let head_bytes = u32_at(bytes, 12) as usize;
     let head = bytes.get(PREFIX_BYTES..PREFIX_BYTES + head_bytes).ok_or("it is truncated")?;
     let unreadable = |_| "its header cannot be decoded";
-    let (head, place): (Header, Vec<u8>) = match u32_at(bytes, 8) {
+    let (head, log_metadata): (Header, Vec<u8>) = match u32_at(bytes, 8) {
         VERSION => (postcard::from_bytes(head).map_err(unreadable)?, Vec::new()),
         VERSION_WITH_LOG_METADATA => postcard::from_bytes(head).map_err(unreadable)?,
         _ => {
@@ -87,7 +87,7 @@ pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
     if head.meta.index.0 > MAX_COUNTER {
         return Err("its index is out of range");
     }
-    Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, log_metadata: place })
+    Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, log_metadata })
 }
 
 /// Decodes the list of chunks from a snapshot's header, without verifying the checksum. Returns `None` if the

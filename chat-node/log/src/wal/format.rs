@@ -194,8 +194,8 @@ pub fn decode_record(
     if segment_crc.checksum(offset, &bytes[..RECORD_HEADER_BYTES], payload) != u32_at(bytes, 0) {
         return None;
     }
-    let next = (offset + RECORD_HEADER_BYTES + length).next_multiple_of(ALIGNMENT);
-    Some(DecodedRecord { record: record_at(bytes), batch_start, next_offset: next })
+    let next_offset = (offset + RECORD_HEADER_BYTES + length).next_multiple_of(ALIGNMENT);
+    Some(DecodedRecord { record: record_at(bytes), batch_start, next_offset })
 }
 
 /// Returns the total record size declared by the record header at the start of `bytes`, without verifying the

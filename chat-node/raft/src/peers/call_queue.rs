@@ -169,10 +169,10 @@ impl CallQueue {
         }
     }
 
-    fn back_off(&self, state: &mut State, why: CallError) {
+    fn back_off(&self, state: &mut State, error: CallError) {
         state.failed_attempts = state.failed_attempts.saturating_add(1);
         let delay = self.options.backoff.jittered(state.failed_attempts, self.jitter_seed);
-        state.phase = ConnectionState::BackingOff { until: Instant::now() + delay, error: why };
+        state.phase = ConnectionState::BackingOff { until: Instant::now() + delay, error };
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -185,10 +185,10 @@ impl State {
         if let Some(reason) = &self.close_reason {
             return Err(CallError::Unreachable(reason.clone()));
         }
-        if let ConnectionState::BackingOff { until, error: why } = &self.phase
+        if let ConnectionState::BackingOff { until, error } = &self.phase
             && Instant::now() < *until
         {
-            return Err(why.clone());
+            return Err(error.clone());
         }
         let calls = self.queued.len() + self.sent.len();
         let too_many = calls >= options.max_pending_calls;

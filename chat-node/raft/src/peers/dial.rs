@@ -237,8 +237,8 @@ mod tests {
             advertised_address: format!("node-{member}.invalid:7000"),
         };
         // Use a long timeout, so that no test fails on a slow host.
-        let dial_deadline = Duration::from_secs(120);
-        Peers::new(me, None, PeerOptions { dial_timeout: dial_deadline, ..PeerOptions::default() })
+        let dial_timeout = Duration::from_secs(120);
+        Peers::new(me, None, PeerOptions { dial_timeout, ..PeerOptions::default() })
     }
 
     #[tokio::test]

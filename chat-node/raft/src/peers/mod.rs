@@ -181,14 +181,14 @@ impl Peers {
 
     pub fn with_net(net: Arc<dyn Net>, me: PeerIdentity, tls: Option<Tls>, options: PeerOptions) -> Self {
         let (cluster, known) = watch::channel(None);
-        let (me, options, superseded) = (Arc::new(me), Arc::new(options), Arc::default());
+        let (me, options, superseded_reason) = (Arc::new(me), Arc::new(options), Arc::default());
         let dialer = Dialer {
             me,
             net,
             tls,
             options,
             cluster: known,
-            superseded_reason: superseded,
+            superseded_reason,
             superseded_by: Arc::default(),
         };
         let (lost_members, _) = broadcast::channel(LOST_MEMBERS_CHANNEL_CAPACITY);

@@ -97,13 +97,13 @@ impl ShardState {
         let ShardInventory { cutoff, end, .. } = self.holding();
         let is_whole_copy = cutoff.is_none() && !end.is_none();
         match self.directive {
-            Some((_, HistoryDirective { action: HistoryAction::Release, replicated_up_to: mark, .. })) => {
-                mark
+            Some((_, HistoryDirective { action: HistoryAction::Release, replicated_up_to, .. })) => {
+                replicated_up_to
             }
-            Some((_, HistoryDirective { action: HistoryAction::Hold, replicated_up_to: mark, .. }))
+            Some((_, HistoryDirective { action: HistoryAction::Hold, replicated_up_to, .. }))
                 if !is_whole_copy =>
             {
-                mark
+                replicated_up_to
             }
             _ => Cutoff::default(),
         }

@@ -189,22 +189,22 @@ impl Node {
             return LocalHistoryPolicy::Abandon;
         }
         match state.shard(shard).directive {
-            Some((_, HistoryDirective { action: HistoryAction::Keep, replicated_up_to: mark, .. })) => {
-                LocalHistoryPolicy::Keep(mark.position)
+            Some((_, HistoryDirective { action: HistoryAction::Keep, replicated_up_to, .. })) => {
+                LocalHistoryPolicy::Keep(replicated_up_to.position)
             }
             _ if !state.is_split => LocalHistoryPolicy::Keep(Position(0)),
             #[cfg(feature = "mutations")]
-            Some((_, HistoryDirective { replicated_up_to: mark, .. }))
+            Some((_, HistoryDirective { replicated_up_to, .. }))
                 if chat_entry::known_bugs::is_active(
                     chat_entry::known_bugs::InjectedBug::HistoryDroppedBeforePromotion,
                 ) =>
             {
-                LocalHistoryPolicy::Release(mark)
+                LocalHistoryPolicy::Release(replicated_up_to)
             }
-            Some((at, HistoryDirective { action: HistoryAction::Release, replicated_up_to: mark, .. }))
+            Some((at, HistoryDirective { action: HistoryAction::Release, replicated_up_to, .. }))
                 if state.is_fresh(at) && !self.is_voter_in(shard) =>
             {
-                LocalHistoryPolicy::Release(mark)
+                LocalHistoryPolicy::Release(replicated_up_to)
             }
             _ => LocalHistoryPolicy::Hold,
         }

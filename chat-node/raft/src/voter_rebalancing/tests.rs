@@ -8,16 +8,16 @@ fn node(name: &str) -> PeerNode {
 
 /// Returns a group that is led by its first voter. All members are alive and caught up.
 fn view(voters: &[u64], members: &[u64]) -> GroupView {
-    let members: BTreeMap<_, _> = members.iter().map(|id| (*id, node(&id.to_string()))).collect();
+    let desired_members: BTreeMap<_, _> = members.iter().map(|id| (*id, node(&id.to_string()))).collect();
     GroupView {
         me: voters[0],
         group: 1,
         tolerated_failures: Some(1),
         joint_config: vec![voters.iter().copied().collect()],
-        nodes: members.clone(),
-        caught_up: members.keys().copied().collect(),
-        alive: members.keys().copied().collect(),
-        desired_members: members,
+        nodes: desired_members.clone(),
+        caught_up: desired_members.keys().copied().collect(),
+        alive: desired_members.keys().copied().collect(),
+        desired_members,
         ..GroupView::default()
     }
 }

@@ -100,15 +100,15 @@ impl Worker {
             })
         };
         let mut all = Vec::new();
-        let mut add = |shard, (time_ms, doubted_ms), (subject, kind, name, deadline)| {
+        let mut add = |shard, (shard_time_ms, untrusted_jump_ms), (subject, kind, name, deadline)| {
             all.push(ScheduledDeletion {
                 shard,
                 subject,
                 kind,
                 name,
                 deadline,
-                untrusted_jump_ms: doubted_ms,
-                shard_time_ms: time_ms,
+                untrusted_jump_ms,
+                shard_time_ms,
             });
         };
         let directory = self.replicas.directory();

@@ -160,8 +160,8 @@ impl Replicas {
         if !name::is_channel_target(target) {
             let (name, history) = self.direct_history(user, target)?;
             let users = [user].into_iter().chain(self.recipient_by_nick(target).map(|(peer, _)| peer));
-            let streams = users.map(|user| self.home_shard(user)).collect();
-            return Some(ReadableConversation { name, parts: history.parts().collect(), shards: streams });
+            let shards = users.map(|user| self.home_shard(user)).collect();
+            return Some(ReadableConversation { name, parts: history.parts().collect(), shards });
         }
         let id = self.channel(target)?.id;
         let shard = self.shard(id.shard);

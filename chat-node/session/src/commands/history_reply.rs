@@ -57,7 +57,7 @@ impl Worker {
     /// later lines.
     pub fn complete_history_read(
         &mut self,
-        HistoryJobResult { connection: id, number, results: found }: HistoryJobResult,
+        HistoryJobResult { connection: id, number, results }: HistoryJobResult,
         now: Now,
     ) {
         self.now = now;
@@ -65,12 +65,12 @@ impl Worker {
         let Some(nth) = connection.history_reads.iter().position(|reading| reading.number == number) else {
             return;
         };
-        let PendingHistoryRead { output_offset: at, label, reply, .. } = connection.history_reads.remove(nth);
-        let later = connection.output.split_off(at, &mut self.shared_lines);
+        let PendingHistoryRead { output_offset, label, reply, .. } = connection.history_reads.remove(nth);
+        let later = connection.output.split_off(output_offset, &mut self.shared_lines);
         let pending = connection.pending.len();
         connection.held_bytes = later.len();
         let label = label.map(|label| connection.labels.begin(&label));
-        self.reply_to(ReplyTarget { id, label }).send_history(reply, found);
+        self.reply_to(ReplyTarget { id, label }).send_history(reply, results);
         if let Some(label) = label {
             self.finish_labeled_command(id, label, LineOutcome::Done, pending);
         }
@@ -79,7 +79,7 @@ impl Worker {
         if connection.is_output_closed {
             return;
         }
-        let added = connection.output.len() - at;
+        let added = connection.output.len() - output_offset;
         for reading in connection.history_reads.iter_mut().skip(nth) {
             reading.output_offset += added;
         }
@@ -210,23 +210,24 @@ impl<Who> Request<'_, Who> {
             Keep::Newest => records.len(),
             Keep::Middle => records.len() / 2,
         };
-        let (mut shown, mut lines, mut capacity) = (first..first, VecDeque::new(), self.reply_capacity());
-        while shown.len() < records.len() {
-            let is_later = shown.start == 0 || (shown.end < records.len() && shown.len().is_multiple_of(2));
-            let (name, record) = records[if is_later { shown.end } else { shown.start - 1 }];
+        let (mut included, mut lines, mut capacity) = (first..first, VecDeque::new(), self.reply_capacity());
+        while included.len() < records.len() {
+            let is_later =
+                included.start == 0 || (included.end < records.len() && included.len().is_multiple_of(2));
+            let (name, record) = records[if is_later { included.end } else { included.start - 1 }];
             let line = self.encode_history_record(name, record, tag_conversation);
             let Some(left) = capacity.checked_sub(line.len()) else { break };
             capacity = left;
             if is_later {
                 lines.push_back(line);
-                shown.end += 1;
+                included.end += 1;
             } else {
                 lines.push_front(line);
-                shown.start -= 1;
+                included.start -= 1;
             }
         }
-        (records.is_empty() || !shown.is_empty())
-            .then(|| EncodedHistory { bytes: lines.make_contiguous().concat(), included: shown })
+        (records.is_empty() || !included.is_empty())
+            .then(|| EncodedHistory { bytes: lines.make_contiguous().concat(), included })
     }
 
     fn encode_history_record(&self, name: &str, record: &Record, tag_conversation: bool) -> Vec<u8> {

@@ -78,8 +78,9 @@ impl Request<'_> {
             self.notice_from(Service::ChanServ, &text);
             return true;
         }
-        let done = format!("{name} was not in {channel}, and is no longer invited or remembered there.");
-        let kind = PendingKind::Registration { name: channel.to_string(), success_notice: done };
+        let success_notice =
+            format!("{name} was not in {channel}, and is no longer invited or remembered there.");
+        let kind = PendingKind::Registration { name: channel.to_string(), success_notice };
         let command = self
             .worker
             .with_operator_privileges(self.identity, ChannelCommand::KickAccount { channel: id, account });

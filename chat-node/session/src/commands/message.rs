@@ -223,10 +223,10 @@ impl Request<'_> {
 
     fn propose_message(&mut self, recipient: Recipient, draft: &MessageContent<'_>) {
         let Some(prefix) = self.worker.replicas.prefix_of(self.identity) else { return };
-        let Recipient { shard, target, raw_target: written, to_nick, away } = recipient;
+        let Recipient { shard, target, raw_target, to_nick, away } = recipient;
         let message = Arc::new(draft.to_message(prefix, to_nick, self.attribution(shard, &target)));
         let away = away.filter(|_| draft.kind == MessageKind::Privmsg);
-        let kind = PendingKind::Message { verb: verb(draft.kind), target: written, id: draft.id, away };
+        let kind = PendingKind::Message { verb: verb(draft.kind), target: raw_target, id: draft.id, away };
         self.propose(shard, Command::Channel(ChannelCommand::Message { target, message }), kind);
     }
 
@@ -261,8 +261,9 @@ impl Request<'_> {
             PersonId::new(sender, author.as_ref().map(|account| account.number)),
             PersonId::new(user, recipient),
         );
-        let follows_ms = worker.replicas.latest_time_in_other_shards_ms(people, shard, worker.now.unix_ms);
-        Some(Attribution { author, is_bot, recipient, previous_message_ms: follows_ms })
+        let previous_message_ms =
+            worker.replicas.latest_time_in_other_shards_ms(people, shard, worker.now.unix_ms);
+        Some(Attribution { author, is_bot, recipient, previous_message_ms })
     }
 
     pub(super) fn open_mailbox(&mut self, account: &str) {
@@ -298,12 +299,12 @@ impl Replicas {
         let is_known = |rank: &MemberRank| rank.min_feature_level() <= self.min_channel_shard_level();
         let rank_of_symbol =
             |symbol| MemberRank::ALL.into_iter().find(|rank| to_protocol_rank(*rank).prefix() == symbol);
-        let at_least = status.and_then(rank_of_symbol).filter(is_known);
+        let min_rank = status.and_then(rank_of_symbol).filter(is_known);
         // Until every chat node supports the rank, its symbol is treated as part of the name.
-        let plain = if status.is_some() && at_least.is_none() { written } else { plain };
+        let plain = if status.is_some() && min_rank.is_none() { written } else { plain };
         if name::is_channel_target(plain) {
             let channel = self.find_channel(plain)?.id;
-            let target = Target::Channel { channel, min_rank: at_least };
+            let target = Target::Channel { channel, min_rank };
             return Some(Recipient {
                 shard: channel.shard,
                 target,

@@ -128,7 +128,7 @@ impl Request<'_> {
     }
 
     fn open_batch(&mut self, reference: &str, target: &str, line: &Line<'_>) {
-        let composition = if line.params.get_or_empty(1) != Capability::Multiline.name() {
+        let builder = if line.params.get_or_empty(1) != Capability::Multiline.name() {
             Err(MultilineError::Invalid("the only type of batch is draft/multiline"))
         } else if target.is_empty() || target.contains(',') || Service::from_target(target).is_some() {
             Err(MultilineError::Invalid("a batch goes to one channel or person"))
@@ -143,7 +143,7 @@ impl Request<'_> {
             label: label.and_then(|label| connection.labels.postpone(label)),
             kind: None,
             line_count: 0,
-            builder: composition,
+            builder,
         }));
     }
 

@@ -75,11 +75,12 @@ impl Request<'_> {
         let (Some(sender), Some((sent_to, sent))) = (original.event.actor, original.message()) else {
             return;
         };
-        let is_own = original.event.author().is_some_and(|author| replicas.is_same_person(user, author));
+        let is_by_author =
+            original.event.author().is_some_and(|author| replicas.is_same_person(user, author));
         let (mut target, mut to_nick, mut reason) = (sent_to.clone(), String::new(), reason);
         let mut attribution = self.attribution(shard, &target);
         if let Target::User { user: recipient } = &mut target {
-            if !is_own {
+            if !is_by_author {
                 return self.reject_redaction(params, &Refusal::NotOperator);
             }
             // Only messages with an attribution have a copy in the sender's shard.
@@ -109,15 +110,14 @@ impl Request<'_> {
             to_nick,
             text: name::truncate(reason, usize::from(replicas.directory().settings().limits.kick_length))
                 .to_owned(),
-            tags: Redaction { msgid, age_seconds, is_by_author: is_own, is_reaction: !sent.kind.is_text() }
-                .encode(),
+            tags: Redaction { msgid, age_seconds, is_by_author, is_reaction: !sent.kind.is_text() }.encode(),
             id: None,
             attribution,
         });
         let original = Box::new((ConversationKey::for_message(sender, sent_to, sent), original.stamp()));
         let command = self.worker.with_operator_privileges(
             self.identity,
-            ChannelCommand::Redact { original, is_own, target, message },
+            ChannelCommand::Redact { original, is_own: is_by_author, target, message },
         );
         let kind = PendingKind::Redact { target: written.to_owned(), msgid: msgid.to_owned() };
         self.propose(shard, Command::Channel(command), kind);

@@ -61,14 +61,13 @@ impl Request<'_> {
         let search =
             Search::new(request, conversations.into_iter().map(|(_, parts)| parts), replicas.max_messages());
         self.worker.outbox.last_history_job += 1;
-        let number = self.worker.outbox.last_history_job;
+        let job_id = self.worker.outbox.last_history_job;
         let label = self.label;
         let direction = search.direction();
-        self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number, search });
-        let (began_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
+        self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number: job_id, search });
+        let (started_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
-        connection.search =
-            Some(Box::new(RunningSearch { job_id: number, started_ms: began_ms, label, target, direction }));
+        connection.search = Some(Box::new(RunningSearch { job_id, started_ms, label, target, direction }));
         connection.bucket.charge(SEARCH_COST_IN_COMMANDS - 1);
     }
 

@@ -110,13 +110,13 @@ impl Request<'_> {
             return;
         };
         match COMMANDS.iter().find(|command| command.name.eq_ignore_ascii_case(subject)) {
-            Some(CommandInfo { name, usage: parameters, .. }) => {
+            Some(CommandInfo { name, usage, .. }) => {
                 self.send_numeric_with_text(numeric::RPL_HELPSTART, &[name], &format!("The command {name}"));
                 self.send_numeric_with_text(numeric::RPL_HELPTXT, &[name], "");
                 self.send_numeric_with_text(
                     numeric::RPL_HELPTXT,
                     &[name],
-                    format!("{name} {parameters}").trim_end(),
+                    format!("{name} {usage}").trim_end(),
                 );
                 self.send_numeric(numeric::RPL_ENDOFHELP, &[name]);
             }

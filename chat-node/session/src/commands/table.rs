@@ -186,10 +186,10 @@ pub(crate) fn find(line: &Line<'_>) -> Option<&'static CommandInfo> {
     COMMANDS.binary_search_by(|command| command.name.bytes().cmp(name.bytes())).ok().map(|at| &COMMANDS[at])
 }
 
-const fn command(name: &'static str, parameters: &'static str) -> CommandInfo {
+const fn command(name: &'static str, usage: &'static str) -> CommandInfo {
     CommandInfo {
         name,
-        usage: parameters,
+        usage,
         required_params: 0,
         is_message: false,
         is_sent_per_channel: false,
@@ -204,8 +204,8 @@ impl CommandInfo {
         (0..self.required_params).any(|at| line.params.non_empty(at).is_none())
     }
 
-    const fn required_params(self, needs: usize) -> Self {
-        Self { required_params: needs, ..self }
+    const fn required_params(self, required_params: usize) -> Self {
+        Self { required_params, ..self }
     }
 
     const fn message(self) -> Self {

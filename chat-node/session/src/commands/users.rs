@@ -139,10 +139,10 @@ impl Request<'_> {
             self.send_numeric(numeric::ERR_WASNOSUCHNICK, &[nick]);
         }
         let server = self.worker.config.server_name.clone();
-        for FormerUser { nick, username, host, position: at, left_at: left } in former {
-            let real_name = self.worker.user_activity.real_name_at(at).to_owned();
+        for FormerUser { nick, username, host, position, left_at } in former {
+            let real_name = self.worker.user_activity.real_name_at(position).to_owned();
             self.send_numeric_with_text(numeric::RPL_WHOWASUSER, &[&nick, &username, &host, "*"], &real_name);
-            self.send_numeric_with_text(numeric::RPL_WHOISSERVER, &[&nick, &server], &left.to_string());
+            self.send_numeric_with_text(numeric::RPL_WHOISSERVER, &[&nick, &server], &left_at.to_string());
         }
         self.send_numeric(numeric::RPL_ENDOFWHOWAS, &[nick]);
     }

@@ -143,14 +143,14 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn new(client_info: ClientInfo, bucket: TokenBucket, now: Now) -> Self {
-        let variant = LineFormat::new(client_info.framing, Capabilities::EMPTY);
+        let line_format = LineFormat::new(client_info.framing, Capabilities::EMPTY);
         Self {
             client_info,
             phase: Phase::Registering(Registration::new(now)),
             requested: Capabilities::EMPTY,
             capabilities: Capabilities::EMPTY,
             cap_version: CapVersion::V301,
-            line_format: variant,
+            line_format,
             output: Output::EMPTY,
             history_reads: Vec::new(),
             held_bytes: 0,

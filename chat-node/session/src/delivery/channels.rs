@@ -184,9 +184,9 @@ impl Worker {
         sender: Option<ConnectionId>,
     ) -> SmallVec<[ConnectionId; 8]> {
         match *target {
-            Target::Channel { channel, min_rank: at_least } => {
+            Target::Channel { channel, min_rank } => {
                 let mut members = SmallVec::from_slice(self.connections.of_channel(channel));
-                if let Some(rank) = at_least {
+                if let Some(rank) = min_rank {
                     members.retain(|id| self.has_rank(*id, channel, rank));
                 }
                 members

@@ -230,9 +230,9 @@ impl Worker {
             }
             EventKind::RegistrationChanged { .. } => {
                 if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
-                    && let PendingKind::Registration { success_notice: done, .. } = &pending.kind
+                    && let PendingKind::Registration { success_notice, .. } = &pending.kind
                 {
-                    self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, done);
+                    self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, success_notice);
                 }
             }
             EventKind::Settings { topics, .. } => {

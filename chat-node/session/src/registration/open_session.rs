@@ -128,17 +128,19 @@ impl Worker {
         let Resume { token: shown, seen } = registration.resume.take().expect("the client asked to resume");
         let request = self.next_open_request_id();
         let token = Token::new(&mut *self.random);
-        let shown = token::hash(&shown);
+        let presented_token = token::hash(&shown);
         let attach = AttachSession {
             request,
-            presented_token: shown,
+            presented_token,
             new_token: token.hash(),
             secure: self.connections.get(id).client_info.secure,
         };
         self.registrations.opening.insert(request, id);
         self.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
         let directory = self.replicas.directory();
-        let known = directory.session_by_token(&shown).and_then(|id| Some((directory.session(id)?.user, id)));
+        let known = directory
+            .session_by_token(&presented_token)
+            .and_then(|id| Some((directory.session(id)?.user, id)));
         if known.is_some_and(|(user, session)| !self.is_session_allowed(user, session)) {
             return self.on_resume_rejected(request);
         }

@@ -144,7 +144,8 @@ impl Worker {
             self.detach_abandoned_resume(identity);
             return;
         };
-        let PreAttachState { is_unconfirmed: unconfirmed, is_detached } = self.resumes.before_attach;
+        let PreAttachState { is_unconfirmed: is_previous_resume_unconfirmed, is_detached } =
+            self.resumes.before_attach;
         let (since, attached_at) = (self.now, self.replicas.directory().position());
         let connection = self.connections.get_mut(id);
         let Phase::Attaching { token, seen, .. } = std::mem::replace(&mut connection.phase, Phase::Closed)
@@ -153,14 +154,8 @@ impl Worker {
         };
         self.propose_noops(&seen, attached_at);
         let connection = self.connections.get_mut(id);
-        connection.phase = Phase::CatchingUp {
-            identity,
-            token,
-            seen,
-            since,
-            attached_at,
-            is_previous_resume_unconfirmed: unconfirmed,
-        };
+        connection.phase =
+            Phase::CatchingUp { identity, token, seen, since, attached_at, is_previous_resume_unconfirmed };
         connection.is_resume_unconfirmed = is_detached;
         self.resumes.catching_up.push_back(id);
     }
@@ -215,7 +210,7 @@ impl Worker {
 
     fn replay(&mut self, id: ConnectionId, identity: Identity) {
         let phase = std::mem::replace(&mut self.connections.get_mut(id).phase, Phase::Ready(identity));
-        let Phase::CatchingUp { token, seen, is_previous_resume_unconfirmed: unconfirmed, .. } = phase else {
+        let Phase::CatchingUp { token, seen, is_previous_resume_unconfirmed, .. } = phase else {
             return;
         };
         self.connections.bind(id, identity);
@@ -244,7 +239,7 @@ impl Worker {
         self.counters.resume_events_read += missed.events_read as u64;
         self.replicas.add_diverged_gaps(identity.user, &seen, &lost, &mut missed.gaps);
         let mut to_resync = self.send_gaps(id, identity.user, &missed.gaps);
-        if unconfirmed {
+        if is_previous_resume_unconfirmed {
             self.replicas.add_unconfirmed_channels(identity.user, &diverged_shards, &mut to_resync);
         }
         if may_have_missed_own_rename(&missed.gaps) {
@@ -328,8 +323,8 @@ impl Worker {
             return;
         }
         let target = match &event.kind {
-            EventKind::Message { target: Target::Channel { min_rank: at_least, .. }, name, .. } => {
-                format!("{}{name}", statusmsg_prefix(*at_least))
+            EventKind::Message { target: Target::Channel { min_rank, .. }, name, .. } => {
+                format!("{}{name}", statusmsg_prefix(*min_rank))
             }
             EventKind::Message { message, .. } => message.to_nick.clone(),
             _ => String::new(),

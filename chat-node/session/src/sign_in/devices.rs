@@ -87,8 +87,8 @@ impl<Who> Request<'_, Who> {
             return;
         };
         let token = Token::for_account(&signed_in.account, &mut *self.worker.random);
-        let most = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
-        let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), max_devices: most };
+        let max_devices = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
+        let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), max_devices };
         // Use a new request without a label, because this is not a reply to a command of the client.
         self.worker
             .for_connection(self.id)

@@ -157,7 +157,7 @@ impl<Who> Request<'_, Who> {
         // server does not.
         let (authzid, bare) =
             message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"))?.split_once(',')?;
-        let binding = STANDARD.encode(message.strip_suffix(bare)?);
+        let gs2_header_base64 = STANDARD.encode(message.strip_suffix(bare)?);
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let nonce = nonce.split(',').next().filter(|nonce| !nonce.is_empty())?;
         let account = name.replace("=2C", ",").replace("=3D", "=");
@@ -172,18 +172,19 @@ impl<Who> Request<'_, Who> {
         self.worker.random.fill(&mut random);
         let nonce = format!("{nonce}{}", STANDARD.encode(random));
         let known = self.worker.replicas.directory().account(&account);
-        let known = known.and_then(|account| Some((account.password.clone()?, password_sign_in(account))));
-        let (salt, iterations) = match &known {
+        let credentials =
+            known.and_then(|account| Some((account.password.clone()?, password_sign_in(account))));
+        let (salt, iterations) = match &credentials {
             Some((keys, _)) => (keys.salt, keys.iterations),
             None => (self.worker.sign_ins.fake_salt(&account), self.worker.config.password_iterations),
         };
         let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         let scram = Scram {
             account,
-            gs2_header_base64: binding,
+            gs2_header_base64,
             auth_message_prefix: format!("{bare},{answer}"),
             nonce,
-            credentials: known,
+            credentials,
         };
         self.send_sasl_challenge(SaslStep::ScramFinal(Box::new(scram)), &answer);
         Some(())

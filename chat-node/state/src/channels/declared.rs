@@ -79,11 +79,11 @@ impl ChannelShard {
         for channel in gone {
             let deadline = self.state.common.new_deadline().filter(|_| self.has_members_or_content(channel));
             let topic = self.channel_mut(channel).declared_topic.take().unwrap_or_default();
-            let at = self.state.common.next_position();
+            let removed_at = self.state.common.next_position();
             let last_number = self.history.last_number(ConversationKey::Channel(channel));
             if let Some(deadline) = deadline {
                 self.undeclared
-                    .insert(channel, UndeclaredChannel { deadline, removed_at: at, last_number, topic });
+                    .insert(channel, UndeclaredChannel { deadline, removed_at, last_number, topic });
             }
             self.remove_channel_if_unused(channel);
         }

@@ -60,15 +60,15 @@ impl FloodLimits {
         message: &Message,
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        let Some(ChannelLimiter { limit, counters: written }) = self.0.get_mut(&channel) else {
+        let Some(ChannelLimiter { limit, counters }) = self.0.get_mut(&channel) else {
             return Ok(());
         };
         let window_ms = u64::from(limit.seconds) * 1000;
         let has_expired = |counter: &MessageCounter| now_ms >= counter.since_ms.saturating_add(window_ms);
-        if written.len() >= COUNTER_CLEANUP_THRESHOLD && !written.contains_key(&user) {
-            written.retain(|_, counter| !has_expired(counter));
+        if counters.len() >= COUNTER_CLEANUP_THRESHOLD && !counters.contains_key(&user) {
+            counters.retain(|_, counter| !has_expired(counter));
         }
-        let counter = written.entry(user).or_insert(MessageCounter { since_ms: now_ms, messages: 0 });
+        let counter = counters.entry(user).or_insert(MessageCounter { since_ms: now_ms, messages: 0 });
         if has_expired(counter) {
             *counter = MessageCounter { since_ms: now_ms, messages: 0 };
         }

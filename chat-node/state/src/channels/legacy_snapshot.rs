@@ -70,17 +70,17 @@ impl LegacyHistory {
 
 fn index_of(key: ConversationKey, conversation: &Conversation) -> ConversationIndex {
     let mut previous = 0;
-    let mut positions = Vec::with_capacity(conversation.records.len());
+    let mut position_deltas = Vec::with_capacity(conversation.records.len());
     for record in conversation.records.iter() {
         let position = record.at.0.cast_signed();
-        positions.push(position - previous);
+        position_deltas.push(position - previous);
         previous = position;
     }
     ConversationIndex {
         key,
         last_number: conversation.last_number,
         owners: conversation.owners.clone(),
-        position_deltas: positions,
+        position_deltas,
     }
 }
 
@@ -103,10 +103,10 @@ impl<'a> DecodedChunks<'a> {
         Ok(Self { common, records })
     }
 
-    pub(super) fn record(&self, at: Position) -> Result<Record, RestoreError> {
-        let missing = RestoreError::MissingMessage { shard: self.common.shard, position: at };
-        let StoredRecord { source, event, .. } = self.records.get(&at).ok_or(missing)?;
-        Ok(Record { source: *source, at, number: 0, event: Arc::clone(event) })
+    pub(super) fn record(&self, position: Position) -> Result<Record, RestoreError> {
+        let missing = RestoreError::MissingMessage { shard: self.common.shard, position };
+        let StoredRecord { source, event, .. } = self.records.get(&position).ok_or(missing)?;
+        Ok(Record { source: *source, at: position, number: 0, event: Arc::clone(event) })
     }
 
     pub(super) fn history(&self, index: Vec<ConversationIndex>) -> Result<LegacyHistory, RestoreError> {

@@ -105,8 +105,8 @@ pub(crate) fn message_digest(target: &Target, message: &Message) -> u64 {
         }
     };
     match target {
-        Target::Channel { channel, min_rank: at_least } => {
-            update(&[1, at_least.map_or(0, |prefix| 1 + prefix as u8)]);
+        Target::Channel { channel, min_rank } => {
+            update(&[1, min_rank.map_or(0, |prefix| 1 + prefix as u8)]);
             update(&channel.shard.0.to_le_bytes());
             update(&channel.created.0.to_le_bytes());
             update(&channel.ordinal.to_le_bytes());

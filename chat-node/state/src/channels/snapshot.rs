@@ -204,7 +204,7 @@ impl ChannelShard {
         let ((mut state, oldest, events, index), mut added): (Stored, _) =
             decode_state(ContentType::Channels, state)?;
         type Added = (Absences, Registrations, Identities, BTreeSet<UserId>, FloodLimits);
-        let (absences, registrations, identities, forgotten_with_account, flood_limits): Added =
+        let (absences, registrations, identities, departed_account_users, flood_limits): Added =
             decode_extension(state.common.level >= Absences::SINCE, &mut added)?;
         state.common.unconfirmed_jump =
             decode_extension(state.common.level >= UnconfirmedJump::SINCE, &mut added)?;
@@ -249,7 +249,7 @@ impl ChannelShard {
             absences,
             registrations,
             identities,
-            departed_account_users: forgotten_with_account,
+            departed_account_users,
             flood_limits,
             undeclared,
             user_accounts,

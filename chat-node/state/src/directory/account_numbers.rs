@@ -71,7 +71,7 @@ impl AccountNumbers {
         &mut self,
         number: AccountNumber,
         name: &str,
-        had_name: Period,
+        name_period: Period,
         erased: Option<ErasureTargets>,
     ) {
         let closing: Vec<UserId> = self.closing_users(number).collect();
@@ -79,14 +79,14 @@ impl AccountNumbers {
             self.remove_closing_user(*user);
         }
         let (users, nicks) = erased.map(|erased| (erased.users, erased.nicks)).unzip();
-        let erased = users.map(|users| users.into_iter().chain(closing).collect());
+        let users_to_erase = users.map(|users| users.into_iter().chain(closing).collect());
         self.ended.insert(
             number,
             DeletedAccount {
                 name: name.to_owned(),
-                name_period: had_name,
+                name_period,
                 nicks: nicks.unwrap_or_default(),
-                users_to_erase: erased,
+                users_to_erase,
             },
         );
     }

@@ -183,8 +183,8 @@ impl Directory {
             DirectoryCommand::SetCertificate { certificate, signs_in } => {
                 self.set_certificate(self.validated_origin(proposal)?, *certificate, *signs_in)
             }
-            DirectoryCommand::RememberDevice { signed_in, token, max_devices: most } => {
-                self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *most)
+            DirectoryCommand::RememberDevice { signed_in, token, max_devices } => {
+                self.remember_device(self.requesting_user(proposal)?, signed_in, *token, *max_devices)
             }
             DirectoryCommand::ForgetDevice { account, token } => {
                 self.forget_device(self.requesting_user(proposal)?, account, token)

@@ -236,13 +236,13 @@ impl Directory {
         let account = Arc::clone(&self.accounts.accounts[key]);
         let certificates = self.certificates_of(key).copied().collect();
         self.accounts.certificates.retain(|_, of| of != key);
-        let sign_ins = SignInMethods {
+        let sign_in_methods = SignInMethods {
             credentials: Credentials { password: account.password.clone(), certificates },
             devices: self.accounts.devices.remove_account(key),
             identities: self.accounts.identities.remove_account(key),
             attested: self.accounts.attestations.remove_account(key),
         };
-        PendingAccountDeletion { deadline, account, sign_in_methods: sign_ins, saved_data: None }
+        PendingAccountDeletion { deadline, account, sign_in_methods, saved_data: None }
     }
 
     /// Releases an account's name so that another account can take it. `key` is the case-folded name.
@@ -269,24 +269,24 @@ impl Directory {
     fn restore_account(
         &mut self,
         key: &str,
-        PendingAccountDeletion { account, sign_in_methods: sign_ins, saved_data: belongings, .. }: PendingAccountDeletion,
+        PendingAccountDeletion { account, sign_in_methods, saved_data, .. }: PendingAccountDeletion,
     ) {
         // Sign-ins that were verified before the lock remain invalid.
         let password_set_at = self.state.common.next_position();
         let accounts = &mut self.accounts;
         accounts.accounts.insert(key.to_owned(), Arc::new(Account { password_set_at, ..(*account).clone() }));
-        accounts.devices.restore(key, sign_ins.devices);
-        accounts.attestations.restore(key, sign_ins.attested);
+        accounts.devices.restore(key, sign_in_methods.devices);
+        accounts.attestations.restore(key, sign_in_methods.attested);
         // A certificate or an identity may have been assigned to another account in the meantime.
-        for certificate in sign_ins.credentials.certificates {
+        for certificate in sign_in_methods.credentials.certificates {
             accounts.certificates.entry(certificate).or_insert_with(|| key.to_owned());
         }
-        for identity in sign_ins.identities {
+        for identity in sign_in_methods.identities {
             if accounts.identities.account_of(&identity).is_none() {
                 accounts.identities.insert(identity, key.to_owned());
             }
         }
-        if let Some(SavedAccountData { number, former_users, read_markers }) = belongings {
+        if let Some(SavedAccountData { number, former_users, read_markers }) = saved_data {
             if let Some(number) = number {
                 accounts.numbers.restore(key, number);
             }

@@ -61,10 +61,10 @@ impl Observer {
             EventKind::Invited { channel, target, .. } => {
                 Self::members(after, *channel).into_iter().chain([*target]).collect()
             }
-            EventKind::Message { target: Target::Channel { channel, min_rank: at_least }, .. } => {
+            EventKind::Message { target: Target::Channel { channel, min_rank }, .. } => {
                 let channel = after.channel(*channel).expect("the channel exists");
                 let ranked = channel.members.iter().filter(|(_, member)| {
-                    at_least.is_none_or(|lowest| member.prefixes().any(|rank| rank >= lowest))
+                    min_rank.is_none_or(|lowest| member.prefixes().any(|rank| rank >= lowest))
                 });
                 ranked.map(|(user, _)| *user).chain(event.actor).collect()
             }

@@ -80,15 +80,15 @@ impl Drop for ClientRuntime {
 impl Connection {
     /// Connects to the first server that responds. `credentials` is the content of a NATS credentials file.
     pub(crate) async fn open(
-        (endpoint, epoch): (Endpoint, u64),
+        (endpoint, config_epoch): (Endpoint, u64),
         credentials: Option<&str>,
         connect_timeout: Duration,
         request_timeout: Duration,
     ) -> Result<Self, OpenError> {
         let address = endpoint.address();
-        let (condition, _) = watch::channel(ConnectionStatus::default());
+        let (status, _) = watch::channel(ConnectionStatus::default());
         let is_connected = Arc::new(AtomicBool::new(false));
-        let options = connect_options(&endpoint, credentials, &condition, &is_connected)?
+        let options = connect_options(&endpoint, credentials, &status, &is_connected)?
             .connection_timeout(connect_timeout);
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("nats").enable_all().build();
         let runtime = ClientRuntime(Some(runtime.map_err(|error| {
@@ -107,11 +107,11 @@ impl Connection {
         is_connected.store(true, Ordering::Relaxed);
         Ok(Self {
             client,
-            status: condition,
+            status,
             request_timeout,
             address,
             flushes_always: endpoint.flushes_always,
-            config_epoch: epoch,
+            config_epoch,
             _runtime: runtime,
         })
     }

@@ -134,17 +134,18 @@ impl Consumer {
             return Ok(None);
         }
         let metadata = message.reply.as_ref().and_then(|reply| DeliveryMetadata::parse(reply));
-        let Some(DeliveryMetadata { sequence, consumer_sequence: delivery, time_ns, pending }) = metadata
+        let Some(DeliveryMetadata { sequence, consumer_sequence, time_ns, pending: pending_count }) =
+            metadata
         else {
             return Err(ApiError::NoResponse(
                 "received a message without a stream sequence number".to_owned(),
             ));
         };
         self.received_count += 1;
-        if delivery != self.received_count {
+        if consumer_sequence != self.received_count {
             return Err(ApiError::NoResponse("the stream's consumer has a gap".to_owned()));
         }
-        Ok(Some(DeliveredMessage { message, sequence, time_ns, pending_count: pending }))
+        Ok(Some(DeliveredMessage { message, sequence, time_ns, pending_count }))
     }
 }
 

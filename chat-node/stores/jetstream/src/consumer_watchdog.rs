@@ -35,10 +35,11 @@ impl ConsumerWatchdog {
     ) -> Result<(), ApiError> {
         let state = || self.0.lock().expect("no thread panics while it holds the watchdog");
         let mut stall = *state();
-        let counted = connections.processed_sequence();
-        let fresh = StallState { processed_sequence: counted, checked_sequence: counted, undelivered: None };
+        let processed_sequence = connections.processed_sequence();
+        let fresh =
+            StallState { processed_sequence, checked_sequence: processed_sequence, undelivered: None };
         match stall.undelivered {
-            _ if stall.processed_sequence != counted => stall = fresh,
+            _ if stall.processed_sequence != processed_sequence => stall = fresh,
             Some((sequence, since)) if since.elapsed() >= connections.options.request_timeout => {
                 connections.mark_overdue(sequence);
                 stall = fresh;
@@ -48,7 +49,7 @@ impl ConsumerWatchdog {
                 let last = connection
                     .last_message(&connections.names.stream, &connections.names.log_filter())
                     .await?;
-                let unread = last.filter(|last| last.sequence > counted);
+                let unread = last.filter(|last| last.sequence > processed_sequence);
                 stall.undelivered = unread.map(|last| (last.sequence, Instant::now()));
                 stall.checked_sequence = last_sequence;
             }

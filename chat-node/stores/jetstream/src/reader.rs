@@ -63,17 +63,17 @@ pub struct JetStreamReader {
 }
 
 impl JetStreamReader {
-    pub(crate) fn new(connections: Arc<Connections>, after: Vec<Index>) -> Self {
+    pub(crate) fn new(connections: Arc<Connections>, last_returned: Vec<Index>) -> Self {
         let next_of = |(shard, after): (ShardId, &Index)| {
             let next = Index(after.0 + 1);
             connections.with_index(shard, |index| index.get(next)).flatten().map(|slot| slot.sequence)
         };
-        let next = (0..).map(ShardId).zip(&after).filter_map(next_of).min();
-        let next = next.unwrap_or_else(|| connections.processed_sequence() + 1);
+        let next = (0..).map(ShardId).zip(&last_returned).filter_map(next_of).min();
+        let next_sequence = next.unwrap_or_else(|| connections.processed_sequence() + 1);
         Self {
             connections,
-            last_returned: after,
-            next_sequence: next,
+            last_returned,
+            next_sequence,
             consumer: None,
             deferred_message: None,
             verified_lineage: None,

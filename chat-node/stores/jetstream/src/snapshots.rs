@@ -263,13 +263,13 @@ impl ShardSnapshots<'_> {
         }
         chunks.sort();
         let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
-        let object = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
-        self.upload_object(&object, &bytes).await?;
+        let object_name = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
+        self.upload_object(&object_name, &bytes).await?;
         let mut active = SnapshotManifest {
             index: new.meta.index,
             sequence,
             oldest_retained_sequence: previous.map_or(0, |previous| previous.sequence),
-            object_name: object,
+            object_name,
             size_bytes: bytes.len() as u64,
             chunks: chunks.clone(),
             obsolete_objects: BTreeSet::new(),

@@ -100,19 +100,11 @@ impl Connections {
     pub fn new(options: Options) -> Self {
         let endpoint = open::ReloadableEndpoint::new(options.files.clone(), parse);
         let schema = Schema::new(&options.room);
-        let news = Arc::new(ReaderWaker::new());
+        let reader_waker = Arc::new(ReaderWaker::new());
         let state = Mutex::default();
-        let sweep = FileCleanup::default();
-        let announcements = PendingNotifications::default();
-        Self {
-            options,
-            schema,
-            reader_waker: news,
-            cleanup: sweep,
-            endpoint,
-            state,
-            notifications: announcements,
-        }
+        let cleanup = FileCleanup::default();
+        let notifications = PendingNotifications::default();
+        Self { options, schema, reader_waker, cleanup, endpoint, state, notifications }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

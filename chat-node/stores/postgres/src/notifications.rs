@@ -77,12 +77,12 @@ pub(crate) fn listen_statements(schema: &Schema, hint_recipient: Option<Incarnat
 }
 
 async fn send_pending(connections: Arc<Connections>) {
-    let Connections { schema, notifications: announcements, reader_waker: news, .. } = &*connections;
-    while let Some(hint) = announcements.take_pending() {
+    let Connections { schema, notifications, reader_waker, .. } = &*connections;
+    while let Some(hint) = notifications.take_pending() {
         let mut channels = vec![schema.name().to_owned()];
         match hint {
             Hint::Nodes(nodes) => {
-                let others = nodes.iter().filter(|node| Some(*node) != announcements.own_incarnation.get());
+                let others = nodes.iter().filter(|node| Some(*node) != notifications.own_incarnation.get());
                 channels.extend(others.map(|node| hint_channel_name(schema, node)));
             }
             Hint::All => channels.push(hint_channel_name(schema, ALL_NODES)),
@@ -90,7 +90,7 @@ async fn send_pending(connections: Arc<Connections>) {
         // Errors are ignored, because nodes that miss a notification find the entries by polling shortly
         // afterwards.
         if let Ok(connection) = connections.main_connection().await {
-            let values = [(&channels as _, Type::TEXT_ARRAY), (&news.sender_id as _, Type::TEXT)];
+            let values = [(&channels as _, Type::TEXT_ARRAY), (&reader_waker.sender_id as _, Type::TEXT)];
             let _ = connection.query("SELECT pg_notify(unnest($1), $2)", &values).await;
         }
     }

@@ -45,8 +45,8 @@ pub struct PostgresReader {
 }
 
 impl PostgresReader {
-    pub(crate) fn new(connections: Arc<Connections>, after: Vec<ReadCursor>) -> Self {
-        Self { connections, cursors: after, connection: None, may_have_more: true, hint_recipient: None }
+    pub(crate) fn new(connections: Arc<Connections>, cursors: Vec<ReadCursor>) -> Self {
+        Self { connections, cursors, connection: None, may_have_more: true, hint_recipient: None }
     }
 
     async fn connect(&self) -> Result<(Connection, u64), StoreError> {
@@ -151,9 +151,9 @@ impl PostgresReader {
             self.listen_for(hinted).await?;
             // Any entry that this node needs and that was appended since the last read has already triggered
             // a wake-up, or will trigger one.
-            let is_by_timer = !self.may_have_more
+            let wait_timed_out = !self.may_have_more
                 && timeout(max_wait, self.connections.reader_waker.wake.notified()).await.is_err();
-            Ok(Batch { entries: self.read_new_entries().await?, wait_timed_out: is_by_timer })
+            Ok(Batch { entries: self.read_new_entries().await?, wait_timed_out })
         };
         reading.await.inspect_err(|_| {
             self.connection = None;

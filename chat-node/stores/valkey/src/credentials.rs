@@ -71,8 +71,8 @@ impl Endpoint {
 
 pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Result<Endpoint, OpenError> {
     let url_file = files.url.display();
-    let StoreUrl { server, additional_nodes: more_nodes, sentinels, required_replicas: copies } =
-        url::parse(&credentials.url).map_err(|error| match error {
+    let StoreUrl { server, additional_nodes, sentinels, required_replicas } = url::parse(&credentials.url)
+        .map_err(|error| match error {
             UrlError::UnknownFormat => invalid_url_error(files),
             UrlError::Invalid(what) => OpenError::Unusable(format!("the URL in {url_file} {what}")),
         })?;
@@ -90,7 +90,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         ConnectionAddr::TcpTls { .. } => true,
         _ => false,
     };
-    let with_ca = match &credentials.ca {
+    let custom_tls_config = match &credentials.ca {
         Some(ca) if tls => Some(tls_with_ca(ca, files)?),
         Some(_) => {
             return Err(OpenError::Unusable(format!(
@@ -101,14 +101,7 @@ pub(crate) fn parse(credentials: &Credentials, files: &CredentialFiles) -> Resul
         None => None,
     };
     let client = Client::open(server).map_err(|_| invalid_url_error(files))?;
-    Ok(Endpoint {
-        client,
-        additional_nodes: more_nodes,
-        sentinels,
-        required_replicas: copies,
-        tls,
-        custom_tls_config: with_ca,
-    })
+    Ok(Endpoint { client, additional_nodes, sentinels, required_replicas, tls, custom_tls_config })
 }
 
 /// Parses the store's URL and returns the server address and the password. Used by the fuzz targets.

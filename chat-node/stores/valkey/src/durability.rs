@@ -182,9 +182,9 @@ mod tests {
 
     #[test]
     fn confirmations_of_replicas_count() {
-        let copies = |replicas, flushed| DurabilitySettings {
+        let copies = |in_memory, on_disk| DurabilitySettings {
             connected_replicas: 2,
-            required_replicas: RequiredReplicas { in_memory: replicas, on_disk: flushed },
+            required_replicas: RequiredReplicas { in_memory, on_disk },
             ..durable()
         };
         assert_eq!((copies(1, 0).durability(), copies(1, 0).caveat()), (Durability::LocalFsync, None));

@@ -136,13 +136,13 @@ impl PrimaryLocator {
                 "the store at {address} is a replica: its failover is not complete yet"
             )));
         }
-        let run = match &server.run_id {
+        let run_id = match &server.run_id {
             Some(run) => Arc::clone(run),
             None => {
                 get_or_create_run_id(&mut connection, &self.keys).await.map_err(|error| failed(&error))?
             }
         };
-        let identity = ServerIdentity { run_id: run, replication_id: Arc::clone(&server.replication_id) };
+        let identity = ServerIdentity { run_id, replication_id: Arc::clone(&server.replication_id) };
         Ok(ProbeResult::Found(Box::new(Primary { connection, server, identity, address })))
     }
 

@@ -50,10 +50,10 @@ pub struct ValkeyReader {
 }
 
 impl ValkeyReader {
-    pub(crate) fn new(connections: Arc<Connections>, after: Vec<(Index, Option<Fingerprint>)>) -> Self {
+    pub(crate) fn new(connections: Arc<Connections>, last_read: Vec<(Index, Option<Fingerprint>)>) -> Self {
         Self {
             connections,
-            last_read: after,
+            last_read,
             connection: None,
             log_keys: Vec::new(),
             hint_cursor: None,
@@ -196,7 +196,7 @@ impl ValkeyReader {
         let mut connection = self.connection().await?;
         let read = self.read_command(None);
         let failed = |error| self.connections.classify_error(&error);
-        let (is_by_timer, reply) = if self.is_behind {
+        let (wait_timed_out, reply) = if self.is_behind {
             (false, read.query_async(&mut connection).await.map_err(failed)?)
         } else {
             let hints = self.hint_cursor.get_or_insert_with(|| HintCursor::new(&self.connections.keys, node));
@@ -206,7 +206,7 @@ impl ValkeyReader {
                 pipeline.query_async(&mut connection).await.map_err(failed)?;
             (!hints.advance(&hint)?, reply)
         };
-        Ok(Batch { entries: self.process_read_reply(&connection, reply).await?, wait_timed_out: is_by_timer })
+        Ok(Batch { entries: self.process_read_reply(&connection, reply).await?, wait_timed_out })
     }
 
     fn read_command(&self, block_ms: Option<usize>) -> Cmd {

@@ -47,7 +47,7 @@ pub(crate) async fn inspect(
     key: &str,
     endpoint: &Endpoint,
 ) -> Result<ServerInfo, OpenError> {
-    let copies = endpoint.required_replicas;
+    let required_replicas = endpoint.required_replicas;
     let info = match redis::cmd("INFO").query_async(connection).await {
         // The first command on a connection also reveals a TLS mismatch.
         Err(error) if !is_unsupported_command(&error) => {
@@ -65,7 +65,7 @@ pub(crate) async fn inspect(
              redis-sentinel://USER:PASSWORD@{address}/NAME, with the name of the primary that it monitors"
         )));
     }
-    check_version(&info, address, copies)?;
+    check_version(&info, address, required_replicas)?;
     let maxmemory_policy = match info.field("maxmemory_policy") {
         Some(policy) => Some(policy.to_owned()),
         None => get_config_value(connection, address, "maxmemory-policy").await?,
@@ -92,9 +92,9 @@ pub(crate) async fn inspect(
             .field("connected_slaves")
             .and_then(|count| count.parse().ok())
             .unwrap_or_default(),
-        required_replicas: copies,
+        required_replicas,
     };
-    if copies.on_disk > 0 && appendonly == Some(false) {
+    if required_replicas.on_disk > 0 && appendonly == Some(false) {
         return Err(OpenError::Unusable(format!(
             "the store's URL asks for flushedReplicas, but the store at {address} keeps no append-only file. Set \
              appendonly yes there and on its replicas"
@@ -172,10 +172,9 @@ mod tests {
 
     #[test]
     fn servers_that_are_too_old_are_refused() {
-        let check = |version: &str, flushed| {
+        let check = |version: &str, on_disk| {
             let info = InfoReply(format!("# Server\r\nredis_version:{version}\r\n"));
-            let refusal =
-                check_version(&info, "host:6379", RequiredReplicas { in_memory: 0, on_disk: flushed }).err();
+            let refusal = check_version(&info, "host:6379", RequiredReplicas { in_memory: 0, on_disk }).err();
             refusal.map_or_else(String::new, |error| error.to_string())
         };
         assert!(check("6.0.16", 0).contains("is Redis 6.0.16, which is too old"));

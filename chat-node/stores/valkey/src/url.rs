@@ -115,7 +115,7 @@ pub(crate) fn parse(url: &str) -> Result<StoreUrl, UrlError> {
         _ => return parse_single_server(url),
     };
     let parts = UrlParts::split(rest, is_sentinel);
-    let copies = parts.required_replicas()?;
+    let required_replicas = parts.required_replicas()?;
     let master = parts.option(&["master", "mastername", "servicename", "sentinelmasterid"]);
     let url = if is_sentinel || master.is_some() {
         parse_sentinel(&parts, master, is_tls)
@@ -124,7 +124,7 @@ pub(crate) fn parse(url: &str) -> Result<StoreUrl, UrlError> {
     } else {
         parse_single_server(url)
     };
-    Ok(StoreUrl { required_replicas: copies, ..url? })
+    Ok(StoreUrl { required_replicas, ..url? })
 }
 
 fn parse_single_server(url: &str) -> Result<StoreUrl, UrlError> {
@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     fn described(url: &str) -> String {
-        let StoreUrl { server, additional_nodes: more_nodes, sentinels, .. } = match parse(url) {
+        let StoreUrl { server, additional_nodes, sentinels, .. } = match parse(url) {
             Ok(url) => url,
             Err(error) => return format!("{error:?}"),
         };
@@ -318,7 +318,7 @@ mod tests {
         };
         let Some(sentinels) = sentinels else {
             let nodes: Vec<_> = iter::once(server.addr().to_string())
-                .chain(more_nodes.iter().map(Address::to_string))
+                .chain(additional_nodes.iter().map(Address::to_string))
                 .collect();
             return format!("{} {}/{}", login(redis), nodes.join(","), redis.db());
         };

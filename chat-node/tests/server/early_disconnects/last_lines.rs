@@ -70,7 +70,7 @@ fn over_secure_websocket() {
 
 fn check_all_combinations(transport: Transport, ends: &[CloseMode]) {
     let fixture = Fixture::new();
-    let Fixture { node, client_config: trusting, .. } = &fixture;
+    let Fixture { node, client_config, .. } = &fixture;
     let mut bob = Client::registered(node, "bob");
     bob.join("#builds");
     for start in [InitialState::Unregistered, InitialState::Joined] {
@@ -78,7 +78,7 @@ fn check_all_combinations(transport: Transport, ends: &[CloseMode]) {
             // The node needs one, two and three reads for these numbers of messages.
             for messages in [1, 6, 11] {
                 let nick = format!("{start:?}{end:?}{messages}");
-                write_and_leave(node, connect(node, transport, trusting), &nick, start, messages, end);
+                write_and_leave(node, connect(node, transport, client_config), &nick, start, messages, end);
                 let sent: Vec<_> = (0..messages).map(|n| format!("build {n}")).collect();
                 assert_eq!(texts_until_quit(&mut bob), sent, "{nick}");
             }

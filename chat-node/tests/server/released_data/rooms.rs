@@ -155,9 +155,9 @@ impl RaftRoom {
     }
 
     fn with_nodes(program: NodeBinary, nodes: usize) -> Self {
-        let (lone, mut room) = (LocalRoom::new(program), room::Room::new(nodes));
-        room.node_specs[0].data = lone.data();
-        Self { local: lone, room, next_start: StartMode::SingleNode, splits_history: false }
+        let (local, mut room) = (LocalRoom::new(program), room::Room::new(nodes));
+        room.node_specs[0].data = local.data();
+        Self { local, room, next_start: StartMode::SingleNode, splits_history: false }
     }
 
     /// Assigns fixed peer addresses, for creating a sample.

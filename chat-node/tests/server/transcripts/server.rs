@@ -270,7 +270,7 @@ impl<C: Topology> Server for TranscriptServer<C> {
         let to = if over_websocket { node.web } else { node.irc };
         let mut stream = TcpStream::connect(to).map_err(|error| error.to_string())?;
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
-        let wire = if over_websocket {
+        let transport = if over_websocket {
             let socket = websocket(stream, to, &address);
             socket.get_ref().set_nonblocking(true).map_err(|error| error.to_string())?;
             Transport::WebSocket(Box::new(socket))
@@ -280,12 +280,7 @@ impl<C: Topology> Server for TranscriptServer<C> {
             stream.set_nonblocking(true).map_err(|error| error.to_string())?;
             Transport::Tcp(stream, Vec::new())
         };
-        self.clients.push(Client {
-            transport: wire,
-            lines: Vec::new(),
-            close_code: None,
-            is_resuming: false,
-        });
+        self.clients.push(Client { transport, lines: Vec::new(), close_code: None, is_resuming: false });
         self.is_active = true;
         Ok(self.clients.len() - 1)
     }

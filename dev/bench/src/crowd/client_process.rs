@@ -73,10 +73,10 @@ impl Report {
             max_latency_ms: slowest_ms,
             faults,
             lost_sessions,
-            disconnects_by_node: ended,
+            disconnects_by_node,
         } = self;
         let DeliveryFaults { lost, duplicated, reordered } = faults;
-        let ended: Vec<_> = ended.iter().map(u64::to_string).collect();
+        let ended: Vec<_> = disconnects_by_node.iter().map(u64::to_string).collect();
         let ended = ended.join(" ");
         format!("{here} {connections} {slowest_ms} {lost} {duplicated} {reordered} {lost_sessions} {ended}")
     }

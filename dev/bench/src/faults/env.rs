@@ -48,8 +48,8 @@ impl ResourceUsage {
     ///
     /// Some growth is allowed, because clients may have moved between nodes.
     pub(super) fn check_limits(self, before: Self) -> Result<()> {
-        let Self { memory_bytes: bytes, descriptors } = self;
-        ensure!(bytes < MAX_MEMORY_BYTES, "C8: a node uses {} MiB of memory", bytes >> 20);
+        let Self { memory_bytes, descriptors } = self;
+        ensure!(memory_bytes < MAX_MEMORY_BYTES, "C8: a node uses {} MiB of memory", memory_bytes >> 20);
         ensure!(
             descriptors < before.descriptors + MAX_DESCRIPTOR_GROWTH,
             "C8: a node has {descriptors} files and sockets open, but had {} before",
@@ -128,12 +128,12 @@ impl<T> FaultEnv<'_, T> {
 
     /// Stops the load, and checks that the history on every node matches what the clients recorded.
     pub(super) fn verify(self) -> Result<VerifiedRun> {
-        let Self { room, load, runtime, affected_nodes: affected, restart_count: mut restarted, .. } = self;
-        let affected = affected.iter().map(|node| room.name(*node).to_owned()).collect();
-        let summary = block_on_supervised(room, runtime, &mut restarted, load.verify(affected))?;
+        let Self { room, load, runtime, affected_nodes, mut restart_count, .. } = self;
+        let affected = affected_nodes.iter().map(|node| room.name(*node).to_owned()).collect();
+        let summary = block_on_supervised(room, runtime, &mut restart_count, load.verify(affected))?;
         room.wait_for_replicas_to_converge()?;
         room.check_no_panic()?;
-        Ok(VerifiedRun { summary, restarted })
+        Ok(VerifiedRun { summary, restarted: restart_count })
     }
 
     /// Returns the highest memory usage and the highest file descriptor count among all nodes.

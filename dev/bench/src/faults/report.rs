@@ -44,10 +44,10 @@ pub(super) struct ScenarioResult {
 }
 
 impl ScenarioResult {
-    pub(super) fn new(what: &'static str) -> Self {
+    pub(super) fn new(description: &'static str) -> Self {
         let outcome = Outcome::Inconclusive("the scenario did not start".to_owned());
         Self {
-            description: what,
+            description,
             outcome,
             observed_effect: String::new(),
             recovered_after: None,
@@ -83,10 +83,7 @@ impl ScenarioResult {
     /// Returns up to two lines: one for the clients of nodes that the fault did not affect, and one for the
     /// clients of affected nodes.
     pub(super) fn describe_longest_pauses(&self) -> Vec<String> {
-        let Some(LoadSummary {
-            longest_unaffected_pause: elsewhere, longest_affected_pause: affected, ..
-        }) = &self.summary
-        else {
+        let Some(LoadSummary { longest_unaffected_pause, longest_affected_pause, .. }) = &self.summary else {
             return Vec::new();
         };
         let describe = |pause: &Pause| {
@@ -97,7 +94,7 @@ impl ScenarioResult {
             }
             text
         };
-        [elsewhere, affected].into_iter().flatten().map(describe).collect()
+        [longest_unaffected_pause, longest_affected_pause].into_iter().flatten().map(describe).collect()
     }
 
     fn evidence_cell(&self) -> String {
@@ -115,15 +112,19 @@ impl ScenarioResult {
         let Some(LoadSummary {
             acknowledged,
             in_doubt,
-            longest_unaffected_pause: elsewhere,
-            longest_affected_pause: affected,
+            longest_unaffected_pause,
+            longest_affected_pause,
             ..
         }) = &self.summary
         else {
             return "– | – | – | –".to_owned();
         };
         let doubt = *in_doubt as f64 * 100.0 / (*acknowledged).max(1) as f64;
-        format!("{acknowledged} | {doubt:.1} % | {} | {}", format_pause(elsewhere), format_pause(affected))
+        format!(
+            "{acknowledged} | {doubt:.1} % | {} | {}",
+            format_pause(longest_unaffected_pause),
+            format_pause(longest_affected_pause)
+        )
     }
 
     fn resource_cells(&self) -> String {
@@ -131,8 +132,8 @@ impl ScenarioResult {
             self.summary.as_ref().map_or("–".to_owned(), |summary| summary.reconnections.to_string());
         match self.resource_usage {
             None => format!("{resumed} | – | –"),
-            Some(ResourceUsage { memory_bytes: bytes, descriptors }) => {
-                format!("{resumed} | {} MiB | {descriptors}", bytes >> 20)
+            Some(ResourceUsage { memory_bytes, descriptors }) => {
+                format!("{resumed} | {} MiB | {descriptors}", memory_bytes >> 20)
             }
         }
     }

@@ -191,7 +191,7 @@ impl Workload {
             });
             matching.max_by_key(|pause| pause.longest)
         };
-        let (elsewhere, affected) = (longest_pause(false), longest_pause(true));
+        let (longest_unaffected_pause, longest_affected_pause) = (longest_pause(false), longest_pause(true));
         for (n, (group, channel)) in groups.iter_mut().zip(&channels).enumerate() {
             let history = group.verify(CONVERGENCE_TIMEOUT).await.with_context(|| format!("in {channel}"))?;
             for (number, node) in nodes.iter().enumerate() {
@@ -216,8 +216,8 @@ impl Workload {
             acknowledged: sum(|record| record.acknowledged.len()),
             in_doubt: sum(|record| record.in_doubt.len()),
             reconnections: sum(|record| record.connection_records.len().saturating_sub(1)),
-            longest_unaffected_pause: elsewhere,
-            longest_affected_pause: affected,
+            longest_unaffected_pause,
+            longest_affected_pause,
         })
     }
 }

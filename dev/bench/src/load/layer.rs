@@ -60,9 +60,9 @@ impl Layer {
                     tls.reader().read_exact(&mut plain[start..])?;
                 }
             }
-            Self::WebSocket { payload, partial_frame: partial } => {
-                partial.extend_from_slice(wire);
-                let mut rest = &partial[..];
+            Self::WebSocket { payload, partial_frame } => {
+                partial_frame.extend_from_slice(wire);
+                let mut rest = &partial_frame[..];
                 while let Some((bytes, after)) = split_frame(rest) {
                     if rest[0] & CONTROL_FRAME_BIT == 0 {
                         plain.extend_from_slice(bytes);
@@ -70,7 +70,7 @@ impl Layer {
                     }
                     rest = after;
                 }
-                partial.drain(..partial.len() - rest.len());
+                partial_frame.drain(..partial_frame.len() - rest.len());
             }
         }
         Ok(())

@@ -64,13 +64,13 @@ spec:
             Ok(if reconciles >= ROOM_COUNT { Ok(()) } else { Err(format!("{reconciles} reconciles")) })
         })
         .await?;
-    let restart = start.elapsed();
+    let restart_time = start.elapsed();
     sleep(SETTLE_TIME).await;
-    let memory = mean_pss_bytes("operator")?;
-    ensure!(memory > 0, "no operator process is running");
+    let memory_bytes = mean_pss_bytes("operator")?;
+    ensure!(memory_bytes > 0, "no operator process is running");
     let delete = ["delete", "namespace", NAMESPACE, "--wait", "--timeout=600s"];
     cluster.run("kubectl", &delete, ALL_ROOMS_TIMEOUT).await?;
-    Ok(OperatorMeasurements { restart_time: restart, memory_bytes: memory })
+    Ok(OperatorMeasurements { restart_time, memory_bytes })
 }
 
 /// Returns the number of successful reconciliations since the operator started. Assumes a single operator

@@ -29,9 +29,9 @@ struct PluginFixture<'a> {
 
 impl<'a> PluginFixture<'a> {
     async fn new(world: &'a World, namespace: &'a str) -> Result<Self> {
-        let (room, folder) = (world.room(namespace, "desk"), TempDir::new()?);
+        let (room, work_dir) = (world.room(namespace, "desk"), TempDir::new()?);
         let chatctl = world.binaries.operator.with_file_name("chatctl").canonicalize()?;
-        symlink(chatctl, folder.path().join("kubectl-chatroom"))?;
+        symlink(chatctl, work_dir.path().join("kubectl-chatroom"))?;
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
         let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}});
         room.cluster.apply(&manifest.to_string()).await?;
@@ -39,7 +39,7 @@ impl<'a> PluginFixture<'a> {
         for role in ["view", "edit"] {
             room.kubectl(&["create", "rolebinding", role, "--clusterrole", role, "--user", role]).await?;
         }
-        Ok(Self { room, work_dir: folder })
+        Ok(Self { room, work_dir })
     }
 
     /// Runs `kubectl chatroom` and returns its standard output.

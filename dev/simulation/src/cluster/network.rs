@@ -114,11 +114,11 @@ fn host_at(address: SocketAddr) -> Option<usize> {
 }
 
 impl SimNetwork {
-    pub(crate) fn new(hosts: usize, latency_ms: u64, rng: Rng) -> Self {
+    pub(crate) fn new(hosts: usize, max_latency_ms: u64, rng: Rng) -> Self {
         let state = NetworkState {
             now_ms: 0,
             rng,
-            max_latency_ms: latency_ms,
+            max_latency_ms,
             hosts: (0..hosts).map(|_| Host::default()).collect(),
             blocked_links: BTreeMap::new(),
             dials: Vec::new(),
@@ -319,7 +319,7 @@ impl NetworkState {
     }
 
     fn send(&mut self, connection: u64, side: usize, packet: Packet) {
-        let (arrival, turn) = (self.random_arrival_ms(), self.time_slice);
+        let (arrival, time_slice) = (self.random_arrival_ms(), self.time_slice);
         let Some(connection) = self.connections.get_mut(&connection) else { return };
         if !self.hosts[connection.hosts[side]].has_power {
             return;
@@ -329,11 +329,7 @@ impl NetworkState {
             direction.in_transit_bytes += bytes.len();
         }
         let after = direction.in_transit.back().map_or(0, |sent| sent.arrives_ms);
-        direction.in_transit.push_back(InFlightPacket {
-            arrives_ms: arrival.max(after),
-            time_slice: turn,
-            packet,
-        });
+        direction.in_transit.push_back(InFlightPacket { arrives_ms: arrival.max(after), time_slice, packet });
     }
 }
 
@@ -389,11 +385,11 @@ impl Net for HostNetwork {
     }
 
     fn connect(&self, to: SocketAddr) -> BoxFuture<'static, io::Result<Stream>> {
-        let (answer, connected) = oneshot::channel();
+        let (result_sender, connected) = oneshot::channel();
         let mut state = self.network.state();
         let arrives_ms = state.random_arrival_ms();
         if let Some(to) = host_at(to) {
-            state.dials.push(ConnectAttempt { from: self.host, to, arrives_ms, result_sender: answer });
+            state.dials.push(ConnectAttempt { from: self.host, to, arrives_ms, result_sender });
         }
         async move {
             let socket = connected.await.unwrap_or_else(|_| Err(io::ErrorKind::HostUnreachable.into()))?;

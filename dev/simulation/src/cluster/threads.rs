@@ -57,8 +57,13 @@ pub(super) struct SimThreads {
 
 impl SimThreads {
     pub(super) fn new(plan: &Plan, rng: Rng, stall: Arc<SnapshotStall>) -> Self {
-        let Plan { max_sync_ms: sync_ms, max_background_delay_ms: background_step_ms, .. } = *plan;
-        Self { rng: Mutex::new(rng), sync_ms, background_step_ms, stall }
+        let Plan { max_sync_ms, max_background_delay_ms, .. } = *plan;
+        Self {
+            rng: Mutex::new(rng),
+            sync_ms: max_sync_ms,
+            background_step_ms: max_background_delay_ms,
+            stall,
+        }
     }
 
     fn fork_rng(&self) -> Rng {

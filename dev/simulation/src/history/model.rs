@@ -33,8 +33,8 @@ pub(crate) struct StoredMessage {
 }
 
 impl HistoryModel {
-    pub(crate) fn new(follows_limits: bool) -> Self {
-        Self { applies_limits: follows_limits, ..Self::default() }
+    pub(crate) fn new(applies_limits: bool) -> Self {
+        Self { applies_limits, ..Self::default() }
     }
 
     /// Returns all messages that were ever stored in the channel, including deleted messages.

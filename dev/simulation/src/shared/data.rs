@@ -98,12 +98,12 @@ impl StoreData {
                     head.entries.pop_front();
                 }
             }
-            Change::Heartbeat { me, becomes_leader, expired_peers: over } => {
+            Change::Heartbeat { me, becomes_leader, expired_peers } => {
                 *self.heartbeat_counts.entry(*me).or_default() += 1;
                 if *becomes_leader {
                     self.leader = Some(*me);
                 }
-                for gone in over {
+                for gone in expired_peers {
                     self.heartbeat_counts.remove(gone);
                 }
             }

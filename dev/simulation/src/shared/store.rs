@@ -118,7 +118,7 @@ pub(crate) enum StoreWork {
 }
 
 impl Store {
-    pub(crate) fn new(shards: u16, lossy: bool) -> Self {
+    pub(crate) fn new(shards: u16, is_lossy: bool) -> Self {
         let process_id = 1;
         Self {
             in_memory: StoreData::new(shards, process_id),
@@ -134,7 +134,7 @@ impl Store {
             slow_until_ms: 0,
             full: false,
             clock_offset_ms: 0,
-            is_lossy: lossy,
+            is_lossy,
             losses: 0,
             has_lost_snapshot: false,
             chunks: Arc::default(),
@@ -281,15 +281,15 @@ impl Store {
                     Err(reply) => Ok(reply),
                 }
             }
-            Request::Heartbeat { me, take_over_from: from, expired_peers: over } => {
+            Request::Heartbeat { me, take_over_from, expired_peers } => {
                 if self.full {
                     return Ok(Reply::Full);
                 }
                 let leader = self.in_memory.leader.map_or_else(String::new, |leader| leader.0.to_string());
-                let becomes_leader = from.as_ref() == Some(&leader);
-                let over = over.clone();
+                let becomes_leader = take_over_from.as_ref() == Some(&leader);
+                let expired_peers = expired_peers.clone();
                 self.apply_change(
-                    Change::Heartbeat { me: *me, becomes_leader, expired_peers: over },
+                    Change::Heartbeat { me: *me, becomes_leader, expired_peers },
                     env,
                     reference,
                 )?;

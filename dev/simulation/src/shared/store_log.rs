@@ -151,7 +151,7 @@ impl StoreNodeLog {
         let history = history.map_err(|error| Violation::new(Checker::Recovery, error.to_string()))?;
         let now = env.now_ms();
         env.trace_event(format_args!("node {slot} starts at {extents:?}"));
-        let after = extents
+        let cursors = extents
             .iter()
             .zip(last_entries)
             .map(|(extent, entry)| ReadCursor { index: extent.last, entry })
@@ -159,8 +159,8 @@ impl StoreNodeLog {
         let runtime = runtime::new_paused(&mut env.rng);
         let inside = runtime.enter();
         let client = StoreClient::new();
-        let fatal = Arc::new(OnceLock::new());
-        let reported = Arc::clone(&fatal);
+        let fatal_error = Arc::new(OnceLock::new());
+        let reported = Arc::clone(&fatal_error);
         let on_fatal = Box::new(move |reason: &str| drop(reported.set(reason.to_owned())));
         let options = log_options(plan, &SharedLogOptions::default());
         let (log, event_loop) = SharedLogHandle::new(Arc::new(client.clone()), extents, options, on_fatal);
@@ -173,7 +173,7 @@ impl StoreNodeLog {
             handle: LogHandle::new(slot, Arc::<SharedLogHandle<_>>::clone(&log), history),
             log,
             event_loop,
-            fatal_error: fatal,
+            fatal_error,
             client,
             command_connection: store.connect(slot, now),
             verified_process_id: None,
@@ -184,7 +184,7 @@ impl StoreNodeLog {
             hint_wait: None,
             has_unread_entries: false,
             reader_stuck_until_ms: 0,
-            cursors: after,
+            cursors,
             has_missed_entries: false,
             shards_with_unknown_chunks: BTreeSet::new(),
         };

@@ -55,8 +55,9 @@ struct PodMonitor {
 
 impl PodMonitor {
     fn new(pods: &str, now: Instant) -> Self {
-        let earlier = pods.lines().filter_map(|pod| pod.split(' ').next()).map(str::to_owned).collect();
-        Self { timeout: ProgressTimeout::new(STALL_TIMEOUT, now), preexisting_pods: earlier }
+        let preexisting_pods =
+            pods.lines().filter_map(|pod| pod.split(' ').next()).map(str::to_owned).collect();
+        Self { timeout: ProgressTimeout::new(STALL_TIMEOUT, now), preexisting_pods }
     }
 
     fn observe(&mut self, pods: &str, now: Instant) -> Result<()> {

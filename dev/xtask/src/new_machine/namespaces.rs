@@ -56,7 +56,7 @@ impl Namespaces {
     ) -> Result<Self> {
         let files = if files == InitialFiles::Empty { "new" } else { "kept" };
         let cleanup = if cleanup == CleanupPolicy::Remove { "remove" } else { "keep" };
-        let mut cleaner = Command::new("sh")
+        let mut host_script = Command::new("sh")
             .args(["-c", include_str!("host.sh"), "new-machine"])
             .arg(root)
             .args([&timeout_minutes.to_string(), files, cleanup, include_str!("init.sh")])
@@ -66,12 +66,12 @@ impl Namespaces {
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot start sh")?;
-        let pipe = cleaner.stdin.take();
+        let shutdown_pipe = host_script.stdin.take();
         let mut init = String::new();
-        if let Some(output) = cleaner.stdout.take() {
+        if let Some(output) = host_script.stdout.take() {
             BufReader::new(output).read_line(&mut init)?;
         }
-        let namespaces = Self { host_script: cleaner, shutdown_pipe: pipe, init_pid: init.trim().to_owned() };
+        let namespaces = Self { host_script, shutdown_pipe, init_pid: init.trim().to_owned() };
         if namespaces.init_pid.is_empty() {
             bail!("cannot start the new machine");
         }

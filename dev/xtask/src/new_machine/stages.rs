@@ -45,8 +45,8 @@ impl TestCommand {
         Ok(())
     }
 
-    fn expect_output(self, prints: &'static [&'static str]) -> Self {
-        Self { expected_output: prints, ..self }
+    fn expect_output(self, expected_output: &'static [&'static str]) -> Self {
+        Self { expected_output, ..self }
     }
 
     fn expect_failure(self) -> Self {

@@ -48,13 +48,13 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
     let mut stdin = child.stdin.take().context("its input is piped")?;
     let mut headings = Vec::new();
     let mut output = String::new();
-    let mut passwords = 0;
+    let mut password_prompts = 0;
     for line in BufReader::new(read).split(b'\n') {
         let line = line?;
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end();
         if line.ends_with(SUDO_PROMPT) {
-            passwords += 1;
+            password_prompts += 1;
             writeln!(stdin, "{PASSWORD}").context("cannot type the password")?;
         }
         output.extend([line, "\n"]);
@@ -65,14 +65,14 @@ pub(crate) fn run(title: String, mut command: Command, log: &mut File) -> Result
         }
     }
     let status = child.wait()?;
-    let took = start.elapsed();
+    let duration = start.elapsed();
     Ok(CommandResult {
         title,
         status,
         output,
-        password_prompts: passwords,
-        duration: took,
-        steps: step_timings(&headings, took),
+        password_prompts,
+        duration,
+        steps: step_timings(&headings, duration),
     })
 }
 
@@ -117,12 +117,12 @@ fn step_timings(lines: &[TimedLine], total_duration: Duration) -> Vec<StepTiming
 /// Formats the durations of the commands and their steps as a Markdown table.
 pub(crate) fn format_timing_table(results: &[CommandResult]) -> String {
     let mut text = "| step | seconds |\n|---|---|\n".to_owned();
-    for CommandResult { title, status, duration: took, steps, .. } in results {
-        for StepTiming { title, duration: took } in steps {
-            text.push_str(&format!("| {title} | {} |\n", took.as_secs()));
+    for CommandResult { title, status, duration, steps, .. } in results {
+        for StepTiming { title, duration } in steps {
+            text.push_str(&format!("| {title} | {} |\n", duration.as_secs()));
         }
         let failed = if status.success() { String::new() } else { format!(" ({status})") };
-        text.push_str(&format!("| **`{title}`**{failed} | **{}** |\n", took.as_secs()));
+        text.push_str(&format!("| **`{title}`**{failed} | **{}** |\n", duration.as_secs()));
     }
     text
 }

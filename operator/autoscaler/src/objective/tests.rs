@@ -122,8 +122,8 @@ fn an_unhealthy_room_does_not_scale_down() {
 
 #[test]
 fn the_forecast_horizon_follows_the_measured_start_time() {
-    for (start, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
-        let mut room = Room { start_secs: start, ..Room::new(2_000, 0.1, 0) };
+    for (start_secs, seconds) in [(20, "in 19 s"), (300, "in 299 s")] {
+        let mut room = Room { start_secs, ..Room::new(2_000, 0.1, 0) };
         room.run_for(HOUR, |second| 2_000 + 2 * second as u32);
         room.waited = 0;
         room.run_for(HOUR, |second| 9_200 + 2 * second as u32);

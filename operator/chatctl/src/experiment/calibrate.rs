@@ -63,14 +63,9 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
             .with_context(|| format!("--arm: the experiment has no arm {name:?}"))?,
     };
     let node_binary = host::find_chat_node(options.chat_node.as_deref())?;
-    let nodes = operator::autoscaling::required_nodes(&arm.room);
-    let smallest = Arm {
-        scaler: Scaler::Fixed,
-        min_nodes: nodes,
-        max_nodes: nodes,
-        capacity: MAX_CLIENTS,
-        ..arm.clone()
-    };
+    let max_nodes = operator::autoscaling::required_nodes(&arm.room);
+    let smallest =
+        Arm { scaler: Scaler::Fixed, min_nodes: max_nodes, max_nodes, capacity: MAX_CLIENTS, ..arm.clone() };
     let demand = &experiment.load.demand(experiment.seed(1));
     let trial =
         Trial { experiment: &experiment, arm: &smallest, repeat: 1, demand, start_time: DEFAULT_START_TIME };
@@ -78,7 +73,7 @@ pub(crate) async fn calibrate(options: &CalibrateOptions) -> Result<()> {
     let population = Population::new(room.endpoints(), &experiment.load, trial.seed());
     let mut search = CapacitySearch { room, population, max_latency_ms };
     let mut calibration = search.find_capacity(experiment.load.channel_size).await?;
-    calibration.clients /= nodes;
+    calibration.clients /= max_nodes;
     let violations = search.population.check().await?.violations;
     if !violations.is_empty() {
         bail!(

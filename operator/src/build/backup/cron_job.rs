@@ -25,15 +25,7 @@ pub const KEEP_FOR_FLAG: &str = "--keep-for=";
 const MAX_WAIT_SECONDS: u64 = 120;
 
 pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob {
-    let Backup {
-        spec,
-        keep_for,
-        timeout,
-        recipients,
-        label,
-        pending_retention_reduction: lowered_retention,
-        ..
-    } = backup;
+    let Backup { spec, keep_for, timeout, recipients, label, pending_retention_reduction, .. } = backup;
     let name = names::backup(&room.name);
     let NodeAccess { address, flags: [certificates, node_name], volume, mount } = NodeAccess::new(room);
     let mut args = vec![
@@ -69,8 +61,9 @@ pub(super) fn build(room: &Room, backup: &Backup, can_back_up: bool) -> CronJob 
         ..JobSpec::default()
     };
     let mut metadata = backup_metadata(room, name);
-    metadata.annotations =
-        lowered_retention.clone().map(|text| [(names::RETENTION_REDUCTION_ANNOTATION.into(), text)].into());
+    metadata.annotations = pending_retention_reduction
+        .clone()
+        .map(|text| [(names::RETENTION_REDUCTION_ANNOTATION.into(), text)].into());
     CronJob {
         metadata,
         spec: CronJobSpec {

@@ -149,12 +149,12 @@ impl TestNode {
             consistent_cut: Arc::new(|_, entries| Ok(unsafe_recovery::last_indexes(entries))),
             on_fatal: Arc::new(Mutex::new(Some(on_fatal))),
         };
-        let waits = Arc::new(Mutex::new(String::new()));
-        let reported = Arc::clone(&waits);
+        let wait_reason = Arc::new(Mutex::new(String::new()));
+        let reported = Arc::clone(&wait_reason);
         let on_wait = Box::new(move |reason| *reported.lock().expect("whole") = reason);
         let opening = open(options, environment, control.clone(), bootstrap_requests, on_wait);
         runtime.spawn(async move { drop(answer.send(opening.await.expect("it opens"))) });
-        self.running = Some(Running { control, runtime, opened, store: None, fatal, wait_reason: waits });
+        self.running = Some(Running { control, runtime, opened, store: None, fatal, wait_reason });
         self.address.clone_from(&address);
         address
     }

@@ -131,7 +131,7 @@ impl<'a> ConversationPart<'a> {
         let (shard, key) = (self.shard.shard(), self.key);
         let History::Summarized(summaries) = &self.shard.history else {
             let tail = Arc::clone(self.legacy_records()?);
-            let (start, removed) = (
+            let (start, tombstones) = (
                 RetainedRange { min_position: self.since, ..RetainedRange::default() },
                 Tombstones::default(),
             );
@@ -141,7 +141,7 @@ impl<'a> ConversationPart<'a> {
                 key,
                 retained: start,
                 numbers,
-                tombstones: removed,
+                tombstones,
                 stored_spans: Vec::new(),
                 tail,
             });

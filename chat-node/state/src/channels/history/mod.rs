@@ -124,10 +124,10 @@ impl ChannelShard {
         let keys = self.indexes.direct_conversations.get(&person).into_iter().flatten();
         keys.flat_map(|key| [Some(*key), self.legacy_copies_key(*key)]).flatten().filter_map(move |key| {
             let (one, other) = key.participants()?;
-            let early_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
+            let legacy_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
             Some(DirectConversationPart {
                 peer: if one == person { other } else { one },
-                legacy_user: early_user,
+                legacy_user,
                 messages: self.conversation_part(key),
             })
         })
@@ -272,9 +272,9 @@ impl ChannelShard {
     }
 
     fn unindex_removed_conversations(&mut self) {
-        let (History::Legacy(LegacyHistory { removed_keys: ended, .. })
-        | History::Summarized(Summaries { removed_keys: ended, .. })) = &mut self.history;
-        for key in std::mem::take(ended).into_iter().filter(|key| !self.history.contains(*key)) {
+        let (History::Legacy(LegacyHistory { removed_keys, .. })
+        | History::Summarized(Summaries { removed_keys, .. })) = &mut self.history;
+        for key in std::mem::take(removed_keys).into_iter().filter(|key| !self.history.contains(*key)) {
             for person in key.participants().into_iter().flat_map(<[_; 2]>::from) {
                 let directs = &mut self.indexes.direct_conversations;
                 let Some(keys) = directs.get_mut(&person) else { continue };

@@ -212,19 +212,19 @@ impl<S: Segments> Reader<'_, S> {
             }
         }
         let first = firsts.iter().min_by_key(|(_, record)| record.event.position);
-        let place = first.map_or(Boundary::END.sort_key, |(place, _)| *place);
-        let cut = |position| Boundary { sort_key: place, msgid: Some((source, position)) };
+        let sort_key = first.map_or(Boundary::END.sort_key, |(place, _)| *place);
+        let cut = |position| Boundary { sort_key, msgid: Some((source, position)) };
         Ok(AnchorBoundaries { before: cut(position), after: cut(Position(position.0.saturating_add(1))) })
     }
 
     fn window(&self, (from, to): (Boundary, Boundary), part: &DetachedConversationPart) -> MessageWindow {
-        let MessageWindow { positions: all, sort_keys: places, .. } = MessageWindow::ALL;
-        let start = from.sort_key_in(part).unwrap_or(places.start).max((self.oldest_ms, Position(0)));
+        let MessageWindow { positions: all, sort_keys, .. } = MessageWindow::ALL;
+        let start = from.sort_key_in(part).unwrap_or(sort_keys.start).max((self.oldest_ms, Position(0)));
         let positions = from.position_in(part).unwrap_or(all.start)..to.position_in(part).unwrap_or(all.end);
         MessageWindow {
             positions,
             events: self.events,
-            ..MessageWindow::between(start, to.sort_key_in(part).unwrap_or(places.end))
+            ..MessageWindow::between(start, to.sort_key_in(part).unwrap_or(sort_keys.end))
         }
     }
 

@@ -49,8 +49,8 @@ pub(super) struct RetainedRange {
 impl RetainedRange {
     /// Returns the retained range of a conversation, or `None` if the conversation has no messages.
     pub(super) fn from_summary(summary: &Summary) -> Option<Self> {
-        let (at, number) = (summary.runs.front()?.first, summary.first_number());
-        Some(Self { min_position: at, number, redacted: summary.redacted.clone() })
+        let (min_position, number) = (summary.runs.front()?.first, summary.first_number());
+        Some(Self { min_position, number, redacted: summary.redacted.clone() })
     }
 
     fn starts_at_or_before(&self, stamp: &MessageStamp) -> bool {

@@ -44,10 +44,10 @@ impl Summaries {
     /// Returns a copy for use in a snapshot. It omits the lookup indexes, which are rebuilt on restore.
     pub(crate) fn without_indexes(&self) -> Self {
         let Self { deleted_at, freed_at, .. } = *self;
-        let (conversations, removed) = (self.conversations.clone(), self.tombstones.clone());
+        let (conversations, tombstones) = (self.conversations.clone(), self.tombstones.clone());
         Self {
             conversations,
-            tombstones: removed,
+            tombstones,
             deleted_at,
             freed_at,
             redactions: self.redactions.clone(),

@@ -264,11 +264,11 @@ impl Room {
     pub fn attach_outcome(
         &mut self,
         node: Incarnation,
-        shown: TokenHash,
+        presented_token: TokenHash,
         new: TokenHash,
         secure: bool,
     ) -> Outcome {
-        let attach = AttachSession { request: 8, presented_token: shown, new_token: new, secure };
+        let attach = AttachSession { request: 8, presented_token, new_token: new, secure };
         self.propose_to_directory(node, DirectoryCommand::Attach(Box::new(attach)))
     }
 

@@ -97,16 +97,10 @@ struct Scenario {
 
 const fn scenario(
     name: &'static str,
-    what: &'static str,
+    description: &'static str,
     inject_fault: fn(&mut FaultEnv<'_>) -> Result<FaultEffect>,
 ) -> Scenario {
-    Scenario {
-        name,
-        description: what,
-        inject_fault,
-        uses_small_disk: false,
-        starts_with_earlier_version: false,
-    }
+    Scenario { name, description, inject_fault, uses_small_disk: false, starts_with_earlier_version: false }
 }
 
 const SCENARIOS: [Scenario; 22] = [

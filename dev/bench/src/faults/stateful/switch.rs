@@ -30,7 +30,7 @@ impl Switch {
             None,
             "link set lo up\nlink add br0 type bridge\nlink set br0 up\naddr add 10.77.0.254/24 dev br0\n",
         )?;
-        let mut holders = Vec::new();
+        let mut namespace_holders = Vec::new();
         for n in 0..nodes {
             let holder = Process::start(Command::new("unshare").args(["--net", "sleep", "infinity"]))?;
             let id = holder.id();
@@ -49,9 +49,9 @@ impl Switch {
                 Some(id),
                 &format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"),
             )?;
-            holders.push(holder);
+            namespace_holders.push(holder);
         }
-        Ok(Self { namespace_holders: holders })
+        Ok(Self { namespace_holders })
     }
 
     /// Attaches the nodes of `room` to this switch, each in its own network namespace. Must be called before

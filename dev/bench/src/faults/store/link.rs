@@ -132,15 +132,15 @@ async fn accept(listener: TcpListener, server: SocketAddr, state: Arc<State>) {
 /// Proxies one connection until it is closed, reset or made half-open.
 async fn proxy_connection(mut node: TcpStream, server: SocketAddr, state: Arc<State>) {
     let mut condition = state.condition.subscribe();
-    let LinkCondition { is_cut, generation: forgotten, .. } = *condition.borrow();
+    let LinkCondition { is_cut, generation, .. } = *condition.borrow();
     // If the store is down, the node sees its connection close immediately.
     let Ok(mut store) = TcpStream::connect(server).await else { return };
     let _ = (node.set_nodelay(true), store.set_nodelay(true));
-    let changed = condition.wait_for(|now| is_cut || now.is_cut || now.generation != forgotten);
+    let changed = condition.wait_for(|now| is_cut || now.is_cut || now.generation != generation);
     let is_cut = tokio::select! {
         // Check for a fault first, so that no data is forwarded after the fault starts.
         biased;
-        changed = changed => changed.is_ok_and(|now| now.generation == forgotten),
+        changed = changed => changed.is_ok_and(|now| now.generation == generation),
         // One side closed the connection, or an I/O error occurred.
         _ = forward_both_ways(&mut node, &mut store, &state) => return,
     };

@@ -14,19 +14,23 @@ use crate::service_endpoints::watch_ready_endpoints;
 const MIN_FAIRNESS_INDEX: f64 = 0.95;
 
 pub(in crate::scenarios) async fn scaled_up_and_down(world: &mut World) -> Result<String> {
-    let MultiNodeRoom { nodes, min_nodes: least, max_nodes: most, .. } = world.multi_node_room;
+    let MultiNodeRoom { nodes, min_nodes, max_nodes, .. } = world.multi_node_room;
     let disruption = Disruption::start(world).await?;
-    scale_room(world, most).await?;
-    multi_node_room(world).wait_nodes(most, WAIT_TIMEOUT).await?;
+    scale_room(world, max_nodes).await?;
+    multi_node_room(world).wait_nodes(max_nodes, WAIT_TIMEOUT).await?;
     ensure!(disruption.disrupted_pods(world).await?.is_empty(), "scaling up replaced or restarted pods");
     let up = disruption.finish(world, world.multi_node_room.scale_up_label).await?;
 
     spread_clients(world).await?;
     let disruption = Disruption::start(world).await?;
-    scale_room(world, least).await?;
-    multi_node_room(world).wait_nodes(least, WAIT_TIMEOUT).await?;
+    scale_room(world, min_nodes).await?;
+    multi_node_room(world).wait_nodes(min_nodes, WAIT_TIMEOUT).await?;
     let gone = disruption.disrupted_pods(world).await?.len() as u64;
-    ensure!(gone == most - least, "{gone} of {most} pods were removed, not {}", most - least);
+    ensure!(
+        gone == max_nodes - min_nodes,
+        "{gone} of {max_nodes} pods were removed, not {}",
+        max_nodes - min_nodes
+    );
     let down = disruption.finish(world, world.multi_node_room.scale_down_label).await?;
 
     scale_room(world, nodes).await?;
@@ -58,10 +62,10 @@ pub(in crate::scenarios) async fn autoscaler_scales(world: &mut World) -> Result
     cluster.add_metrics_server().await?;
     let before = multi_node_room(world).pods().await?.len() as u64;
     let most = before + 1;
-    let MultiNodeRoom { name, min_nodes: least, .. } = world.multi_node_room;
+    let MultiNodeRoom { name, min_nodes, .. } = world.multi_node_room;
     let room = format!("chatroom/{name}");
     // The clients use more than 1% of the CPU request, so the autoscaler goes to its maximum.
-    let (min, max) = (format!("--min={least}"), format!("--max={most}"));
+    let (min, max) = (format!("--min={min_nodes}"), format!("--max={most}"));
     let autoscale = ["autoscale", &room, "--namespace", namespace, "--cpu=1%", &min, &max];
     cluster.kubectl(&autoscale).await?;
     let start = Instant::now();

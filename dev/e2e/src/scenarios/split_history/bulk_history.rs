@@ -33,8 +33,9 @@ pub(super) struct BulkHistory {
 impl BulkHistory {
     /// Writes enough messages to occupy at least `min_bytes` on disk.
     pub(super) async fn write(addresses: &[SocketAddr], min_bytes: u64) -> Result<Self> {
-        let messages = (usize::try_from(min_bytes)? / usize::from(SHARD_COUNT) / (FILLER_TAG_BYTES / 4 * 3))
-            .next_multiple_of(SEND_WINDOW);
+        let messages_per_channel =
+            (usize::try_from(min_bytes)? / usize::from(SHARD_COUNT) / (FILLER_TAG_BYTES / 4 * 3))
+                .next_multiple_of(SEND_WINDOW);
         let write = async |(n, channel): (usize, String)| {
             let mut connection = Connection::open_and_register(
                 addresses[n % addresses.len()],
@@ -48,34 +49,42 @@ impl BulkHistory {
             // Together, the tags are longer than a compression block, so reusing them saves no space.
             let mut tag = |_| (0..FILLER_TAG_BYTES).map(|_| char::from(LETTERS[random.below(64)])).collect();
             let tags: Vec<String> = (0..SEND_WINDOW).map(&mut tag).collect();
-            for first in (0..messages).step_by(SEND_WINDOW) {
+            for first in (0..messages_per_channel).step_by(SEND_WINDOW) {
                 let stored = timeout(
                     WAIT_TIMEOUT,
                     send_until_acknowledged(&mut connection, &channel, (first..).zip(&tags).collect()),
                 )
                 .await;
-                stored
-                    .with_context(|| format!("message {first} of {messages} in {channel} is not stored"))??;
+                stored.with_context(|| {
+                    format!("message {first} of {messages_per_channel} in {channel} is not stored")
+                })??;
             }
             connection.send("QUIT").await
         };
         try_join_all(channel_names().enumerate().map(write)).await?;
-        Ok(Self { messages_per_channel: messages, read_count: 0 })
+        Ok(Self { messages_per_channel, read_count: 0 })
     }
 
     /// Reads the full history of every channel through the Service, and checks that no message is missing.
     pub(super) async fn verify(&mut self, addresses: &[SocketAddr]) -> Result<()> {
         self.read_count += 1;
-        let Self { messages_per_channel: messages, read_count: readings } = *self;
+        let Self { messages_per_channel, read_count } = *self;
         let read = async |(n, channel): (usize, String)| {
-            let found =
-                history::read_all(addresses[n % addresses.len()], &channel, &format!("pager{readings}-{n}"))
-                    .await?;
+            let found = history::read_all(
+                addresses[n % addresses.len()],
+                &channel,
+                &format!("pager{read_count}-{n}"),
+            )
+            .await?;
             let mut numbers: Vec<_> = found.iter().map(|message| message.text.parse().ok()).collect();
             // A message that was rejected and resent appears later within its send window.
             numbers.chunks_mut(SEND_WINDOW).for_each(<[_]>::sort_unstable);
-            let is_whole = numbers.into_iter().eq((0..messages).map(Some));
-            ensure!(is_whole, "{channel} has {} messages instead of its {messages} in order", found.len());
+            let is_whole = numbers.into_iter().eq((0..messages_per_channel).map(Some));
+            ensure!(
+                is_whole,
+                "{channel} has {} messages instead of its {messages_per_channel} in order",
+                found.len()
+            );
             Ok(())
         };
         try_join_all(channel_names().enumerate().map(read)).await.map(drop)

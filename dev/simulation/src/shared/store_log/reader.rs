@@ -73,9 +73,9 @@ impl StoreNodeLog {
             self.reader = ReaderState::Disconnected;
         }
         self.has_unread_entries = self.is_behind(store);
-        let is_by_timer =
+        let wait_timed_out =
             self.hint_wait.take().is_some_and(|wait| !store.hints.take_arrived(wait.node, env.now_ms()));
-        self.complete_call(reply_to, read.map(|entries| Batch { entries, wait_timed_out: is_by_timer }), env);
+        self.complete_call(reply_to, read.map(|entries| Batch { entries, wait_timed_out }), env);
         Ok(())
     }
 
@@ -117,15 +117,15 @@ impl StoreNodeLog {
                     ReaderState::Initializing { process_id, epoch, is_verified: true, next_shard: 0 };
                 no_entries
             }
-            ReaderState::Initializing { process_id, epoch, next_shard: next, .. } => {
-                let (process_id, epoch, next) = (*process_id, *epoch, *next);
+            ReaderState::Initializing { process_id, epoch, next_shard, .. } => {
+                let (process_id, epoch, next) = (*process_id, *epoch, *next_shard);
                 let Some(lineage) = store.ensure_lineage(ShardId(next), env, reference)? else {
                     return Ok(Err(store_full_error()));
                 };
                 self.lineages[usize::from(next)] = lineage;
-                let next = next + 1;
-                self.reader = if usize::from(next) < self.lineages.len() {
-                    ReaderState::Initializing { process_id, epoch, is_verified: true, next_shard: next }
+                let next_shard = next + 1;
+                self.reader = if usize::from(next_shard) < self.lineages.len() {
+                    ReaderState::Initializing { process_id, epoch, is_verified: true, next_shard }
                 } else {
                     self.verified_process_id = Some(process_id);
                     ReaderState::Ready { process_id, epoch }

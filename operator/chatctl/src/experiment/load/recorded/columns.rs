@@ -60,8 +60,8 @@ struct Column<'a> {
 }
 
 impl<'a> Column<'a> {
-    fn from_sample(table: &Table<'a>, at: usize) -> Self {
-        let cells: Vec<_> = sample(&table.rows).map(|row| row.cell(at)).collect();
+    fn from_sample(table: &Table<'a>, index: usize) -> Self {
+        let cells: Vec<_> = sample(&table.rows).map(|row| row.cell(index)).collect();
         let kinds: Vec<_> = cells.iter().map(|cell| ValueKind::classify(cell)).collect();
         let count = |wanted: &[ValueKind]| kinds.iter().filter(|kind| wanted.contains(kind)).count();
         let is_at_least_half = |wanted: &[ValueKind]| count(wanted) * 2 >= kinds.len();
@@ -73,8 +73,8 @@ impl<'a> Column<'a> {
         };
         let first = &cells[..cells.len().min(16)];
         Self {
-            index: at,
-            heading: table.heading(at),
+            index,
+            heading: table.heading(index),
             kind,
             has_distinct_values: cells.windows(2).any(|pair| pair[0] != pair[1]),
             has_adjacent_duplicates: first.windows(2).any(|pair| pair[0] == pair[1]),

@@ -114,10 +114,10 @@ impl Times {
                 Some(last) if origin == times.origin || seconds.min(*last) > MIN_UNIX_SECONDS - YEAR => {}
                 Some(_) => return Err(row.error("use the same time format as in the lines above")),
             }
-            if let Some(offset) = parsed.and_then(|parsed| parsed.utc_offset)
-                && times.offset_changes.last().is_none_or(|last| last.utc_offset != offset)
+            if let Some(utc_offset) = parsed.and_then(|parsed| parsed.utc_offset)
+                && times.offset_changes.last().is_none_or(|last| last.utc_offset != utc_offset)
             {
-                times.offset_changes.push(OffsetChange { time: seconds, utc_offset: offset });
+                times.offset_changes.push(OffsetChange { time: seconds, utc_offset });
             }
             times.seconds.push(seconds);
         }

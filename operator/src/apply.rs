@@ -42,7 +42,7 @@ use crate::{
 };
 use failed_write::WriteResult;
 use objects::ObjectChanges;
-use steps::creates_no_pod;
+use steps::is_safe_while_workload_is_outdated;
 
 pub use failed_write::{FailedWrite, FailureCause, ObjectPurpose};
 
@@ -117,7 +117,7 @@ pub async fn apply(
         metrics,
         chat_room,
         namespace: &room.namespace,
-        foreign_objects: &observed.conflicting_objects,
+        conflicting_objects: &observed.conflicting_objects,
         outcome: Outcome::default(),
         error: None,
     };
@@ -134,7 +134,7 @@ pub async fn apply(
     if let Some(replicas) = default_replicas {
         writer.set_default_replicas(chat_room, replicas).await;
     }
-    if let Some(step) = step.filter(|step| can_replace_pods || creates_no_pod(step)) {
+    if let Some(step) = step.filter(|step| can_replace_pods || is_safe_while_workload_is_outdated(step)) {
         writer.execute_step(step).await;
     }
     // These patches come after the step, whose precondition may be the resource version of a PVC.
@@ -199,8 +199,8 @@ struct Writer<'a> {
     chat_room: &'a ChatRoom,
     namespace: &'a str,
     /// Existing objects that have the same name as one of the room's objects, but are not owned by the room.
-    /// See [`Observed::foreign_objects`].
-    foreign_objects: &'a [String],
+    /// See [`Observed::conflicting_objects`].
+    conflicting_objects: &'a [String],
     outcome: Outcome,
     error: Option<Error>,
 }
@@ -236,7 +236,7 @@ impl Writer<'_> {
         } else {
             WriteResult::Missing(key.clone())
         };
-        if self.foreign_objects.contains(&namespaced_key) {
+        if self.conflicting_objects.contains(&namespaced_key) {
             let cause = FailureCause::NameTaken;
             self.outcome.failed_writes.push(FailedWrite { object: namespaced_key, purpose, cause });
             return unwritten;
@@ -326,7 +326,7 @@ impl Writer<'_> {
                     );
                 }
                 Err(error) => {
-                    tracing::info!(pod, error, "failed to ask a chat node to move clients to other nodes")
+                    tracing::info!(pod, error, "failed to ask a chat node to move clients to other nodes");
                 }
             }
         }))

@@ -206,7 +206,8 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
         return Err(error);
     }
     // Objects that the room does not own have no room label, so no watch reports their changes.
-    let foreign_objects = (!observed.conflicting_objects.is_empty()).then_some(NAME_CONFLICT_REQUEUE_DELAY);
+    let conflicting_objects =
+        (!observed.conflicting_objects.is_empty()).then_some(NAME_CONFLICT_REQUEUE_DELAY);
     let kubernetes_nodes = (!observed.volume_hosts.is_empty()).then_some(KUBERNETES_NODE_REQUEUE_DELAY);
     let awaits_job =
         observed.backups.awaits_job || (observed.backups.is_incomplete && chat_room.spec.backup.is_some());
@@ -222,7 +223,7 @@ async fn reconcile_room(chat_room: &ChatRoom, context: &Context) -> Result<Actio
     let upgrade_wait = wait.map(|wait| backoff::with_jitter(wait.requeue_after));
     let requested_delay = [
         requeue_after,
-        foreign_objects,
+        conflicting_objects,
         kubernetes_nodes,
         rejected_objects,
         new_claims,

@@ -415,11 +415,11 @@ pub struct ChatSettings {
     /// Message of the day. It may have several lines.
     pub motd: String,
     /// Permanent channels, which exist even when they have no members.
-    #[serde(deserialize_with = "known_keys::deny_unknown_in_each")]
+    #[serde(deserialize_with = "deny_unknown_fields::deny_unknown_in_each")]
     pub channels: Vec<DeclaredChannel>,
-    #[serde(deserialize_with = "known_keys::deny_unknown")]
+    #[serde(deserialize_with = "deny_unknown_fields::deny_unknown")]
     pub history: HistorySettings,
-    #[serde(deserialize_with = "known_keys::deny_unknown")]
+    #[serde(deserialize_with = "deny_unknown_fields::deny_unknown")]
     pub limits: ChatLimits,
     /// Delay before data that was removed from the settings is deleted. It applies to a managed account whose
     /// file is gone, a channel that is no longer declared, and messages beyond a lowered history limit. If

@@ -214,7 +214,7 @@ impl SegmentStore {
         loop {
             match read() {
                 Err(error) if tries < MAX_READ_RETRIES && self.is_retryable_or_mark_damaged(&error)? => {
-                    tries += 1
+                    tries += 1;
                 }
                 result => return result,
             }

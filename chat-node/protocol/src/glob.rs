@@ -186,7 +186,7 @@ impl Automaton {
                     continue;
                 }
                 Token::One => {
-                    automaton.transitions.iter_mut().skip(word).step_by(words).for_each(|row| *row |= bit)
+                    automaton.transitions.iter_mut().skip(word).step_by(words).for_each(|row| *row |= bit);
                 }
                 Token::Char(char) => {
                     let class = automaton.class(char.to_ascii_lowercase());

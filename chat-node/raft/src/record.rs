@@ -74,7 +74,7 @@ impl Record {
                 out.push(group, RecordKind::Truncate, term, index, |_| {});
             }
             Self::Purge(upto) => {
-                out.push(group, RecordKind::Purge, term(upto), wal_index(upto.index), |_| {})
+                out.push(group, RecordKind::Purge, term(upto), wal_index(upto.index), |_| {});
             }
             Self::Vote(vote) => {
                 out.push(group, RecordKind::Vote, vote.leader_id.term, 0, |out| encode_value(vote, out));

@@ -36,7 +36,7 @@ pub(super) fn find_matching_key(
             match CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match() {
                 Ok(()) => return Ok((position, key)),
                 Err(error) => {
-                    fault = fault.or_else(|| explain_rejection(certificate, position, key.as_ref(), &error))
+                    fault = fault.or_else(|| explain_rejection(certificate, position, key.as_ref(), &error));
                 }
             }
         }

@@ -345,7 +345,7 @@ impl WorkerThread {
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 // The requester may have gone away meanwhile.
                 WorkerCommand::Snapshot(reply) => {
-                    drop(reply.send(snapshots::capture_room_snapshot(&self.core)))
+                    drop(reply.send(snapshots::capture_room_snapshot(&self.core)));
                 }
                 WorkerCommand::Stop => {
                     self.stop(now);
@@ -458,7 +458,7 @@ impl WorkerThread {
                 self.core.set_read_only(read_only.map(|reason| reason.to_string()));
             }
             Delivery::SnapshotWanted { shard } if self.owned_shard_filter()(shard) => {
-                self.snapshots.add(shard)
+                self.snapshots.add(shard);
             }
             Delivery::SnapshotWanted { .. } => {}
             Delivery::Fatal(reason) => return Err(WorkerError::Log(reason)),

@@ -109,13 +109,13 @@ pub fn replay<'a>(
     seen: &BTreeMap<ShardId, Position>,
 ) -> Replay {
     let (mut view, mut gaps) = ReplayState::new(user, directory, shards, seen);
-    let read =
+    let events_read =
         view.directory_events.len() + view.shards.values().map(|view| view.events.len()).sum::<usize>();
     #[cfg(feature = "mutations")]
     let events_read = if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ReplayReadsAll) {
         view.shards.values().map(|view| view.shard.replay_buffer().len()).sum()
     } else {
-        read
+        events_read
     };
     let events = view.merge();
     // Report this gap only if the replay contains the user's own events, since the client would not recognise
@@ -305,7 +305,7 @@ impl<'a> ReplayState<'a> {
             }
         }
         let events = replay_buffer.events_for(after, &concerned);
-        let mut membership_changes: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
+        let mut changes_by_member: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
         for FoundEvent { event, .. } in events.iter().rev() {
             for (who, channel, is_join) in membership_changes(event) {
                 if who == self.user {
@@ -315,7 +315,7 @@ impl<'a> ReplayState<'a> {
                         self.membership.insert(channel, ReplayMember(*member));
                     }
                 } else if changed_users.contains(&who) {
-                    membership_changes
+                    changes_by_member
                         .entry((who, channel))
                         .or_default()
                         .push(MembershipChange { position: event.position, is_join });
@@ -323,12 +323,14 @@ impl<'a> ReplayState<'a> {
             }
             self.apply_mode_change(event, true);
         }
-        for list in membership_changes.values_mut() {
+        for list in changes_by_member.values_mut() {
             list.reverse();
         }
         let cursor = position_before(events.first(), shard);
-        self.shards
-            .insert(shard.shard(), ShardReplayState { shard, after, events, cursor, membership_changes });
+        self.shards.insert(
+            shard.shard(),
+            ShardReplayState { shard, after, events, cursor, membership_changes: changes_by_member },
+        );
     }
 
     /// Finds the events of one shard that the user missed and that are no longer in the replay buffer.

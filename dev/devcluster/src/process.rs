@@ -140,7 +140,7 @@ mod tests {
         let mut lines = Vec::new();
         let script = ["-c", "printf 'one\\ntwo' >&2"];
         run_with_stderr_lines(Command::new("sh").args(script), "", SHORT_TIMEOUT, |line| {
-            lines.push(line.to_owned())
+            lines.push(line.to_owned());
         })
         .unwrap();
         assert_eq!(lines, ["one", "two"]);

@@ -62,12 +62,12 @@ pub(crate) fn fuzz_recorded_load(input: &[u8]) {
         assert!(u64::try_from(duration.as_millis()).is_ok());
         assert!(notes.iter().all(|note| note.chars().count() < 200), "a note is long: {notes:?}");
     };
-    match recorded::parse_csv(&text, &recorded::Selection::default()) {
+    match recorded::parse_csv(&text, &recorded::CsvOptions::default()) {
         Ok(recording) => check(recording),
         Err(error) => assert!(error.to_string().contains("line"), "the error has no line number: {error}"),
     }
     let time = |line: usize| text.lines().nth(line)?.split([',', ';', '\t']).next();
-    let part = recorded::Selection { column: Some("2"), scale: 0.5, from: time(1), to: time(2) };
+    let part = recorded::CsvOptions { column: Some("2"), scale: 0.5, from: time(1), to: time(2) };
     if let Ok(recording) = recorded::parse_csv(&text, &part) {
         check(recording);
     }

@@ -122,7 +122,7 @@ impl SimWorker {
                 }
             }
             Delivery::Rejected { shard, request, reason } => {
-                self.push(shard, InboxItem::Refused(request, reason))
+                self.push(shard, InboxItem::Refused(request, reason));
             }
             Delivery::InDoubt { shard, request } => self.push(shard, InboxItem::InDoubt(request)),
             Delivery::ReadOnly(reason) => self.read_only.push_back(reason),

@@ -16,14 +16,14 @@ pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(6);
 /// imbalance does not justify reconnects.
 const MIN_TOLERATED_SURPLUS: u32 = 8;
 
-/// Target time, in seconds, for a node to disconnect its surplus clients. The room's rate limit may make it
+/// Target time, in seconds, for a node to disconnect the clients that it does not keep. The room's rate limit may make it
 /// take longer.
 const SHED_DURATION_SECS: u32 = 4;
 /// Minimum number of clients that a node disconnects per second while rebalancing. A lower rate limit in the
 /// room's settings takes precedence.
 const MIN_SHED_RATE: u32 = 50;
 
-/// The plan for one round of rebalancing, in which overloaded nodes disconnect some of their clients.
+/// The plan for one round of rebalancing, in which the fuller nodes disconnect some of their clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rebalance {
     /// Maximum number of clients that a node keeps in this round. It disconnects the rest.
@@ -36,8 +36,8 @@ pub struct Rebalance {
 /// reconnect through the load balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientMove {
-    /// Number of clients to disconnect, or 0 if the node is not overloaded.
-    pub surplus: u32,
+    /// Number of clients to disconnect, or 0 if the node has at most [`Rebalance::keep`] clients.
+    pub disconnects: u32,
     /// Number of clients to disconnect per second.
     pub per_second: u32,
 }
@@ -49,21 +49,22 @@ impl Rebalance {
     /// `max_rate` clients per second.
     pub fn plan(clients: &[u32], saturation: Saturation, has_new_node: bool, max_rate: u32) -> Option<Self> {
         let keep = clients_to_keep(clients, saturation, has_new_node)?;
-        let surpluses = clients.iter().map(|clients| clients.saturating_sub(keep));
-        let moves = surpluses.map(|surplus| ClientMove { surplus, per_second: shed_rate(surplus, max_rate) });
+        let counts = clients.iter().map(|clients| clients.saturating_sub(keep));
+        let moves = counts
+            .map(|disconnects| ClientMove { disconnects, per_second: shed_rate(disconnects, max_rate) });
         Some(Self { keep, moves: moves.collect() })
     }
 }
 
-/// Returns how many clients per second a node should disconnect to shed `surplus` clients. The result is at
+/// Returns how many clients per second a node should disconnect to shed `count` clients. The result is at
 /// most `max_rate`.
-fn shed_rate(surplus: u32, max_rate: u32) -> u32 {
-    (surplus / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
+fn shed_rate(count: u32, max_rate: u32) -> u32 {
+    (count / SHED_DURATION_SECS).max(MIN_SHED_RATE).min(max_rate)
 }
 
 /// Returns the maximum number of clients that each node should keep, or `None` if no rebalancing is needed.
 ///
-/// `clients` is the current client count of each node. The result is the highest limit that brings the
+/// `clients` is the current client count of each node. The result is the highest value that brings the
 /// fullest node within 10% of the average.
 ///
 /// Only overloaded nodes trigger rebalancing. A disconnected client may reconnect to any node, so filling an
@@ -77,10 +78,10 @@ fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) 
     let total: u64 = clients.iter().copied().map(u64::from).sum();
     let average = u32::try_from(total.div_ceil(nodes)).ok()?;
     let fullest = clients.iter().copied().max()?;
-    let limit = u64::from(average) + u64::from(average) / 10;
+    let max_clients_after_round = u64::from(average) + u64::from(average) / 10;
     let needs_rebalancing = match saturation {
         Saturation::NoNodes => fullest > average.saturating_add(tolerated_surplus(average)),
-        Saturation::SomeNodes => u64::from(fullest) > limit && !has_new_node,
+        Saturation::SomeNodes => u64::from(fullest) > max_clients_after_round && !has_new_node,
         // A disconnected client would lose its slot to a waiting client.
         Saturation::WholeRoom => false,
     };
@@ -89,17 +90,17 @@ fn clients_to_keep(clients: &[u32], saturation: Saturation, has_new_node: bool) 
     }
     // Predicts the client count of the fullest node after the load balancer has spread the shed clients
     // evenly.
-    let after = |keep: u32| {
+    let predict_fullest = |keep: u32| {
         let leaving: u64 = clients.iter().map(|clients| u64::from(clients.saturating_sub(keep))).sum();
         u64::from(keep) + leaving.div_ceil(nodes)
     };
-    // Binary search for the highest value of `keep` that stays within the limit.
-    let (mut fits, mut exceeds) = (0, fullest);
-    while exceeds - fits > 1 {
-        let middle = fits + (exceeds - fits) / 2;
-        if after(middle) <= limit { fits = middle } else { exceeds = middle }
+    // Binary search for the highest value of `keep` for which the fullest node stays within the maximum.
+    let (mut low, mut high) = (0, fullest);
+    while high - low > 1 {
+        let middle = low + (high - low) / 2;
+        if predict_fullest(middle) <= max_clients_after_round { low = middle } else { high = middle }
     }
-    Some(fits)
+    Some(low)
 }
 
 /// Returns by how many clients a node may exceed the `average` before it is rebalanced.

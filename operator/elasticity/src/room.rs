@@ -261,7 +261,7 @@ impl Room {
         let clients: Vec<u32> = self.nodes.iter().map(|node| node.connections).collect();
         let Some(rebalance) = Rebalance::plan(&clients, saturation, has_new_node, max_rate) else { return };
         for (planned, state) in rebalance.moves.into_iter().zip(&mut self.states) {
-            state.remaining_disconnects = planned.surplus;
+            state.remaining_disconnects = planned.disconnects;
             state.disconnect_rate = planned.per_second;
         }
         self.last_rebalance_at = Some(self.now);

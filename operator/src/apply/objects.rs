@@ -17,7 +17,9 @@ use crate::{
 
 /// The part of a [`Plan`](crate::plan::Plan) that creates, updates or deletes the room's objects.
 pub(super) struct ObjectChanges {
+    /// Whether to create the Secret with the managed store's password.
     pub(super) create_missing_secret: bool,
+    /// Whether to make the room the owner of the managed store's existing Secret.
     pub(super) adopt_secret: bool,
     pub(super) certificates: Option<CertificateWrite>,
     pub(super) objects: Objects,
@@ -52,14 +54,14 @@ impl Writer<'_> {
         } = changes.objects;
         let existing = &observed.objects;
 
-        let missing_certificates = self.write_certificates(room, changes.certificates).await;
-        if missing_certificates != FailedCertificateWrites::default()
+        let failed_certificates = self.write_certificates(room, changes.certificates).await;
+        if failed_certificates != FailedCertificateWrites::default()
             && let Some(config_map) = &mut config_map
         {
-            // The annotation would record that the Secrets were written.
+            // Remove the hash annotation, which would wrongly record that the Secrets were written.
             Arc::make_mut(config_map).annotations_mut().remove(names::CERTIFICATES_HASH_ANNOTATION);
         }
-        let account =
+        let service_account =
             self.write(ObjectPurpose::Chat, service_account, existing.service_account.as_deref(), None).await;
         let config = self.write(ObjectPurpose::Chat, config_map, existing.config_map.as_deref(), None).await;
         for target in &changes.delete_network_policies {
@@ -90,13 +92,15 @@ impl Writer<'_> {
             && changes.adopt_secret
             && !self.adopt_secret(&store.secret, &room.owner).await
         {
-            // The Secret is adopted only while the store has no owner, so the store's write must wait.
+            // Adoption is retried only while the store's StatefulSet has no owner, so do not write the
+            // StatefulSet yet.
             unadopted_secret = Some(format!("Secret {}", store.secret));
         }
         let store_service =
             self.write(ObjectPurpose::Chat, store_service, existing.store_service.as_deref(), None).await;
-        // The first pod must not start without its NetworkPolicy. Once pods run, blocking updates protects nothing.
-        let store_blocker = account
+        // A blocker is the name of a dependency that could not be written. The first pod must not start without
+        // its NetworkPolicy. Once pods exist, blocking their updates would not protect them.
+        let store_blocker = service_account
             .missing_name()
             .or(store_policy.missing_name().filter(|_| observed.store_pods.is_empty()))
             .or(unadopted_secret.as_deref());
@@ -120,10 +124,12 @@ impl Writer<'_> {
         )
         .await;
         // A Service that has the store's name but belongs to someone else would receive the store's password.
-        let log_blocker =
-            account.missing_name().or(config.missing_or_outdated_name()).or(store_service.missing_name());
-        let nodes_blocker = log_blocker
-            .or(missing_certificates.node_secret.as_deref())
+        let store_access_blocker = service_account
+            .missing_name()
+            .or(config.missing_or_outdated_name())
+            .or(store_service.missing_name());
+        let nodes_blocker = store_access_blocker
+            .or(failed_certificates.node_secret.as_deref())
             .or(peers.missing_name())
             .or(policy.missing_name().filter(|_| observed.pods.is_empty()));
         if nodes_blocker.is_none() {
@@ -139,8 +145,14 @@ impl Writer<'_> {
         self.outcome.workload_written =
             stateful_set == WriteResult::Changed || deployment == WriteResult::Changed;
 
-        let backup_blocker = account.missing_name().or(missing_certificates.backup_secret.as_deref());
-        self.apply_backup_plan(changes.backup, &observed.backups.objects, backup_blocker, log_blocker).await;
+        let backup_blocker = service_account.missing_name().or(failed_certificates.backup_secret.as_deref());
+        self.apply_backup_plan(
+            changes.backup,
+            &observed.backups.objects,
+            backup_blocker,
+            store_access_blocker,
+        )
+        .await;
         nodes_blocker
             .or(stateful_set.missing_or_outdated_name())
             .or(deployment.missing_or_outdated_name())

@@ -14,11 +14,11 @@ use crate::{
     plan::{ClaimOwners, DeletionCost, Step, Target},
 };
 
-/// Returns whether `step` can be executed without causing a pod to be created.
+/// Returns whether `step` neither creates a pod nor prepares to remove or replace one.
 ///
 /// While the StatefulSet or Deployment is outdated, only such steps are safe, because a new pod would get the
 /// outdated template.
-pub(super) fn creates_no_pod(step: &Step) -> bool {
+pub(super) fn is_safe_while_workload_is_outdated(step: &Step) -> bool {
     matches!(
         step,
         Step::Bootstrap { .. }
@@ -26,7 +26,7 @@ pub(super) fn creates_no_pod(step: &Step) -> bool {
             | Step::MarkRestoredClaimUsed { .. }
             | Step::SetClaimOwners { .. }
             | Step::ExpandVolume { .. }
-            | Step::WithdrawExpansion { .. }
+            | Step::CancelExpansion { .. }
     )
 }
 
@@ -55,7 +55,7 @@ impl Writer<'_> {
                 self.delete::<StatefulSet>("StatefulSet", target, DeleteParams::orphan()).await
             }
             Step::ExpandVolume { target, size } => self.expand_volume(target, size).await,
-            Step::WithdrawExpansion { target, size } => self.cancel_expansion(target, size).await,
+            Step::CancelExpansion { target, size } => self.cancel_expansion(target, size).await,
             Step::MarkTemporaryReplacement { target } => {
                 let mark = serde_json::json!({"labels": {names::REPLACEMENT_POD_LABEL: "true"}});
                 self.patch_metadata::<Pod>("Pod", target, mark).await
@@ -120,7 +120,7 @@ impl Writer<'_> {
     /// Kubernetes before 1.32 rejects the change. In that case the larger request stays, and the operator
     /// does not retry.
     async fn cancel_expansion(&mut self, target: &Target, size: &str) -> bool {
-        let is_withdrawn = self.expand_volume(target, size).await;
+        let is_cancelled = self.expand_volume(target, size).await;
         if let Some(Rejection { object, message }) = self.outcome.rejected_expansion.take() {
             tracing::warn!(
                 object,
@@ -129,7 +129,7 @@ impl Writer<'_> {
             );
             self.annotate_claim(target, serde_json::json!({names::REQUESTED_SIZE_ANNOTATION: null})).await;
         }
-        is_withdrawn
+        is_cancelled
     }
 
     async fn expand_volume(&mut self, target: &Target, size: &str) -> bool {

@@ -155,7 +155,7 @@ impl NodeMonitor {
             }
             watcher::Event::InitApply(pod) | watcher::Event::Apply(pod) => self.track_pod(pod),
             watcher::Event::InitDone => {
-                self.lock().retain(|_, monitored_node| monitored_node.seen_since_relist)
+                self.lock().retain(|_, monitored_node| monitored_node.seen_since_relist);
             }
             watcher::Event::Delete(pod) => {
                 if let Some(uid) = pod.uid() {

@@ -121,7 +121,7 @@ impl Observed {
 pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Result<Observed, Error> {
     caches.wait_until_ready().await;
     let name = room.name_any();
-    let mut lookup = ObjectLookup { client, room, foreign_objects: Vec::new(), terminating: Vec::new() };
+    let mut lookup = ObjectLookup { client, room, conflicting_objects: Vec::new(), terminating: Vec::new() };
     let found = Objects {
         service_account: lookup.get_owned(&caches.service_accounts, &names::service_account(&name)).await?,
         config_map: lookup.get_owned(&caches.config_maps, &names::config_map(&name)).await?,
@@ -153,7 +153,7 @@ pub async fn observe(client: &Client, caches: &Caches, room: &ChatRoom) -> Resul
         }
     };
     let backups = backup::observe(&mut lookup, caches).await?;
-    let ObjectLookup { foreign_objects: conflicting_objects, mut terminating, .. } = lookup;
+    let ObjectLookup { conflicting_objects, mut terminating, .. } = lookup;
     let namespace = room.namespace().unwrap_or_default();
     let mut claims = caches.claims.list_for_room(&namespace, &name);
     let store_claim = adoption::find_store_claim(room, &objects, &claims, &mut terminating);
@@ -221,7 +221,7 @@ fn belongs_to_earlier_room(pod: &Pod, room: &ChatRoom, identity: Option<&String>
 struct ObjectLookup<'a> {
     client: &'a Client,
     room: &'a ChatRoom,
-    foreign_objects: Vec<String>,
+    conflicting_objects: Vec<String>,
     terminating: Vec<String>,
 }
 
@@ -258,7 +258,7 @@ impl ObjectLookup<'_> {
         let namespace = self.room.metadata.namespace.as_deref().unwrap_or_default();
         let object = cache.get(&ObjectRef::new(name).within(namespace))?;
         if adoption::is_orphan(&object.unpack(), &self.room.name_any()) {
-            self.foreign_objects.push(format!("{} {namespace}/{name}", K::kind(&())));
+            self.conflicting_objects.push(format!("{} {namespace}/{name}", K::kind(&())));
         }
         None
     }
@@ -334,7 +334,7 @@ impl ObjectLookup<'_> {
         if owners.iter().any(is_room_with_same_name) {
             self.terminating.push(description);
         } else {
-            self.foreign_objects.push(description);
+            self.conflicting_objects.push(description);
         }
         Ok(None)
     }

@@ -144,7 +144,7 @@ pub enum Step {
     /// Raise the storage request of a PVC to `size`.
     ExpandVolume { target: Target, size: String },
     /// Cancel a volume expansion that has not completed, by lowering the PVC's storage request to `size`.
-    WithdrawExpansion { target: Target, size: String },
+    CancelExpansion { target: Target, size: String },
     /// Update the owner references of PVCs, which determine whether the PVCs are deleted with the room.
     ///
     /// The room is removed as an owner if `keep` is true, and added otherwise.

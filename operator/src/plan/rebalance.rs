@@ -66,7 +66,7 @@ pub(super) fn relocations(
         return Vec::new();
     };
     let is_due = ready_for.is_none_or(|time| time >= ROUTING_DELAY);
-    let overloaded = pods.into_iter().zip(moves).filter(|(_, planned)| planned.surplus > 0);
+    let overloaded = pods.into_iter().zip(moves).filter(|(_, planned)| planned.disconnects > 0);
     overloaded
         .map(|(pod, planned)| Relocation {
             pod: pod.name_any(),

@@ -92,7 +92,7 @@ fn cancel_expansion_step(claim: &PersistentVolumeClaim, size: &Quantity) -> Opti
         format!("{}Mi", current / MEBIBYTE + 1)
     };
     (quantity::parse_milli(&size)? < quantity::parse_milli(&request.0)?)
-        .then(|| Step::WithdrawExpansion { target: Target::from_object(claim), size })
+        .then(|| Step::CancelExpansion { target: Target::from_object(claim), size })
 }
 
 /// Returns the annotations that the room's PVCs still lack.

@@ -130,7 +130,7 @@ pub(super) fn describe(step: &Step, desired_nodes: i32) -> StepDescription {
             event_action: "GrowClaim",
             note: format!("requested {size} for PersistentVolumeClaim {}", target.name),
         },
-        Step::WithdrawExpansion { target, size } => StepDescription {
+        Step::CancelExpansion { target, size } => StepDescription {
             reason: condition_types::GROWING,
             message: format!(
                 "the storage request of PersistentVolumeClaim {} is being lowered to {size}",

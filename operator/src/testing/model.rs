@@ -428,7 +428,7 @@ impl Model {
                 let set = self.observed.objects.stateful_set.take();
                 assert_eq!(set.and_then(|set| set.uid()), Some(target.uid.clone()));
             }
-            Step::ExpandVolume { target, size } | Step::WithdrawExpansion { target, size } => {
+            Step::ExpandVolume { target, size } | Step::CancelExpansion { target, size } => {
                 if !self.allows_volume_expansion {
                     let message = "the class does not allow it".into();
                     outcome.rejected_expansion = Some(Rejection { object: target.name.clone(), message });

@@ -150,7 +150,7 @@ impl Model {
                 }
             }
             None if new_count < replicas && live <= replicas => {
-                self.create_deployment_pod(deployment, &revision)
+                self.create_deployment_pod(deployment, &revision);
             }
             None => {}
         }

@@ -491,7 +491,7 @@ fn text_after_each_snapshot(has_purges: bool) -> Vec<bool> {
         let mut batch = Batch::default();
         batch.push(0, RecordKind::Entry, 0, index, |_| {});
         batch.push(1, RecordKind::Entry, 0, index, |out| {
-            out.extend(if index == 1 { b"secret" } else { b"public" })
+            out.extend(if index == 1 { b"secret" } else { b"public" });
         });
         for group in (0..2).filter(|_| has_purges) {
             batch.push(group, RecordKind::Purge, 0, index, |_| {});

@@ -36,11 +36,12 @@ pub(super) struct LeaderView {
 }
 
 impl LeaderView {
-    /// Returns the event position up to which the voters must store the message history, so that learners can
+    /// Returns the log position up to which the voters must store the message history, so that learners can
     /// delete their copies.
     ///
-    /// The result is never below `previous`, because a learner may still act on an earlier instruction to
-    /// delete up to that position.
+    /// With split history, this is the lowest position at which the history of a current or target voter ends.
+    /// The result is never below the position up to which any member has already deleted history. It is also
+    /// never below `previous`, because a learner may still act on an earlier directive.
     fn release_cutoff(&self, previous: Cutoff) -> Cutoff {
         let already_deleted = self.all_reports.values().map(|report| report.cutoff).max().unwrap_or_default();
         let lower_bound = previous.max(already_deleted);
@@ -55,7 +56,8 @@ impl LeaderView {
 
     /// Returns whether learners may delete their copy of the message history up to the position `cutoff`.
     ///
-    /// Every voter must have confirmed recently that it stores all history up to that position.
+    /// Every voter must have confirmed recently that it stores all history up to that position. In addition,
+    /// split history must be enabled, the membership must be settled, and the shard must have enough voters.
     fn may_release(&self, cutoff: Cutoff) -> bool {
         let is_complete =
             |report: &ShardInventory| report.cutoff.is_none() && report.end.position >= cutoff.position;
@@ -68,14 +70,14 @@ impl LeaderView {
     }
 }
 
-/// The leader's plan for which members store a shard's message history, and which members may delete their
-/// copy.
+/// The leader's decision on which members store a shard's message history, and which members may delete
+/// their copy.
 pub(super) struct LeaderDecision {
     version: DirectiveVersion,
     voters: BTreeSet<u64>,
     /// The members that are chosen to be the shard's Raft voters. They must store its full message history.
     target_voters: BTreeSet<u64>,
-    /// The event position up to which the voters must store the message history, so that learners can delete
+    /// The log position up to which the voters must store the message history, so that learners can delete
     /// their copies.
     release_cutoff: Cutoff,
     /// Whether learners may delete their copy of the message history up to `release_cutoff`.
@@ -83,11 +85,10 @@ pub(super) struct LeaderDecision {
 }
 
 impl LeaderDecision {
-    /// Computes the history plan for a shard from `view` and the `previous` plan. A plan from another Raft
-    /// term is ignored.
+    /// Decides which members store a shard's history. A `previous` decision from another Raft term is ignored.
     ///
-    /// `last_sequence` is the sequence number of the last plan that this node made for the shard, in any
-    /// term.
+    /// `last_sequence` is the sequence number of this node's last decision for the shard, in any term. The number
+    /// increases only when the term or the target voters change.
     pub(super) fn new(view: LeaderView, previous: Option<&Self>, last_sequence: u64) -> Self {
         let previous = previous.filter(|previous| previous.version.term == view.term);
         let release_cutoff =
@@ -108,7 +109,7 @@ impl LeaderDecision {
         self.version.sequence
     }
 
-    /// Returns the instruction for `member` to store, delete or leave unchanged its copy of the shard's
+    /// Returns the directive for `member` to store, delete or leave unchanged its copy of the shard's
     /// message history.
     pub(super) fn directive_for(&self, shard: ShardId, member: u64) -> HistoryDirective {
         let action = if self.target_voters.contains(&member) {
@@ -133,9 +134,12 @@ impl LeaderDecision {
 
     /// Returns whether all learners in `new_voters` have copied enough message history to become voters.
     ///
-    /// Each learner must have acknowledged the leader's current plan, so that it no longer follows an earlier
-    /// instruction to delete history. The learner's history must also reach back as far as that of any
-    /// current voter.
+    /// Each learner must meet these conditions:
+    ///
+    /// - It is a target voter and has acknowledged this decision, so it no longer follows a directive to delete.
+    /// - Its history reaches back as far as that of every voter with a fresh report. If no voter has reported
+    ///   recently, no learner is promoted.
+    /// - Its history extends up to the release cutoff.
     pub(super) fn may_promote(&self, new_voters: &BTreeSet<u64>, fresh_reports: &HistoryReports) -> bool {
         let voter_reports = self.voters.iter().filter_map(|id| fresh_reports.get(id));
         let lowest_voter_cutoff = voter_reports.map(|report| report.cutoff.position).min();

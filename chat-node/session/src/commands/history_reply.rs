@@ -137,7 +137,7 @@ impl<Who> Request<'_, Who> {
                 self.send_targets(known, (from_ms, to_ms), limit);
             }
             HistoryReply::RedactLookup => {
-                self.connection_mut().redact_lookup = found.into_iter().next().map(Box::new)
+                self.connection_mut().redact_lookup = found.into_iter().next().map(Box::new);
             }
             HistoryReply::Playback { names, recipient } => {
                 for (name, found) in names.iter().zip(found) {

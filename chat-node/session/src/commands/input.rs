@@ -200,7 +200,7 @@ impl Worker {
         let mut request = self.reply_to(asker);
         match error {
             LineError::TooLong => {
-                request.send_numeric_with_text(numeric::ERR_INPUTTOOLONG, &[], LINE_TOO_LONG_MESSAGE)
+                request.send_numeric_with_text(numeric::ERR_INPUTTOOLONG, &[], LINE_TOO_LONG_MESSAGE);
             }
             LineError::InvalidUtf8 => {
                 request.fail(

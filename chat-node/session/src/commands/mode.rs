@@ -81,7 +81,7 @@ impl Request<'_> {
                     self.send_invalid_mode_param(&channel_ref, FLOOD_LETTER, given, text);
                 }
                 ChannelModeItem::BadKey(_) => {
-                    self.send_numeric(numeric::ERR_INVALIDKEY, &[&channel_ref.name])
+                    self.send_numeric(numeric::ERR_INVALIDKEY, &[&channel_ref.name]);
                 }
                 ChannelModeItem::Change(change) => {
                     changes.extend(self.convert_mode_change(&channel_ref, change, &changes));

@@ -62,7 +62,7 @@ impl Worker {
                 }
             }
             EventKind::SignedOut { sessions } => {
-                self.close_signed_out_sessions(sessions, &CloseReason::SignedOut)
+                self.close_signed_out_sessions(sessions, &CloseReason::SignedOut);
             }
             EventKind::AccountLocked { sessions, .. } => {
                 self.close_signed_out_sessions(sessions, &CloseReason::AccountLocked);

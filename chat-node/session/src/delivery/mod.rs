@@ -162,7 +162,7 @@ impl Worker {
                 self.notify_monitors(&self.replicas.nick_or(*user, ""));
             }
             EventKind::Closing { prefix, .. } if !is_mailbox_prefix(prefix) => {
-                self.notify_monitors(nick_of(prefix))
+                self.notify_monitors(nick_of(prefix));
             }
             EventKind::NickChanged { prefix, nick, .. } => {
                 self.notify_monitors(nick_of(prefix));
@@ -236,7 +236,7 @@ impl Worker {
                 }
             }
             EventKind::Settings { topics, .. } => {
-                self.announce_configured_topics(shard, proposal, event, topics)
+                self.announce_configured_topics(shard, proposal, event, topics);
             }
             EventKind::Joined { .. }
             | EventKind::Parted { .. }

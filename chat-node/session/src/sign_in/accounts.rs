@@ -149,7 +149,7 @@ impl<Who> Request<'_, Who> {
                     .trailing("The account is registered, and you are signed in");
             }),
             AuthMethod::NickServ { .. } => {
-                self.send_nickserv_notice(&format!("You are signed in as {account}."))
+                self.send_nickserv_notice(&format!("You are signed in as {account}."));
             }
         }
     }
@@ -166,7 +166,7 @@ impl<Who> Request<'_, Who> {
     fn reply_not_signed_in(&mut self, purpose: &CheckPurpose, text: &str) {
         match purpose {
             CheckPurpose::SignIn(AuthMethod::Sasl) => {
-                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text)
+                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text);
             }
             CheckPurpose::SignIn(AuthMethod::Pass)
             | CheckPurpose::ServerPassword
@@ -211,7 +211,7 @@ impl<Who> Request<'_, Who> {
         };
         match kind {
             PendingKind::SignIn(AuthMethod::Sasl) => {
-                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text)
+                self.send_numeric_with_text(numeric::ERR_SASLFAIL, &[], text);
             }
             PendingKind::Register(AuthMethod::RegisterCommand) => {
                 let account = self.client_name();
@@ -233,7 +233,7 @@ impl<Who> Request<'_, Who> {
     fn handle_hashed_password(&mut self, check: &CredentialCheck, keys: PasswordKeys) {
         match check.purpose.clone() {
             CheckPurpose::Register(_) if self.worker.is_registering(self.id) => {
-                self.propose_account_before_connect(keys)
+                self.propose_account_before_connect(keys);
             }
             CheckPurpose::Register(via) => {
                 let command = DirectoryCommand::RegisterAccount { password: keys };

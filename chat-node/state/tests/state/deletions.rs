@@ -286,7 +286,7 @@ fn lowered_history_limits_are_deferred_and_can_be_undone() {
     let (mut team, ann, ops) = Fixture::with_history(&["1", "2"]);
     team.wait(2 * HOUR_MS);
     team.apply_settings(|settings| {
-        (settings.history_max_messages, settings.history_max_age_ms) = (1, HOUR_MS)
+        (settings.history_max_messages, settings.history_max_age_ms) = (1, HOUR_MS);
     });
     team.say(ann, ops, &["3"]);
     team.apply_settings(|settings| settings.history_max_messages = 1);

@@ -313,7 +313,7 @@ fn restore_errors_identify_the_problem() {
     let position = crate::room::expect_event(room.send_to_channel(alice, channel, "x", None)).position;
     let state = room.one().encode_state();
     let none = ChannelShard::restore(&state, [].into_iter()).err();
-    assert_eq!(none, Some(RestoreError::MissingMessage { shard: ShardId(1), position: position }));
+    assert_eq!(none, Some(RestoreError::MissingMessage { shard: ShardId(1), position }));
     assert_eq!(ChannelShard::restore(&[], [].into_iter()).err(), Some(RestoreError::Empty));
     assert_eq!(Directory::restore(&[9, 1]).err(), Some(RestoreError::Version { found: 9 }));
     assert_eq!(Directory::restore(&state).err(), Some(RestoreError::Content { found: 2, wanted: 1 }));

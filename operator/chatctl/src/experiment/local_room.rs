@@ -219,7 +219,7 @@ impl LocalRoom {
         else {
             return Ok(false);
         };
-        let overloaded = self.nodes.iter().zip(moves).filter(|(_, planned)| planned.surplus > 0);
+        let overloaded = self.nodes.iter().zip(moves).filter(|(_, planned)| planned.disconnects > 0);
         let requests = overloaded.map(|(node, ClientMove { per_second, .. })| {
             admin_request(node.spec.admin, move |admin| {
                 admin.move_clients(MoveClientsRequest { keep, per_second })

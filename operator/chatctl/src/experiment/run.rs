@@ -37,7 +37,7 @@ pub(crate) async fn run(
     room.start_autoscaler(async |text| environment.report_progress(text).await).await?;
 
     let host_monitor = HostMonitor::start(room.software_versions().await).await;
-    let mut were_kills_stops = false;
+    let mut had_graceful_kills = false;
     let mut faults = experiment.faults.iter().peekable();
     let mut recorder = trial.recorder(intervals);
     let start = Instant::now();
@@ -56,7 +56,7 @@ pub(crate) async fn run(
         while let Some((_, fault)) = faults.next_if(|(at, _)| (at.as_secs() as usize) < applied_seconds) {
             match fault {
                 Fault::ReconnectPercent(percent) => population.reconnect(*percent),
-                Fault::KillNodes(nodes) => were_kills_stops |= !room.kill(*nodes).await?,
+                Fault::KillNodes(nodes) => had_graceful_kills |= !room.kill(*nodes).await?,
             }
         }
         ticks.tick().await;
@@ -72,7 +72,7 @@ pub(crate) async fn run(
         recorder.record(totals, &nodes, room.replicas());
         room.scale(start.elapsed()).await?;
     }
-    let conditions = Some(host_monitor.finish(were_kills_stops));
+    let conditions = Some(host_monitor.finish(had_graceful_kills));
     let DeliveryReport { reconnects, violations, unread_channels } = population.check().await?;
     room.shut_down().await?;
     let mut recording = recorder.finish(reconnects as u64);

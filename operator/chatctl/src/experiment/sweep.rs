@@ -69,7 +69,7 @@ fn variants(value: &Value, schema: &Value, path: &str) -> Result<Vec<Variant>> {
         Value::Array(items) => {
             items.iter().enumerate().try_fold(plain(value.clone()), |all, (index, item)| {
                 cartesian_product(&all, &variants(item, &schema["items"], path)?, |value, item| {
-                    value[index] = item
+                    value[index] = item;
                 })
             })
         }

@@ -9,13 +9,13 @@ const TERM: u64 = 7;
 /// Modifies the input of one row of a table test.
 type Change<T> = fn(&mut T);
 
-fn at(position: u64) -> Cutoff {
+fn cutoff_at(position: u64) -> Cutoff {
     Cutoff { position: Position(position), ..Cutoff::default() }
 }
 
 /// Returns the report of a member that stores the history after `cutoff`, up to `end`.
 fn stores(cutoff: u64, end: u64) -> ShardInventory {
-    ShardInventory { cutoff: at(cutoff), end: at(end), ..ShardInventory::default() }
+    ShardInventory { cutoff: cutoff_at(cutoff), end: cutoff_at(end), ..ShardInventory::default() }
 }
 
 /// Returns a healthy shard with the voters 1 to 3 and the learner 4. Voter 1 has the shortest history.
@@ -38,12 +38,12 @@ fn healthy() -> LeaderView {
     }
 }
 
-fn report(view: &mut LeaderView, member: u64, inventory: ShardInventory) {
+fn set_report(view: &mut LeaderView, member: u64, inventory: ShardInventory) {
     view.all_reports.insert(member, inventory);
     view.fresh_reports.insert(member, inventory);
 }
 
-fn changed(change: Change<LeaderView>) -> LeaderView {
+fn healthy_view_with(change: Change<LeaderView>) -> LeaderView {
     let mut view = healthy();
     change(&mut view);
     view
@@ -58,12 +58,22 @@ fn a_learner_deletes_history_only_when_all_voters_have_it() {
         ("a membership change is in progress", |view| view.is_membership_settled = false, Hold, 100),
         ("too few voters", |view| view.has_enough_voters = false, Hold, 100),
         ("a voter's report is stale", |view| _ = view.fresh_reports.remove(&1), Hold, 100),
-        ("a voter is missing old history", |view| report(view, 2, stores(10, 120)), Hold, 100),
-        ("a voter has no segments", |view| report(view, 2, stores(0, 0)), Release, 0),
-        ("a learner deleted more than a voter has", |view| report(view, 5, stores(110, 130)), Hold, 110),
+        ("a voter is missing old history", |view| set_report(view, 2, stores(10, 120)), Hold, 100),
         (
-            "a learner deleted less than all voters have",
-            |view| report(view, 5, stores(50, 130)),
+            "a voter has no history yet, so releasing up to 0 deletes nothing",
+            |view| set_report(view, 2, stores(0, 0)),
+            Release,
+            0,
+        ),
+        (
+            "another learner (5) deleted more than a voter has",
+            |view| set_report(view, 5, stores(110, 130)),
+            Hold,
+            110,
+        ),
+        (
+            "another learner (5) deleted less than all voters have",
+            |view| set_report(view, 5, stores(50, 130)),
             Release,
             100,
         ),
@@ -72,21 +82,22 @@ fn a_learner_deletes_history_only_when_all_voters_have_it() {
             "split history was disabled after a learner deleted some",
             |view| {
                 view.is_split_history_enabled = false;
-                report(view, 4, stores(50, 90));
+                set_report(view, 4, stores(50, 90));
             },
             Hold,
             50,
         ),
     ];
     for (case, change, action, position) in table {
-        let directive = LeaderDecision::new(changed(change), None, 0).directive_for(SHARD, 4);
-        assert_eq!((directive.action, directive.replicated_up_to), (action, at(position)), "{case}");
+        let directive = LeaderDecision::new(healthy_view_with(change), None, 0).directive_for(SHARD, 4);
+        assert_eq!((directive.action, directive.replicated_up_to), (action, cutoff_at(position)), "{case}");
     }
 }
 
 #[test]
 fn a_voter_that_is_being_replaced_retains_its_history() {
-    let decision = LeaderDecision::new(changed(|view| view.target_voters = [1, 2, 4].into()), None, 0);
+    let decision =
+        LeaderDecision::new(healthy_view_with(|view| view.target_voters = [1, 2, 4].into()), None, 0);
     let actions = [1, 2, 3, 4, 5].map(|member| decision.directive_for(SHARD, member).action);
     assert_eq!(actions, [Keep, Keep, Hold, Keep, Release]);
     assert!(decision.awaits_promotion());
@@ -95,28 +106,30 @@ fn a_voter_that_is_being_replaced_retains_its_history() {
 
 #[test]
 fn a_decision_continues_the_previous_one_of_the_same_term() {
-    // The expected sequence number, release cutoff, and action of learner 5.
+    // The expected sequence number, release cutoff, and action of a second learner (5) that has not reported.
     let table: [(&str, Change<LeaderView>, u64, u64, HistoryAction); 5] = [
         ("nothing changed", |_| (), 4, 100, Release),
-        ("the voters stored more", |view| report(view, 1, stores(0, 150)), 4, 120, Release),
-        ("a voter's history got shorter", |view| report(view, 1, stores(0, 60)), 4, 100, Hold),
+        ("the voters stored more", |view| set_report(view, 1, stores(0, 150)), 4, 120, Release),
+        ("a voter's history got shorter", |view| set_report(view, 1, stores(0, 60)), 4, 100, Hold),
         ("other target voters", |view| view.target_voters = [1, 2, 4].into(), 5, 100, Release),
         (
             "a new term",
             |view| {
                 view.term += 1;
-                report(view, 1, stores(0, 60));
+                set_report(view, 1, stores(0, 60));
             },
             5,
             60,
             Release,
         ),
     ];
+    // The previous decision has the sequence number 4 and the release cutoff 100.
     let previous = LeaderDecision::new(healthy(), None, 3);
     for (case, change, sequence, position, action) in table {
-        let view = changed(change);
+        let view = healthy_view_with(change);
         let version = DirectiveVersion { term: view.term, sequence };
-        let expected = HistoryDirective { shard: SHARD.0, version, action, replicated_up_to: at(position) };
+        let expected =
+            HistoryDirective { shard: SHARD.0, version, action, replicated_up_to: cutoff_at(position) };
         let decision = LeaderDecision::new(view, Some(&previous), previous.sequence());
         assert_eq!(decision.directive_for(SHARD, 5), expected, "{case}");
     }
@@ -133,16 +146,17 @@ fn a_learner_is_promoted_only_with_a_complete_copy() {
         ("no recent report", |reports| _ = reports.remove(&4), false),
         ("follows an earlier directive", |reports| learner(reports).directive_version.sequence = 0, false),
         ("follows an earlier leader", |reports| learner(reports).directive_version.term -= 1, false),
-        ("old history is missing", |reports| learner(reports).cutoff = at(10), false),
-        ("the copy ends before the release cutoff", |reports| learner(reports).end = at(89), false),
+        ("old history is missing", |reports| learner(reports).cutoff = cutoff_at(10), false),
+        ("the copy ends before the release cutoff", |reports| learner(reports).end = cutoff_at(89), false),
         ("no voter reported recently", |reports| reports.retain(|id, _| *id == 4), false),
         (
             "all voters are missing the same history",
-            |reports| reports.values_mut().for_each(|report| report.cutoff = at(10)),
+            |reports| reports.values_mut().for_each(|report| report.cutoff = cutoff_at(10)),
             true,
         ),
     ];
-    let decision = LeaderDecision::new(changed(|view| view.target_voters = [1, 2, 4].into()), None, 0);
+    let decision =
+        LeaderDecision::new(healthy_view_with(|view| view.target_voters = [1, 2, 4].into()), None, 0);
     let mut acknowledged = healthy().fresh_reports;
     learner(&mut acknowledged).directive_version = VERSION;
     for (case, change, expected) in table {

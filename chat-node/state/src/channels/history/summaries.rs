@@ -109,7 +109,7 @@ impl Summaries {
         {
             let step = (self.bytes - max_bytes).min(bytes) / STEP_SIZE_DIVISOR;
             self.update(largest, |summary| {
-                summary.remove_oldest(summary.count_oldest_within_bytes(step).max(1))
+                summary.remove_oldest(summary.count_oldest_within_bytes(step).max(1));
             });
         }
     }

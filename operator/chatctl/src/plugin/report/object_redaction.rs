@@ -205,14 +205,14 @@ fn redact_all_but_safe_fields(value: &mut Value, redactor: &mut Redactor) {
     match value {
         Value::String(_) => redact_entirely(value, redactor),
         Value::Array(values) => {
-            values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, redactor))
+            values.iter_mut().for_each(|value| redact_all_but_safe_fields(value, redactor));
         }
         Value::Object(fields) => {
             for (field, value) in fields {
                 match field.as_str() {
                     // Redact numbers here too, since a PIN may be written as a number.
                     "value" | "args" | "command" | "volumeAttributes" | "options" => {
-                        redact_entirely(value, redactor)
+                        redact_entirely(value, redactor);
                     }
                     "annotations" => redact_annotations(value, redactor),
                     // As an object, this is a volume source that only selects keys. A user-defined

@@ -66,7 +66,7 @@ impl ParsedTime {
     /// Converts this time to seconds since the Unix epoch, or since midnight if it has no date.
     ///
     /// Returns `None` if the date is invalid when its fields are read in the given order.
-    pub(super) fn to_seconds(&self, order: DateOrder) -> Option<f64> {
+    pub(super) fn to_seconds(self, order: DateOrder) -> Option<f64> {
         let date = match self.date {
             None => return Some(self.seconds_of_day - self.utc_offset.unwrap_or(0.0)),
             Some(Date::Known(date)) => date,

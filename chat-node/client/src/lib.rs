@@ -1,9 +1,9 @@
 //! IRC test clients that record and check every message.
 //!
 //! - A [`group::ClientGroup`] exchanges messages in a channel while chat nodes start, stop and fail.
-//! - Each client keeps a [`record::Record`] of what it sent and received.
+//! - Each client keeps a [`record::ClientRecord`] of what it sent and received.
 //! - [`checkers`] compares the records with the channel's [`history`].
-//! - A [`member::LoadClient`] is a lightweight client for load tests, which keeps no record.
+//! - A [`load_client::LoadClient`] is a lightweight client for load tests, which keeps no record.
 //! - [`sequence`] detects lost, duplicated and reordered messages for both kinds of client, and for the
 //!   benchmarks.
 //! - A [`transcript`] logs the traffic, to help debug a violation.

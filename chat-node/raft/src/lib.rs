@@ -17,7 +17,7 @@
 //! - Tasks: `timer` drives all groups, and `heartbeats` decides when a leader sends heartbeats. `purge`
 //!   compacts the logs. [`voter_rebalancing`] moves the voters of a group towards its placement.
 //!   [`fast_election`] replaces a leader whose process died, and `leader_changes` records elections.
-//!   `room_clock` compares the clocks of the members. `acknowledged` restricts the votes of a member that
+//!   `room_clock` compares the clocks of the members. `rollback_protection` restricts the votes of a member that
 //!   lost acknowledged entries. [`split_history`] decides which members store the history of a shard, and
 //!   lets members read history from each other. [`unsafe_recovery`] continues a room after most disks of a
 //!   shard are lost.

@@ -21,7 +21,7 @@ pub(crate) struct Request<'w, Who = Identity> {
     pub(crate) id: ConnectionId,
     pub(crate) identity: Who,
     /// The ID of the command's IRCv3 `labeled-response` label, or `None` if the command has no label. It
-    /// refers to an entry in the connection's [`Labels`](crate::lines::label::Labels).
+    /// refers to an entry in the connection's [`Labels`](crate::lines::labeled_response::LabeledResponses).
     pub(crate) label: Option<u32>,
 }
 

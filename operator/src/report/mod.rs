@@ -4,7 +4,7 @@
 //! `status` assembles the status from `conditions`, `guarantees` and the modules that each cover one subject,
 //! such as `nodes`, `store`, `volumes` and `backup`. `events` publishes the Kubernetes events, and `steps`
 //! provides the condition and event text for each step of a plan. `failed_writes` reports objects that could not
-//! be written. `unverified` builds the status of a room whose state the operator cannot verify.
+//! be written. `fallback_status` builds the status of a room whose state the operator cannot verify.
 
 pub mod backup;
 pub mod condition_types;

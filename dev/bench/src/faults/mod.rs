@@ -4,7 +4,7 @@
 //! every acknowledged message exactly once and in order.
 //!
 //! [`stateful`] injects process, network and disk faults into stateful rooms. [`store`] injects faults into
-//! the store of a stateless room. [`evidence`] saves diagnostic files if a scenario does not pass.
+//! the store of a stateless room. [`diagnostics`] saves diagnostic files if a scenario does not pass.
 
 mod clocks;
 mod diagnostics;

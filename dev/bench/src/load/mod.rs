@@ -2,7 +2,7 @@
 //!
 //! - [`open_loop`] sends messages at a fixed rate.
 //! - [`closed_loop`] keeps a fixed number of messages unacknowledged.
-//! - [`window`] keeps a fixed number of messages undelivered.
+//! - [`windowed_publisher`] keeps a fixed number of messages undelivered.
 //!
 //! All generators use [`connection`] and [`layer`] for their sockets, and [`clients::sequence`] to check what
 //! arrives. [`dialect`], [`irc`] and [`stores`] implement the protocols.

@@ -51,7 +51,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "One chat service: nodes that serve IRC channels to clients over TCP and WebSocket, with a web client."
+        description: >-
+          A chat service whose nodes serve IRC over TCP and WebSocket, and include a web
+          client.
         properties:
           spec:
             description: Desired state of the chat service.
@@ -93,19 +95,21 @@ spec:
                     type: integer
                   lookAhead:
                     description: |-
-                      Forecast horizon for predictive scaling, such as 1m; at most 1h. The room scales up for the load
-                      forecast this far ahead, so set it to a node's startup time. Forecasts are used only while earlier
-                      ones were accurate.
+                      How far ahead the autoscaler forecasts the load, such as 1m; at most 1h. Set it to a node's startup
+                      time, so that new nodes are ready when the load arrives. Forecasts are used only if recent forecasts
+                      were accurate.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   maxDelayMilliseconds:
                     description: |-
-                      Latency limit in milliseconds. The room scales up while most nodes exceed it when processing client
-                      input (99th percentile), because they are busy or starved of CPU. This limit never triggers a
-                      scale-down, so also set a target.
+                      Maximum 99th-percentile delay in processing client input, in milliseconds. The room scales up while
+                      most nodes exceed it, for example because they are starved of CPU. This limit never triggers a
+                      scale-down, so also set a per-node target.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
@@ -116,28 +120,29 @@ spec:
                     type: integer
                   minReplicas:
                     default: 1
-                    description: >-
-                      Minimum number of nodes. A stateful room never has fewer nodes than `tolerate`
-                      requires.
+                    description: |-
+                      Minimum number of chat nodes. A stateful room never has fewer nodes than its fault tolerance
+                      (`tolerate`) requires.
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
                   objective:
                     description: |-
-                      Service level objective. The autoscaler derives the required headroom from it, assuming
-                      `node.maxConnections` per node. If per-node targets are also set, the larger node count is used.
+                      Service level objective from which the autoscaler calculates how much spare capacity to keep. Each
+                      node is assumed to hold `node.maxConnections` clients. If per-node targets are also set, the larger
+                      node count is used.
                     properties:
                       nodeFailures:
                         description: |-
-                          Number of nodes that may fail while the rest still have capacity for all clients. Defaults to the
-                          number that a stateful room tolerates, and to 0 in a stateless room.
+                          Number of node failures for which spare capacity is reserved. Defaults to `tolerate.nodeFailures` in a
+                          stateful room, and to 0 in a stateless room.
                         maximum: 100.0
                         minimum: 0.0
                         type: integer
                       waitingPercent:
-                        description: >-
-                          Maximum percentage of time that clients may spend waiting for a connection
-                          slot, such as 0.1.
+                        description: |-
+                          Maximum percentage of time that clients may spend waiting to connect because the nodes are full, such
+                          as 0.1.
                         format: double
                         maximum: 50.0
                         minimum: 0.001
@@ -148,25 +153,31 @@ spec:
                   scaleDownAfter:
                     default: 5m
                     description: >-
-                      How long the load must allow fewer nodes before the room scales down, such as
-                      5m; at most 1h.
+                      How long the load must stay low before the room scales down, such as 5m; at
+                      most 1h.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   scaleUpAfter:
                     default: 0s
                     description: >-
-                      How long the load must require more nodes before the room scales up, such as
-                      30s; at most 1h.
+                      How long the load must stay high before the room scales up, such as 30s; at
+                      most 1h.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   schedule:
-                    description: Weekly time windows with a higher minimum than `minReplicas`.
+                    description: >-
+                      Weekly time windows during which the minimum number of nodes is higher than
+                      `minReplicas`.
                     items:
                       description: A minimum number of nodes that applies during a recurring time window.
                       properties:
@@ -215,9 +226,9 @@ spec:
                 - maxReplicas
                 type: object
                 x-kubernetes-validations:
-                - message: minReplicas is larger than maxReplicas
+                - message: minReplicas must not be greater than maxReplicas
                   rule: self.minReplicas <= self.maxReplicas
-                - message: "set an objective, such as {waitingPercent: 0.1}, or the load that a node has on average: connectionsPerNode, deliveriesPerNode, cpuPerNode or several"
+                - message: "set an objective, such as {waitingPercent: 0.1}, or at least one per-node target: connectionsPerNode, deliveriesPerNode or cpuPerNode"
                   rule: >-
                     has(self.objective) || has(self.connectionsPerNode) ||
                     has(self.deliveriesPerNode) || has(self.cpuPerNode)
@@ -226,8 +237,8 @@ spec:
                 properties:
                   encryption:
                     description: |-
-                      Encrypts backups with public keys, so that the room itself cannot read them. If omitted, backups are
-                      not encrypted.
+                      Public-key encryption of the backups. The room has no private key, so it cannot read them. If omitted,
+                      backups are not encrypted.
                     properties:
                       recipients:
                         description: |-
@@ -243,26 +254,29 @@ spec:
                     - recipients
                     type: object
                     x-kubernetes-validations:
-                    - message: "recipients has a private key, which the room must not get: write its public key (age1...), which `age-keygen -y KEY_FILE` prints"
+                    - message: "recipients must not contain a private key: use the public key (age1...), which `age-keygen -y KEY_FILE` prints"
                       rule: >-
                         self.recipients.all(key, !key.matches('(?i)AGE-SECRET-KEY-|AGE-PLUGIN-|PRIVATE
                         KEY-----'))
                   keep:
                     default: 14
                     description: |-
-                      Number of backups to retain. Lowering this or keepFor takes effect after chat.deletionGracePeriod.
-                      Backups of lost data, or of an earlier room with the same name, are never deleted.
+                      Number of backups to retain. Lowering `keep` or `keepFor` takes effect only after
+                      `chat.deletionGracePeriod`. Backups from before a data loss, or from an earlier room with the same
+                      name, are never deleted.
                     maximum: 100000.0
                     minimum: 1.0
                     type: integer
                   keepFor:
-                    description: >-
-                      Backups younger than this duration, such as 30d, are retained even if they
-                      exceed `keep`.
+                    description: |-
+                      Minimum time for which each backup is retained, such as 30d, even if there are more than `keep`
+                      backups.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   resources:
                     description: CPU and memory of the backup pod. Defaults to the limits of a chat node.
@@ -300,7 +314,9 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: "write five fields, without seconds: minute, hour, day of the month, month, day of the week, such as \"0 3 * * *\""
+                    - message: >-
+                        must be a cron expression with five fields (minute, hour, day of the month,
+                        month, day of the week) and no seconds, such as "0 3 * * *"
                       rule: self.matches('^\\s*(@.+|\\S+(\\s+\\S+){4})\\s*$')
                   suspend:
                     default: false
@@ -318,7 +334,9 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   to:
                     description: Destination of the backups. Exactly one field must be set.
@@ -332,7 +350,7 @@ spec:
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+                            - message: "must be only the bucket name: put a path in prefix, and the server's URL in endpoint"
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: |-
@@ -348,7 +366,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -368,7 +388,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -388,14 +410,14 @@ spec:
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: write https://HOST or http://HOST:PORT, without credentials
+                            - message: must be a URL of the form https://HOST or http://HOST:PORT, without credentials
                               rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
                           prefix:
                             description: Key prefix within the bucket, such as backups/chat.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: a prefix consists of letters, digits, '/', '-', '_', '=' and '.'
+                            - message: must contain only letters, digits, '/', '-', '_', '=' and '.'
                               rule: self.matches('^[-._=/a-zA-Z0-9]*$')
                           region:
                             description: |-
@@ -407,8 +429,8 @@ spec:
                           secretName:
                             description: |-
                               Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
-                              environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
-                              nodes.
+                              environment variables, so it can also set HTTPS_PROXY, for example. The Secret is never exposed to the
+                              chat nodes.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -426,15 +448,15 @@ spec:
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: write https://HOST, such as https://sts.eu-central-1.amazonaws.com
+                            - message: >-
+                                must be a URL of the form https://HOST, such as
+                                https://sts.eu-central-1.amazonaws.com
                               rule: self.matches('^https://[^/@ ]+(/[^ ]*)?$')
                         required:
                         - bucket
                         type: object
                         x-kubernetes-validations:
-                        - message: >-
-                            set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
-                            serviceAccountName, a ServiceAccount with a role
+                        - message: "S3 credentials are required: set secretName (a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY) or serviceAccountName (a ServiceAccount with an IAM role)"
                           rule: has(self.secretName) || has(self.serviceAccountName)
                       volume:
                         description: An existing PersistentVolumeClaim.
@@ -486,8 +508,8 @@ spec:
                     properties:
                       guests:
                         description: |-
-                          Account in the `secretName` Secret whose password admits guests when `required` is set. Clients send
-                          it as the server password.
+                          Name of the account whose password lets guests connect when `required` is true. The account must be in
+                          the `secretName` Secret. Guests send its password as the IRC server password.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -506,7 +528,9 @@ spec:
                               Rules that restrict sign-in, such as `[{domains: [example.org]}]`. A user must match at least one. If
                               omitted, all users of the provider may sign in.
                             items:
-                              description: Conditions on a person's claims. A person meets the rule by meeting all of them.
+                              description: |-
+                                A set of conditions on a user's claims from the identity provider. The rule matches if all of its
+                                conditions hold.
                               properties:
                                 claims:
                                   additionalProperties:
@@ -514,25 +538,25 @@ spec:
                                       type: string
                                     type: array
                                   description: |-
-                                    Claims by name, each with the values of which it must have one, such as `{groups: [staff, interns]}`.
-                                    Dots lead into nested claims: `realm_access.roles`.
+                                    Map from claim name to allowed values, such as `{groups: [staff, interns]}`. Each listed claim must
+                                    have at least one of its allowed values. Use dots for nested claims, as in `realm_access.roles`.
                                   type: object
                                 domains:
                                   description: |-
-                                    Domains, one of which the claim `email` must have, such as example.org. Subdomains need an entry of their
-                                    own, such as "*.example.org".
+                                    Allowed domains of the `email` claim, such as example.org. Subdomains need their own entry, such as
+                                    "*.example.org".
                                   items:
                                     type: string
                                   type: array
                                 emails:
-                                  description: Email addresses, one of which the claim `email` must be.
+                                  description: Allowed email addresses. The `email` claim must be one of them.
                                   items:
                                     type: string
                                   type: array
                                 requireVerifiedEmail:
                                   description: |-
-                                    Whether the provider must have verified the email address (claim `email_verified` or `xms_edov`). If
-                                    omitted, true in a rule with `domains` or `emails`.
+                                    Whether the provider must have verified the email address, according to the `email_verified` or
+                                    `xms_edov` claim. Defaults to true if the rule has `domains` or `emails`.
                                   type: boolean
                               type: object
                             maxItems: 100
@@ -552,7 +576,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -572,7 +598,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -608,7 +636,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -624,8 +654,9 @@ spec:
                             type: object
                           idClaim:
                             description: |-
-                              Claim that identifies a user in addition to `sub` and is stable across client IDs. Users must not be
-                              able to choose its value. Defaults to oid for Microsoft Entra.
+                              Token claim with a user ID that, unlike `sub` at some providers, does not depend on the client ID. It
+                              identifies users in addition to `sub`, so users must not be able to choose its value. Defaults to oid
+                              for Microsoft Entra.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -640,8 +671,8 @@ spec:
                             additionalProperties:
                               type: string
                             description: |-
-                              Map from account name to the `sub` (or idClaim) value of a user. The account is linked to that user at
-                              the next sign-in.
+                              Links accounts to users of the identity provider. Each key is an account name, and its value is the
+                              user's `sub` (or `idClaim`) claim. A link takes effect when that user next signs in.
                             type: object
                           previousIssuers:
                             description: |-
@@ -653,12 +684,14 @@ spec:
                             type: array
                           recheckAfter:
                             description: |-
-                              How long the claims from a sign-in remain valid for the rules, such as 12h. The user must then sign in
-                              with the provider again. Defaults to 7d.
+                              Time after which a user must sign in with the provider again, so that the sign-in rules are checked
+                              against fresh token claims, such as 12h. Defaults to 7d.
                             maxLength: 12
                             type: string
                             x-kubernetes-validations:
-                            - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                            - message: >-
+                                must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                                1m30s, 12h or 7d
                               rule: self.matches('^([0-9]{1,9}[smhd])+$')
                           scopes:
                             description: >-
@@ -670,7 +703,7 @@ spec:
                             type: array
                           usernameClaim:
                             default: preferred_username
-                            description: Claim that provides the account name at the first sign-in.
+                            description: Token claim that is used as the account name when a user first signs in.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -680,10 +713,12 @@ spec:
                         type: object
                       operatorRules:
                         description: |-
-                          Rules that grant server operator rights to users of the identity provider. A user may be a server
-                          operator while matching at least one rule.
+                          Rules that select which users of the identity provider may become server operators. A user has this
+                          right while matching at least one rule.
                         items:
-                          description: Conditions on a person's claims. A person meets the rule by meeting all of them.
+                          description: |-
+                            A set of conditions on a user's claims from the identity provider. The rule matches if all of its
+                            conditions hold.
                           properties:
                             claims:
                               additionalProperties:
@@ -691,33 +726,33 @@ spec:
                                   type: string
                                 type: array
                               description: |-
-                                Claims by name, each with the values of which it must have one, such as `{groups: [staff, interns]}`.
-                                Dots lead into nested claims: `realm_access.roles`.
+                                Map from claim name to allowed values, such as `{groups: [staff, interns]}`. Each listed claim must
+                                have at least one of its allowed values. Use dots for nested claims, as in `realm_access.roles`.
                               type: object
                             domains:
                               description: |-
-                                Domains, one of which the claim `email` must have, such as example.org. Subdomains need an entry of their
-                                own, such as "*.example.org".
+                                Allowed domains of the `email` claim, such as example.org. Subdomains need their own entry, such as
+                                "*.example.org".
                               items:
                                 type: string
                               type: array
                             emails:
-                              description: Email addresses, one of which the claim `email` must be.
+                              description: Allowed email addresses. The `email` claim must be one of them.
                               items:
                                 type: string
                               type: array
                             requireVerifiedEmail:
                               description: |-
-                                Whether the provider must have verified the email address (claim `email_verified` or `xms_edov`). If
-                                omitted, true in a rule with `domains` or `emails`.
+                                Whether the provider must have verified the email address, according to the `email_verified` or
+                                `xms_edov` claim. Defaults to true if the rule has `domains` or `emails`.
                               type: boolean
                           type: object
                         maxItems: 100
                         type: array
                       operators:
                         description: |-
-                          Accounts, from the `secretName` Secret or the identity provider, that may become server operators with
-                          OPER. Server operators can moderate every channel and disconnect users.
+                          Accounts that may become server operators with the OPER command. They must come from the `secretName`
+                          Secret or the identity provider. Server operators can moderate every channel and disconnect users.
                         items:
                           type: string
                         maxItems: 100
@@ -743,12 +778,14 @@ spec:
                         type: string
                       staySignedIn:
                         description: |-
-                          How long a browser stays signed in, such as 12h. With 0s, only until the tab is closed. Defaults to
-                          30d.
+                          How long a browser stays signed in, such as 12h. With 0s, the user is signed out when the tab is
+                          closed. Defaults to 30d.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     type: object
                   channels:
@@ -757,50 +794,57 @@ spec:
                       Permanent channels, which exist and retain their history even when they have no
                       members.
                     items:
-                      description: A channel that exists even when nobody is in it.
+                      description: A permanent channel, which exists even when it has no members.
                       properties:
                         flood:
                           description: |-
-                            Flood limit for each member as MESSAGES:SECONDS, such as "5:10". Operators and people with voice are
+                            Flood limit for each member, as MESSAGES:SECONDS, such as "5:10". Operators and voiced users are
                             exempt.
                           maxLength: 9
                           type: string
                           x-kubernetes-validations:
-                          - message: "write a number of messages and one of seconds: \"5:10\""
+                          - message: must have the form MESSAGES:SECONDS, such as "5:10"
                             rule: self.matches('^[1-9][0-9]{0,3}:[1-9][0-9]{0,3}$')
                         key:
-                          description: "Channel key that people need to join: `/join #team KEY`. Members see it."
+                          description: |-
+                            Channel key (password) that users need to join, as in `/join #team KEY`. It is visible to the
+                            channel's members.
                           maxLength: 100
                           type: string
                           x-kubernetes-validations:
                           - message: >-
-                              a key has printable ASCII characters without spaces and commas, and does not
-                              begin with a colon
+                              must consist of printable ASCII characters other than space and comma, and must
+                              not start with a colon
                             rule: "!self.matches('[^!-~]|,') && !self.startsWith(':')"
                         modes:
                           description: |-
-                            Channel modes that are always on: C (no CTCP requests), M (only people with an account or voice write;
-                            from feature level 5 on), R (only people with an account join), i (by invitation only), m (only operators and
-                            people with voice write), n (only members write), s (not listed), t (only operators set the topic).
+                            Channel modes that are always set, as a string of mode letters such as "nt". The letters are C (no
+                            CTCP requests), M (only signed-in or voiced users may speak; requires feature level 5), R (only
+                            signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
+                            members may speak), s (hidden from channel lists) and t (only operators may set the topic).
                           maxLength: 10
                           type: string
                           x-kubernetes-validations:
-                          - message: "write the letters of modes without a parameter: C, M, R, i, m, n, s and t"
+                          - message: "must contain only modes that take no parameter: C, M, R, i, m, n, s and t"
                             rule: self.matches('^[CMRimnst]*$')
                         name:
                           default: ""
-                          description: Name including the `#`, such as "#lounge"; YAML requires the quotes.
+                          description: Channel name including the `#`, such as "#lounge". YAML requires the quotes.
                           maxLength: 200
                           type: string
                           x-kubernetes-validations:
-                          - message: "a channel's name begins with '#' and cannot contain white space, ',', ':' or a control character: write \"#lounge\""
+                          - message: >-
+                              must start with '#' and must not contain whitespace, ',', ':' or control
+                              characters, such as "#lounge"
                             rule: self == '' || self.matches('^#[^[:space:][:cntrl:],:]+$')
                         operatorRules:
                           description: |-
-                            Rules for people of the identity provider. Somebody who meets one is an operator of the channel, for as
-                            long as that is so.
+                            Rules that grant channel operator status based on the identity provider's claims. A user is a channel
+                            operator for as long as at least one rule matches.
                           items:
-                            description: Conditions on a person's claims. A person meets the rule by meeting all of them.
+                            description: |-
+                              A set of conditions on a user's claims from the identity provider. The rule matches if all of its
+                              conditions hold.
                             properties:
                               claims:
                                 additionalProperties:
@@ -808,46 +852,46 @@ spec:
                                     type: string
                                   type: array
                                 description: |-
-                                  Claims by name, each with the values of which it must have one, such as `{groups: [staff, interns]}`.
-                                  Dots lead into nested claims: `realm_access.roles`.
+                                  Map from claim name to allowed values, such as `{groups: [staff, interns]}`. Each listed claim must
+                                  have at least one of its allowed values. Use dots for nested claims, as in `realm_access.roles`.
                                 type: object
                               domains:
                                 description: |-
-                                  Domains, one of which the claim `email` must have, such as example.org. Subdomains need an entry of their
-                                  own, such as "*.example.org".
+                                  Allowed domains of the `email` claim, such as example.org. Subdomains need their own entry, such as
+                                  "*.example.org".
                                 items:
                                   type: string
                                 type: array
                               emails:
-                                description: Email addresses, one of which the claim `email` must be.
+                                description: Allowed email addresses. The `email` claim must be one of them.
                                 items:
                                   type: string
                                 type: array
                               requireVerifiedEmail:
                                 description: |-
-                                  Whether the provider must have verified the email address (claim `email_verified` or `xms_edov`). If
-                                  omitted, true in a rule with `domains` or `emails`.
+                                  Whether the provider must have verified the email address, according to the `email_verified` or
+                                  `xms_edov` claim. Defaults to true if the rule has `domains` or `emails`.
                                 type: boolean
                             type: object
                           maxItems: 100
                           type: array
                         operators:
                           description: |-
-                            Managed accounts, or accounts of the identity provider, whose owners become operators of the channel
-                            when they join.
+                            Accounts that become channel operators when they join. Each must be a managed account or an account
+                            from the identity provider.
                           items:
                             type: string
                           maxItems: 100
                           type: array
                           x-kubernetes-list-type: set
                         topic:
-                          description: >-
-                            Topic. It is set when the channel is first declared, and again whenever this
-                            text changes.
+                          description: |-
+                            Channel topic. It is applied when the channel is first declared, and again whenever this value
+                            changes.
                           maxLength: 1000
                           type: string
                           x-kubernetes-validations:
-                          - message: a topic is one line without control characters
+                          - message: must be a single line without control characters
                             rule: "!self.matches('[[:cntrl:]]')"
                       type: object
                       x-kubernetes-validations:
@@ -867,17 +911,20 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: write one line without control characters
+                    - message: must be a single line without control characters
                       rule: "!self.matches('[[:cntrl:]]')"
                   deletionGracePeriod:
                     description: |-
-                      Grace period before deleting an account removed from its Secret, a channel that is no longer declared,
-                      or messages beyond a lowered history limit. Reverting the change within this period preserves the
-                      data. Defaults to 7d.
+                      Grace period before data is deleted as a result of a configuration change. Defaults to 7d.
+                      
+                      It applies to accounts removed from their Secret, channels removed from `channels`, and messages
+                      beyond a lowered history limit. Reverting the change within this period preserves the data.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   hideAddresses:
                     default: true
@@ -893,23 +940,26 @@ spec:
                     properties:
                       maxAge:
                         default: 7d
-                        description: Messages older than this are dropped, such as 7d.
+                        description: Maximum age of messages in the history, such as 7d. Older messages are deleted.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       maxBytes:
                         description: |-
-                          Maximum size of all history, such as 1Gi. Each shard has an equal share; beyond it, its largest conversations lose
-                          their oldest messages. If omitted, 64Mi for each shard.
+                          Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
+                          shard exceeds its share, the oldest messages of its largest conversations are deleted. Defaults to
+                          64Mi per shard.
                         pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
                         type: string
                       maxMessages:
                         default: 10000
                         description: >-
-                          Maximum number of messages in the history of each channel, and of each pair of
-                          people.
+                          Maximum number of messages kept for each channel and for each direct
+                          conversation.
                         maximum: 10000000.0
                         minimum: 0.0
                         type: integer
@@ -952,15 +1002,15 @@ spec:
                         type: integer
                       kickLength:
                         default: 390
-                        description: Maximum length of the reason of a KICK in bytes (KICKLEN).
+                        description: Maximum length of a KICK reason in bytes (KICKLEN).
                         maximum: 400.0
                         minimum: 1.0
                         type: integer
                       listEntries:
                         default: 100
-                        description: |-
-                          Maximum number of entries in each list of a channel (MAXLIST): bans, exceptions,
-                          invitations.
+                        description: >-
+                          Maximum number of entries in each of a channel's ban, exception and invite
+                          lists (MAXLIST).
                         maximum: 10000.0
                         minimum: 1.0
                         type: integer
@@ -1041,16 +1091,20 @@ spec:
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     required:
                     - certificateSecret
                     type: object
                   trustedProxies:
                     description: |-
-                      CIDRs, such as 10.0.0.0/8, of proxies and load balancers that are trusted to forward client addresses
-                      through the PROXY protocol or, on web listeners, `Forwarded` or `X-Forwarded-For`. Otherwise all
-                      clients behind a proxy share its address, and therefore its limits and bans.
+                      CIDRs of the proxies and load balancers that are trusted to report client addresses, such as
+                      10.0.0.0/8.
+                      
+                      They can use the PROXY protocol or, on web listeners, the `Forwarded` or `X-Forwarded-For` header.
+                      Clients behind any other proxy share the proxy's address, and therefore its limits and bans.
                     items:
                       maxLength: 64
                       type: string
@@ -1075,7 +1129,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                         x-kubernetes-validations:
-                        - message: "an origin is a scheme and a host without a path: write https://chat.example.org"
+                        - message: >-
+                            each origin must be a scheme and a host without a path, such as
+                            https://chat.example.org
                           rule: self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))
                       enabled:
                         default: true
@@ -1103,7 +1159,9 @@ spec:
                         type: array
                         x-kubernetes-list-type: set
                         x-kubernetes-validations:
-                        - message: "an origin is a scheme and a host without a path: write https://chat.example.org"
+                        - message: >-
+                            each origin must be a scheme and a host without a path, such as
+                            https://chat.example.org
                           rule: self.all(origin, origin.matches('^https?://[^/[:space:]]+$'))
                       certificateSecret:
                         description: |-
@@ -1124,13 +1182,13 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "clients need at least one listener: enable irc or web, or set ircs or webs"
+                - message: "at least one listener is required: enable irc or web, or set ircs or webs"
                   rule: self.irc.enabled || self.web.enabled || has(self.ircs) || has(self.webs)
-                - message: "irc and web need different ports: the usual ones are 6667 and 8080"
+                - message: irc and web must use different ports; the defaults are 6667 and 8080
                   rule: "!self.irc.enabled || !self.web.enabled || self.irc.port != self.web.port"
-                - message: "ircs needs a port of its own: the usual one is 6697"
+                - message: ircs must not use the same port as another listener; the default is 6697
                   rule: "!has(self.ircs) || ((!self.irc.enabled || self.irc.port != self.ircs.port) && (!self.web.enabled || self.web.port != self.ircs.port))"
-                - message: "webs needs a port of its own: the usual one is 8443"
+                - message: webs must not use the same port as another listener; the default is 8443
                   rule: "!has(self.webs) || ((!self.irc.enabled || self.irc.port != self.webs.port) && (!self.web.enabled || self.web.port != self.webs.port) && (!has(self.ircs) || self.ircs.port != self.webs.port))"
               mode:
                 description: >-
@@ -1142,21 +1200,26 @@ spec:
                     properties:
                       abandonHistoryOf:
                         description: |-
-                          Set this to the room's status.cluster.id to abandon history that no node has after an unsafe recovery
-                          or an incomplete restore. The next recovery or restore changes that ID, after which this field has no
-                          effect.
+                          Accepts the permanent loss of message history that no node has. History can be missing after an unsafe
+                          recovery or an incomplete restore.
+                          
+                          To accept the loss, set this field to the room's `status.cluster.id`. That ID changes with every
+                          recovery or restore, so the setting never applies to a later loss.
                         pattern: ^[0-9a-f]{16}$
                         type: string
                       replaceAfter:
                         default: 1m
                         description: |-
-                          How long a node may be unavailable, because its Kubernetes node is lost or its pod is unschedulable,
-                          before it is replaced by a node with a new volume. With a cluster autoscaler, set this higher than the
-                          startup time of a Kubernetes node.
+                          How long a chat node may be unavailable before it is replaced by a node with a new volume.
+                          
+                          Applies if its Kubernetes node is lost or its pod is unschedulable. With a cluster autoscaler, set
+                          this higher than the startup time of a Kubernetes node.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       shards:
                         default: 4
@@ -1167,13 +1230,15 @@ spec:
                         minimum: 1.0
                         type: integer
                         x-kubernetes-validations:
-                        - message: "shards cannot change once the room exists: set it back, or create another ChatRoom"
+                        - message: "shards is immutable: revert the change, or create a new ChatRoom"
                           rule: self == oldSelf
                       splitHistory:
                         description: |-
-                          Whether each shard's history is stored only on its 2f + 1 voters. History can then exceed the size of
-                          one volume, and capacity grows with the number of nodes. A snapshot of a single volume is then not a
-                          complete backup. Can be changed without a restart.
+                          Whether each shard's message history is stored only on the shard's Raft voters, instead of on every
+                          node.
+                          
+                          The history can then exceed the size of one volume, and capacity grows with the number of nodes.
+                          However, a snapshot of a single volume is not a complete backup. Can be changed without a restart.
                         type: boolean
                       storage:
                         default:
@@ -1203,18 +1268,18 @@ spec:
                             maxLength: 32
                             type: string
                             x-kubernetes-validations:
-                            - message: write a size of at least 16Mi, such as 1Gi
+                            - message: must be a size of at least 16Mi, such as 1Gi
                               rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
                         type: object
                         x-kubernetes-validations:
-                        - message: "className cannot change once the room exists: set it back, or create another ChatRoom"
+                        - message: "className is immutable: revert the change, or create a new ChatRoom"
                           rule: >-
                             has(self.className) == has(oldSelf.className) && (!has(self.className) ||
                             self.className == oldSelf.className)
                       tolerate:
                         default:
                           nodeFailures: 1
-                        description: Failures that the room must survive.
+                        description: Number of failures that the room must tolerate.
                         properties:
                           nodeFailures:
                             default: 1
@@ -1229,8 +1294,8 @@ spec:
                     type: object
                   stateless:
                     description: |-
-                      Stores the log in a store shared by all nodes. The nodes hold no data, so any number of them can run,
-                      and clients can connect to any node.
+                      Stores the log in a database shared by all nodes. The nodes hold no data, so any number of them can
+                      run, and clients can connect to any node.
                     properties:
                       shards:
                         default: 4
@@ -1241,7 +1306,7 @@ spec:
                         minimum: 1.0
                         type: integer
                         x-kubernetes-validations:
-                        - message: "shards cannot change once the room exists: set it back, or create another ChatRoom"
+                        - message: "shards is immutable: revert the change, or create a new ChatRoom"
                           rule: self == oldSelf
                       store:
                         description: >-
@@ -1268,7 +1333,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1288,7 +1355,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1317,7 +1386,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1338,8 +1409,10 @@ spec:
                                 type: integer
                               urlFrom:
                                 description: |-
-                                  Source of the servers' URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://`, with several servers
-                                  separated by commas. The nodes reload it when it changes. It must keep pointing to the same account.
+                                  Secret with the NATS URL: `nats://USER:PASSWORD@HOST:PORT`, or `tls://` for TLS. Separate several
+                                  servers with commas.
+                                  
+                                  The nodes reload the URL when it changes. The new URL must point to the same NATS account.
                                 properties:
                                   secretKeyRef:
                                     description: Selects a key of a Secret in the room's namespace.
@@ -1350,7 +1423,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1369,9 +1444,11 @@ spec:
                             type: object
                           managed:
                             description: |-
-                              A single small Valkey server run by the operator, with its own volume and password. Intended for
-                              evaluation: no messages can be sent while it restarts. Its volume is deleted with the room unless
-                              `retain` says otherwise. Set to `{}` for the defaults.
+                              A single small Valkey server that the operator runs, with its own volume and password. Set to `{}` for
+                              the defaults.
+                              
+                              Intended for evaluation: no messages can be sent while the server restarts. By default, its volume is
+                              deleted with the room; see `retain`.
                             properties:
                               className:
                                 description: >-
@@ -1395,13 +1472,13 @@ spec:
                                 maxLength: 32
                                 type: string
                                 x-kubernetes-validations:
-                                - message: write a size of at least 16Mi, such as 1Gi
+                                - message: must be a size of at least 16Mi, such as 1Gi
                                   rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
-                                - message: "the size of a managed store cannot change: set it back, or create another ChatRoom"
+                                - message: "the size of a managed store is immutable: revert the change, or create a new ChatRoom"
                                   rule: self == oldSelf
                             type: object
                             x-kubernetes-validations:
-                            - message: "className cannot change once the room exists: set it back, or create another ChatRoom"
+                            - message: "className is immutable: revert the change, or create a new ChatRoom"
                               rule: >-
                                 has(self.className) == has(oldSelf.className) && (!has(self.className) ||
                                 self.className == oldSelf.className)
@@ -1424,7 +1501,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1444,7 +1523,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1461,9 +1542,10 @@ spec:
                                   rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                               urlFrom:
                                 description: |-
-                                  Source of the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`. List several hosts,
-                                  separated by commas, if any of them may become the primary. The nodes reload the URL when it changes,
-                                  for example for a new password. It must keep pointing to the same data.
+                                  Secret with the database's URL: `postgresql://USER:PASSWORD@HOST:PORT/DATABASE`.
+                                  
+                                  List several hosts, separated by commas, if any of them may become the primary. The nodes reload the
+                                  URL when it changes, for example to rotate the password. The new URL must point to the same data.
                                 properties:
                                   secretKeyRef:
                                     description: Selects a key of a Secret in the room's namespace.
@@ -1474,7 +1556,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1511,7 +1595,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1531,7 +1617,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1548,9 +1636,10 @@ spec:
                                   rule: "[has(self.secretKeyRef), has(self.configMapKeyRef)].exists_one(present, present)"
                               urlFrom:
                                 description: |-
-                                  Source of the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS. With
-                                  `?replicas=1`, a message is acknowledged once a replica has it too. The nodes reload it when it
-                                  changes, for example for a new password. It must keep pointing to the same data.
+                                  Secret with the store's URL: `redis://USER:PASSWORD@HOST:PORT/DATABASE`, or `rediss://` for TLS.
+                                  
+                                  With `?replicas=1`, a message is acknowledged only after it has reached a replica. The nodes reload
+                                  the URL when it changes, for example to rotate the password. The new URL must point to the same data.
                                 properties:
                                   secretKeyRef:
                                     description: Selects a key of a Secret in the room's namespace.
@@ -1561,7 +1650,9 @@ spec:
                                         minLength: 1
                                         type: string
                                         x-kubernetes-validations:
-                                        - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                        - message: >-
+                                            must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                            '-', '_' and '.'
                                           rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                       name:
                                         description: Name of the Secret or ConfigMap.
@@ -1582,7 +1673,7 @@ spec:
                         x-kubernetes-validations:
                         - message: "set exactly one of managed, valkey, postgres and jetstream, for example `managed: {}`"
                           rule: "[has(self.managed), has(self.valkey), has(self.postgres), has(self.jetstream)].exists_one(present, present)"
-                        - message: "the kind of store cannot change, as the new store would not have this room's log: set store back, or create another ChatRoom"
+                        - message: "the kind of store is immutable, because a new store would not contain this room's log: revert the change, or create a new ChatRoom"
                           rule: >-
                             has(self.managed) == has(oldSelf.managed) && has(self.valkey) ==
                             has(oldSelf.valkey) && has(self.postgres) == has(oldSelf.postgres)
@@ -1593,7 +1684,7 @@ spec:
                 x-kubernetes-validations:
                 - message: "set exactly one of stateful and stateless, for example `stateful: {}`"
                   rule: "[has(self.stateful), has(self.stateless)].exists_one(present, present)"
-                - message: "a room cannot change between stateful and stateless: set mode back, or create another ChatRoom"
+                - message: "a room cannot be switched between stateful and stateless: revert mode, or create a new ChatRoom"
                   rule: has(self.stateful) == has(oldSelf.stateful)
               networkPolicy:
                 default:
@@ -1985,19 +2076,23 @@ spec:
                   drainDeadline:
                     default: 30s
                     description: |-
-                      Time limit for a graceful shutdown, in which a node moves its clients to other nodes, such as 30s; at
-                      most 10m.
+                      Time limit for a graceful shutdown, such as 30s; at most 10m. During this time, the node moves its
+                      clients to other nodes.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   featureLevel:
                     description: |-
-                      Pins the room's log to this feature level, so that an upgrade can be rolled back to the previous
-                      image. status.featureLevel shows the current level. Below level 3, a room has no accounts, does not
-                      hide addresses, and ignores the operators, modes, keys and flood limits of its channels. Remove this
-                      field once the new image is known to work.
+                      Pins the feature level, which is the format version of the room's stored data. Set it before an
+                      upgrade to be able to roll back to the previous image, and remove it once the new image is known to
+                      work. `status.featureLevel` shows the current level.
+                      
+                      Below level 3, accounts and address hiding are unavailable, and the operators, modes, keys and flood
+                      limits of channels are ignored.
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
@@ -2007,7 +2102,7 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: "an image name cannot contain white space: write it as registry/name:tag"
+                    - message: must be an image reference without whitespace, such as registry/name:tag
                       rule: "!self.matches('[[:space:]]')"
                   imagePullPolicy:
                     description: >-
@@ -2038,8 +2133,8 @@ spec:
                   maxConnections:
                     default: 10000
                     description: |-
-                      Maximum number of connections per node. Further clients are rejected, except that up to 10% more are
-                      accepted to resume a session.
+                      Maximum number of connections per node. Further clients are rejected. Clients that resume a session
+                      may exceed the limit by up to 10%.
                     maximum: 1000000.0
                     minimum: 1.0
                     type: integer
@@ -2055,7 +2150,7 @@ spec:
                     default: 500
                     description: |-
                       Maximum number of clients per second that each node moves to less loaded nodes, for example after a
-                      scale-up. 0 disables rebalancing. Only clients that support resume are moved.
+                      scale-up. 0 disables rebalancing. Only clients that can resume their sessions are moved.
                     maximum: 10000.0
                     minimum: 0.0
                     type: integer
@@ -2097,17 +2192,23 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   stopDelay:
                     description: |-
-                      How long a node whose pod is deleted keeps accepting clients before it moves them, so that load
-                      balancers can deregister it first; at most 10m. If omitted: 30s for a Service of type LoadBalancer,
-                      15s for a NodePort with externalTrafficPolicy Local, otherwise 0s.
+                      How long a terminating pod keeps accepting clients, so that load balancers can deregister it; at most
+                      10m. The node then moves its clients to other nodes.
+                      
+                      Defaults to 30s for a Service of type LoadBalancer, 15s for a NodePort with externalTrafficPolicy
+                      Local, and 0s otherwise.
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   workers:
                     default: 1
@@ -2147,16 +2248,18 @@ spec:
                   spec:
                     description: |-
                       Pod spec fields, as in `kubectl explain pod.spec`. Lists of named items are merged by name, so a
-                      container named `chat-node` extends the node's container. Fields that the operator's guarantees depend
-                      on cannot be set.
+                      container named `chat-node` extends the node's container. Fields that would break the room, such as
+                      `hostNetwork`, are rejected.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
               replicas:
                 description: |-
-                  Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers. If omitted, the operator
-                  sets it to 1 or, in a stateful room, to the minimum that `tolerate` requires (3 by default). A lower
-                  value is accepted, and the ScalingLimited condition then reports how many nodes actually run.
+                  Desired number of chat nodes. Set by users, `kubectl scale` and autoscalers.
+                  
+                  Defaults to 1 in a stateless room. In a stateful room, defaults to the minimum that `tolerate`
+                  requires (3 by default). A value below the minimum is accepted, and the ScalingLimited condition then
+                  reports how many nodes actually run.
                 format: int32
                 minimum: 0.0
                 type: integer
@@ -2173,8 +2276,8 @@ spec:
                     type: string
                     x-kubernetes-validations:
                     - message: >-
-                        write the name of the file without its folder, such as
-                        20261225T030000Z-5f3a9c1e.tar.gz, or omit it for the newest backup
+                        must be a backup file name without a directory, such as
+                        20261225T030000Z-5f3a9c1e.tar.gz; omit it to restore the latest backup
                       rule: self.matches('^[-._a-zA-Z0-9]+[.]tar[.]gz([.]age)?$')
                   from:
                     description: >-
@@ -2190,7 +2293,7 @@ spec:
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: "write the name of the bucket alone: a folder belongs in prefix, the address of a server in endpoint"
+                            - message: "must be only the bucket name: put a path in prefix, and the server's URL in endpoint"
                               rule: self.matches('^[-._a-zA-Z0-9]+$')
                           caFrom:
                             description: |-
@@ -2206,7 +2309,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -2226,7 +2331,9 @@ spec:
                                     minLength: 1
                                     type: string
                                     x-kubernetes-validations:
-                                    - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                                    - message: >-
+                                        must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                        '-', '_' and '.'
                                       rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                                   name:
                                     description: Name of the Secret or ConfigMap.
@@ -2246,14 +2353,14 @@ spec:
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: write https://HOST or http://HOST:PORT, without credentials
+                            - message: must be a URL of the form https://HOST or http://HOST:PORT, without credentials
                               rule: self.matches('^https?://[^/@ ]+(/[^ ]*)?$')
                           prefix:
                             description: Key prefix within the bucket, such as backups/chat.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: a prefix consists of letters, digits, '/', '-', '_', '=' and '.'
+                            - message: must contain only letters, digits, '/', '-', '_', '=' and '.'
                               rule: self.matches('^[-._=/a-zA-Z0-9]*$')
                           region:
                             description: |-
@@ -2265,8 +2372,8 @@ spec:
                           secretName:
                             description: |-
                               Name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
-                              environment variables, so it can also set HTTPS_PROXY, for example. It is never exposed to the chat
-                              nodes.
+                              environment variables, so it can also set HTTPS_PROXY, for example. The Secret is never exposed to the
+                              chat nodes.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2284,15 +2391,15 @@ spec:
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
-                            - message: write https://HOST, such as https://sts.eu-central-1.amazonaws.com
+                            - message: >-
+                                must be a URL of the form https://HOST, such as
+                                https://sts.eu-central-1.amazonaws.com
                               rule: self.matches('^https://[^/@ ]+(/[^ ]*)?$')
                         required:
                         - bucket
                         type: object
                         x-kubernetes-validations:
-                        - message: >-
-                            set secretName, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
-                            serviceAccountName, a ServiceAccount with a role
+                        - message: "S3 credentials are required: set secretName (a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY) or serviceAccountName (a ServiceAccount with an IAM role)"
                           rule: has(self.secretName) || has(self.serviceAccountName)
                       volume:
                         description: An existing PersistentVolumeClaim.
@@ -2319,13 +2426,13 @@ spec:
                   optional:
                     default: false
                     description: |-
-                      If true, the room starts empty when the backup directory is empty. Errors still block startup, and an
-                      explicitly named backup must exist.
+                      If true, the room starts empty when no backups are found. Any other error still blocks startup, and a
+                      backup that is selected by name must exist.
                     type: boolean
                   privateKeyFrom:
                     description: |-
-                      Source of the private key for an encrypted backup: an `age-keygen` file with one or more keys. Only
-                      the restore pod receives it, and the Secret need not exist before the restore.
+                      Secret with the private key for an encrypted backup, as an `age-keygen` file with one or more keys.
+                      Only the restore pod receives the key. The Secret does not need to exist until the restore runs.
                     properties:
                       secretKeyRef:
                         description: Selects a key of a Secret in the room's namespace.
@@ -2336,7 +2443,9 @@ spec:
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: a key of a Secret or ConfigMap consists of letters, digits, '-', '_' and '.'
+                            - message: >-
+                                must be a valid Secret or ConfigMap key, which contains only letters, digits,
+                                '-', '_' and '.'
                               rule: self.matches('^[-._a-zA-Z0-9]+$') && !self.startsWith('..') && self != '.'
                           name:
                             description: Name of the Secret or ConfigMap.
@@ -2489,13 +2598,13 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: "externalTrafficPolicy needs the type LoadBalancer or NodePort: set type, or remove it"
+                - message: "externalTrafficPolicy requires type LoadBalancer or NodePort: change type, or remove the field"
                   rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
-                - message: "loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer: set type, or remove them"
+                - message: "loadBalancerClass and loadBalancerSourceRanges require type LoadBalancer: change type, or remove these fields"
                   rule: >-
                     self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) &&
                     !has(self.loadBalancerSourceRanges))
-                - message: "nodePorts needs the type NodePort or LoadBalancer: set type, or remove it"
+                - message: "nodePorts requires type NodePort or LoadBalancer: change type, or remove the field"
                   rule: "!has(self.nodePorts) || self.type != 'ClusterIP'"
             required:
             - mode
@@ -2523,7 +2632,7 @@ spec:
                     description: One-line explanation of the decision.
                     type: string
                   to:
-                    description: Number of nodes that the load requires.
+                    description: Number of nodes that the autoscaler decided on.
                     format: int32
                     type: integer
                 required:
@@ -2544,7 +2653,9 @@ spec:
                   bootstrapped.
                 properties:
                   id:
-                    description: Random ID, generated at bootstrap and regenerated by an unsafe recovery.
+                    description: |-
+                      Random ID that is generated at bootstrap. It changes when the room is forcibly recovered after losing
+                      its quorum (unsafe recovery).
                     type: string
                 required:
                 - id
@@ -2552,12 +2663,15 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Conditions of the room. Ready and RolledOut are always present. StoreReachable is present in stateless
-                  rooms, BackedUp with `spec.backup`, and Restored with `spec.restore`. Reconciling, Stalled,
-                  ScalingLimited, FailoverLimited, AutoscalerConflict, SettingsIgnored, SignInUnrestricted,
-                  AccountsInvalid, DeletionPending, HistoryLimited, RetentionHeld, VolumeDeleted and DataLost are
-                  present only while true. With `spec.hibernated`, Hibernated is present, and replaces Ready once it is
-                  true.
+                  Conditions of the room.
+                  
+                  Ready and RolledOut are always present. StoreReachable is present in stateless rooms,
+                  BackedUp with `spec.backup`, and Restored with `spec.restore`. Hibernated is present with
+                  `spec.hibernated`, and replaces Ready once it is true.
+                  
+                  These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
+                  AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
+                  HistoryLimited, RetentionHeld, VolumeDeleted and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2621,8 +2735,9 @@ spec:
               crdRevisions:
                 default: {}
                 description: >-
-                  Set by the API server. An operator that misses its revision here is newer than
-                  the CRD, and changes nothing.
+                  Schema revisions that the installed CRD supports. Set by the API server. If an
+                  operator's revision is not listed, the CRD is outdated and that operator makes no
+                  changes.
                 properties:
                   r23f452d1:
                     default: true
@@ -2630,22 +2745,28 @@ spec:
                     type: boolean
                 type: object
               data:
-                description: Identifies the room's data, so that the operator can detect data loss.
+                description: |-
+                  Identity of the room's stored data. The operator compares it with the data that the nodes report, to
+                  detect data loss.
                 properties:
                   events:
-                    description: Lower bound on the number of events in the room's log.
+                    description: |-
+                      Minimum number of entries that the room's log is known to contain. The operator uses it to detect data
+                      loss.
                     minimum: 0.0
                     type: integer
                   id:
-                    description: >-
-                      ID of the data in the store. It is part of the backup names. Unset below
-                      feature level 5.
+                    description: |-
+                      Unique ID of the room's data, which is also part of the backup file names. Only set if the data format
+                      version (`status.featureLevel`) is 5 or higher.
                     type: string
                   identity:
-                    description: Room identity under which the data is kept in the store.
+                    description: |-
+                      ID of the room that the data belongs to in the store: `status.identity` if set, or otherwise the
+                      room's UID.
                     type: string
                   replacedAt:
-                    description: Time at which this data replaced lost data.
+                    description: Time at which this data replaced the room's previous data, which was lost.
                     format: date-time
                     type: string
                 type: object
@@ -2658,19 +2779,23 @@ spec:
                     description: Identifies the data that was lost.
                     properties:
                       events:
-                        description: Lower bound on the number of events in the room's log.
+                        description: |-
+                          Minimum number of entries that the room's log is known to contain. The operator uses it to detect data
+                          loss.
                         minimum: 0.0
                         type: integer
                       id:
-                        description: >-
-                          ID of the data in the store. It is part of the backup names. Unset below
-                          feature level 5.
+                        description: |-
+                          Unique ID of the room's data, which is also part of the backup file names. Only set if the data format
+                          version (`status.featureLevel`) is 5 or higher.
                         type: string
                       identity:
-                        description: Room identity under which the data is kept in the store.
+                        description: |-
+                          ID of the room that the data belongs to in the store: `status.identity` if set, or otherwise the
+                          room's UID.
                         type: string
                       replacedAt:
-                        description: Time at which this data replaced lost data.
+                        description: Time at which this data replaced the room's previous data, which was lost.
                         format: date-time
                         type: string
                     type: object
@@ -2689,24 +2814,26 @@ spec:
                 type: object
               featureLevel:
                 description: |-
-                  Feature level of the room's log. Images that support only lower levels cannot read the log. See
-                  spec.node.featureLevel.
+                  Feature level (format version) of the room's log. Images that support only lower levels cannot read
+                  the log. See `spec.node.featureLevel`.
                 maximum: 65535.0
                 minimum: 0.0
                 type: integer
               founding:
                 description: |-
-                  Member chosen to bootstrap a stateful room. Present until a node reports that the bootstrap is
-                  complete.
+                  Node chosen to bootstrap the Raft cluster of a stateful room. Present until a node reports that the
+                  bootstrap is complete.
                 properties:
                   member:
-                    description: Member ID, which is stored on the member's volume.
+                    description: >-
+                      Raft member ID of the node chosen to bootstrap the cluster. The ID is stored on
+                      the node's volume.
                     type: string
                 required:
                 - member
                 type: object
               guarantees:
-                description: Ordering, durability and fault tolerance guarantees, both declared and current.
+                description: Ordering, durability and fault tolerance guarantees of the room.
                 properties:
                   durability:
                     description: >-
@@ -2727,14 +2854,14 @@ spec:
                     type: string
                   redundancyLostSince:
                     description: |-
-                      Time since which the room has tolerated fewer failures than declared, or has had no serving node.
-                      Unset while the room is fully redundant.
+                      Time since which the room has lacked redundancy, meaning that it tolerates fewer failures than the
+                      spec requires or has no serving node. Unset while the room is fully redundant.
                     format: date-time
                     type: string
                   tolerates:
                     description: |-
-                      Number of node failures that the room survives without interruption. A stateful room counts Kubernetes
-                      nodes, since all chat nodes on a Kubernetes node fail with it.
+                      Number of simultaneous node failures that the room survives without interruption. For a stateful room,
+                      this counts failures of Kubernetes nodes, because each takes down all chat nodes that run on it.
                     properties:
                       declared:
                         description: Number of tolerated failures declared in the spec.
@@ -2760,7 +2887,9 @@ spec:
                     description: Size limit currently in effect.
                     type: string
                   nodes:
-                    description: History stored on each node. Present only with splitHistory.
+                    description: >-
+                      Message history stored on each node. Present only if
+                      `spec.mode.stateful.splitHistory` is enabled.
                     items:
                       description: >-
                         Message history stored on one node's volume. Sizes are measured after
@@ -2777,7 +2906,7 @@ spec:
                           description: Name of the node's pod.
                           type: string
                         remaining:
-                          description: Size of the history that the node has yet to copy.
+                          description: Amount of message history that the node has yet to copy from other nodes.
                           type: string
                         shards:
                           description: Shards for which the node has the complete history.
@@ -2787,7 +2916,7 @@ spec:
                             type: integer
                           type: array
                         size:
-                          description: Size of the node's history segments, such as 120Mi.
+                          description: Size of the message history on the node's volume, such as 120Mi.
                           type: string
                       required:
                       - name
@@ -2804,9 +2933,11 @@ spec:
                 type: object
               identity:
                 description: |-
-                  Identity inherited from an earlier room whose objects this room adopted. To continue this room
-                  elsewhere, set the annotation chatroom.dev/identity on the new ChatRoom to this value, or to this
-                  room's UID if this field is unset.
+                  ID that this room inherited from an earlier room whose objects it adopted. If unset, the room's ID is
+                  its UID.
+                  
+                  To move the room to a new ChatRoom, set the annotation chatroom.dev/identity on the new ChatRoom to
+                  this room's ID.
                 type: string
               lastBackup:
                 description: Latest backup that was verified and stored.
@@ -2825,14 +2956,16 @@ spec:
                     description: File name of the backup, for use in `spec.restore.backup`.
                     type: string
                   notDeleted:
-                    description: Reason why expired backups could not be deleted, if any.
+                    description: Error that prevented the deletion of expired backups, if any.
                     type: string
                   others:
-                    description: Latest backup of each other room or data set found in the same directory.
+                    description: |-
+                      Backups in the same directory that come from another room, or from data that this room held earlier.
+                      Only the latest backup from each source is listed.
                     items:
-                      description: >-
-                        A backup in the same directory that belongs to a different room, or to
-                        different data of this room.
+                      description: |-
+                        A backup that was found in the room's backup directory, but is not a backup of the room's current data. It
+                        comes from another room, or from data that this room held earlier.
                       properties:
                         bytes:
                           description: Size of the backup file in bytes.
@@ -2875,8 +3008,8 @@ spec:
                     type: string
                   leaderlessMilliseconds:
                     description: |-
-                      Longest time that any affected shard accepted no messages, from the last contact with the old leader
-                      until the new leader took over.
+                      Longest time for which an affected shard had no leader and accepted no messages, in milliseconds.
+                      Measured from the last contact with the old leader.
                     minimum: 0.0
                     type: integer
                   shards:
@@ -2897,8 +3030,8 @@ spec:
               message:
                 default: ""
                 description: |-
-                  Human-readable status: what the room is waiting for and where to investigate, or where clients can
-                  connect if the room is healthy.
+                  Human-readable description of the room's state. For a healthy room, it says where clients can connect.
+                  Otherwise, it says what the room is waiting for and where to investigate.
                 type: string
               mode:
                 description: "Where the log is stored: stateful or stateless."
@@ -2919,8 +3052,8 @@ spec:
                       type: integer
                     leads:
                       description: |-
-                        Number of shards that the node leads, including the directory shard (shard 0). Set only in stateful
-                        rooms.
+                        Number of shards for which the node is the Raft leader. This includes shard 0, which holds users,
+                        sessions and nodes. Set only in stateful rooms.
                       maximum: 65535.0
                       minimum: 0.0
                       type: integer
@@ -2971,8 +3104,8 @@ spec:
                 type: integer
               pendingDeletions:
                 description: |-
-                  Data that will be deleted when its grace period expires, unless the change that removed it is
-                  reverted. Lists at most 100 entries, ordered by deadline.
+                  Data that is scheduled for deletion because of a configuration change. Reverting the change before the
+                  deadline preserves the data. Lists at most 100 entries, ordered by deadline.
                 items:
                   description: Data that is scheduled for deletion after a grace period.
                   properties:
@@ -2987,13 +3120,17 @@ spec:
                       type: string
                     kind:
                       description: |-
-                        Kind of data: Account (its Secret entry is missing or blank), ReplacedAccount (a new entry has taken
-                        its name), Channel (no longer declared), or History (a limit was lowered).
+                        Kind of data to be deleted:
+                        
+                        - Account: an account whose entry in the accounts Secret is missing or blank.
+                        - ReplacedAccount: an account whose name was taken by a new entry in that Secret.
+                        - Channel: a channel that is no longer declared.
+                        - History: messages that exceed a lowered history limit.
                       type: string
                     name:
-                      description: >-
-                        Name of the account or channel. For History, the limits that are still in
-                        effect.
+                      description: |-
+                        Name of the account or channel to be deleted. If `kind` is History, this describes the history limits
+                        that are still in effect.
                       type: string
                   required:
                   - deleteAt
@@ -3015,7 +3152,9 @@ spec:
                 format: int32
                 type: integer
               restore:
-                description: Outcome of `spec.restore`. Once it is set, no further backup is restored.
+                description: >-
+                  Outcome of restoring the backup that `spec.restore` requests. A room is
+                  restored at most once.
                 properties:
                   backup:
                     description: Name of the restored backup.
@@ -3026,18 +3165,18 @@ spec:
                       directory was empty.
                     type: boolean
                   historyPending:
-                    description: >-
-                      Whether the restored message history has yet to be sent to the nodes. Applies
-                      only with splitHistory.
+                    description: |-
+                      Whether the backup's message history still has to be transferred to the nodes. Applies only to rooms
+                      with `splitHistory`, in which each node stores part of the history.
                     type: boolean
                   others:
                     description: |-
-                      Latest backup of each other room or data set in the same directory. Set only if the restore defaulted
-                      to the latest backup.
+                      Backups in the same directory that come from a different room or data set than the restored backup.
+                      Only the latest backup from each source is listed. Set only if `spec.restore.backup` was omitted.
                     items:
-                      description: >-
-                        A backup in the same directory that belongs to a different room, or to
-                        different data of this room.
+                      description: |-
+                        A backup that was found in the room's backup directory, but is not a backup of the room's current data. It
+                        comes from another room, or from data that this room held earlier.
                       properties:
                         bytes:
                           description: Size of the backup file in bytes.
@@ -3093,12 +3232,14 @@ spec:
         title: ChatRoom
         type: object
         x-kubernetes-validations:
-        - message: "a room's name becomes part of the names of Services and pods: use at most 40 characters of a-z, 0-9 and '-', beginning with a letter and not ending with '-'"
+        - message: >-
+            the room's name is used in the names of Services and pods, so it must have at
+            most 40 characters (a-z, 0-9 and '-'), start with a letter, and not end with '-'
           rule: >-
             self.metadata.name.size() <= 40 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.mode.stateful.storage.size
-          message: "storage.size cannot be smaller than the existing volumes (status.volumeSize): write a larger size"
+          message: "storage.size cannot be smaller than the existing volumes (status.volumeSize): set a larger size"
           rule: "!has(self.spec.mode.stateful) || !has(oldSelf.spec.mode.stateful) || self.spec.mode.stateful.storage.size == oldSelf.spec.mode.stateful.storage.size || !isQuantity(self.spec.mode.stateful.storage.size) || quantity(self.spec.mode.stateful.storage.size).compareTo(quantity(has(oldSelf.status) && has(oldSelf.status.volumeSize) ? oldSelf.status.volumeSize : oldSelf.spec.mode.stateful.storage.size)) >= 0"
     served: true
     storage: true
@@ -3124,7 +3265,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Complete runs, and all
+    - description: Completed runs out of the total
       jsonPath: .status.progress
       name: Runs
       type: string
@@ -3136,14 +3277,16 @@ spec:
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: What happens right now, or where the results are
+    - description: Current step, or the location of the results
       jsonPath: .status.message
       name: Message
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "An autoscaling experiment: several rooms that scale in different ways get the same load, one after the other. A change of the spec starts it again."
+        description: >-
+          An experiment that compares scaling strategies by running the same load against
+          several rooms in sequence. Changing the spec restarts the experiment.
         properties:
           spec:
             description: >-
@@ -3151,23 +3294,25 @@ spec:
               in sequence.
             properties:
               arms:
-                description: Room configurations to compare.
+                description: Room configurations to compare (the arms of the experiment).
                 items:
                   description: "One variant that an experiment compares: a room configuration and its scaling strategy."
                   properties:
                     hindsight:
                       description: |-
-                        Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
-                        in time.
+                        Scales the room with an ideal autoscaler that knows the future load, as a baseline. It runs exactly as
+                        many nodes as needed, and starts each node just in time.
                       properties:
                         lead:
                           description: |-
-                            How far in advance a node is started before it is needed. Defaults to the 95th percentile of
+                            How long before a node is needed the autoscaler starts it. Defaults to the 95th percentile of
                             `nodeStart`. In a cluster, set this to the pod startup time.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       type: object
                     hpa:
@@ -3316,12 +3461,14 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         withoutBehavior:
                           description: |-
-                            Whether the HorizontalPodAutoscaler has no `behavior` at all. Each scale-up is then limited to twice
-                            the current size or 4 replicas, whichever is larger.
+                            If true, the HorizontalPodAutoscaler is created without a `behavior` field. Kubernetes then limits
+                            each scale-up to twice the current size or 4 replicas, whichever is larger.
                           type: boolean
                       required:
                       - maxReplicas
@@ -3330,19 +3477,21 @@ spec:
                       - message: set exactly one of cpuPercent and connectionsPerNode
                         rule: has(self.cpuPercent) != has(self.connectionsPerNode)
                     name:
-                      description: Name of the arm in the results.
+                      description: Name under which this configuration appears in the results.
                       maxLength: 100
                       minLength: 1
                       type: string
                     nodeStart:
-                      description: Overrides `spec.nodeStart` for this arm.
+                      description: Startup time of a new node. Overrides `spec.nodeStart` for this configuration.
                       properties:
                         median:
                           description: Median startup time, such as 90s.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         p95:
                           description: >-
@@ -3351,7 +3500,9 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       required:
                       - median
@@ -3379,7 +3530,7 @@ spec:
                           minimum: 1.0
                           type: integer
                         parameters:
-                          description: Arbitrary parameters that are passed to the command with each observation.
+                          description: Arbitrary parameters that are included in each JSON line sent to the command.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                       required:
@@ -3388,23 +3539,23 @@ spec:
                       type: object
                     room:
                       description: |-
-                        ChatRoom spec fields that extend or override `spec.room` for this arm. Set `replicas` for a fixed
-                        number of nodes, or `autoscaling` for the built-in autoscaler.
+                        ChatRoom spec fields that extend or override `spec.room` for this configuration. Set `replicas` for a
+                        fixed number of nodes, or `autoscaling` for the built-in autoscaler.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                   required:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: "a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy"
+                  - message: "policy is not supported in a cluster, because it runs an external command: use `chatctl experiment run` or `chatctl experiment simulate`"
                     rule: "!has(self.policy)"
                 maxItems: 50
                 minItems: 1
                 type: array
               begin:
                 description: |-
-                  Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
-                  its clients connected. `cold`: at their minimum size, with no clients.
+                  State of each room when its run starts. With `warm` (default), the room is already scaled for the
+                  initial load and its clients are connected. With `cold`, the room has its minimum size and no clients.
                 enum:
                 - warm
                 - cold
@@ -3421,7 +3572,9 @@ spec:
                       maxLength: 12
                       type: string
                       x-kubernetes-validations:
-                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
                         rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
                       description: >-
@@ -3444,7 +3597,7 @@ spec:
                 maxItems: 100
                 type: array
               load:
-                description: Client load to generate. Every arm gets the same load.
+                description: Client load to generate. Every room in the experiment gets the same load.
                 properties:
                   channelSize:
                     default: 20
@@ -3536,7 +3689,9 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         target:
                           description: Number of clients at the end of the stage.
@@ -3561,15 +3716,17 @@ spec:
                     type: string
                   visits:
                     description: |-
-                      If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
-                      count.
+                      Makes clients connect and disconnect at random. If set, the load profile (`stages` or `csv`) defines
+                      only the mean number of clients.
                     properties:
                       stay:
                         description: Mean session duration, such as 20m. Durations are exponentially distributed.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     required:
                     - stay
@@ -3578,7 +3735,7 @@ spec:
                 x-kubernetes-validations:
                 - message: set exactly one of stages and csv
                   rule: has(self.file) || has(self.stages) != has(self.csv)
-                - message: "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
+                - message: "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
                   rule: "!has(self.file)"
               nodeStart:
                 description: |-
@@ -3590,7 +3747,9 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   p95:
                     description: >-
@@ -3599,27 +3758,29 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                 required:
                 - median
                 type: object
               repeats:
                 default: 1
-                description: Number of times that each arm runs.
+                description: Number of times that each configuration in `arms` is run.
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
               room:
                 description: |-
-                  ChatRoom spec shared by all arms. `node.maxConnections` is required. The mode defaults to `stateless`
-                  with a managed store.
+                  ChatRoom spec shared by all compared configurations (`arms`). It must set `node.maxConnections`. The
+                  mode defaults to `stateless`, with a store that the operator manages.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               seed:
                 description: |-
-                  Random seed of the first repeat. Each further repeat increments it by one. All arms use the same
-                  seeds.
+                  Random seed of the first repetition. Each further repetition increments the seed by one. All
+                  configurations in `arms` use the same seeds.
                 minimum: 0.0
                 type: integer
               slo:
@@ -3627,15 +3788,17 @@ spec:
                 properties:
                   acknowledgedWithinMilliseconds:
                     description: |-
-                      Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
-                      the clients are connected.
+                      Latency objective for acknowledging a message, in milliseconds.
+                      
+                      The objective is evaluated for each second. It is met if 99 % of the messages are acknowledged within
+                      this time, and 99 % of the clients are connected.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
                   waitingPercent:
                     description: |-
-                      Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
-                      report the cheapest arm that meets this objective.
+                      Maximum percentage of the clients' total time that they may spend waiting for a connection. Defaults
+                      to 0.1. The results report the cheapest configuration that meets this objective.
                     format: double
                     maximum: 100.0
                     minimum: 0.0
@@ -3651,14 +3814,16 @@ spec:
                     violated.
                   properties:
                     arm:
-                      description: Name of the arm to check. Defaults to all arms.
+                      description: >-
+                        Name of the entry in `spec.arms` that this threshold applies to. Defaults to
+                        all entries.
                       maxLength: 100
                       minLength: 1
                       type: string
                     figure:
                       description: |-
-                        Metric to check: a key of the run summary in results.json, such as waitingPercent or nodeMinutes. The
-                        median across repeats is used.
+                        Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
+                        run's summary in results.json. The limits apply to the median over all repetitions.
                       maxLength: 100
                       minLength: 1
                       type: string
@@ -3672,8 +3837,10 @@ spec:
                       type: number
                     versus:
                       description: |-
-                        Name of a baseline arm. If set, the limits apply to the difference from that arm, and are violated
-                        only if the whole 95% confidence interval lies outside them.
+                        Name of an entry in `spec.arms` to use as a baseline.
+                        
+                        If set, `min` and `max` limit the metric's difference from the baseline. The check fails only if the
+                        whole 95% confidence interval of that difference is outside the limits.
                       maxLength: 100
                       minLength: 1
                       type: string
@@ -3698,7 +3865,7 @@ spec:
                 default: []
                 description: |-
                   Conditions of the experiment. Complete is True once results are available. Reconciling is present
-                  while the experiment runs, and Stalled if it failed.
+                  while the experiment runs. Stalled is present if the experiment failed.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3751,8 +3918,9 @@ spec:
               crdRevisions:
                 default: {}
                 description: >-
-                  Set by the API server. An operator that misses its revision here is newer than
-                  the CRD, and changes nothing.
+                  Schema revisions that the installed CRD supports. Set by the API server. If an
+                  operator's revision is not listed, the CRD is outdated and that operator makes no
+                  changes.
                 properties:
                   r14eba808:
                     default: true
@@ -3784,7 +3952,9 @@ spec:
         title: ChatExperiment
         type: object
         x-kubernetes-validations:
-        - message: "an experiment's name becomes part of the names of its rooms: use at most 32 characters of a-z, 0-9 and '-', beginning with a letter and not ending with '-'"
+        - message: >-
+            the experiment's name is used in the names of its rooms, so it must have at
+            most 32 characters (a-z, 0-9 and '-'), start with a letter, and not end with '-'
           rule: >-
             self.metadata.name.size() <= 32 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')

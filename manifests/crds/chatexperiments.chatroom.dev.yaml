@@ -14,7 +14,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Complete runs, and all
+    - description: Completed runs out of the total
       jsonPath: .status.progress
       name: Runs
       type: string
@@ -26,14 +26,16 @@ spec:
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: What happens right now, or where the results are
+    - description: Current step, or the location of the results
       jsonPath: .status.message
       name: Message
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "An autoscaling experiment: several rooms that scale in different ways get the same load, one after the other. A change of the spec starts it again."
+        description: >-
+          An experiment that compares scaling strategies by running the same load against
+          several rooms in sequence. Changing the spec restarts the experiment.
         properties:
           spec:
             description: >-
@@ -41,23 +43,25 @@ spec:
               in sequence.
             properties:
               arms:
-                description: Room configurations to compare.
+                description: Room configurations to compare (the arms of the experiment).
                 items:
                   description: "One variant that an experiment compares: a room configuration and its scaling strategy."
                   properties:
                     hindsight:
                       description: |-
-                        Ideal autoscaler that knows the future load. It runs exactly the required nodes and starts each just
-                        in time.
+                        Scales the room with an ideal autoscaler that knows the future load, as a baseline. It runs exactly as
+                        many nodes as needed, and starts each node just in time.
                       properties:
                         lead:
                           description: |-
-                            How far in advance a node is started before it is needed. Defaults to the 95th percentile of
+                            How long before a node is needed the autoscaler starts it. Defaults to the 95th percentile of
                             `nodeStart`. In a cluster, set this to the pod startup time.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       type: object
                     hpa:
@@ -206,12 +210,14 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         withoutBehavior:
                           description: |-
-                            Whether the HorizontalPodAutoscaler has no `behavior` at all. Each scale-up is then limited to twice
-                            the current size or 4 replicas, whichever is larger.
+                            If true, the HorizontalPodAutoscaler is created without a `behavior` field. Kubernetes then limits
+                            each scale-up to twice the current size or 4 replicas, whichever is larger.
                           type: boolean
                       required:
                       - maxReplicas
@@ -220,19 +226,21 @@ spec:
                       - message: set exactly one of cpuPercent and connectionsPerNode
                         rule: has(self.cpuPercent) != has(self.connectionsPerNode)
                     name:
-                      description: Name of the arm in the results.
+                      description: Name under which this configuration appears in the results.
                       maxLength: 100
                       minLength: 1
                       type: string
                     nodeStart:
-                      description: Overrides `spec.nodeStart` for this arm.
+                      description: Startup time of a new node. Overrides `spec.nodeStart` for this configuration.
                       properties:
                         median:
                           description: Median startup time, such as 90s.
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         p95:
                           description: >-
@@ -241,7 +249,9 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                       required:
                       - median
@@ -269,7 +279,7 @@ spec:
                           minimum: 1.0
                           type: integer
                         parameters:
-                          description: Arbitrary parameters that are passed to the command with each observation.
+                          description: Arbitrary parameters that are included in each JSON line sent to the command.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                       required:
@@ -278,23 +288,23 @@ spec:
                       type: object
                     room:
                       description: |-
-                        ChatRoom spec fields that extend or override `spec.room` for this arm. Set `replicas` for a fixed
-                        number of nodes, or `autoscaling` for the built-in autoscaler.
+                        ChatRoom spec fields that extend or override `spec.room` for this configuration. Set `replicas` for a
+                        fixed number of nodes, or `autoscaling` for the built-in autoscaler.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                   required:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: "a cluster runs no program of an experiment: use `chatctl experiment run` or `simulate` for an arm with a policy"
+                  - message: "policy is not supported in a cluster, because it runs an external command: use `chatctl experiment run` or `chatctl experiment simulate`"
                     rule: "!has(self.policy)"
                 maxItems: 50
                 minItems: 1
                 type: array
               begin:
                 description: |-
-                  Initial state of the rooms. `warm` (default): scaled by their autoscalers for the initial load, with
-                  its clients connected. `cold`: at their minimum size, with no clients.
+                  State of each room when its run starts. With `warm` (default), the room is already scaled for the
+                  initial load and its clients are connected. With `cold`, the room has its minimum size and no clients.
                 enum:
                 - warm
                 - cold
@@ -311,7 +321,9 @@ spec:
                       maxLength: 12
                       type: string
                       x-kubernetes-validations:
-                      - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                      - message: >-
+                          must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                          1m30s, 12h or 7d
                         rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     killNodes:
                       description: >-
@@ -334,7 +346,7 @@ spec:
                 maxItems: 100
                 type: array
               load:
-                description: Client load to generate. Every arm gets the same load.
+                description: Client load to generate. Every room in the experiment gets the same load.
                 properties:
                   channelSize:
                     default: 20
@@ -426,7 +438,9 @@ spec:
                           maxLength: 12
                           type: string
                           x-kubernetes-validations:
-                          - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                          - message: >-
+                              must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                              1m30s, 12h or 7d
                             rule: self.matches('^([0-9]{1,9}[smhd])+$')
                         target:
                           description: Number of clients at the end of the stage.
@@ -451,15 +465,17 @@ spec:
                     type: string
                   visits:
                     description: |-
-                      If set, clients arrive and leave at random, and the stages or the recorded load define the mean client
-                      count.
+                      Makes clients connect and disconnect at random. If set, the load profile (`stages` or `csv`) defines
+                      only the mean number of clients.
                     properties:
                       stay:
                         description: Mean session duration, such as 20m. Durations are exponentially distributed.
                         maxLength: 12
                         type: string
                         x-kubernetes-validations:
-                        - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                        - message: >-
+                            must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                            1m30s, 12h or 7d
                           rule: self.matches('^([0-9]{1,9}[smhd])+$')
                     required:
                     - stay
@@ -468,7 +484,7 @@ spec:
                 x-kubernetes-validations:
                 - message: set exactly one of stages and csv
                   rule: has(self.file) || has(self.stages) != has(self.csv)
-                - message: "a cluster cannot read load.file: apply the output of `chatctl experiment manifest FILE`"
+                - message: "load.file is not supported in a cluster: apply the output of `chatctl experiment manifest FILE`"
                   rule: "!has(self.file)"
               nodeStart:
                 description: |-
@@ -480,7 +496,9 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                   p95:
                     description: >-
@@ -489,27 +507,29 @@ spec:
                     maxLength: 12
                     type: string
                     x-kubernetes-validations:
-                    - message: write a whole number and a unit (s, m, h or d), such as 90s, 1m30s, 12h or 7d
+                    - message: >-
+                        must be a duration of whole numbers with units (s, m, h or d), such as 90s,
+                        1m30s, 12h or 7d
                       rule: self.matches('^([0-9]{1,9}[smhd])+$')
                 required:
                 - median
                 type: object
               repeats:
                 default: 1
-                description: Number of times that each arm runs.
+                description: Number of times that each configuration in `arms` is run.
                 maximum: 100.0
                 minimum: 1.0
                 type: integer
               room:
                 description: |-
-                  ChatRoom spec shared by all arms. `node.maxConnections` is required. The mode defaults to `stateless`
-                  with a managed store.
+                  ChatRoom spec shared by all compared configurations (`arms`). It must set `node.maxConnections`. The
+                  mode defaults to `stateless`, with a store that the operator manages.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               seed:
                 description: |-
-                  Random seed of the first repeat. Each further repeat increments it by one. All arms use the same
-                  seeds.
+                  Random seed of the first repetition. Each further repetition increments the seed by one. All
+                  configurations in `arms` use the same seeds.
                 minimum: 0.0
                 type: integer
               slo:
@@ -517,15 +537,17 @@ spec:
                 properties:
                   acknowledgedWithinMilliseconds:
                     description: |-
-                      Latency objective: in each second, 99 % of the messages are acknowledged within this time, and 99 % of
-                      the clients are connected.
+                      Latency objective for acknowledging a message, in milliseconds.
+                      
+                      The objective is evaluated for each second. It is met if 99 % of the messages are acknowledged within
+                      this time, and 99 % of the clients are connected.
                     maximum: 60000.0
                     minimum: 1.0
                     type: integer
                   waitingPercent:
                     description: |-
-                      Maximum percentage of time that clients may spend without a connection. Defaults to 0.1. The results
-                      report the cheapest arm that meets this objective.
+                      Maximum percentage of the clients' total time that they may spend waiting for a connection. Defaults
+                      to 0.1. The results report the cheapest configuration that meets this objective.
                     format: double
                     maximum: 100.0
                     minimum: 0.0
@@ -541,14 +563,16 @@ spec:
                     violated.
                   properties:
                     arm:
-                      description: Name of the arm to check. Defaults to all arms.
+                      description: >-
+                        Name of the entry in `spec.arms` that this threshold applies to. Defaults to
+                        all entries.
                       maxLength: 100
                       minLength: 1
                       type: string
                     figure:
                       description: |-
-                        Metric to check: a key of the run summary in results.json, such as waitingPercent or nodeMinutes. The
-                        median across repeats is used.
+                        Name of the metric to check, such as waitingPercent or nodeMinutes. Valid names are the keys of a
+                        run's summary in results.json. The limits apply to the median over all repetitions.
                       maxLength: 100
                       minLength: 1
                       type: string
@@ -562,8 +586,10 @@ spec:
                       type: number
                     versus:
                       description: |-
-                        Name of a baseline arm. If set, the limits apply to the difference from that arm, and are violated
-                        only if the whole 95% confidence interval lies outside them.
+                        Name of an entry in `spec.arms` to use as a baseline.
+                        
+                        If set, `min` and `max` limit the metric's difference from the baseline. The check fails only if the
+                        whole 95% confidence interval of that difference is outside the limits.
                       maxLength: 100
                       minLength: 1
                       type: string
@@ -588,7 +614,7 @@ spec:
                 default: []
                 description: |-
                   Conditions of the experiment. Complete is True once results are available. Reconciling is present
-                  while the experiment runs, and Stalled if it failed.
+                  while the experiment runs. Stalled is present if the experiment failed.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -641,8 +667,9 @@ spec:
               crdRevisions:
                 default: {}
                 description: >-
-                  Set by the API server. An operator that misses its revision here is newer than
-                  the CRD, and changes nothing.
+                  Schema revisions that the installed CRD supports. Set by the API server. If an
+                  operator's revision is not listed, the CRD is outdated and that operator makes no
+                  changes.
                 properties:
                   r14eba808:
                     default: true
@@ -674,7 +701,9 @@ spec:
         title: ChatExperiment
         type: object
         x-kubernetes-validations:
-        - message: "an experiment's name becomes part of the names of its rooms: use at most 32 characters of a-z, 0-9 and '-', beginning with a letter and not ending with '-'"
+        - message: >-
+            the experiment's name is used in the names of its rooms, so it must have at
+            most 32 characters (a-z, 0-9 and '-'), start with a letter, and not end with '-'
           rule: >-
             self.metadata.name.size() <= 32 &&
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')

@@ -2,7 +2,7 @@
 //!
 //! To add a new kind of store:
 //! 1. Add a crate in `chat-node/stores` that implements [`Store`], [`Reader`] and `ChunkStore`. `postgres` is
-//!    the shortest example. `open_session.rs` reads and reloads the URL and certificates.
+//!    the shortest example. `open.rs` reads and reloads the URL and certificates.
 //! 2. Add a test server that implements the traits in `dev/fixtures/src/store_server.rs`.
 //!    `store_tests::run_all` runs the tests that every store must pass. `on_every_store!` in
 //!    `chat-node/tests/server/store.rs` runs the tests with complete nodes.

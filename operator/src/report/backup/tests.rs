@@ -167,7 +167,11 @@ fn impossible_schedule_is_reported_immediately() {
         assert_backed_up(&model, "False ScheduleNeverComes", "spec.backup.schedule");
         assert!(json!(model.status())["nextBackupAt"].is_null());
         set_backup_field(&mut model, "schedule", json!("0 3 * * 7"));
-        assert_backed_up(&model, "False BackupFailed", "spec.backup.schedule: the day of the week");
+        assert_backed_up(
+            &model,
+            "False BackupFailed",
+            "spec.backup.schedule: `7` is not a valid day of the week",
+        );
     }
 }
 

@@ -245,7 +245,7 @@ pub(super) async fn mesh_adds_a_sidecar(world: &mut World) -> Result<String> {
         let target = SocketAddr::new(address, port).to_string();
         let check = [target.as_str(), "--timeout", "5"];
         let output = run_check_pod(world, "neighbour", &check, PodPhase::Failed).await?;
-        let is_blocked = output.contains("cannot connect") || output.contains("timed out");
+        let is_blocked = output.contains("cannot connect");
         ensure!(is_blocked != is_open, "port {port}: {output}");
     }
     cluster.delete_namespaces(&[MESH]).await?;

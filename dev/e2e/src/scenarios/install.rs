@@ -188,7 +188,7 @@ pub(super) async fn admin_port_is_closed_to_other_pods(world: &mut World) -> Res
         let check = [admin.as_str(), "--timeout", "5"];
         let output = run_check_pod(world, "neighbour", &check, PodPhase::Failed).await?;
         ensure!(
-            output.contains("connect") || output.contains("timed out"),
+            output.contains("cannot connect"),
             "port {port} is reachable from a pod that is not the operator:\n{output}"
         );
     }

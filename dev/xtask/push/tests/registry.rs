@@ -58,7 +58,7 @@ impl Server {
         push.env("DOCKER_CONFIG", directory)
             .args(["--plain-http", "--registry", &format!("{}/team", self.address)])
             .args(archives);
-        process::output(&mut push, "", harness::PATIENCE).unwrap()
+        process::output(&mut push, "", harness::PROCESS_TIMEOUT).unwrap()
     }
 }
 

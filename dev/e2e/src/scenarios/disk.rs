@@ -26,6 +26,12 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// In a shorter segment, corruption in the middle could be mistaken for a torn write at the end.
 const MIN_SEGMENT_BYTES: usize = 64 << 10;
 
+/// Alignment of the records in a write-ahead log segment, in bytes.
+///
+/// The padding after a record is neither read nor covered by a checksum, so a flipped bit in it does no harm
+/// and is not reported. A byte at an aligned offset is never padding.
+const RECORD_ALIGNMENT: usize = 8;
+
 /// Returns the approximate length of a log segment without its trailing zero bytes.
 fn used_bytes(segment: &[u8]) -> usize {
     segment.iter().rposition(|&byte| byte != 0).unwrap_or_default()
@@ -62,7 +68,7 @@ impl WalSegment {
     /// Flips one bit in the middle of the segment's data, and returns the offset of the corrupted byte.
     async fn flip_bit(&self, world: &World) -> Result<usize> {
         let mut bytes = fs::read(&self.copy)?;
-        let middle = used_bytes(&bytes) / 2;
+        let middle = (used_bytes(&bytes) / 2).next_multiple_of(RECORD_ALIGNMENT);
         bytes[middle] ^= 1;
         let broken = self.copy.with_extension("broken");
         fs::write(&broken, bytes)?;

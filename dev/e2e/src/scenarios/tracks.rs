@@ -223,8 +223,8 @@ struct Runner {
     cluster_lock: RwLock<()>,
     /// Number of scenarios that have started.
     started: AtomicUsize,
-    /// Names of the scenarios that have failed.
-    failed: Mutex<Vec<&'static str>>,
+    /// The name and the error message of each scenario that has failed.
+    failed: Mutex<Vec<(&'static str, String)>>,
 }
 
 /// Builds the images and runs the selected scenarios. No further scenario starts after the first failure.
@@ -251,7 +251,12 @@ pub async fn run(world: &mut World, selected: Vec<Scenario>) -> Result<RunSummar
     for (name, took) in times.iter().take(SLOWEST_SCENARIO_COUNT) {
         eprintln!("{:>7.1} s  {name}", took.as_secs_f64());
     }
-    Ok(RunSummary { passed: times.len(), failed: run.failed.into_inner().expect("no panic") })
+    // Repeat the errors, because a CI system may show only the end of the output.
+    let failures = run.failed.into_inner().expect("no panic");
+    for (name, error) in &failures {
+        eprintln!("\n{name} FAILED: {error}");
+    }
+    Ok(RunSummary { passed: times.len(), failed: failures.into_iter().map(|(name, _)| name).collect() })
 }
 
 /// Names and durations of the scenarios that passed.
@@ -301,7 +306,7 @@ impl Runner {
                     passed.push((*name, took));
                 }
                 Err(error) => {
-                    self.failed.lock().expect("no panic").push(name);
+                    self.failed.lock().expect("no panic").push((name, format!("{error:#}")));
                     eprintln!("    {name} FAILED after {:.1} s: {error:#}", took.as_secs_f64());
                     print_diagnostics(world).await;
                     break;

@@ -98,6 +98,25 @@ groups:
             hold. The condition HistoryLimited says what to change: `kubectl --namespace {{ $labels.namespace }} describe
             chatroom {{ $labels.chatroom }}`.
 
+      - alert: ChatRoomHistoryFlooded
+        expr: max by (namespace, chatroom) (increase(chat_history_trimmed_messages_total{limit="maxSharePercent"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: An account or address floods the history of room {{ $labels.chatroom }}
+          description: >-
+            An account or address has written more than its share of the history of {{ $labels.namespace }}/{{ $labels.chatroom }},
+            and the history limits are removing its messages. Search the logs of the nodes for `share of history` to find it.
+            Ban it, or raise spec.chat.history.maxSharePercent if the traffic is legitimate.
+
+      - alert: ChatRoomHistoryTrimmed
+        expr: max by (namespace, chatroom) (increase(chat_history_trimmed_messages_total{limit="maxMessages"}[1h])) > 0
+        labels: {severity: info}
+        annotations:
+          summary: Room {{ $labels.chatroom }} removes messages before they expire
+          description: >-
+            A conversation in {{ $labels.namespace }}/{{ $labels.chatroom }} has reached spec.chat.history.maxMessages, so each new
+            message removes its oldest one. Raise that limit to retain messages for the whole of maxAge.
+
       - alert: ChatRoomHistoryDamaged
         expr: max by (namespace, chatroom) (chat_history_damaged_chunks) > 0
         for: 15m

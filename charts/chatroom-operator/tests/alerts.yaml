@@ -222,6 +222,12 @@ tests:
         values: 1x60
       - series: chat_history_damaged_chunks{namespace="team", chatroom="forum", pod="a"}
         values: 1x2 0x57
+      - series: chat_history_trimmed_messages_total{namespace="team", chatroom="attic", pod="a", limit="maxSharePercent"}
+        values: 0x15 900x44
+      - series: chat_history_trimmed_messages_total{namespace="team", chatroom="forum", pod="a", limit="maxSharePercent"}
+        values: 900x60
+      - series: chat_history_trimmed_messages_total{namespace="team", chatroom="forum", pod="a", limit="maxMessages"}
+        values: 0+1x60
     promql_expr_test:
       - expr: count by (alertname, chatroom) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -231,6 +237,8 @@ tests:
           - {labels: '{alertname="ChatRoomVolumeDeleted", chatroom="attic"}', value: 1}
           - {labels: '{alertname="ChatRoomHistoryLimited", chatroom="attic"}', value: 1}
           - {labels: '{alertname="ChatRoomHistoryDamaged", chatroom="attic"}', value: 1}
+          - {labels: '{alertname="ChatRoomHistoryFlooded", chatroom="attic"}', value: 1}
+          - {labels: '{alertname="ChatRoomHistoryTrimmed", chatroom="forum"}', value: 1}
           - {labels: '{alertname="ChatRoomAccountsInvalid", chatroom="forum"}', value: 1}
 
   - name: a CRD that is rolled back, and upgraded again

@@ -104,6 +104,14 @@ pub struct HistorySettings<Duration = Span> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(pattern(crate::history_size::PATTERN)))]
     pub max_bytes: Option<String>,
+
+    /// Percentage of `maxMessages` and `maxBytes` that one account or one address may write per hour. Further
+    /// messages are delivered and stored too, but do not displace other users' messages, and are the first to be
+    /// deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
+    // Omitted when unset, because nodes of earlier versions reject the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
+    pub max_share_percent: Option<u8>,
 }
 
 /// IRC length and count limits, which are advertised to clients.
@@ -152,7 +160,12 @@ pub const MAX_HISTORY_MESSAGES: u32 = 10_000_000;
 
 impl<Duration: From<Span>> Default for HistorySettings<Duration> {
     fn default() -> Self {
-        Self { max_age: Span::from_secs(7 * 86_400).into(), max_messages: 10_000, max_bytes: None }
+        Self {
+            max_age: Span::from_secs(7 * 86_400).into(),
+            max_messages: 10_000,
+            max_bytes: None,
+            max_share_percent: None,
+        }
     }
 }
 

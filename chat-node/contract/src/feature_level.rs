@@ -2,7 +2,7 @@
 //! node's source documents what each level adds.
 
 /// The highest feature level (log format version) that this release of the chat node supports.
-pub const MAX_SUPPORTED: u16 = 5;
+pub const MAX_SUPPORTED: u16 = 6;
 
 /// First feature level (log format version) at which a room's nodes agree on the number of node failures to
 /// tolerate.
@@ -25,3 +25,7 @@ pub const SIGN_IN_RULES: u16 = 5;
 /// First feature level (log format version) that delays deletions. Data that a change of the settings would
 /// delete is kept for a grace period first.
 pub const GRACE_PERIOD: u16 = 5;
+
+/// First feature level (log format version) that limits the share of history that one account or address may
+/// fill.
+pub const HISTORY_SHARES: u16 = 6;

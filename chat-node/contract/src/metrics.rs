@@ -38,6 +38,9 @@ pub const HISTORY_BYTES: &str = "chat_history_bytes";
 pub const HISTORY_MAX_BYTES: &str = "chat_history_max_bytes";
 /// Gauge of the number of shards that have reached their share of the history size limit.
 pub const HISTORY_FULL_SHARDS: &str = "chat_history_full_shards";
+/// Counter of the messages that a limit removed from the history, labeled by `limit` (`maxMessages`, `maxBytes`
+/// or `maxSharePercent`).
+pub const HISTORY_TRIMMED_MESSAGES: &str = "chat_history_trimmed_messages";
 /// Gauge of the size of the compressed history segments on disk or in the store, in bytes.
 pub const HISTORY_STORED_BYTES: &str = "chat_history_stored_bytes";
 /// Gauge of the number of history chunks that the node cannot read.

@@ -38,6 +38,7 @@ const NUMBER_RANGES: &[(&str, u64, u64)] = &[
     ("chat.limits.keyLength", 1, ChatLimits::MAX.key_length as u64),
     ("chat.limits.listEntries", 1, ChatLimits::MAX.list_entries as u64),
     ("chat.history.maxMessages", 0, MAX_HISTORY_MESSAGES as u64),
+    ("chat.history.maxSharePercent", 1, 100),
 ];
 
 /// The key, minimum and maximum of each duration setting, in seconds.

@@ -26,6 +26,7 @@ pub use self::{
 };
 use crate::{
     deletions::{self, Deletion, GracePeriod},
+    history_share::HistoryShare,
     ids::{
         AccountNumber, FeatureLevel, Generation, Incarnation, Lineage, MemberId, Position, SessionId,
         ShardId, UserId,
@@ -61,6 +62,7 @@ impl Command {
             )
             | Self::Channel(ChannelCommand::ShedHistory { .. }) => return deletions::SINCE,
             Self::Common(CommonCommand::SetReplayBudget(_)) => return ReplayBudget::SINCE,
+            Self::Common(CommonCommand::SetHistoryShare(_)) => return HistoryShare::SINCE,
             Self::Common(_) => true,
             Self::Directory(DirectoryCommand::SetPreference { .. }) => return Preference::SINCE,
             Self::Directory(
@@ -149,6 +151,8 @@ pub enum CommonCommand {
     /// This command produces no event.
     ForceSnapshot,
     SetReplayBudget(ReplayBudget),
+    /// Sets how much of a channel shard's history one account or address may fill within an hour.
+    SetHistoryShare(HistoryShare),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,12 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::{Message, Target},
-    ids::{ChannelId, PersonId, Position, ShardId, UserId},
+    ids::{ChannelId, FeatureLevel, PersonId, Position, ShardId, UserId},
 };
 
 /// Identifies a conversation within a shard: a channel, or the direct messages between two participants.
 ///
-/// In a pair of participants, the lower ID comes first.
+/// In a pair of participants, the lower ID comes first. The key of a conversation is also the key of its main
+/// [`Lane`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConversationKey {
     Channel(ChannelId),
@@ -21,6 +22,41 @@ pub enum ConversationKey {
     /// Legacy [`Self::Direct`] messages that were copied from another shard. The `ShardId` is that source
     /// shard, which assigned the message IDs.
     Copied(UserId, UserId, ShardId),
+    /// A lane of a channel other than the main lane.
+    ChannelLane(ChannelId, Lane),
+    /// A lane of a [`Self::Between`] conversation other than the main lane.
+    BetweenLane(PersonId, PersonId, Lane),
+}
+
+/// A subset of a conversation's messages that is numbered, stored and limited separately, so that messages
+/// in one lane do not displace those in another. Readers see all lanes merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Lane {
+    /// Text messages. Below [`Lane::SINCE`], this lane has all messages.
+    Main,
+    /// Reactions, and the notices of redactions.
+    Reactions,
+    /// The messages that exceeded the [share](crate::history_share::HistoryShare) of their account or
+    /// address.
+    Burst,
+}
+
+impl Lane {
+    /// The first feature level (log format version) at which conversations have several lanes.
+    pub const SINCE: FeatureLevel = FeatureLevel(6);
+    pub const ALL: [Self; 3] = [Self::Main, Self::Reactions, Self::Burst];
+    /// Size of the range of sequence numbers that each lane has. A message's number thus identifies its lane.
+    const NUMBERS_PER_LANE: u64 = 1 << 48;
+
+    /// Returns the sequence number of the first message in this lane of a conversation.
+    pub fn first_number(self) -> u64 {
+        self as u64 * Self::NUMBERS_PER_LANE + 1
+    }
+
+    /// Returns the lane of the message with the given sequence number.
+    pub fn of_number(number: u64) -> Self {
+        Self::ALL.into_iter().rfind(|lane| number >= lane.first_number()).unwrap_or(Self::Main)
+    }
 }
 
 impl ConversationKey {
@@ -44,14 +80,43 @@ impl ConversationKey {
         }
     }
 
+    /// Returns the key of the given lane of this conversation. A legacy conversation has only one lane, so its
+    /// key is returned unchanged.
+    #[must_use]
+    pub fn in_lane(self, lane: Lane) -> Self {
+        match (self, lane) {
+            (Self::Channel(channel) | Self::ChannelLane(channel, _), Lane::Main) => Self::Channel(channel),
+            (Self::Channel(channel) | Self::ChannelLane(channel, _), _) => Self::ChannelLane(channel, lane),
+            (Self::Between(one, other) | Self::BetweenLane(one, other, _), Lane::Main) => {
+                Self::Between(one, other)
+            }
+            (Self::Between(one, other) | Self::BetweenLane(one, other, _), _) => {
+                Self::BetweenLane(one, other, lane)
+            }
+            (Self::Direct(..) | Self::Copied(..), _) => self,
+        }
+    }
+
+    pub fn lane(self) -> Lane {
+        match self {
+            Self::ChannelLane(_, lane) | Self::BetweenLane(.., lane) => lane,
+            Self::Channel(_) | Self::Direct(..) | Self::Between(..) | Self::Copied(..) => Lane::Main,
+        }
+    }
+
+    /// Returns the channel that this key belongs to, or `None` for a direct conversation.
+    pub fn channel(self) -> Option<ChannelId> {
+        if let Self::Channel(channel) | Self::ChannelLane(channel, _) = self { Some(channel) } else { None }
+    }
+
     /// Returns the two participants of a direct conversation, or `None` for a channel.
     pub fn participants(self) -> Option<(PersonId, PersonId)> {
         match self {
-            Self::Channel(_) => None,
+            Self::Channel(_) | Self::ChannelLane(..) => None,
             Self::Direct(one, other) | Self::Copied(one, other, _) => {
                 Some((PersonId::Guest(one), PersonId::Guest(other)))
             }
-            Self::Between(one, other) => Some((one, other)),
+            Self::Between(one, other) | Self::BetweenLane(one, other, _) => Some((one, other)),
         }
     }
 

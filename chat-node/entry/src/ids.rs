@@ -165,13 +165,13 @@ impl FeatureLevel {
     /// The feature level (log format version) of a new shard, which every release supports.
     pub const FIRST: Self = Self(0);
     /// The highest feature level (log format version) that this build supports.
-    pub const SUPPORTED: Self = Self(5);
+    pub const SUPPORTED: Self = Self(6);
 }
 
 /// Computes the 64-bit FNV-1a hash of `bytes`.
 ///
 /// The hash decides which shard stores a channel or a user's messages, so it is part of the storage format.
-fn fnv1a(bytes: &[u8]) -> u64 {
+pub fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })

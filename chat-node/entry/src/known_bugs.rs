@@ -103,6 +103,11 @@ pub enum InjectedBug {
     /// A history query returns a truncated page instead of an error when none of the shard's Raft voters
     /// responds.
     VoterErrorTruncatesPage,
+    /// The messages of a writer who exceeds its share of history displace other users' messages.
+    BurstsIgnored,
+    /// Segments are never rewritten to remove the messages that `maxMessages` or `maxBytes` evicted, or those
+    /// of conversations that ended.
+    EvictedTextRetained,
 }
 
 thread_local! {

@@ -7,7 +7,7 @@
 //!
 //! - Entries: `entry.rs`, `command.rs`, `log_properties.rs`.
 //! - Values in commands: `ids.rs`, `settings.rs`, `deletions.rs`, `conversation.rs`, `replay_budget.rs`,
-//!   `shared_text.rs`.
+//!   `history_share.rs`, `shared_text.rs`.
 //! - Exchanged with the log, but not stored in it: `hint.rs`, `leadership.rs`.
 
 pub mod command;
@@ -15,6 +15,7 @@ pub mod conversation;
 pub mod deletions;
 pub mod entry;
 pub mod hint;
+pub mod history_share;
 pub mod ids;
 #[cfg(feature = "mutations")]
 pub mod known_bugs;

@@ -132,9 +132,9 @@ pub(crate) fn decode(shard: ShardId, compressed: &[u8]) -> Option<Vec<Row>> {
         let position = Position(at.wrapping_add_signed(*columns.position.get(n)?));
         let (tags, text) = *columns.lengths.get(n)?;
         let message = Arc::new(envelope.to_message(next_text(tags)?, next_text(text)?));
-        let target = match key {
-            ConversationKey::Channel(channel) => Target::Channel { channel, min_rank: None },
-            _ => Target::User { user: envelope.recipient.as_ref()?.0 },
+        let target = match key.channel() {
+            Some(channel) => Target::Channel { channel, min_rank: None },
+            None => Target::User { user: envelope.recipient.as_ref()?.0 },
         };
         let kind =
             EventKind::Message { target, name: Arc::clone(&name), message, number, session: SessionId(0) };

@@ -153,8 +153,9 @@ pub(crate) fn write_in_memory_messages<E>(
     mut store: impl FnMut(NewChunk) -> Result<ChunkRef, E>,
 ) -> Result<Segment, E> {
     let mut builder = SegmentBuilder::new(after, snapshot.position(), retention, options);
-    for (key, record) in snapshot.tail() {
-        if record.at > after && retention.retains(key, &record.stamp()) {
+    for (key, records) in snapshot.tail() {
+        let lane = retention.lane(key);
+        for record in records.iter().filter(|record| record.at > after && lane.retains(&record.stamp())) {
             builder.push((key, record.clone()), &mut store)?;
         }
     }

@@ -15,7 +15,7 @@ use chat_state::{
 use crate::{
     block::Row,
     builder::SegmentBuilder,
-    compaction_policy::SegmentOptions,
+    compaction_policy::{Purpose, SegmentOptions},
     segment::{decode_block, is_block_removed, slice_chunk_range},
     store::HistoryError,
 };
@@ -35,6 +35,9 @@ pub(crate) struct Compaction {
     inputs: Vec<SegmentCursor>,
     retention: Arc<Retention>,
     builder: SegmentBuilder,
+    pub(crate) purpose: Purpose,
+    /// Whether a purge is still looking for the first removed message. It writes nothing until it finds one.
+    is_checking: bool,
 }
 
 /// A read cursor over one input segment of a compaction.
@@ -48,6 +51,8 @@ struct SegmentCursor {
     /// The offset in the current chunk at which `buffer` starts.
     buffer_offset: u64,
     rows: VecDeque<Row>,
+    /// Whether a block was skipped because all its messages have been removed.
+    has_skipped_block: bool,
 }
 
 impl Compaction {
@@ -60,24 +65,23 @@ impl Compaction {
         retention: Arc<Retention>,
         options: SegmentOptions,
     ) -> Self {
-        let input = |segment| SegmentCursor {
-            segment,
-            next_chunk: 0,
-            blocks: VecDeque::new(),
-            buffer: Vec::new(),
-            buffer_offset: 0,
-            rows: VecDeque::new(),
-        };
         let builder = SegmentBuilder::new(after, through, &retention, options);
         Self {
             shard,
             after,
             through,
             source,
-            inputs: segments.into_iter().map(input).collect(),
+            inputs: segments.into_iter().map(SegmentCursor::new).collect(),
             retention,
             builder,
+            purpose: Purpose::Urgent,
+            is_checking: false,
         }
+    }
+
+    #[must_use]
+    pub(crate) fn with_purpose(self, purpose: Purpose) -> Self {
+        Self { purpose, is_checking: purpose == Purpose::Purge, ..self }
     }
 
     /// Returns the output chunks that have been written so far.
@@ -90,6 +94,9 @@ impl Compaction {
     ///
     /// Must not be called again after it has returned a segment or an error.
     pub(crate) fn step(&mut self, target: &dyn Chunks) -> Result<Option<Segment>, HistoryError> {
+        if self.is_checking {
+            return self.check_next_blocks();
+        }
         for _ in 0..BLOCKS_PER_STEP {
             for input in &mut self.inputs {
                 input.fill_rows(&*self.source, self.shard, &self.retention)?;
@@ -100,8 +107,9 @@ impl Compaction {
             let Some(input) = unfinished.min_by_key(|input| input.next_conversation()) else {
                 return Ok(Some(self.builder.finish(|chunk| target.write(self.shard, chunk))?));
             };
-            let key = input.next_conversation();
-            while let Some(row) = input.rows.pop_front_if(|row| Some(row.0) == key) {
+            let key = input.rows[0].0;
+            let lane = self.retention.lane(key);
+            while let Some(row) = input.rows.pop_front_if(|row| row.0 == key) {
                 #[cfg(feature = "mutations")]
                 if row.1.at == input.segment.through
                     && chat_state::known_bugs::is_active(
@@ -110,10 +118,38 @@ impl Compaction {
                 {
                     continue;
                 }
-                let (conversation, record) = &row;
-                if input.segment.covers(record.at) && self.retention.retains(*conversation, &record.stamp()) {
+                let (_, record) = &row;
+                if input.segment.covers(record.at) && lane.retains(&record.stamp()) {
                     self.builder.push(row, |chunk| target.write(self.shard, chunk))?;
                 }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Looks for a removed message in the next batch of blocks of a purge's only input. If there is one, the
+    /// next step starts to rewrite the segment.
+    ///
+    /// If the whole segment has no removed message, returns the segment with its existing chunks, marked as
+    /// purged.
+    fn check_next_blocks(&mut self) -> Result<Option<Segment>, HistoryError> {
+        let (input, retention) = (&mut self.inputs[0], &*self.retention);
+        for _ in 0..BLOCKS_PER_STEP {
+            input.fill_rows(&*self.source, self.shard, retention)?;
+            let rows = Vec::from(std::mem::take(&mut input.rows));
+            let has_removed_row = rows.chunk_by(|one, next| one.0 == next.0).any(|rows| {
+                let lane = retention.lane(rows[0].0);
+                rows.iter()
+                    .any(|(_, record)| !input.segment.covers(record.at) || !lane.retains(&record.stamp()))
+            });
+            if has_removed_row || input.has_skipped_block {
+                *input = SegmentCursor::new(Arc::clone(&input.segment));
+                self.is_checking = false;
+                break;
+            }
+            if rows.is_empty() {
+                let (filtered_at, filtered_ms) = (retention.position, retention.time_ms);
+                return Ok(Some(Segment { filtered_at, filtered_ms, ..Segment::clone(&input.segment) }));
             }
         }
         Ok(None)
@@ -121,6 +157,18 @@ impl Compaction {
 }
 
 impl SegmentCursor {
+    fn new(segment: Arc<Segment>) -> Self {
+        Self {
+            segment,
+            next_chunk: 0,
+            blocks: VecDeque::new(),
+            buffer: Vec::new(),
+            buffer_offset: 0,
+            rows: VecDeque::new(),
+            has_skipped_block: false,
+        }
+    }
+
     fn next_conversation(&self) -> Option<ConversationKey> {
         self.rows.front().map(|(key, _)| *key)
     }
@@ -138,7 +186,9 @@ impl SegmentCursor {
                 let index = source.read(shard, &chunk.file, chunk.index.range());
                 let index = index.and_then(|bytes| chunk.index.decode_index(&bytes));
                 self.blocks = index.map_err(HistoryError::for_chunk(shard, chunk.file))?;
+                let block_count = self.blocks.len();
                 self.blocks.retain(|block| !is_block_removed(&self.segment, block, retention));
+                self.has_skipped_block |= self.blocks.len() < block_count;
                 self.next_chunk += 1;
                 self.buffer = Vec::new();
                 self.buffer_offset = 0;

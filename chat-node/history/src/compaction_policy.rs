@@ -73,8 +73,33 @@ impl Default for SegmentOptions {
 pub(crate) struct DueCompaction {
     /// The indexes of the input segments in the catalog.
     pub(crate) segments: Range<usize>,
-    /// Whether the compaction frees space that a full disk or store may be waiting for.
-    pub(crate) is_urgent: bool,
+    pub(crate) purpose: Purpose,
+}
+
+/// The reason for a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Frees space that a full disk or store may be waiting for, or replaces a damaged segment.
+    Urgent,
+    /// Merges segments, or shrinks a segment that consists largely of removed messages.
+    Merge,
+    /// Removes text from one segment, which may turn out to contain none to remove.
+    Purge,
+}
+
+impl Purpose {
+    /// Returns how long the node pauses after a step of such a compaction, as a multiple of the step's
+    /// duration. The pause leaves CPU time and I/O to clients.
+    ///
+    /// Merges must keep up with new messages, so they run half of the time. Purges have hours to finish, so
+    /// they run a quarter of the time.
+    pub(crate) fn pause_factor(self) -> u32 {
+        match self {
+            Self::Urgent => 0,
+            Self::Merge => 1,
+            Self::Purge => 3,
+        }
+    }
 }
 
 /// Returns all compactions that are due, highest priority first. Their inputs may overlap.
@@ -86,30 +111,30 @@ pub(crate) fn due_compactions(
     options: SegmentOptions,
     recent_bytes: u64,
 ) -> Vec<DueCompaction> {
-    let rewrites = |is_urgent, is_due: &dyn Fn(&Segment) -> bool| {
+    let rewrites = |purpose, is_due: &dyn Fn(&Segment) -> bool| {
         let found = (0..segments.len()).filter(|at| is_due(&segments[*at]));
-        found.map(|at| DueCompaction { segments: at..at + 1, is_urgent }).collect::<Vec<_>>()
+        found.map(|at| DueCompaction { segments: at..at + 1, purpose }).collect::<Vec<_>>()
     };
 
     // First, reclaim the space of messages that were deleted to free it.
-    let mut compactions = rewrites(true, &|segment| {
+    let mut compactions = rewrites(Purpose::Urgent, &|segment| {
         let predates_deletion = segment.filtered_at < retention.freed_at;
         predates_deletion && exceeds_garbage_threshold(segment, URGENT_GARBAGE_THRESHOLD_DIVISOR, retention)
     });
 
     // Second, purge deleted and expired text.
-    compactions.extend(rewrites(false, &|segment| needs_purge(segment, retention, options)));
+    compactions.extend(rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options)));
 
     // Third, merge adjacent segments.
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
     let max_bytes = max_segment_bytes(retention, options);
     compactions.extend(
         size_tiered_merges(&sizes, max_bytes, options.small_segment_bytes, recent_bytes / 2)
-            .map(|segments| DueCompaction { segments, is_urgent: false }),
+            .map(|segments| DueCompaction { segments, purpose: Purpose::Merge }),
     );
 
     // Last, shrink segments that consist largely of removed messages.
-    compactions.extend(rewrites(false, &|segment| {
+    compactions.extend(rewrites(Purpose::Merge, &|segment| {
         exceeds_garbage_threshold(segment, GARBAGE_THRESHOLD_DIVISOR, retention)
     }));
     compactions
@@ -122,8 +147,9 @@ pub(crate) fn max_segment_bytes(retention: &Retention, options: SegmentOptions) 
 
 /// Returns whether a segment should be rewritten to physically remove deleted or expired messages.
 ///
-/// For a large segment, the rewrite is delayed by half of `options.purge_within`, so that it covers many
-/// deletions at once.
+/// The rewrite is delayed by half of `options.purge_within`, so that it covers many removals at once. A small
+/// segment is rewritten without delay, unless only limits have removed its messages: in a full room, they
+/// remove a message for each new one.
 fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions) -> bool {
     #[cfg(feature = "mutations")]
     if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::ErasedTextRetained) {
@@ -131,12 +157,19 @@ fn needs_purge(segment: &Segment, retention: &Retention, options: SegmentOptions
     }
     let has_expired = segment.extent().is_some_and(|extent| extent.oldest_ms < retention.expired_before_ms());
     let age = Duration::from_millis(retention.time_ms.abs_diff(segment.filtered_ms));
-    let may_have_removed_text =
+    let may_have_evicted_text =
+        segment.filtered_at < retention.latest_eviction_in(segment.after, segment.through);
+    let may_have_deleted_text =
         has_expired || segment.filtered_at < retention.latest_deletion_in(segment.after, segment.through);
     let is_retention_current = segment.filtered_at <= retention.position;
     let is_small = segment.bytes() <= options.small_segment_bytes;
     let has_waited = age >= options.purge_within / 2;
-    may_have_removed_text && is_retention_current && (is_small || has_waited)
+    let is_due = if has_waited {
+        may_have_deleted_text || may_have_evicted_text
+    } else {
+        may_have_deleted_text && is_small
+    };
+    is_due && is_retention_current
 }
 
 /// Returns the ranges of adjacent segments that size-tiered compaction should merge.

@@ -36,7 +36,7 @@ pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Ret
     let Extent { first, last: SortKey { key, at, number, .. }, newest_ms, .. } = block.extent;
     let last_message = MessageStamp { at, number, time_ms: newest_ms, author: None };
     let is_single_conversation = first.key == key;
-    is_single_conversation && segment.covers(at) && retention.is_removed_through(key, &last_message)
+    is_single_conversation && segment.covers(at) && retention.lane(key).is_removed_through(&last_message)
 }
 
 /// Returns whether at least `1 / divisor` of the segment's messages have been deleted or have expired.
@@ -44,7 +44,7 @@ pub(crate) fn is_block_removed(segment: &Segment, block: &Block, retention: &Ret
 /// The fraction is estimated from a sample of the messages.
 pub(crate) fn exceeds_garbage_threshold(segment: &Segment, divisor: usize, retention: &Retention) -> bool {
     let is_removed = |(key, stamp): &&(ConversationKey, MessageStamp)| {
-        !segment.covers(stamp.at) || !retention.retains(*key, stamp)
+        !segment.covers(stamp.at) || !retention.lane(*key).retains(stamp)
     };
     segment.samples.iter().filter(is_removed).count() * divisor >= segment.samples.len().max(1)
 }

@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use chat_catalog::{Catalog, segment::Segment};
@@ -22,7 +23,7 @@ use chat_state::{
 use crate::{
     builder::write_in_memory_messages,
     compaction::Compaction,
-    compaction_policy::{self, DueCompaction, SegmentOptions},
+    compaction_policy::{self, DueCompaction, Purpose, SegmentOptions},
     legacy_snapshot,
     pending_snapshot::{PendingSnapshot, PendingState},
     segment::check_catalog_covers,
@@ -42,6 +43,8 @@ pub struct SnapshotWriter {
     drafts: BTreeMap<ShardId, CatalogDraft>,
     /// The compaction or repair that is running in the background, if any.
     running_compaction: Option<Compaction>,
+    /// The purpose of the background compaction that ran the latest step.
+    last_step_purpose: Purpose,
 }
 
 /// The log index and the chunks of a saved snapshot.
@@ -91,7 +94,14 @@ impl SnapshotWriter {
         options: SegmentOptions,
     ) -> Self {
         let latest = existing.map(|snapshot| (snapshot.meta.shard, SavedSnapshot::from(snapshot))).collect();
-        Self { store, options, latest, drafts: BTreeMap::new(), running_compaction: None }
+        Self {
+            store,
+            options,
+            latest,
+            drafts: BTreeMap::new(),
+            running_compaction: None,
+            last_step_purpose: Purpose::Urgent,
+        }
     }
 
     /// Writes the shard's new messages as a segment, and returns the snapshot to save.
@@ -277,7 +287,8 @@ impl SnapshotWriter {
             self.options,
             self.store.recent_bytes_per_shard,
         );
-        for DueCompaction { segments: range, is_urgent } in candidates {
+        for DueCompaction { segments: range, purpose } in candidates {
+            let is_urgent = purpose == Purpose::Urgent;
             let inputs = &segments[range];
             let (Some(first), Some(last)) = (inputs.first(), inputs.last()) else { continue };
             let bytes: u64 = inputs.iter().map(|segment| segment.bytes()).sum();
@@ -295,7 +306,7 @@ impl SnapshotWriter {
                     Arc::clone(&draft.retention),
                     self.options,
                 );
-                return Some((compaction, bytes));
+                return Some((compaction.with_purpose(purpose), bytes));
             }
         }
         None
@@ -376,6 +387,7 @@ impl SnapshotWriter {
             self.running_compaction = Some(compaction);
             return false;
         }
+        self.last_step_purpose = compaction.purpose;
         match compaction.step(&*self.store.chunks).transpose() {
             None => self.running_compaction = Some(compaction),
             Some(result) => {
@@ -385,6 +397,12 @@ impl SnapshotWriter {
             }
         }
         true
+    }
+
+    /// Returns how long to wait before the next call of [`Self::step_compaction`], given the duration of the
+    /// previous call.
+    pub fn compaction_pause(&self, step_duration: Duration) -> Duration {
+        step_duration * self.last_step_purpose.pause_factor()
     }
 
     /// Returns the next repair or compaction to run in the background. Within a shard, repairs come first.

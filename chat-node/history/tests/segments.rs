@@ -1,6 +1,7 @@
 //! Tests segments with real state machines and snapshots on an in-memory disk. Query results are compared
 //! with a plain list of the messages sent.
 
+mod purge;
 #[path = "../../state/tests/state/room/mod.rs"]
 mod room;
 mod search;
@@ -27,6 +28,7 @@ use chat_log::{
 use chat_state::{
     channels::history::{Anchor, PageRange, Query},
     command::{ChannelCommand, Command, CommonCommand},
+    history_share::HistoryShare,
     ids::{ChannelId, Incarnation, Position, ShardId},
     settings::Settings,
 };
@@ -253,6 +255,8 @@ fn compaction_keeps_exactly_the_newest_messages_of_a_channel_at_its_limit() {
     let (mut team, mut node) = (TestRoom::new(), Node::new());
     let settings = Settings { revision: 1, history_max_messages: KEPT as u32, ..Settings::default() };
     team.room.settings(team.node, &settings);
+    let unlimited = CommonCommand::SetHistoryShare(HistoryShare::UNLIMITED);
+    team.room.propose_as_node(team.node, SHARD, Command::Common(unlimited));
     for round in 0..20 {
         // Vary the offset of the oldest retained message within its block.
         team.send_messages(61 + round);

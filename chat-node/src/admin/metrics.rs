@@ -6,8 +6,9 @@ use chat_log::log::LogStatus;
 use contract::metrics::{
     ACKNOWLEDGE_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED,
     DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
-    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, LATE_DELIVERIES, LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES,
-    QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ, RESUMES_AFTER_LOSS, SHARD_POSITION,
+    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, LATE_DELIVERIES, LOG_BYTES,
+    LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
+    RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
     collector::Collector,
@@ -156,7 +157,18 @@ impl NodeCollector {
         ] {
             encode_single(encoder, (name, help, MetricType::Gauge), &ConstGauge::new(value.cast_signed()))?;
         }
-        Ok(())
+        let trimmed = shared_state.state_summary().trimmed_messages;
+        let by_limit = [
+            ("maxMessages", trimmed.by_max_messages),
+            ("maxBytes", trimmed.by_max_bytes),
+            ("maxSharePercent", trimmed.from_bursts),
+        ];
+        encode_family(
+            encoder,
+            (HISTORY_TRIMMED_MESSAGES, "Messages that a limit removed from the history", MetricType::Counter),
+            "limit",
+            by_limit.map(|(limit, count)| (limit.to_owned(), ConstCounter::new(count))),
+        )
     }
 
     /// Encodes the metrics for clients that log in or resume a session.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_session::{BackgroundJobs, Worker};
 use chat_state::{
-    channels::ChannelShard,
+    channels::{ChannelShard, history::TrimmedMessages},
     directory::DataId,
     ids::{Index, Position, ShardId},
 };
@@ -29,6 +29,7 @@ pub(crate) struct StateSummary {
     pub(crate) settings_revision: u64,
     pub(crate) feature_level: u16,
     pub(crate) history: HistorySize,
+    pub(crate) trimmed_messages: TrimmedMessages,
     pub(crate) data_id: Option<DataId>,
     /// Number of simultaneous node failures that the room should tolerate. See
     /// [`BackgroundJobs::tolerated_failures`].
@@ -60,6 +61,7 @@ impl StateSummary {
                 max_bytes: channels.iter().map(|shard| shard.history_limits().max_bytes).sum(),
                 full_shards: channels.iter().map(|shard| u16::from(shard.is_history_full())).sum(),
             },
+            trimmed_messages: channels.iter().map(ChannelShard::trimmed_messages).sum(),
             data_id: directory.data_id(),
             tolerated_failures: background_jobs.tolerated_failures(worker),
             shards: std::iter::once((ShardId::DIRECTORY, directory.index(), directory.position()))
@@ -82,6 +84,7 @@ impl StateSummary {
                 settings_revision,
                 feature_level,
                 history,
+                trimmed_messages: _,
                 // The data ID appears together with a new feature level, which is compared.
                 data_id: _,
                 tolerated_failures,

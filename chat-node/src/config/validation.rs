@@ -280,6 +280,9 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
     }
     check_duration("chat.history.maxAge", chat.history.max_age)?;
     check_range("chat.history.maxMessages", chat.history.max_messages.into())?;
+    if let Some(percent) = chat.history.max_share_percent {
+        check_range("chat.history.maxSharePercent", percent.into())?;
+    }
     if let Some(Err(problem)) = chat.history.max_bytes.as_deref().map(contract::history_size::parse) {
         return Err(("chat.history.maxBytes".to_owned(), problem));
     }

@@ -526,6 +526,7 @@ fn job_runner(
     .with_replay_budget(budget.replay)
     .with_purge_deadline(budget.segment_options.purge_within);
     background_jobs.set_deletion_rules(settings::deletion_rules(config));
+    background_jobs.set_history_share(settings::history_share(config));
     if let LogConfig::Raft(raft) = &config.log {
         background_jobs = background_jobs.with_tolerance(config.revision.unwrap_or(0), raft.tolerate);
     }

@@ -2,7 +2,10 @@
 
 use chat_raft::split_history::SplitOptions;
 use chat_session::{DeletionRules, SettingsRevision};
-use chat_state::settings::{DeclaredChannel, Limits, ResourceBounds, Settings};
+use chat_state::{
+    history_share::HistoryShare,
+    settings::{DeclaredChannel, Limits, ResourceBounds, Settings},
+};
 use contract::{
     config::{ChatSettings, HistorySettings, NodeConfig, RaftLog},
     history_size,
@@ -19,6 +22,10 @@ pub(crate) fn deletion_rules(config: &NodeConfig) -> DeletionRules {
     }
 }
 
+pub(crate) fn history_share(config: &NodeConfig) -> HistoryShare {
+    config.chat.history.max_share_percent.map_or(HistoryShare::INITIAL, HistoryShare)
+}
+
 pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
     SplitOptions { is_enabled: log.split_history, abandon_history_of: log.abandon_history_of.clone() }
 }
@@ -30,7 +37,7 @@ pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
 pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
     let ChatSettings { motd, channels, history, limits, deletion_grace_period: _, delete_now: _ } =
         &config.chat;
-    let HistorySettings { max_age, max_messages, max_bytes } = history;
+    let HistorySettings { max_age, max_messages, max_bytes, max_share_percent: _ } = history;
     let contract::config::ChatLimits {
         nick_length,
         channels_per_user,

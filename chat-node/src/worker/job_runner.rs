@@ -69,6 +69,7 @@ impl JobRunner {
     pub(crate) fn reconfigure(&mut self, config: &NodeConfig) {
         self.background_jobs.set_settings(settings::room_settings(config), settings::revision(config));
         self.background_jobs.set_deletion_rules(settings::deletion_rules(config));
+        self.background_jobs.set_history_share(settings::history_share(config));
         self.next_tick_ms = 0;
     }
 

@@ -28,6 +28,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// or a chunk cannot be repaired.
 const FORCED_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(30);
 
+const MAX_COMPACTION_PAUSE: Duration = Duration::from_secs(5);
+
 const INITIAL_VERIFICATION_DELAY: Duration = Duration::from_secs(5);
 const VERIFICATION_INTERVAL: Duration = Duration::from_hours(24);
 const VERIFIED_BYTES_PER_MS: u64 = 4 << 10;
@@ -201,15 +203,16 @@ struct SnapshotThread {
 
 impl SnapshotThread {
     fn run(mut self, queue: &mpsc::Receiver<SnapshotJob>) {
-        let mut is_compacting = false;
+        // When to run the next step of a compaction, or `None` if the last attempt found nothing to do.
+        let mut next_compaction_at: Option<Instant> = None;
         loop {
             let next = self
                 .next_copy_at
                 .unwrap_or(self.next_maintenance_at)
                 .min(self.next_maintenance_at)
                 .min(self.next_verification_at);
-            let wait = next.saturating_duration_since(Instant::now());
-            match queue.recv_timeout(if is_compacting { Duration::ZERO } else { wait }) {
+            let next = next_compaction_at.map_or(next, |at| at.min(next));
+            match queue.recv_timeout(next.saturating_duration_since(Instant::now())) {
                 Ok(SnapshotJob { cause: SnapshotTrigger::UnstoredMessages, .. })
                     if self.is_stopping.load(Ordering::Relaxed) => {}
                 Ok(job) => self.write_snapshot(&job.pending, job.cause),
@@ -217,13 +220,15 @@ impl SnapshotThread {
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
             if self.is_stopping.load(Ordering::Relaxed) {
-                is_compacting = false;
+                next_compaction_at = None;
                 self.next_maintenance_at = Instant::now() + MAINTENANCE_INTERVAL;
                 self.next_verification_at = self.next_maintenance_at;
                 self.next_copy_at = None;
                 continue;
             }
-            is_compacting = self.log.is_snapshot_writer() && self.writer.step_compaction();
+            if next_compaction_at.is_none_or(|at| at <= Instant::now()) {
+                next_compaction_at = self.step_compaction();
+            }
             let now = Instant::now();
             if now >= self.next_verification_at {
                 self.next_verification_at = now + self.verify_next_chunk();
@@ -237,6 +242,16 @@ impl SnapshotThread {
                 self.next_maintenance_at = Instant::now() + MAINTENANCE_INTERVAL;
             }
         }
+    }
+
+    /// Runs one step of a compaction, and returns when the next step may run. Returns `None` if there was
+    /// nothing to do.
+    fn step_compaction(&mut self) -> Option<Instant> {
+        let start = Instant::now();
+        let has_run = self.log.is_snapshot_writer() && self.writer.step_compaction();
+        // A step that waited for an unreachable store has not used any resources.
+        let pause = self.writer.compaction_pause(start.elapsed()).min(MAX_COMPACTION_PAUSE);
+        has_run.then(|| Instant::now() + pause)
     }
 
     /// Verifies the next chunk of history, and returns the delay until the next verification step.

@@ -172,8 +172,8 @@ pub enum EventKind {
         #[serde(deserialize_with = "crate::shared_text::deserialize")]
         name: Arc<str>,
         message: Arc<Message>,
-        /// Sequence number of the message within its conversation, starting at 1. It is 0 for STATUSMSG and
-        /// most TAGMSG, which are not stored in history.
+        /// Sequence number of the message within its [lane](crate::channels::history::Lane) of the
+        /// conversation. It is 0 for STATUSMSG and most TAGMSG, which are not stored in history.
         number: u64,
         session: SessionId,
     },

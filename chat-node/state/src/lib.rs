@@ -33,4 +33,4 @@ pub mod snapshot;
 #[cfg(feature = "mutations")]
 pub use chat_entry::known_bugs;
 use chat_entry::shared_text;
-pub use chat_entry::{command, entry, hint, ids, leadership, settings};
+pub use chat_entry::{command, entry, hint, history_share, ids, leadership, settings};

@@ -11,7 +11,7 @@ use std::{
 pub use chat_entry::replay_budget::ReplayBudget;
 
 use crate::{
-    command::Target,
+    command::{Message, Target},
     common::CommonState,
     event::{Event, EventKind},
     ids::{ChannelId, Position, ShardId, UserId},
@@ -486,12 +486,9 @@ impl ReplayBuffer {
 ///
 /// The estimate decides which events are evicted, so it must be the same on all replicas.
 pub(crate) fn estimated_size(event: &Event) -> usize {
-    const OVERHEAD_BYTES: usize = 160;
-    OVERHEAD_BYTES
+    EVENT_OVERHEAD_BYTES
         + match &event.kind {
-            EventKind::Message { message, .. } => {
-                message.text.len() + message.tags.len() + message.prefix.len() + message.to_nick.len()
-            }
+            EventKind::Message { message, .. } => content_bytes(message),
             EventKind::Joined { prefix, real_name, .. } => prefix.len() + real_name.len(),
             EventKind::Parted { prefix, reason, .. } => prefix.len() + reason.as_ref().map_or(0, String::len),
             EventKind::Kicked { prefix, reason, .. } => prefix.len() + reason.len(),
@@ -510,6 +507,18 @@ pub(crate) fn estimated_size(event: &Event) -> usize {
             }
             _ => 64,
         }
+}
+
+/// The part of an event's estimated size that does not depend on its content.
+const EVENT_OVERHEAD_BYTES: usize = 160;
+
+/// Returns the [estimated size](estimated_size) of the event for `message`.
+pub(crate) fn estimated_message_size(message: &Message) -> usize {
+    EVENT_OVERHEAD_BYTES + content_bytes(message)
+}
+
+fn content_bytes(message: &Message) -> usize {
+    message.text.len() + message.tags.len() + message.prefix.len() + message.to_nick.len()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use chat_state::{
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
+    history_share::HistoryShare,
     ids::{
         AccountNumber, ChannelId, FeatureLevel, Generation, Incarnation, Index, Lineage, MemberId, PersonId,
         Position, SessionId, ShardId, UserId,
@@ -114,6 +115,7 @@ fn common_commands() -> Vec<CommonCommand> {
         }),
         CommonCommand::ForceSnapshot,
         CommonCommand::SetReplayBudget(ReplayBudget(5)),
+        CommonCommand::SetHistoryShare(HistoryShare(6)),
     ]
 }
 

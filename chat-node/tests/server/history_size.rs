@@ -12,7 +12,7 @@ use crate::{
 
 fn config(max_bytes: &str, more: &str) -> String {
     format!(
-        "{NO_RATE_LIMIT}log: {{local: {{shards: 1}}}}\nchat: {{history: {{maxBytes: {max_bytes}}}, {more}}}\n"
+        "{NO_RATE_LIMIT}log: {{local: {{shards: 1}}}}\nchat: {{history: {{maxBytes: {max_bytes}, maxSharePercent: 100}}, {more}}}\n"
     )
 }
 

@@ -10,6 +10,7 @@ mod control;
 mod deletions;
 mod disk;
 mod early_disconnects;
+mod floods;
 mod hibernation;
 mod hints;
 mod history;

@@ -4,7 +4,7 @@
 use contract::{
     config::NodeConfig,
     deletion::DEFAULT_GRACE_PERIOD,
-    feature_level::{ACCOUNTS, GRACE_PERIOD},
+    feature_level::{ACCOUNTS, GRACE_PERIOD, HISTORY_SHARES},
 };
 
 use super::condition_types::{self, ConditionStatus, RoomCondition};
@@ -33,7 +33,13 @@ impl PinnedFeatureLevel {
         let ignores_period =
             level < GRACE_PERIOD && config.chat.deletion_grace_period != DEFAULT_GRACE_PERIOD;
         ignored_fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
-        let required_level = if ignores_period { GRACE_PERIOD } else { ACCOUNTS };
+        let ignores_share = level < HISTORY_SHARES && config.chat.history.max_share_percent.is_some();
+        ignored_fields.extend(ignores_share.then_some("spec.chat.history.maxSharePercent"));
+        let required_level = match (ignores_share, ignores_period) {
+            (true, _) => HISTORY_SHARES,
+            (false, true) => GRACE_PERIOD,
+            (false, false) => ACCOUNTS,
+        };
         let accounts_required = level < ACCOUNTS && config.accounts.required;
         (!ignored_fields.is_empty()).then_some(Self {
             level,

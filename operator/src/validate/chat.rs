@@ -65,6 +65,7 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
             ),
             max_messages: history.max_messages,
             max_bytes: history.max_bytes.clone(),
+            max_share_percent: history.max_share_percent,
         },
         limits: limits.clone(),
         deletion_grace_period: (deletion_grace_period.as_ref()).map_or(DEFAULT_GRACE_PERIOD, |text| {

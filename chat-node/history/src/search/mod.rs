@@ -15,7 +15,9 @@ use std::{
 use chat_catalog::segment::{Block, Chunk, Extent, Segment, Slice};
 use chat_log::chunks::ChunkError;
 use chat_state::{
-    channels::history::{ConversationKey, Direction, Matches, Record, Search, SearchScope, SegmentScan},
+    channels::history::{
+        ConversationKey, Direction, Lane, Matches, Record, Search, SearchScope, SegmentScan,
+    },
     ids::{Position, ShardId},
 };
 
@@ -191,7 +193,7 @@ impl<'a> SearchRun<'a> {
         let is_match = record.message().is_some_and(|(_, message)| self.pattern.matches(message));
         if is_match {
             let sort_key = (self.to_rank(record.event.time_ms), part.0, self.to_rank(record.at.0));
-            self.found.insert(sort_key, (part, record.clone()));
+            self.found.insert(sort_key, ((part.0, part.1.in_lane(Lane::Main)), record.clone()));
             if self.found.len() > self.search.request.limit + 1 {
                 self.found.pop_last();
             }

@@ -6,6 +6,7 @@ use chat_protocol::mode::Flag;
 use chat_state::{
     channels::ChannelShard,
     command::{ChannelCommand, ChannelFlag, Command, CommonCommand},
+    history_share::HistoryShare,
     ids::Incarnation,
 };
 
@@ -52,6 +53,16 @@ pub(crate) fn drop_ended_incarnations(
         if incarnation != this_node && known && worker.replicas.directory().node(incarnation).is_none() {
             let command = Command::Common(CommonCommand::DropNode(incarnation));
             job_requests.request_once(Job::Drop(shard.shard(), incarnation), shard.shard(), command);
+        }
+    }
+}
+
+/// Proposes `share` to each channel shard that supports shares of history and has a different one.
+pub(super) fn set_history_share(worker: &Worker, share: HistoryShare, job_requests: &mut JobRequests<'_>) {
+    for shard in worker.replicas.channels() {
+        if shard.history_share().is_some_and(|present| present != share) {
+            let command = Command::Common(CommonCommand::SetHistoryShare(share));
+            job_requests.request_once(Job::HistoryShare(shard.shard()), shard.shard(), command);
         }
     }
 }

@@ -35,6 +35,7 @@ use chat_state::{
     deletions::{GracePeriod, SINCE as GRACE_SINCE},
     directory::{Directory, Tolerance},
     entry::Request,
+    history_share::HistoryShare,
     ids::{FeatureLevel, Generation, Incarnation, Index, MemberId, Position, SessionId, ShardId},
     leadership::Leadership,
     replay_buffer::ReplayBudget,
@@ -44,7 +45,7 @@ use chat_state::{
 pub use self::{deletions::DeletionRules, managed_accounts::ManagedEntries};
 use crate::{
     background_jobs::{
-        channels::{drop_ended_incarnations, set_declared_modes},
+        channels::{drop_ended_incarnations, set_declared_modes, set_history_share},
         deletions::Deletions,
         managed_accounts::ManagedAccounts,
         provider_rights::sync_provider_rights,
@@ -86,6 +87,7 @@ pub struct BackgroundJobs {
     /// The highest feature level (log format version) to which this node may upgrade the room.
     max_level: FeatureLevel,
     replay_budget: ReplayBudget,
+    history_share: HistoryShare,
     forced_snapshot_interval_ms: u64,
     leadership: Leadership,
     /// The node incarnations (process runs) that have sent at least one heartbeat.
@@ -161,6 +163,7 @@ impl BackgroundJobs {
             tolerance: None,
             max_level: FeatureLevel::SUPPORTED,
             replay_budget: ReplayBudget::FULL,
+            history_share: HistoryShare::INITIAL,
             forced_snapshot_interval_ms: DEFAULT_FORCED_SNAPSHOT_INTERVAL_MS,
             leadership: Leadership::SINGLE_NODE,
             ever_alive: BTreeSet::new(),
@@ -224,6 +227,12 @@ impl BackgroundJobs {
     /// they may come from a node that has read newer files.
     pub fn set_managed_accounts(&mut self, entries: Option<ManagedEntries>) {
         self.managed_accounts = ManagedAccounts::new(entries);
+    }
+
+    /// Sets how much of the history one account or address may fill within an hour. The value takes effect only
+    /// while this node is the leader and has the room's latest settings.
+    pub fn set_history_share(&mut self, share: HistoryShare) {
+        self.history_share = share;
     }
 
     pub fn set_deletion_rules(&mut self, rules: DeletionRules) {
@@ -427,6 +436,11 @@ impl BackgroundJobs {
             set_declared_modes(worker, shard, job_requests);
         }
         set_replay_budget(worker, self.replay_budget, job_requests);
+        if self.revision == SettingsRevision::Automatic
+            || self.settings.revision >= directory.settings().revision
+        {
+            set_history_share(worker, self.history_share, job_requests);
+        }
         erase_legacy_messages(worker, job_requests);
         sync_provider_rights(worker, job_requests);
         // A node that has just started may have settings that cancel the pending deletions.

@@ -40,6 +40,7 @@ pub(crate) enum Job {
     Delete(ShardId, DeletionTarget),
     Shed(ShardId),
     ReplayBudget(ShardId),
+    HistoryShare(ShardId),
 }
 
 /// Collects the log requests of background jobs, and drops a request if the same job made one within

@@ -167,6 +167,7 @@ impl Worker {
         }
         let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
         self.counters.committed_messages += 1;
+        self.log_burst(event);
         let PendingKind::Message { away, .. } = &pending.kind else { return };
         if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
             self.reply_to(requester.reply_target()).send_numeric_with_text(

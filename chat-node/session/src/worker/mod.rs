@@ -8,6 +8,7 @@
 
 pub(crate) mod accept_queue;
 pub(crate) mod backlog;
+mod burst_log;
 mod hints;
 pub(crate) mod history_job;
 pub(crate) mod monitors;
@@ -37,7 +38,7 @@ use crate::{
     sign_in::SignInState,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
-        backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
+        backlog::Backlog, burst_log::BurstLog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
         presence_budget::PresenceBudget, reorder_buffer::ReorderBuffer, token_job::TokenJob,
         user_activity::UserActivity,
     },
@@ -87,6 +88,7 @@ pub struct Worker {
     pub(crate) ticks: u64,
     pub(crate) read_only: Option<String>,
     pub(crate) backlog: Backlog,
+    burst_log: BurstLog,
     pub(crate) monitors: Monitors,
     pub(crate) counters: Counters,
 }
@@ -131,6 +133,7 @@ impl Worker {
             ticks: 0,
             read_only: None,
             backlog: Backlog::default(),
+            burst_log: BurstLog::default(),
             monitors: Monitors::default(),
             counters: Counters::default(),
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use crate::{
     channels::{
-        Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS, direct_message_copies::OriginalMessage,
+        Authority, ChannelShard, CopyCursor, MAX_TIMESTAMP_LEAD_MS,
+        direct_message_copies::OriginalMessage,
+        history::{Lane, MessageStamp},
     },
     command::{ChannelCommand, Command, CommonCommand, Target},
     deletions::DeletionTarget,
@@ -24,6 +26,10 @@ pub(super) type Effect = (Option<UserId>, EventKind);
 /// Expired messages must be deleted within a day, even if sessions can be resumed for longer. This includes
 /// the copy in the replay buffer, because the buffer is stored in snapshots.
 const MAX_REPLAY_AFTER_EXPIRY_MS: u64 = 12 * 3_600_000;
+
+/// Maximum time that a message stays in the replay buffer if a limit or the end of its conversation has removed
+/// it from history. It leaves enough time to purge the text from snapshots within a day.
+const MAX_REPLAY_OF_REMOVED_MS: u64 = 6 * 3_600_000;
 
 impl ChannelShard {
     /// Starts applying a log entry one proposal (command) at a time, so that the caller can inspect the state
@@ -227,10 +233,14 @@ impl ChannelShard {
             }
             CommonCommand::RaiseLevel(level) => {
                 let knew_accounts = self.level() >= AccountNumber::SINCE;
+                let had_lanes = self.level() >= Lane::SINCE;
                 let raised = self.state.common.raise_level(*level)?;
                 if !knew_accounts && *level >= AccountNumber::SINCE {
                     self.migrate_to_account_numbers();
                     self.migrate_legacy_history();
+                }
+                if !had_lanes && *level >= Lane::SINCE {
+                    self.enable_history_lanes();
                 }
                 Ok(raised)
             }
@@ -256,7 +266,13 @@ impl ChannelShard {
                 }
                 DeletionTarget::Account(_) => Err(Refusal::Malformed),
             },
-            CommonCommand::ForceSnapshot => Err(self.state.common.record_sweep()),
+            CommonCommand::ForceSnapshot => {
+                if self.level() >= Lane::SINCE {
+                    self.evict_removed_messages();
+                }
+                Err(self.state.common.record_sweep())
+            }
+            CommonCommand::SetHistoryShare(share) => self.set_history_share(*share),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget),
             // Handled by `apply_begin_lineage`.
             CommonCommand::BeginLineage(_) => Err(Refusal::Malformed),
@@ -295,7 +311,44 @@ impl ChannelShard {
         }
     }
 
-    pub(super) fn record_evicted(&mut self, event: &Event) {
+    /// Evicts events from the replay buffer until it holds no old message that was removed from history.
+    ///
+    /// This matters only if sessions can be resumed for longer than [`MAX_REPLAY_OF_REMOVED_MS`]. A client
+    /// that resumes from before such a message is told about the gap.
+    fn evict_removed_messages(&mut self) {
+        let before_ms = self.expiry_time_ms().saturating_sub(MAX_REPLAY_OF_REMOVED_MS);
+        // `evict_expired` handles the messages that have expired.
+        let expired_before_ms = self.expiry_time_ms().saturating_sub(self.history_limits().max_age_ms);
+        let is_removed = |event: &&Arc<Event>| {
+            let (EventKind::Message { target, message, number: number @ 1.., .. }, Some(sender)) =
+                (&event.kind, event.actor)
+            else {
+                return false;
+            };
+            let stamp = MessageStamp {
+                at: event.position,
+                number: *number,
+                time_ms: event.time_ms,
+                author: event.author(),
+            };
+            let conversation = self.conversation_part(self.conversation_of(sender, target, message));
+            event.time_ms >= expired_before_ms && !conversation.retains(&stamp)
+        };
+        let old_events = self.replay_buffer.after(Position(0)).take_while(|event| event.time_ms < before_ms);
+        if let Some(position) = old_events.filter(is_removed).map(|event| event.position).last() {
+            self.evict_replay_through(position);
+        }
+    }
+
+    pub(super) fn evict_replay_through(&mut self, through: Position) {
+        while self.replay_buffer.oldest() <= through
+            && let Some(event) = self.replay_buffer.pop_oldest()
+        {
+            self.record_evicted(&event);
+        }
+    }
+
+    fn record_evicted(&mut self, event: &Event) {
         let at = event.position;
         match &event.kind {
             EventKind::Settings { topics, .. } => {

@@ -142,7 +142,7 @@ impl ChannelShard {
         self.state.common.check_deletion(deletion, deadline)?;
         let is_pending = self.pending_deletion_before(channel).is_some();
         if let Some(undeclared) = self.undeclared.remove(&channel).filter(|_| is_pending) {
-            self.delete_history(channel, undeclared.last_number);
+            self.delete_history(channel, undeclared.removed_at, undeclared.last_number);
         }
         self.remove_channel_if_unused(channel);
         Ok(EventKind::DeletionsChanged)

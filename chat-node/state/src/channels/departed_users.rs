@@ -93,9 +93,7 @@ impl ChannelShard {
             self.remove_member(*channel, user);
         }
         if !self.departed_account_users.contains(&user) {
-            for key in
-                self.indexes.direct_conversations.get(&PersonId::Guest(user)).cloned().unwrap_or_default()
-            {
+            for key in self.direct_lanes_of(PersonId::Guest(user)).collect::<Vec<_>>() {
                 self.leave_conversation(user, key);
             }
         }
@@ -141,10 +139,10 @@ impl ChannelShard {
     ///
     /// A conversation between two guests is deleted when its last owner is removed.
     fn leave_conversation(&mut self, user: UserId, key: ConversationKey) {
-        let Some(owners) = self.history.owners_mut(key) else { return };
-        owners.remove(&user);
+        let is_orphaned = self.history.remove_owner(key, user);
         // Accounts sort after guests, so only the second ID of the key needs to be checked.
-        if owners.is_empty() && !matches!(key, ConversationKey::Between(_, PersonId::Account(_))) {
+        let has_account = matches!(key.participants(), Some((_, PersonId::Account(_))));
+        if is_orphaned && !has_account {
             self.remove_conversation(key);
         }
     }

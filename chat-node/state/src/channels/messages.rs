@@ -9,7 +9,7 @@ use crate::{
     channels::{
         Authority, ChannelShard,
         channel::MaskSubject,
-        history::{ConversationKey, Record, SEGMENTS_SINCE},
+        history::{ConversationKey, Lane, NewMessage, Record, SEGMENTS_SINCE},
         sender_sessions::message_digest,
     },
     command::{ChannelFlag, Message, MessageKind, Target},
@@ -17,6 +17,7 @@ use crate::{
     event::{Event, EventKind},
     ids::{AccountNumber, ChannelId, PersonId, Position, UserId, home_shard},
     outcome::Refusal,
+    replay_buffer::estimated_message_size,
 };
 
 /// Maximum time by which a message's timestamp may be ahead of the log's clock.
@@ -85,7 +86,7 @@ impl ChannelShard {
                 ids.store(id, message_digest(target, message), position);
             }
         }
-        let number = self.next_message_number(origin.user, target, message);
+        let number = self.next_message_number(origin.user, target, &stored);
         Ok(EventKind::Message {
             target: target.clone(),
             name,
@@ -112,12 +113,17 @@ impl ChannelShard {
     }
 
     /// Returns the sequence number that the message gets in its conversation, or 0 if the message is not
-    /// stored in history.
-    pub(super) fn next_message_number(&self, sender: UserId, target: &Target, message: &Message) -> u64 {
+    /// stored in history. Counts the message against its sender's share of history.
+    pub(super) fn next_message_number(&mut self, sender: UserId, target: &Target, message: &Message) -> u64 {
         if !is_stored_in_history(target, message) {
             return 0;
         }
-        1 + self.history.last_number(self.conversation_of(sender, target, message))
+        self.assign_message_number(NewMessage {
+            conversation: self.conversation_of(sender, target, message),
+            author: PersonId::new(sender, message.author().map(|account| account.number)),
+            message,
+            bytes: estimated_message_size(message) as u64,
+        })
     }
 
     /// Returns the timestamp for the next event, in Unix milliseconds.
@@ -151,21 +157,28 @@ impl ChannelShard {
         }
         let record =
             Record { source: self.shard(), at: event.position, number: *number, event: Arc::clone(event) };
-        let key = self.conversation_of(sender, target, message);
+        let key = self.conversation_of(sender, target, message).in_lane(Lane::of_number(*number));
         let owners = match key {
-            ConversationKey::Channel(_) | ConversationKey::Copied(..) => Default::default(),
+            ConversationKey::Channel(_) | ConversationKey::ChannelLane(..) | ConversationKey::Copied(..) => {
+                Default::default()
+            }
             ConversationKey::Direct(one, other) => {
                 self.record_pending_copy(sender, event.position);
                 self.local_conversation_owners(one, other)
             }
-            ConversationKey::Between(one, other) => {
+            ConversationKey::Between(one, other) | ConversationKey::BetweenLane(one, other, _) => {
                 [one, other].into_iter().filter_map(PersonId::guest).collect()
             }
         };
         self.add_to_history(key, record, owners);
     }
 
-    fn conversation_of(&self, sender: UserId, target: &Target, message: &Message) -> ConversationKey {
+    pub(super) fn conversation_of(
+        &self,
+        sender: UserId,
+        target: &Target,
+        message: &Message,
+    ) -> ConversationKey {
         match target {
             Target::User { user } if self.level() < SEGMENTS_SINCE => ConversationKey::direct(sender, *user),
             _ => ConversationKey::for_message(sender, target, message),

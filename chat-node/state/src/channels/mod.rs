@@ -151,7 +151,7 @@ pub(crate) struct State {
 struct Indexes {
     /// Channel IDs by case-folded channel name.
     channels_by_name: BTreeMap<String, ChannelId>,
-    /// The direct conversations of each account or guest.
+    /// The direct conversations of each account or guest, except those whose summaries are packed.
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users who have left the room and were removed from this shard, in order of departure. The position
     /// is that of the departure event in the directory shard.

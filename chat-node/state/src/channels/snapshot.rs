@@ -4,7 +4,7 @@
 //! `legacy_snapshot.rs`.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashSet, VecDeque},
     sync::Arc,
 };
 
@@ -17,7 +17,7 @@ use crate::{
         admission::AdmissionStates,
         declared::UndeclaredChannels,
         flood_limits::FloodLimits,
-        history::{ConversationKey, History, Record, Retention, SEGMENTS_SINCE, Summaries, Tail},
+        history::{ConversationKey, History, Lane, Record, Retention, SEGMENTS_SINCE, Summaries, Tail},
         legacy_snapshot::{ConversationIndex, DecodedChunks},
         user_accounts::UserAccounts,
     },
@@ -119,7 +119,7 @@ impl Snapshot {
             );
         }
         if let History::Summarized(summaries) = &self.history {
-            encode_extension(&mut bytes, summaries);
+            summaries.encode(&mut bytes);
         }
         bytes
     }
@@ -139,13 +139,12 @@ impl Snapshot {
         self.tail.stored_through
     }
 
-    /// Returns the recent messages that have not been persisted yet, ordered by conversation and then by
-    /// position.
+    /// Returns the recent messages that have not been persisted yet, grouped by lane. The lanes are
+    /// ordered by key, and their messages by position.
     ///
     /// May include messages that have since expired or been deleted.
-    pub fn tail(&self) -> impl Iterator<Item = (ConversationKey, &Record)> {
-        let conversations = self.tail.conversations.iter();
-        conversations.flat_map(|(key, records)| records.iter().map(|record| (*key, record)))
+    pub fn tail(&self) -> impl Iterator<Item = (ConversationKey, &VecDeque<Record>)> {
+        self.tail.conversations.iter().map(|(key, records)| (*key, &**records))
     }
 
     /// Encodes the messages after position `after` in the legacy history format (below feature level 5).
@@ -224,11 +223,9 @@ impl ChannelShard {
         let has_segments = state.common.level >= SEGMENTS_SINCE;
         let chunks = DecodedChunks::decode(&state.common, chunks.take_while(|_| !has_segments))?;
         let (history, tail) = if has_segments {
-            let summaries: Summaries = decode_extension(true, &mut added)?;
-            (
-                History::Summarized(summaries.rebuild_indexes(state.common.position)?),
-                Tail::after(state.common.position),
-            )
+            let summaries =
+                Summaries::restore(&mut added, state.common.level >= Lane::SINCE, state.common.position)?;
+            (History::Summarized(summaries), Tail::after(state.common.position))
         } else {
             (History::Legacy(chunks.history(index)?), Tail::default())
         };
@@ -278,7 +275,7 @@ impl Indexes {
                 .collect(),
             ..Self::default()
         };
-        history.keys().into_iter().for_each(|key| derived.add_direct_conversation(key));
+        derived.index_direct_conversations(history);
         let History::Legacy(legacy) = history else { return derived };
         for (_, conversation) in legacy.conversations.iter().filter(|(key, _)| key.participants().is_some()) {
             for record in conversation.records.iter().filter(|record| record.source == state.common.shard) {

@@ -128,7 +128,7 @@ impl ChannelShard {
             }
         }
         if self.user_accounts.wrote_as_guest.contains(&user)
-            || self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
+            || self.has_direct_conversations(PersonId::Guest(user))
         {
             self.user_accounts
                 .former_guests
@@ -144,9 +144,7 @@ impl ChannelShard {
     pub(super) fn unlink_departed_user(&mut self, user: UserId, prefix: &str) {
         self.user_accounts.accounts.remove(&user);
         self.user_accounts.wrote_as_guest.remove(&user);
-        if self.level() >= AccountNumber::SINCE
-            && self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
-        {
+        if self.level() >= AccountNumber::SINCE && self.has_direct_conversations(PersonId::Guest(user)) {
             self.user_accounts.last_nicks.insert(user, nick_of(prefix).into());
         }
     }

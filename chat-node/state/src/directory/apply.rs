@@ -268,8 +268,10 @@ impl Directory {
             },
             CommonCommand::ForceSnapshot => return Err(self.state.common.record_sweep()),
             CommonCommand::SetReplayBudget(budget) => self.state.common.set_replay_budget(*budget)?,
-            // Handled by `apply_begin_lineage`.
-            CommonCommand::BeginLineage(_) => return Err(Refusal::Malformed),
+            // `apply_begin_lineage` handles `BeginLineage`, and the directory has no history to share.
+            CommonCommand::BeginLineage(_) | CommonCommand::SetHistoryShare(_) => {
+                return Err(Refusal::Malformed);
+            }
         };
         Ok((None, kind))
     }

@@ -4,6 +4,7 @@ mod accounts;
 mod channels;
 mod deletions;
 mod directory;
+mod history_shares;
 mod messages;
 mod properties;
 mod random;

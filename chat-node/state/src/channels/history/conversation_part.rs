@@ -9,8 +9,11 @@ use std::{
 use chat_protocol::name::nick_of;
 
 use super::{
-    ConversationKey, History, MessageStamp, Record,
+    ConversationKey, History, Lane, MessageStamp, Record,
+    conversation_summary::MessageRun,
+    packed_summaries::PackedSummaries,
     retention::{RetainedRange, Tombstones},
+    summaries::Summaries,
 };
 use crate::{
     channels::ChannelShard,
@@ -22,7 +25,7 @@ use crate::{
 /// A read-only view of the messages that one shard holds for a conversation. All messages in the view were
 /// originally sent to the same shard.
 ///
-/// A direct conversation can consist of several such parts.
+/// The view covers all [lanes](Lane). A direct conversation can consist of several such parts.
 #[derive(Clone, Copy, Debug)]
 pub struct ConversationPart<'a> {
     shard: &'a ChannelShard,
@@ -38,19 +41,23 @@ pub struct LatestMessage<'a> {
     author: Option<PersonId>,
     prefix: &'a str,
     to_nick: &'a str,
+    /// The source of the nick that replaces an empty `prefix` or `to_nick`, if the summary is packed.
+    default_nicks: Option<&'a PackedSummaries>,
 }
 
 impl<'a> LatestMessage<'a> {
     /// Returns the nick that `person` had when this direct message was sent. `person` must be the sender or
     /// the recipient.
     pub fn nick_of(&self, person: PersonId) -> &'a str {
-        if self.author == Some(person) { nick_of(self.prefix) } else { self.to_nick }
+        let nick = if self.author == Some(person) { nick_of(self.prefix) } else { self.to_nick };
+        let default_nicks = self.default_nicks.filter(|_| nick.is_empty());
+        default_nicks.and_then(|packed| packed.default_nick(person)).unwrap_or(nick)
     }
 }
 
 impl ChannelShard {
     pub(crate) fn conversation_part(&self, key: ConversationKey) -> ConversationPart<'_> {
-        ConversationPart { shard: self, key, since: Position(0) }
+        ConversationPart { shard: self, key: key.in_lane(Lane::Main), since: Position(0) }
     }
 }
 
@@ -70,35 +77,52 @@ impl<'a> ConversationPart<'a> {
     /// Only the latest messages of the two most recent authors are tracked. If both authors' messages in a
     /// channel were erased, this method also returns `None`, and the caller must query the history instead.
     pub fn latest_message(&self) -> Option<LatestMessage<'a>> {
-        let (stamp, prefix, to_nick) = match &self.shard.history {
+        let (stamp, prefix, to_nick, default_nicks): (_, &str, &str, _) = match &self.shard.history {
             History::Legacy(_) => {
                 let record = self.legacy_records()?.iter().rfind(|record| record.source == self.source())?;
                 let EventKind::Message { message, .. } = &record.event.kind else { return None };
-                (record.stamp(), &message.prefix, &message.to_nick)
+                (record.stamp(), &message.prefix, &message.to_nick, None)
+            }
+            History::Summarized(summaries) if summaries.is_packed(self.key) => {
+                let last = summaries.packed.latest_message(self.key)?;
+                (last.stamp, last.from_nick, last.to_nick, Some(&summaries.packed))
             }
             History::Summarized(summaries) => {
-                let last = summaries.conversations.get(&self.key)?.newest.first();
-                let last = last.filter(|last| !summaries.tombstones.covers(&last.stamp))?;
-                (last.stamp, &last.prefix, &last.to_nick)
+                let lanes = summaries.lane_keys(self.key).filter_map(|key| summaries.conversations.get(&key));
+                let last =
+                    lanes.filter_map(|summary| summary.newest.first()).max_by_key(|last| last.stamp.at)?;
+                (last.stamp, &last.prefix, &last.to_nick, None)
             }
         };
+        let is_removed = self.summaries().is_some_and(|summaries| summaries.tombstones.covers(&stamp));
         let MessageStamp { at, time_ms, author, .. } = stamp;
-        (at >= self.since).then_some(LatestMessage { time_ms, author, prefix, to_nick })
+        (!is_removed && at >= self.since).then_some(LatestMessage {
+            time_ms,
+            author,
+            prefix,
+            to_nick,
+            default_nicks,
+        })
+    }
+
+    fn summaries(&self) -> Option<&'a Summaries> {
+        self.shard.history.summaries()
     }
 
     /// Returns whether `person` wrote any of these direct messages.
     ///
     /// Always returns `false` while the shard uses the legacy history format (below feature level 5).
     pub fn has_author(&self, person: PersonId) -> bool {
-        let History::Summarized(summaries) = &self.shard.history else { return false };
-        let mut newest = summaries.conversations.get(&self.key).into_iter().flat_map(|found| &found.newest);
-        newest.any(|last| last.stamp.author == Some(person))
+        let Some(summaries) = self.summaries() else { return false };
+        let mut lanes = summaries.lane_keys(self.key).filter_map(|key| summaries.get(key));
+        lanes.any(|summary| summary.newest.iter().any(|last| last.stamp.author == Some(person)))
     }
 
     /// Returns whether the message identified by `stamp` is still in the history. The message must belong to
     /// this conversation part.
     pub fn retains(&self, stamp: &MessageStamp) -> bool {
-        self.detach().is_some_and(|part| stamp.number < part.numbers.end && part.retains(stamp))
+        let lane = self.detach_lane(self.key.in_lane(Lane::of_number(stamp.number)));
+        lane.is_some_and(|lane| stamp.number < lane.numbers.end && lane.retains(stamp))
     }
 
     /// Returns a unique ID for these messages: the shard that stores them and the conversation key.
@@ -110,9 +134,11 @@ impl<'a> ConversationPart<'a> {
     pub fn bytes(&self) -> u64 {
         match &self.shard.history {
             History::Legacy(_) => self.legacy_records().map_or(0, |all| all.iter().map(Record::bytes).sum()),
-            History::Summarized(summaries) => {
-                summaries.conversations.get(&self.key).map_or(0, |summary| summary.bytes())
-            }
+            History::Summarized(summaries) => summaries
+                .lane_keys(self.key)
+                .filter_map(|key| summaries.get(key))
+                .map(|lane| lane.bytes())
+                .sum(),
         }
     }
 
@@ -125,10 +151,16 @@ impl<'a> ConversationPart<'a> {
         Some(&legacy.conversations.get(&key)?.records)
     }
 
-    /// Returns an owned copy of this view that can be sent to another thread, or `None` if there are no
-    /// messages.
-    pub(super) fn detach(&self) -> Option<DetachedConversationPart> {
-        let (shard, key) = (self.shard.shard(), self.key);
+    /// Returns an owned copy of each lane that has messages, starting with the main lane. The copies can be
+    /// sent to another thread.
+    pub(super) fn detach(self) -> impl Iterator<Item = DetachedConversationPart> + use<'a> {
+        let lanes = self.summaries().into_iter().flat_map(move |summaries| summaries.lane_keys(self.key));
+        let legacy = self.summaries().is_none().then_some(self.key);
+        lanes.chain(legacy).filter_map(move |key| self.detach_lane(key))
+    }
+
+    fn detach_lane(&self, key: ConversationKey) -> Option<DetachedConversationPart> {
+        let shard = self.shard.shard();
         let History::Summarized(summaries) = &self.shard.history else {
             let tail = Arc::clone(self.legacy_records()?);
             let (start, tombstones) = (
@@ -142,25 +174,22 @@ impl<'a> ConversationPart<'a> {
                 retained: start,
                 numbers,
                 tombstones,
-                stored_spans: Vec::new(),
+                runs: Vec::new(),
+                stored_through: Position(0),
                 tail,
             });
         };
-        let (summary, tail) = (summaries.conversations.get(&key)?, &self.shard.tail);
-        let start = RetainedRange::from_summary(summary)
+        let (summary, tail) = (summaries.get(key)?, &self.shard.tail);
+        let start = RetainedRange::from_summary(&summary)
             .map(|start| RetainedRange { min_position: start.min_position.max(self.since), ..start })?;
-        let first = start.min_position;
-        let spans = summary
-            .runs
-            .iter()
-            .map(|run| (run.first.max(first)..=run.last.min(tail.stored_through), run.newest_ms));
         Some(DetachedConversationPart {
             shard,
             key,
             numbers: start.number..summary.last_number + 1,
             retained: start,
             tombstones: summaries.tombstones.clone(),
-            stored_spans: spans.filter(|(span, _)| !span.is_empty()).collect(),
+            runs: summary.runs.iter().copied().collect(),
+            stored_through: tail.stored_through,
             tail: tail.conversations.get(&key).cloned().unwrap_or_default(),
         })
     }
@@ -195,6 +224,11 @@ pub struct RecordFilter {
 impl RecordFilter {
     pub const ALL: Self = Self { reactions: true, redactions: true };
     pub const NONE: Self = Self { reactions: false, redactions: false };
+
+    /// Returns whether `lane` can contain messages that this filter selects.
+    pub(super) fn includes_lane(self, lane: Lane) -> bool {
+        lane != Lane::Reactions || self != Self::NONE
+    }
 
     fn includes(self, kind: MessageKind) -> bool {
         match kind {
@@ -261,10 +295,7 @@ impl SegmentScan {
 
     /// Returns the lowest position in the shard at which this scan can find a message.
     pub fn first_position(&self) -> Option<Position> {
-        // For copied messages, the window's positions refer to another shard and do not apply here.
-        let in_window =
-            if self.key.source_shard(self.shard) == self.shard { self.window.positions.start.0 } else { 0 };
-        Some(Position(self.spans.first()?.start().0.max(in_window).max(1)))
+        Some(Position(self.spans.first()?.start().0.max(1)))
     }
 }
 
@@ -281,7 +312,7 @@ pub trait Segments {
     ) -> Result<(), Self::Error>;
 }
 
-/// An owned copy of a [`ConversationPart`] that can be sent to another thread.
+/// An owned copy of one lane of a [`ConversationPart`] that can be sent to another thread.
 #[derive(Clone, Debug)]
 pub(super) struct DetachedConversationPart {
     pub(super) shard: ShardId,
@@ -289,15 +320,36 @@ pub(super) struct DetachedConversationPart {
     retained: RetainedRange,
     numbers: Range<u64>,
     tombstones: Tombstones,
-    /// The ranges of event positions whose messages are stored in segments rather than in memory. Each range
-    /// is paired with the timestamp of its latest message, in Unix milliseconds.
-    stored_spans: Vec<(RangeInclusive<Position>, u64)>,
+    runs: Vec<MessageRun>,
+    /// The position up to which the shard's messages are stored in segments rather than in memory.
+    stored_through: Position,
     pub(super) tail: Arc<VecDeque<Record>>,
 }
 
 impl DetachedConversationPart {
     pub(super) fn source(&self) -> ShardId {
         self.key.source_shard(self.shard)
+    }
+
+    /// Returns the ranges of event positions whose messages are stored in segments rather than in memory. Each
+    /// range is paired with the timestamp of its latest message, in Unix milliseconds.
+    fn stored_spans(&self) -> impl Iterator<Item = (RangeInclusive<Position>, u64)> {
+        let span =
+            |run: &MessageRun| run.first.max(self.retained.min_position)..=run.last.min(self.stored_through);
+        self.runs.iter().map(move |run| (span(run), run.newest_ms)).filter(|(span, _)| !span.is_empty())
+    }
+
+    /// Estimates the position at which the latest `count` messages start. Returns `None` if there are fewer.
+    pub(super) fn estimate_start_of_latest(&self, count: usize) -> Option<Position> {
+        let mut remaining = count as u64;
+        for run in self.runs.iter().rev() {
+            if remaining <= run.count {
+                let spacing = (run.last.0 - run.first.0) / run.count;
+                return Some(Position(run.last.0 - spacing * remaining.saturating_sub(1)));
+            }
+            remaining -= run.count;
+        }
+        None
     }
 
     /// Returns an upper bound on the number of messages.
@@ -312,7 +364,7 @@ impl DetachedConversationPart {
         window: &MessageWindow,
         segments: &S,
     ) -> Result<u64, S::Error> {
-        if self.stored_spans.is_empty() {
+        if self.stored_spans().next().is_none() {
             return Ok(self.tail.iter().filter(|record| self.is_visible(record, window)).count() as u64);
         }
         let first = self.read_messages(window, Direction::Forward, 1, segments)?;
@@ -367,15 +419,14 @@ impl DetachedConversationPart {
             let precedes_window = first.event.position <= window.positions.start;
             is_conversation_start || precedes_window
         });
-        let is_in_window = |span: &RangeInclusive<Position>| {
-            self.source() != self.shard
-                || *span.end() >= window.positions.start && *span.start() < window.positions.end
-        };
-        let spans = self
-            .stored_spans
-            .iter()
-            .filter(|(span, newest_ms)| *newest_ms >= oldest_ms && is_in_window(span));
-        let spans: Vec<_> = spans.map(|(span, _)| span.clone()).collect();
+        // For copied messages, the window's positions refer to another shard and do not apply here.
+        let positions =
+            if self.source() == self.shard { window.positions.clone() } else { MessageWindow::ALL.positions };
+        let last_position = Position(positions.end.0.saturating_sub(1));
+        let spans = self.stored_spans().filter(|(_, newest_ms)| *newest_ms >= oldest_ms);
+        let spans =
+            spans.map(|(span, _)| positions.start.max(*span.start())..=last_position.min(*span.end()));
+        let spans: Vec<_> = spans.filter(|span| !span.is_empty()).collect();
         let is_window_empty = window.times_ms.is_empty() || window.positions.is_empty();
         let is_needed = !begins_in_tail && !spans.is_empty() && !is_window_empty;
         let (shard, key, first_number) = (self.shard, self.key, self.retained.number);

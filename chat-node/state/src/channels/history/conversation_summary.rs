@@ -1,4 +1,4 @@
-//! The replicated metadata of one conversation: which messages exist, and how large they are.
+//! The replicated metadata of one lane of a conversation: which messages exist, and how large they are.
 //!
 //! A summary contains no message text. Its size grows only with the number of redacted messages.
 
@@ -20,6 +20,11 @@ use crate::{
 /// A new run starts once the current run holds `1 / RUN_SIZE_DIVISOR` of the conversation's bytes.
 const RUN_SIZE_DIVISOR: u64 = 8;
 const MAX_RUNS: usize = 12;
+
+/// Size below which [`Summary::push_into_fewer_runs`] extends a run, whatever its share of the conversation.
+const SMALL_RUN_BYTES: u64 = 2 << 10;
+/// Maximum range of positions that such a small run covers. A reader visits every segment in that range.
+const MAX_SMALL_RUN_POSITIONS: u64 = 16_384;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
@@ -52,7 +57,7 @@ pub(super) struct MessageRun {
     pub(super) bytes: u64,
     pub(super) newest_ms: u64,
     /// A 64-bit Bloom filter of the authors of the run's messages.
-    authors: u64,
+    pub(super) authors: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -99,7 +104,7 @@ fn scale_by_ratio(whole: u64, part: u64, of: u64) -> u64 {
     u64::try_from(u128::from(whole) * u128::from(part) / u128::from(of)).expect("a part is not larger")
 }
 
-fn bloom_filter_bits(person: PersonId) -> u64 {
+pub(super) fn bloom_filter_bits(person: PersonId) -> u64 {
     let number = match person {
         PersonId::Guest(user) => !user.0,
         PersonId::Account(account) => account.0,
@@ -123,10 +128,21 @@ impl Summary {
 
     /// Appends a message to the summary. `record` must have the conversation's next sequence number.
     pub(super) fn push(&mut self, record: &Record) {
+        self.push_with_run_size(record, self.bytes() / RUN_SIZE_DIVISOR);
+    }
+
+    /// Like [`Self::push`], but puts a short exchange into one run instead of a run per message.
+    pub(super) fn push_into_fewer_runs(&mut self, record: &Record) {
+        let is_near = |run: &MessageRun| record.at.0.saturating_sub(run.first.0) < MAX_SMALL_RUN_POSITIONS;
+        let min_run_bytes = if self.runs.back().is_some_and(is_near) { SMALL_RUN_BYTES } else { 0 };
+        self.push_with_run_size(record, min_run_bytes.max(self.bytes() / RUN_SIZE_DIVISOR));
+    }
+
+    /// Appends a message to the last run, or to a new run if the last run has reached `full_run_bytes`.
+    fn push_with_run_size(&mut self, record: &Record, full_run_bytes: u64) {
         self.last_number = record.number;
-        let full = self.bytes() / RUN_SIZE_DIVISOR;
         match self.runs.back_mut() {
-            Some(run) if run.bytes < full => run.append(MessageRun::from_record(record)),
+            Some(run) if run.bytes < full_run_bytes => run.append(MessageRun::from_record(record)),
             _ => {
                 self.merge_smallest_runs();
                 self.runs.reserve_exact(1);
@@ -170,6 +186,25 @@ impl Summary {
         }
     }
 
+    /// Removes the messages before `position`. A run that continues after `position` retains its count and
+    /// size, like a run with erased messages.
+    pub(super) fn remove_before(&mut self, position: Position) {
+        self.remove_oldest(self.runs.iter().take_while(|run| run.last < position).map(|run| run.count).sum());
+        if let Some(run) = self.runs.front_mut() {
+            run.first = run.first.max(position);
+        }
+        self.newest.retain(|last| last.stamp.at >= position);
+    }
+
+    /// Returns the runs that contain the oldest `count` messages.
+    pub(super) fn oldest_runs(&self, mut count: u64) -> impl Iterator<Item = &MessageRun> {
+        self.runs.iter().take_while(move |run| {
+            let has_any = count > 0;
+            count = count.saturating_sub(run.count);
+            has_any
+        })
+    }
+
     pub(super) fn redact(&mut self, number: u64) {
         let numbers = Arc::make_mut(self.redacted.get_or_insert_default());
         if let Err(at) = numbers.binary_search(&number) {
@@ -197,8 +232,19 @@ impl Summary {
     /// Returns whether the conversation may contain messages from `person`. False positives are possible, but
     /// false negatives are not.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
+        self.runs_that_may_have(person).next().is_some()
+    }
+
+    pub(super) fn runs_that_may_have(&self, person: PersonId) -> impl Iterator<Item = &MessageRun> {
         let bits = bloom_filter_bits(person);
-        self.runs.iter().any(|run| run.authors & bits == bits)
+        self.runs.iter().filter(move |run| run.authors & bits == bits)
+    }
+
+    /// Returns whether `person` wrote all messages. False positives are very rare.
+    pub(super) fn has_only_author(&self, person: PersonId) -> bool {
+        let bits = bloom_filter_bits(person);
+        self.newest.iter().all(|last| last.stamp.author == Some(person))
+            && self.runs.iter().all(|run| run.authors == bits)
     }
 
     /// Validates a summary that was decoded from a snapshot taken at `position`. Arithmetic on a valid

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ConversationKey, History};
+use super::History;
 use crate::{
     channels::ChannelShard,
     event::EventKind,
@@ -47,16 +47,16 @@ impl ChannelShard {
         nicks: &[String],
     ) -> EventKind {
         let owners: BTreeSet<PersonId> = guests(users).chain([PersonId::Account(account)]).collect();
-        let mut channels = Vec::new();
+        let mut channels = BTreeSet::new();
         let mut readers = BTreeSet::new();
         let History::Summarized(summaries) = &self.history else { return EventKind::Noted };
-        for (key, summary) in &summaries.conversations {
-            if let ConversationKey::Channel(channel) = key {
+        for (key, summary) in summaries.lanes_open_to(&owners) {
+            if let Some(channel) = key.channel() {
                 let has_any = owners.iter().any(|owner| summary.may_have_messages_of(*owner));
-                channels.extend(has_any.then_some(*channel));
+                channels.extend(has_any.then_some(channel));
             } else if let Some((one, other)) = key.participants()
                 && summary.newest.iter().any(|last| last.stamp.author.is_some_and(|by| owners.contains(&by)))
-                && let Some(newest) = self.conversation_part(*key).latest_message()
+                && let Some(newest) = self.conversation_part(key).latest_message()
             {
                 let (owner, reader) = if owners.contains(&one) { (one, other) } else { (other, one) };
                 let nicks = nicks.iter().map(String::as_str).chain([newest.nick_of(owner)]);
@@ -64,7 +64,10 @@ impl ChannelShard {
             }
         }
         self.erase_authors(&owners);
-        EventKind::MessagesErased { channels, readers: readers.into_iter().collect() }
+        EventKind::MessagesErased {
+            channels: channels.into_iter().collect(),
+            readers: readers.into_iter().collect(),
+        }
     }
 
     fn erase_authors(&mut self, people: &BTreeSet<PersonId>) {

@@ -3,9 +3,12 @@
 //! The replicated state records which messages exist, but does not contain them. The latest messages are in
 //! memory (`tail.rs`). Older messages are in segments on disk or in a store.
 //!
-//! - State: metadata of one conversation (`conversation_summary.rs`), limits across conversations (`summaries.rs`),
-//!   `erasure.rs`, and early deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a
-//!   stored message is still part of history.
+//! - State: the metadata of one lane of a conversation (`conversation_summary.rs`), and of all lanes
+//!   (`summaries.rs`). Direct conversations are stored compactly in `packed_summaries.rs`, which uses
+//!   `packed_summary.rs` and `packed_map.rs`.
+//! - Removing messages: `limits.rs` with `writer_shares.rs`, `erasure.rs`, and early deletion when storage is
+//!   full (`shedding.rs`). `retention.rs` decides whether a stored message is still part of history, and
+//!   `removals.rs` records which segments may contain removed text.
 //! - Reading: `query.rs` reads a page from the parts of one conversation (`conversation_part.rs`), and `search.rs` covers
 //!   many conversations.
 //! - `legacy.rs`: the rules below feature level 5.
@@ -14,37 +17,48 @@ mod conversation_part;
 mod conversation_summary;
 mod erasure;
 mod legacy;
+mod limits;
+mod packed_map;
+mod packed_summaries;
+mod packed_summary;
 mod query;
 mod record;
+mod removals;
 mod retention;
 mod search;
 mod shedding;
 mod summaries;
 mod tail;
+mod writer_shares;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-pub use chat_entry::conversation::{ConversationKey, MessageStamp};
+pub use chat_entry::conversation::{ConversationKey, Lane, MessageStamp};
 
 pub use self::{
     conversation_part::{
         ConversationPart, DirectConversationPart, Direction, LatestMessage, MessageWindow, RecordFilter,
         SegmentScan, Segments,
     },
+    limits::TrimmedMessages,
     query::{Anchor, PageRange, Query},
     record::Record,
-    retention::Retention,
+    retention::{LaneRetention, Retention},
     search::{Matches, Search, SearchScope},
     shedding::SheddingStep,
 };
 pub(super) use self::{
     legacy::{Conversation, LegacyHistory, LegacyLimits},
+    limits::NewMessage,
     summaries::Summaries,
     tail::Tail,
 };
 use crate::{
     channels::{ChannelShard, Indexes},
+    event::EventKind,
+    history_share::HistoryShare,
     ids::{ChannelId, FeatureLevel, PersonId, Position, UserId, home_shard},
+    outcome::Refusal,
 };
 
 /// The feature level (log format version) from which messages are stored in segment files instead of in
@@ -56,20 +70,22 @@ pub const SEGMENTS_SINCE: FeatureLevel = FeatureLevel(5);
 const MAX_MESSAGE_BYTES: u64 = 21 << 10;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a shard has only one")]
 pub(super) enum History {
     Legacy(LegacyHistory),
     Summarized(Summaries),
 }
 
 impl History {
-    pub(super) fn keys(&self) -> Vec<ConversationKey> {
+    /// Returns the keys of the conversations and lanes that are not packed.
+    pub(super) fn unpacked_keys(&self) -> Vec<ConversationKey> {
         match self {
             Self::Legacy(legacy) => legacy.conversations.keys().copied().collect(),
             Self::Summarized(summaries) => summaries.conversations.keys().copied().collect(),
         }
     }
 
-    fn contains(&self, key: ConversationKey) -> bool {
+    fn contains_unpacked(&self, key: ConversationKey) -> bool {
         match self {
             Self::Legacy(legacy) => legacy.conversations.contains_key(&key),
             Self::Summarized(summaries) => summaries.conversations.contains_key(&key),
@@ -79,27 +95,46 @@ impl History {
     pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Legacy(legacy) => legacy.conversations.is_empty(),
-            Self::Summarized(summaries) => summaries.conversations.is_empty(),
+            Self::Summarized(summaries) => summaries.conversations.is_empty() && summaries.packed.is_empty(),
         }
     }
 
-    /// Returns the sequence number of a conversation's latest message, or 0 if it has had no messages.
+    /// Returns the sequence number of a lane's latest message. If the lane has had no messages, returns the
+    /// number before its first.
     pub(super) fn last_number(&self, key: ConversationKey) -> u64 {
         match self {
             Self::Legacy(legacy) => legacy.conversations.get(&key).map_or(0, |found| found.last_number),
             Self::Summarized(summaries) => {
-                summaries.conversations.get(&key).map_or(0, |found| found.last_number)
+                summaries.get(key).map_or(key.lane().first_number() - 1, |found| found.last_number)
             }
         }
     }
 
-    /// Returns the users for whom this shard still retains the direct conversation `key`, or `None` if the
-    /// conversation does not exist.
-    pub(super) fn owners_mut(&mut self, key: ConversationKey) -> Option<&mut BTreeSet<UserId>> {
-        Some(match self {
-            Self::Legacy(legacy) => &mut Arc::make_mut(legacy.conversations.get_mut(&key)?).owners,
-            Self::Summarized(summaries) => &mut Arc::make_mut(summaries.conversations.get_mut(&key)?).owners,
-        })
+    pub(super) fn summaries(&self) -> Option<&Summaries> {
+        if let Self::Summarized(summaries) = self { Some(summaries) } else { None }
+    }
+
+    /// Removes `user` from the guests for whom this shard retains the lane `key` of a direct conversation.
+    /// Returns whether the lane exists and has no owners left.
+    pub(super) fn remove_owner(&mut self, key: ConversationKey, user: UserId) -> bool {
+        let mut is_orphaned = false;
+        let mut remove_from = |owners: &mut BTreeSet<UserId>| {
+            owners.remove(&user);
+            is_orphaned = owners.is_empty();
+        };
+        match self {
+            Self::Legacy(legacy) => {
+                if let Some(conversation) = legacy.conversations.get_mut(&key) {
+                    remove_from(&mut Arc::make_mut(conversation).owners);
+                }
+            }
+            Self::Summarized(summaries) => {
+                if summaries.get(key).is_some() {
+                    summaries.update(key, |summary| remove_from(&mut summary.owners));
+                }
+            }
+        }
+        is_orphaned
     }
 }
 
@@ -121,16 +156,28 @@ impl ChannelShard {
     /// Each direct message is stored in the shard assigned to its recipient, so a conversation may span
     /// several shards.
     pub fn direct_conversations(&self, person: PersonId) -> impl Iterator<Item = DirectConversationPart<'_>> {
-        let keys = self.indexes.direct_conversations.get(&person).into_iter().flatten();
-        keys.flat_map(|key| [Some(*key), self.legacy_copies_key(*key)]).flatten().filter_map(move |key| {
-            let (one, other) = key.participants()?;
-            let legacy_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
-            Some(DirectConversationPart {
-                peer: if one == person { other } else { one },
-                legacy_user,
-                messages: self.conversation_part(key),
-            })
-        })
+        let keys: BTreeSet<_> = self.direct_lanes_of(person).map(|key| key.in_lane(Lane::Main)).collect();
+        keys.into_iter().flat_map(|key| [Some(key), self.legacy_copies_key(key)]).flatten().filter_map(
+            move |key| {
+                let (one, other) = key.participants()?;
+                let legacy_user = person.guest().filter(|_| !matches!(key, ConversationKey::Between(..)));
+                Some(DirectConversationPart {
+                    peer: if one == person { other } else { one },
+                    legacy_user,
+                    messages: self.conversation_part(key),
+                })
+            },
+        )
+    }
+
+    /// Returns the keys of all lanes of the direct conversations of `person`.
+    pub(super) fn direct_lanes_of(&self, person: PersonId) -> impl Iterator<Item = ConversationKey> {
+        let packed = self.history.summaries().into_iter().flat_map(move |all| all.packed.keys_of(person));
+        self.indexes.direct_conversations.get(&person).into_iter().flatten().copied().chain(packed)
+    }
+
+    pub(super) fn has_direct_conversations(&self, person: PersonId) -> bool {
+        self.direct_lanes_of(person).next().is_some()
     }
 
     /// Returns the key under which this shard stores copies of the direct messages in conversation `key`.
@@ -151,6 +198,17 @@ impl ChannelShard {
             History::Legacy(legacy) => legacy.bytes,
             History::Summarized(summaries) => summaries.bytes,
         }
+    }
+
+    /// Returns the share of history that one account or address may fill within an hour. Returns `None` below
+    /// the feature level [`HistoryShare::SINCE`].
+    pub fn history_share(&self) -> Option<HistoryShare> {
+        self.history.summaries().filter(|all| all.has_lanes).map(|all| all.shares.share)
+    }
+
+    /// Returns how many messages the limits have removed since this replica was created or restored.
+    pub fn trimmed_messages(&self) -> TrimmedMessages {
+        self.history.summaries().map(|all| all.trimmed).unwrap_or_default()
     }
 
     /// Returns whether the shard's history is within one maximum-size message of its size limit.
@@ -193,12 +251,34 @@ impl ChannelShard {
 
 /// Changes to the history that are made while applying entries.
 impl ChannelShard {
-    /// Appends a message to a conversation and enforces the history limits.
+    /// Chooses the lane for a new message, and returns the message's sequence number in that lane.
+    pub(super) fn assign_message_number(&mut self, new: NewMessage<'_>) -> u64 {
+        let (limits, now_ms) = (self.history_limits(), self.expiry_time_ms());
+        let key = match &mut self.history {
+            History::Legacy(_) => new.conversation,
+            History::Summarized(summaries) => summaries.assign_lane(new, limits, now_ms),
+        };
+        self.history.last_number(key) + 1
+    }
+
+    pub(super) fn set_history_share(&mut self, share: HistoryShare) -> Result<EventKind, Refusal> {
+        match &mut self.history {
+            History::Summarized(summaries) if summaries.shares.share != share => {
+                summaries.shares.set_share(share);
+            }
+            _ => return Err(Refusal::NoChange),
+        }
+        Ok(EventKind::Noted)
+    }
+
+    /// Appends a message to the lane `key` and enforces the history limits.
     ///
-    /// `record` must have the conversation's next sequence number. `owners` are the users for whom a direct
+    /// `record` must have the lane's next sequence number. `owners` are the users for whom a direct
     /// conversation is retained. The argument is ignored if the conversation already has owners.
     pub(super) fn add_to_history(&mut self, key: ConversationKey, record: Record, owners: BTreeSet<UserId>) {
-        self.indexes.add_direct_conversation(key);
+        if !self.history.summaries().is_some_and(|all| all.is_packed(key)) {
+            self.indexes.add_direct_conversation(key);
+        }
         let limits = self.legacy_limits();
         match &mut self.history {
             History::Legacy(legacy) => {
@@ -224,7 +304,9 @@ impl ChannelShard {
         let limits = self.legacy_limits();
         match &mut self.history {
             History::Legacy(legacy) => legacy.enforce_limits(limits),
-            History::Summarized(summaries) => summaries.enforce_limits(limits.history),
+            History::Summarized(summaries) => {
+                summaries.enforce_limits(limits.history, self.state.common.next_position());
+            }
         }
         self.unindex_removed_conversations();
     }
@@ -234,20 +316,29 @@ impl ChannelShard {
         let before_ms = self.expiry_time_ms().saturating_sub(self.history_limits().max_age_ms);
         match &mut self.history {
             History::Legacy(legacy) => legacy.expire(before_ms),
-            History::Summarized(summaries) => summaries.expire(before_ms),
+            History::Summarized(summaries) => {
+                summaries.expire(before_ms);
+                if summaries.has_lanes {
+                    summaries.shares.remove_empty_buckets(self.state.common.expiry_time_ms());
+                }
+            }
         }
         self.unindex_removed_conversations();
         self.expire_former_guests(before_ms);
     }
 
-    /// Deletes a channel's messages up to and including sequence number `through`.
-    pub(super) fn delete_history(&mut self, channel: ChannelId, through: u64) {
-        let key = ConversationKey::Channel(channel);
-        if let History::Summarized(summaries) = &mut self.history
-            && summaries.conversations.contains_key(&key)
-        {
-            summaries
-                .update(key, |found| found.remove_oldest((through + 1).saturating_sub(found.first_number())));
+    /// Deletes a channel's messages before position `before`. `last_number` is the sequence number of the last
+    /// such message in the main lane.
+    pub(super) fn delete_history(&mut self, channel: ChannelId, before: Position, last_number: u64) {
+        let History::Summarized(summaries) = &mut self.history else { return };
+        for key in summaries.lane_keys(ConversationKey::Channel(channel)) {
+            if !summaries.conversations.contains_key(&key) {
+                continue;
+            }
+            summaries.update(key, |summary| match key.lane() {
+                Lane::Main => summary.remove_oldest((last_number + 1).saturating_sub(summary.first_number())),
+                Lane::Reactions | Lane::Burst => summary.remove_before(before),
+            });
             summaries.deleted_at = self.state.common.next_position();
         }
     }
@@ -262,11 +353,15 @@ impl ChannelShard {
         self.unindex_removed_conversations();
     }
 
-    /// Removes a conversation with its messages.
+    /// Removes a conversation with the messages in all its lanes.
     pub(super) fn remove_conversation(&mut self, key: ConversationKey) {
         match &mut self.history {
             History::Legacy(legacy) => legacy.remove(key),
-            History::Summarized(summaries) => summaries.remove(key),
+            History::Summarized(summaries) => {
+                for key in summaries.lane_keys(key.in_lane(Lane::Main)) {
+                    summaries.remove(key, self.state.common.next_position());
+                }
+            }
         }
         self.unindex_removed_conversations();
     }
@@ -274,16 +369,17 @@ impl ChannelShard {
     fn unindex_removed_conversations(&mut self) {
         let (History::Legacy(LegacyHistory { removed_keys, .. })
         | History::Summarized(Summaries { removed_keys, .. })) = &mut self.history;
-        for key in std::mem::take(removed_keys).into_iter().filter(|key| !self.history.contains(*key)) {
+        for key in std::mem::take(removed_keys) {
+            if self.history.contains_unpacked(key) {
+                continue;
+            }
+            let is_packed = self.history.summaries().is_some_and(|all| all.is_packed(key));
             for person in key.participants().into_iter().flat_map(<[_; 2]>::from) {
-                let directs = &mut self.indexes.direct_conversations;
-                let Some(keys) = directs.get_mut(&person) else { continue };
-                let was_listed = keys.remove(&key);
-                if was_listed && keys.is_empty() {
-                    directs.remove(&person);
-                    if let Some(guest) = person.guest() {
-                        self.user_accounts.last_nicks.remove(&guest);
-                    }
+                let was_listed = self.indexes.remove_direct_conversation(person, key) || is_packed;
+                if let Some(guest) =
+                    person.guest().filter(|_| was_listed && !self.has_direct_conversations(person))
+                {
+                    self.user_accounts.last_nicks.remove(&guest);
                 }
             }
         }
@@ -321,15 +417,38 @@ impl ChannelShard {
         self.tail.pre_upgrade_bytes = self.tail.bytes;
         self.history = History::Summarized(summaries);
         self.indexes.last_pending_copy.clear();
-        self.indexes.direct_conversations.clear();
-        self.history.keys().into_iter().for_each(|key| self.indexes.add_direct_conversation(key));
+        self.indexes.index_direct_conversations(&self.history);
+    }
+
+    /// Packs the direct conversations and enables lanes. Called when the log reaches [`Lane::SINCE`].
+    pub(super) fn enable_history_lanes(&mut self) {
+        if let History::Summarized(summaries) = &mut self.history {
+            summaries.enable_lanes(self.state.common.next_position());
+        }
+        self.indexes.index_direct_conversations(&self.history);
     }
 }
 
 impl Indexes {
-    pub(super) fn add_direct_conversation(&mut self, key: ConversationKey) {
+    /// Rebuilds the index of the direct conversations that are not packed.
+    pub(super) fn index_direct_conversations(&mut self, history: &History) {
+        self.direct_conversations.clear();
+        history.unpacked_keys().into_iter().for_each(|key| self.add_direct_conversation(key));
+    }
+
+    fn add_direct_conversation(&mut self, key: ConversationKey) {
         for person in key.participants().into_iter().flat_map(<[_; 2]>::from) {
             self.direct_conversations.entry(person).or_default().insert(key);
         }
+    }
+
+    /// Returns whether the index listed `key` for `person`.
+    fn remove_direct_conversation(&mut self, person: PersonId, key: ConversationKey) -> bool {
+        let Some(keys) = self.direct_conversations.get_mut(&person) else { return false };
+        let was_listed = keys.remove(&key);
+        if keys.is_empty() {
+            self.direct_conversations.remove(&person);
+        }
+        was_listed
     }
 }

@@ -1,12 +1,15 @@
 //! CHATHISTORY queries, which read one page of a conversation. The parts of a direct conversation from
-//! different shards are merged by time.
+//! different shards are merged by time, and the lanes of each part by position.
 
-use std::{cmp::Ordering, ops::ControlFlow};
+use std::{
+    cmp::{Ordering, Reverse},
+    ops::ControlFlow,
+};
 
 use super::{
     ConversationPart,
     Direction::{self, Backward, Forward},
-    MessageWindow, Record, RecordFilter, SegmentScan, Segments,
+    Lane, MessageWindow, Record, RecordFilter, SegmentScan, Segments,
     conversation_part::DetachedConversationPart,
 };
 use crate::ids::{Position, ShardId};
@@ -117,7 +120,7 @@ impl Query {
         limit: usize,
         max_messages: u32,
     ) -> Self {
-        let parts = parts.into_iter().filter_map(|part| part.detach()).collect();
+        let parts = parts.into_iter().flat_map(ConversationPart::detach).collect();
         Self { parts, page, limit, max_messages: max_messages.into(), events: RecordFilter::ALL }
     }
 
@@ -237,8 +240,9 @@ impl<S: Segments> Reader<'_, S> {
         limit: usize,
     ) -> Result<Vec<Record>, S::Error> {
         let mut page: Vec<(SortKey, Record)> = Vec::new();
-        for part in self.parts {
-            let mut window = self.window(boundaries, part);
+        let part_id = |lane: &DetachedConversationPart| (lane.shard, lane.key.in_lane(Lane::Main));
+        for lanes in self.parts.chunk_by(|one, next| part_id(one) == part_id(next)) {
+            let mut window = self.window(boundaries, &lanes[0]);
             // Once the page is full, narrow the time range. With many parts, most then need not be read.
             if let Some(((last_ms, ..), _)) = page.last().filter(|_| page.len() == limit) {
                 let (start, end) = (window.times_ms.start, window.times_ms.end);
@@ -247,13 +251,49 @@ impl<S: Segments> Reader<'_, S> {
                     Backward => start.max(*last_ms)..end,
                 };
             }
-            page = merge(page, self.read_part(part, &window, direction, limit)?, direction);
+            page = merge(page, self.read_lanes(lanes, window, direction, limit)?, direction);
             page.truncate(limit);
         }
         if direction == Backward {
             page.reverse();
         }
         Ok(page.into_iter().map(|(_, record)| record).collect())
+    }
+
+    /// Reads up to `limit` messages in `window` from the lanes of one part, and returns them in the order
+    /// given by `direction`.
+    fn read_lanes(
+        &self,
+        lanes: &[DetachedConversationPart],
+        mut window: MessageWindow,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<(SortKey, Record)>, S::Error> {
+        let mut lanes: Vec<_> =
+            lanes.iter().filter(|lane| self.events.includes_lane(lane.key.lane())).collect();
+        // Start with the lane that fills the latest page soonest. The other lanes are then read only within
+        // that page, so the latest messages need no old segments.
+        if direction == Backward {
+            lanes.sort_by_key(|lane| Reverse(lane.estimate_start_of_latest(limit)));
+        }
+        let mut page: Vec<(SortKey, Record)> = Vec::new();
+        for (read_lanes, lane) in lanes.into_iter().enumerate() {
+            if let Some((_, last)) = page.last().filter(|_| page.len() == limit) {
+                match direction {
+                    Forward => window.positions.end = last.at,
+                    Backward => window.positions.start = last.at,
+                }
+            }
+            page.extend(self.read_part(lane, &window, direction, limit)?);
+            if read_lanes > 0 {
+                match direction {
+                    Forward => page.sort_by_key(|(_, record)| record.at),
+                    Backward => page.sort_by_key(|(_, record)| Reverse(record.at)),
+                }
+                page.truncate(limit);
+            }
+        }
+        Ok(page)
     }
 
     fn read_part(
@@ -268,7 +308,7 @@ impl<S: Segments> Reader<'_, S> {
     }
 }
 
-/// Applies the limit `max_messages` to all `parts` of a conversation combined, and returns the timestamp of
+/// Applies the limit `max_messages` to the main lanes of all `parts` combined, and returns the timestamp of
 /// the oldest message within that limit.
 ///
 /// Returns 0 if the limit excludes no messages, or if there is only one part.
@@ -277,9 +317,8 @@ pub(super) fn oldest_visible_time_ms<S: Segments>(
     max_messages: u64,
     segments: &S,
 ) -> Result<u64, S::Error> {
-    if parts.len() < 2
-        || parts.iter().map(DetachedConversationPart::max_message_count).sum::<u64>() <= max_messages
-    {
+    let parts: Vec<_> = parts.iter().filter(|part| part.key.lane() == Lane::Main).collect();
+    if parts.len() < 2 || parts.iter().map(|part| part.max_message_count()).sum::<u64>() <= max_messages {
         return Ok(0);
     }
     let count = |time_ms| {

@@ -18,7 +18,7 @@ pub struct Record {
     pub source: ShardId,
     /// The position of the record in the shard that stores it.
     pub at: Position,
-    /// The message's sequence number within its conversation. Sequence numbers have no gaps.
+    /// The message's sequence number within its lane of the conversation. Sequence numbers have no gaps.
     ///
     /// Always 0 in log format versions (feature levels) before 5.
     pub number: u64,

@@ -10,7 +10,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConversationKey, MessageStamp, conversation_summary::Summary, summaries::Summaries};
+use super::{
+    ConversationKey, MessageStamp, conversation_summary::Summary, packed_summaries::PackedSummaries,
+    removals::Removals, summaries::Summaries,
+};
 use crate::ids::{PersonId, Position};
 
 /// Records which messages have expired or were erased. Applies to all conversations of a shard.
@@ -103,7 +106,29 @@ pub struct Retention {
     pub freed_at: Position,
     redactions: Redactions,
     tombstones: Tombstones,
+    removals: Removals,
+    /// The retained range of each lane that is not in `packed`.
     starts: BTreeMap<ConversationKey, RetainedRange>,
+    packed: PackedSummaries,
+}
+
+/// The part of a [`Retention`] that concerns one lane of a conversation.
+pub struct LaneRetention<'a> {
+    range: Option<RetainedRange>,
+    tombstones: &'a Tombstones,
+}
+
+impl LaneRetention<'_> {
+    pub fn retains(&self, stamp: &MessageStamp) -> bool {
+        self.range.as_ref().is_some_and(|range| range.contains(stamp)) && !self.tombstones.covers(stamp)
+    }
+
+    /// Returns whether the message identified by `stamp`, and all earlier messages in the lane, have been
+    /// removed from history.
+    pub fn is_removed_through(&self, stamp: &MessageStamp) -> bool {
+        stamp.time_ms < self.tombstones.expired_before_ms
+            || self.range.as_ref().is_none_or(|range| !range.starts_at_or_before(stamp))
+    }
 }
 
 impl Retention {
@@ -120,25 +145,29 @@ impl Retention {
             freed_at,
             redactions: summaries.redactions.clone(),
             tombstones: summaries.tombstones.clone(),
+            removals: summaries.removals.clone(),
             starts,
+            packed: summaries.packed.summaries_only(),
         }
     }
 
-    pub fn retains(&self, key: ConversationKey, stamp: &MessageStamp) -> bool {
-        self.starts.get(&key).is_some_and(|start| start.contains(stamp)) && !self.tombstones.covers(stamp)
-    }
-
-    /// Returns whether the message identified by `stamp`, and all earlier messages in conversation `key`,
-    /// have been removed from history.
-    pub fn is_removed_through(&self, key: ConversationKey, stamp: &MessageStamp) -> bool {
-        stamp.time_ms < self.tombstones.expired_before_ms
-            || self.starts.get(&key).is_none_or(|start| !start.starts_at_or_before(stamp))
+    /// Looks up the lane `key`. This may decode its summary, so reuse the result for the lane's messages.
+    pub fn lane(&self, key: ConversationKey) -> LaneRetention<'_> {
+        let packed = || RetainedRange::from_summary(&self.packed.get(key)?);
+        LaneRetention { range: self.starts.get(&key).cloned().or_else(packed), tombstones: &self.tombstones }
     }
 
     /// Returns the position of the latest deletion or redaction that may have affected the messages at
     /// positions `first..=last`.
     pub fn latest_deletion_in(&self, first: Position, last: Position) -> Position {
-        self.redactions.latest(first, last).unwrap_or_default().max(self.deleted_at)
+        let redacted_at = self.redactions.latest(first, last).unwrap_or_default();
+        redacted_at.max(self.deleted_at).max(self.removals.erased.latest_in(first, last))
+    }
+
+    /// Returns the position of the latest event at which a limit, or the end of a conversation, may have
+    /// removed messages at positions `first..=last`.
+    pub fn latest_eviction_in(&self, first: Position, last: Position) -> Position {
+        self.removals.evicted.latest_in(first, last)
     }
 
     pub fn expired_before_ms(&self) -> u64 {

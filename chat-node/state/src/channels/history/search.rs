@@ -30,7 +30,7 @@ pub struct Matches {
     pub next_ms: Option<u64>,
 }
 
-/// The messages to search in one shard's part of a conversation: its text messages within the requested time
+/// The messages to search in one lane of a shard's part of a conversation: its text messages within the requested time
 /// range.
 pub struct SearchScope<'a> {
     part: &'a DetachedConversationPart,
@@ -50,7 +50,7 @@ impl Search {
         max_messages: u32,
     ) -> Self {
         let detached =
-            |parts: Vec<ConversationPart<'_>>| parts.iter().filter_map(ConversationPart::detach).collect();
+            |parts: Vec<ConversationPart<'_>>| parts.into_iter().flat_map(ConversationPart::detach).collect();
         let conversations = conversations.into_iter().map(detached).collect();
         Self { request, conversations, max_messages: max_messages.into() }
     }
@@ -76,7 +76,8 @@ impl Search {
                 window: window.clone(),
                 scan: part.plan_scan(&window, self.direction()),
             };
-            scopes.extend(parts.iter().map(scope));
+            let with_text = parts.iter().filter(|part| RecordFilter::NONE.includes_lane(part.key.lane()));
+            scopes.extend(with_text.map(scope));
         }
         Ok(scopes)
     }

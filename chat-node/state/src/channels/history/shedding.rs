@@ -2,7 +2,7 @@
 //!
 //! Shedding removes the oldest of the messages that the lowered limits will remove anyway.
 
-use super::{History, conversation_summary::Summary, summaries::Summaries};
+use super::{ConversationKey, History, Lane, conversation_summary::Summary, summaries::Summaries};
 use crate::{
     channels::ChannelShard, deletions::HistoryLimits, event::EventKind, ids::Position, outcome::Refusal,
 };
@@ -21,12 +21,14 @@ pub struct SheddingStep {
     pub through: Position,
 }
 
-/// Lowered per-conversation history limits that take effect when their grace period ends.
+/// Lowered per-lane history limits that take effect when their grace period ends.
 #[derive(Clone, Copy)]
 struct PendingLimits {
     oldest_ms: u64,
     messages: u64,
     bytes: u64,
+    /// The value that replaces `bytes` for a burst lane.
+    burst_bytes: u64,
 }
 
 /// The number and total size of the messages that exceed the history limits.
@@ -36,10 +38,11 @@ struct Excess {
 }
 
 impl PendingLimits {
-    /// Returns the number and size of a conversation's messages that these limits would remove. Only counts
-    /// messages up to position `through`.
-    fn excess(self, summary: &Summary, through: Position) -> Excess {
-        let too_large = summary.count_oldest_within_bytes(summary.bytes().saturating_sub(self.bytes));
+    /// Returns the number and size of the messages in the lane `key` that these limits would remove. Only
+    /// counts messages up to position `through`.
+    fn excess(self, key: ConversationKey, summary: &Summary, through: Position) -> Excess {
+        let max_bytes = if key.lane() == Lane::Burst { self.burst_bytes } else { self.bytes };
+        let too_large = summary.count_oldest_within_bytes(summary.bytes().saturating_sub(max_bytes));
         let too_many = summary.count().saturating_sub(self.messages);
         let max_count = summary.count_older_than(self.oldest_ms).max(too_large).max(too_many);
         let mut excess = Excess { count: 0, bytes: 0 };
@@ -59,11 +62,15 @@ impl ChannelShard {
     /// period. Returns `None` if there are no such messages.
     pub fn next_shedding_step(&self) -> Option<SheddingStep> {
         let (wanted, summaries) = self.pending_limits()?;
-        let all = summaries.conversations.values();
-        let over: Vec<_> = all.filter(|summary| wanted.excess(summary, self.position()).count > 0).collect();
-        let oldest_ms = over.iter().filter_map(|summary| Some(summary.runs.front()?.newest_ms)).min()?;
-        let bytes =
-            |through| over.iter().map(|summary| wanted.excess(summary, Position(through)).bytes).sum::<u64>();
+        let all = summaries.iter();
+        let over: Vec<_> =
+            all.filter(|(key, summary)| wanted.excess(*key, summary, self.position()).count > 0).collect();
+        let oldest_ms = over.iter().filter_map(|(_, summary)| Some(summary.runs.front()?.newest_ms)).min()?;
+        let bytes = |through| {
+            over.iter()
+                .map(|(key, summary)| wanted.excess(*key, summary, Position(through)).bytes)
+                .sum::<u64>()
+        };
         let step = (summaries.bytes / STEP_SIZE_DIVISOR).max(MIN_STEP_BYTES).min(bytes(self.position().0));
         let (mut low, mut high) = (0, self.position().0);
         while low < high {
@@ -81,16 +88,16 @@ impl ChannelShard {
         let (wanted, _) =
             self.pending_limits().filter(|_| self.time_ms() <= until_ms).ok_or(Refusal::NoChange)?;
         let History::Summarized(summaries) = &mut self.history else { return Err(Refusal::NoChange) };
-        if !summaries.remove_oldest_from_each(|summary| wanted.excess(summary, through).count) {
+        let counts = summaries.nonzero_counts(|key, summary| wanted.excess(key, summary, through).count);
+        if counts.is_empty() {
             return Err(Refusal::NoChange);
+        }
+        for (key, count) in counts {
+            summaries.remove_oldest(key, count, self.state.common.next_position());
         }
         self.mark_history_space_freed();
         // Snapshots also contain the replay buffer, so evict its events too.
-        while self.replay_buffer.oldest() <= through
-            && let Some(event) = self.replay_buffer.pop_oldest()
-        {
-            self.record_evicted(&event);
-        }
+        self.evict_replay_through(through);
         Ok(EventKind::DeletionsChanged)
     }
 
@@ -99,20 +106,36 @@ impl ChannelShard {
     fn pending_limits(&self) -> Option<(PendingLimits, &Summaries)> {
         self.deferred_history_limits()?;
         let History::Summarized(summaries) = &self.history else { return None };
-        let HistoryLimits { max_age_ms, max_messages, max_bytes } =
-            HistoryLimits::from_settings(self.settings());
-        let oldest_ms = self.expiry_time_ms().saturating_sub(max_age_ms);
-        let bytes = max_conversation_bytes(summaries, max_bytes);
-        Some((PendingLimits { oldest_ms, messages: max_messages.into(), bytes }, summaries))
+        let limits = HistoryLimits::from_settings(self.settings());
+        let oldest_ms = self.expiry_time_ms().saturating_sub(limits.max_age_ms);
+        // Bursts are trimmed first, but not below their reserve. All lanes then share what is left.
+        let other_bytes = summaries.bytes - summaries.burst_bytes;
+        let burst_budget =
+            limits.max_bytes.saturating_sub(other_bytes).max(summaries.burst_reserve_bytes(limits));
+        let sizes: Vec<(Lane, u64)> =
+            summaries.iter().map(|(key, summary)| (key.lane(), summary.bytes())).collect();
+        let bursts = sizes.iter().filter(|(lane, _)| *lane == Lane::Burst);
+        let burst_bytes = max_lane_bytes(bursts.map(|(_, bytes)| *bytes).collect(), burst_budget);
+        let remaining = sizes
+            .iter()
+            .map(|&(lane, bytes)| if lane == Lane::Burst { bytes.min(burst_bytes) } else { bytes });
+        let bytes = if summaries.burst_bytes.min(burst_budget) + other_bytes <= limits.max_bytes {
+            u64::MAX
+        } else {
+            max_lane_bytes(remaining.collect(), limits.max_bytes)
+        };
+        let messages = limits.max_messages.into();
+        Some((PendingLimits { oldest_ms, messages, bytes, burst_bytes: burst_bytes.min(bytes) }, summaries))
     }
 }
 
-/// Returns the size to which the largest conversations must be trimmed for the whole shard to fit in
-/// `budget_bytes`. Returns `u64::MAX` if the shard already fits.
-fn max_conversation_bytes(summaries: &Summaries, mut budget_bytes: u64) -> u64 {
-    let larger = (1..=summaries.by_size.len() as u64).rev();
-    for ((bytes, _), count) in summaries.by_size.iter().zip(larger) {
-        if *bytes > budget_bytes / count {
+/// Returns the size to which the largest of `sizes` must be trimmed for their sum to fit in `budget_bytes`.
+/// Returns `u64::MAX` if the sum already fits.
+fn max_lane_bytes(mut sizes: Vec<u64>, mut budget_bytes: u64) -> u64 {
+    sizes.sort_unstable();
+    let larger = (1..=sizes.len() as u64).rev();
+    for (bytes, count) in sizes.into_iter().zip(larger) {
+        if bytes > budget_bytes / count {
             return budget_bytes.div_ceil(count);
         }
         budget_bytes -= bytes;

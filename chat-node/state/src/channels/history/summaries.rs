@@ -1,199 +1,341 @@
-//! History metadata from feature level 5 on: a summary of each conversation, and enforcement of the history
-//! limits.
+//! History metadata from feature level 5 on: a summary of each lane of each conversation, with indexes by age
+//! and by size.
+//!
+//! Below feature level 6, a conversation has only its main lane. `limits.rs` adds messages to the summaries.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+use chat_entry::conversation::Lane;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ConversationKey, MessageStamp, Record,
+    ConversationKey, MessageStamp,
     conversation_summary::Summary,
+    limits::TrimmedMessages,
+    packed_summaries::PackedSummaries,
+    removals::Removals,
     retention::{Redactions, Tombstones},
+    writer_shares::WriterShares,
 };
 use crate::{
-    deletions::HistoryLimits,
-    ids::{PersonId, Position, UserId},
-    snapshot::RestoreError,
+    ids::{PersonId, Position},
+    snapshot::{RestoreError, decode_extension, encode_extension},
 };
+
+/// Upper bound on the total size of the summaries in a valid snapshot. It rules out overflows.
+const MAX_TOTAL_BYTES: u64 = 1 << 62;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summaries {
-    pub(crate) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
+    /// The summaries that are not in `packed`.
+    pub(super) conversations: BTreeMap<ConversationKey, Arc<Summary>>,
     pub(super) tombstones: Tombstones,
-    /// Position of the latest event that deleted messages explicitly, including to free storage space.
+    /// Position of the latest event that deleted messages which may be anywhere in the shard's history.
     pub(crate) deleted_at: Position,
     /// The position of the latest event that deleted messages to free storage space.
     pub(crate) freed_at: Position,
     pub(super) redactions: Redactions,
-    /// Index of the conversations, ordered by how soon their oldest messages expire.
+
+    /// Whether the shard has reached the feature level [`Lane::SINCE`]. The next three fields are empty until
+    /// then, and snapshots encode them separately.
+    #[serde(skip)]
+    pub(super) has_lanes: bool,
+    #[serde(skip)]
+    pub(super) packed: PackedSummaries,
+    #[serde(skip)]
+    pub(super) removals: Removals,
+    #[serde(skip)]
+    pub(super) shares: WriterShares,
+
+    /// Index of `conversations`, ordered by how soon their oldest messages expire.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
-    pub(super) by_size: BTreeSet<(u64, ConversationKey)>,
+    by_size: BTreeSet<(u64, ConversationKey)>,
+    #[serde(skip)]
+    bursts_by_size: BTreeSet<(u64, ConversationKey)>,
     #[serde(skip)]
     pub(super) bytes: u64,
-    /// Keys of removed conversations that the shard still has to delete from its own indexes.
+    /// The part of `bytes` that is in burst lanes.
+    #[serde(skip)]
+    pub(super) burst_bytes: u64,
+    #[serde(skip)]
+    pub(super) trimmed: TrimmedMessages,
+    /// Keys of removed lanes that the shard still has to delete from its own indexes.
     #[serde(skip)]
     pub(super) removed_keys: Vec<ConversationKey>,
 }
 
+/// Snapshots and upgrades.
 impl Summaries {
     /// Returns a copy for use in a snapshot. It omits the lookup indexes, which are rebuilt on restore.
     pub(crate) fn without_indexes(&self) -> Self {
-        let Self { deleted_at, freed_at, .. } = *self;
-        let (conversations, tombstones) = (self.conversations.clone(), self.tombstones.clone());
+        let Self { deleted_at, freed_at, has_lanes, .. } = *self;
         Self {
-            conversations,
-            tombstones,
+            conversations: self.conversations.clone(),
+            tombstones: self.tombstones.clone(),
             deleted_at,
             freed_at,
             redactions: self.redactions.clone(),
+            has_lanes,
+            packed: self.packed.without_indexes(),
+            removals: self.removals.clone(),
+            shares: self.shares.clone(),
             ..Self::default()
         }
     }
 
-    /// Validates summaries that were decoded from a snapshot taken at `position`, and rebuilds their indexes.
-    pub(crate) fn rebuild_indexes(mut self, position: Position) -> Result<Self, RestoreError> {
-        for (key, summary) in std::mem::take(&mut self.conversations) {
-            if !summary.is_valid(position) || self.bytes >= 1 << 62 {
-                return Err(RestoreError::Inconsistent(
-                    "a conversation summary has invalid positions, counts or sizes",
-                ));
+    /// Appends the summaries to an encoded snapshot.
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        encode_extension(bytes, self);
+        if self.has_lanes {
+            encode_extension(bytes, &(&self.packed, &self.removals, &self.shares));
+        }
+    }
+
+    /// Decodes and validates the summaries of a snapshot taken at `position`, and rebuilds their indexes.
+    pub(crate) fn restore(
+        bytes: &mut &[u8],
+        has_lanes: bool,
+        position: Position,
+    ) -> Result<Self, RestoreError> {
+        const INVALID: RestoreError =
+            RestoreError::Inconsistent("a conversation summary has invalid positions, counts or sizes");
+        let mut restored: Self = decode_extension(true, bytes)?;
+        restored.has_lanes = has_lanes;
+        (restored.packed, restored.removals, restored.shares) = decode_extension(has_lanes, bytes)?;
+        let are_packed_valid = restored.packed.rebuild_indexes(|lane, summary| {
+            let is_valid = summary.is_valid(position) && restored.bytes < MAX_TOTAL_BYTES;
+            if is_valid {
+                restored.bytes += summary.bytes();
+                restored.burst_bytes += if lane == Lane::Burst { summary.bytes() } else { 0 };
             }
-            self.update(key, |empty| *empty = Arc::unwrap_or_clone(summary));
+            is_valid
+        });
+        if !are_packed_valid {
+            return Err(INVALID);
+        }
+        for (key, summary) in std::mem::take(&mut restored.conversations) {
+            if !summary.is_valid(position) || restored.bytes >= MAX_TOTAL_BYTES {
+                return Err(INVALID);
+            }
+            restored.update(key, |empty| *empty = Arc::unwrap_or_clone(summary));
+        }
+        restored.removed_keys.clear();
+        Ok(restored)
+    }
+
+    /// Upgrades the summaries to the feature level [`Lane::SINCE`], with the event at position `at`.
+    pub(super) fn enable_lanes(&mut self, at: Position) {
+        let direct = self.conversations.iter().filter(|(key, _)| PackedSummaries::can_store(**key));
+        let direct: Vec<_> = direct.map(|(key, summary)| (*key, Arc::clone(summary))).collect();
+        for (key, _) in &direct {
+            self.update(*key, |summary| *summary = Summary::default());
         }
         self.removed_keys.clear();
-        Ok(self)
+        self.has_lanes = true;
+        for (key, summary) in direct {
+            self.update(key, |empty| *empty = Arc::unwrap_or_clone(summary));
+        }
+        // Earlier levels did not record which segments still contain the text of evicted messages.
+        self.removals.evicted.record(Position(0), at, at);
+    }
+}
+
+/// Lookups.
+impl Summaries {
+    pub(super) fn is_packed(&self, key: ConversationKey) -> bool {
+        self.has_lanes && PackedSummaries::can_store(key)
     }
 
-    /// Adds a message to a conversation and enforces the history limits.
-    ///
-    /// `owners` are the guests who can read a direct conversation. The argument is ignored if the
-    /// conversation already has owners.
-    pub(super) fn add(
-        &mut self,
-        key: ConversationKey,
-        record: &Record,
-        owners: BTreeSet<UserId>,
-        limits: HistoryLimits,
-    ) {
-        self.update(key, |summary| {
-            if summary.owners.is_empty() {
-                summary.owners = owners;
-            }
-            summary.push(record);
-            summary.remove_oldest(summary.count().saturating_sub(limits.max_messages.into()));
-        });
-        self.enforce_size(limits.max_bytes);
-    }
-
-    pub(super) fn enforce_limits(&mut self, limits: HistoryLimits) {
-        let excess = |summary: &Summary| summary.count().saturating_sub(limits.max_messages.into());
-        self.remove_oldest_from_each(excess);
-        self.enforce_size(limits.max_bytes);
-    }
-
-    /// Removes messages until the shard's history fits in `max_bytes`.
-    ///
-    /// The oldest messages of the largest conversation are removed first, so that flooding one channel does
-    /// not evict the history of another.
-    fn enforce_size(&mut self, max_bytes: u64) {
-        /// Fraction of the excess bytes that one iteration removes at most: 64 means 1/64. Removing messages
-        /// in batches keeps the loop short when the limit was lowered a lot.
-        const STEP_SIZE_DIVISOR: u64 = 64;
-        while self.bytes > max_bytes
-            && let Some((bytes, largest)) = self.by_size.last().copied()
-        {
-            let step = (self.bytes - max_bytes).min(bytes) / STEP_SIZE_DIVISOR;
-            self.update(largest, |summary| {
-                summary.remove_oldest(summary.count_oldest_within_bytes(step).max(1));
-            });
+    pub(super) fn get(&self, key: ConversationKey) -> Option<Cow<'_, Summary>> {
+        if self.is_packed(key) {
+            self.packed.get(key).map(Cow::Owned)
+        } else {
+            self.conversations.get(&key).map(|summary| Cow::Borrowed(&**summary))
         }
     }
 
-    pub(super) fn expire(&mut self, before_ms: u64) {
-        #[cfg(feature = "mutations")]
-        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ExpiredMessagesReappear) {
-            self.tombstones.expired_before_ms = 0;
-        }
-        self.tombstones.expired_before_ms = self.tombstones.expired_before_ms.max(before_ms);
-        while let Some((_, key)) = self.by_age.first().copied().filter(|(newest, _)| *newest < before_ms) {
-            self.update(key, |summary| summary.remove_oldest(summary.count_older_than(before_ms)));
-        }
+    /// Returns the keys that the lanes of `conversation` have if they exist, starting with the main lane.
+    pub(super) fn lane_keys(
+        &self,
+        conversation: ConversationKey,
+    ) -> impl Iterator<Item = ConversationKey> + use<> {
+        let has_lanes = self.has_lanes && conversation.in_lane(Lane::Burst) != conversation;
+        let lanes = Lane::ALL.into_iter().filter(move |lane| has_lanes || *lane == Lane::Main);
+        lanes.map(move |lane| conversation.in_lane(lane))
     }
 
-    /// Removes the oldest messages from every conversation. `count` returns how many to remove from a given
-    /// conversation.
-    ///
-    /// Returns whether any messages were removed.
-    pub(super) fn remove_oldest_from_each(&mut self, count: impl Fn(&Summary) -> u64) -> bool {
-        let counts = self.conversations.iter().map(|(key, summary)| (*key, count(summary)));
-        let counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
-        for (key, count) in &counts {
-            self.update(*key, |summary| summary.remove_oldest(*count));
-        }
-        !counts.is_empty()
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> {
+        self.unpacked().chain(self.packed.iter().map(|(key, summary)| (key, Cow::Owned(summary))))
+    }
+
+    fn unpacked(&self) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> {
+        self.conversations.iter().map(|(key, summary)| (*key, Cow::Borrowed(&**summary)))
+    }
+
+    /// Returns the lanes that may contain messages of `authors`, and some others. Unlike [`Self::iter`], it
+    /// does not decode the direct conversations of other users.
+    pub(super) fn lanes_open_to(
+        &self,
+        authors: &BTreeSet<PersonId>,
+    ) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> + use<'_> {
+        let packed: BTreeSet<_> = authors.iter().flat_map(|author| self.packed.keys_of(*author)).collect();
+        self.unpacked().chain(packed.into_iter().filter_map(|key| Some((key, self.get(key)?))))
+    }
+
+    /// Returns the size and the key of the largest lane.
+    pub(super) fn largest(&self) -> Option<(u64, ConversationKey)> {
+        self.by_size.last().copied().max(self.packed.largest())
+    }
+
+    pub(super) fn largest_burst(&self) -> Option<(u64, ConversationKey)> {
+        self.bursts_by_size.last().copied().max(self.packed.largest_burst())
+    }
+
+    /// Calls `count` for every lane, and returns the results that are not zero.
+    pub(super) fn nonzero_counts(
+        &self,
+        count: impl Fn(ConversationKey, &Summary) -> u64,
+    ) -> Vec<(ConversationKey, u64)> {
+        let counts = self.iter().map(|(key, summary)| (key, count(key, &summary)));
+        counts.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Returns whether the history may contain messages written by `person`. False positives are possible.
     ///
     /// Returns `false` if that author's messages were already erased.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
-        !self.tombstones.erased.contains_key(&person)
-            && self.conversations.values().any(|summary| summary.may_have_messages_of(person))
+        !self.tombstones.erased.contains_key(&person) && self.may_list_author(person)
+    }
+
+    fn may_list_author(&self, person: PersonId) -> bool {
+        self.lanes_open_to(&BTreeSet::from([person])).any(|(_, summary)| summary.may_have_messages_of(person))
+    }
+}
+
+/// Changes. A parameter `at` is the position of the event that makes the change.
+impl Summaries {
+    pub(super) fn expire(&mut self, before_ms: u64) {
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::ExpiredMessagesReappear) {
+            self.tombstones.expired_before_ms = 0;
+        }
+        self.tombstones.expired_before_ms = self.tombstones.expired_before_ms.max(before_ms);
+        while let Some((newest_ms, key)) =
+            self.by_age.first().copied().into_iter().chain(self.packed.oldest()).min()
+            && newest_ms < before_ms
+        {
+            self.update(key, |summary| summary.remove_oldest(summary.count_older_than(before_ms)));
+        }
+    }
+
+    /// Removes the oldest `count` messages of a lane, and records that their text must be purged.
+    pub(super) fn remove_oldest(&mut self, key: ConversationKey, count: u64, at: Position) {
+        if count == 0 {
+            return;
+        }
+        let mut removals = std::mem::take(&mut self.removals);
+        let records_removals = self.has_lanes;
+        #[cfg(feature = "mutations")]
+        let records_removals = records_removals
+            && !crate::known_bugs::is_active(crate::known_bugs::InjectedBug::EvictedTextRetained);
+        self.update(key, |summary| {
+            if records_removals {
+                summary.oldest_runs(count).for_each(|run| removals.evicted.record(run.first, run.last, at));
+            }
+            summary.remove_oldest(count);
+        });
+        self.removals = removals;
     }
 
     /// Marks all messages that `authors` wrote before position `at` as erased.
     pub(super) fn erase(&mut self, authors: &BTreeSet<PersonId>, at: Position) {
-        let is_erased = |author: Option<PersonId>| author.is_some_and(|author| authors.contains(&author));
-        let has_written = |person: &&PersonId| {
-            self.conversations.values().any(|summary| summary.may_have_messages_of(**person))
-        };
-        let with_messages: Vec<PersonId> = authors.iter().filter(has_written).copied().collect();
-        // Record the deletion even if no summary has a match, because segments may still contain the text.
-        self.deleted_at = at;
+        if self.has_lanes {
+            let mut erased = std::mem::take(&mut self.removals.erased);
+            for (_, summary) in self.lanes_open_to(authors) {
+                let runs = authors.iter().flat_map(|author| summary.runs_that_may_have(*author));
+                runs.for_each(|run| erased.record(run.first, run.last, at));
+            }
+            self.removals.erased = erased;
+        } else {
+            // Record the deletion even if no summary has a match, because segments may still contain the text.
+            self.deleted_at = at;
+        }
+        let with_messages: Vec<PersonId> =
+            authors.iter().copied().filter(|author| self.may_list_author(*author)).collect();
         if with_messages.is_empty() {
             return;
         }
         let firsts = self.conversations.values().filter_map(|summary| summary.runs.front());
         let oldest = firsts.map(|run| run.first).min().unwrap_or(at);
         let marks = Arc::make_mut(&mut self.tombstones.erased);
-        marks.retain(|_, erased_at| *erased_at > oldest);
+        marks
+            .retain(|author, erased_at| *erased_at > oldest || self.packed.keys_of(*author).next().is_some());
         #[cfg(feature = "mutations")]
         if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::TombstonesDiscarded) {
             marks.clear();
         }
         marks.extend(with_messages.into_iter().map(|person| (person, at)));
-        let ends_with_any =
-            |summary: &Summary| summary.newest.iter().any(|last| is_erased(last.stamp.author));
-        let found = self.conversations.iter().filter(|(_, summary)| ends_with_any(summary));
-        for key in found.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.update(key, |summary| summary.newest.retain(|last| !is_erased(last.stamp.author)));
+        let is_erased = |stamp: &MessageStamp| stamp.author.is_some_and(|author| authors.contains(&author));
+        let found = self
+            .lanes_open_to(authors)
+            .filter(|(_, summary)| summary.newest.iter().any(|last| is_erased(&last.stamp)));
+        for key in found.map(|(key, _)| key).collect::<Vec<_>>() {
+            self.update(key, |summary| summary.newest.retain(|last| !is_erased(&last.stamp)));
         }
     }
 
-    /// Marks the message `original` as redacted by the event at position `at`.
-    pub(crate) fn redact(&mut self, key: ConversationKey, original: &MessageStamp, at: Position) {
+    /// Marks the message `original` of `conversation` as redacted.
+    pub(crate) fn redact(&mut self, conversation: ConversationKey, original: &MessageStamp, at: Position) {
+        let key = conversation.in_lane(Lane::of_number(original.number));
         self.update(key, |summary| summary.redact(original.number));
         self.redactions.record(original.at, at);
     }
 
-    pub(super) fn remove(&mut self, key: ConversationKey) {
-        if self.conversations.contains_key(&key) {
-            self.update(key, |summary| *summary = Summary::default());
+    /// Removes a lane with all its messages.
+    pub(super) fn remove(&mut self, key: ConversationKey, at: Position) {
+        if self.get(key).is_some() {
+            self.remove_oldest(key, u64::MAX, at);
             self.removed_keys.extend(self.conversations.remove(&key).map(|_| key));
         }
     }
 
-    /// Applies `change` to a conversation's summary, creating the summary if necessary, and updates the
-    /// indexes.
+    /// Applies `change` to a lane's summary, creating the summary if necessary, and updates the indexes.
     ///
-    /// A direct conversation is removed once it has no messages left. If the same users talk again, their
-    /// messages are numbered from 1.
+    /// A lane of a direct conversation is removed once it has no messages left. If the same users talk again,
+    /// the numbering of their messages starts over.
     pub(super) fn update(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) {
+        let (bytes_before, bytes) = if self.is_packed(key) {
+            self.update_packed(key, change)
+        } else {
+            self.update_unpacked(key, change)
+        };
+        self.bytes = self.bytes - bytes_before + bytes;
+        if key.lane() == Lane::Burst {
+            self.burst_bytes = self.burst_bytes - bytes_before + bytes;
+        }
+    }
+
+    /// Returns the lane's size before and after the change.
+    fn update_packed(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) -> (u64, u64) {
+        let mut summary = self.packed.get(key).unwrap_or_default();
+        let bytes_before = summary.bytes();
+        change(&mut summary);
+        if self.packed.set(key, &summary) {
+            (bytes_before, summary.bytes())
+        } else {
+            self.removed_keys.push(key);
+            (bytes_before, 0)
+        }
+    }
+
+    /// Returns the lane's size before and after the change.
+    fn update_unpacked(&mut self, key: ConversationKey, change: impl FnOnce(&mut Summary)) -> (u64, u64) {
         let summary = Arc::make_mut(self.conversations.entry(key).or_default());
         let measure = |summary: &Summary| (summary.runs.front().map(|run| run.newest_ms), summary.bytes());
         let (expiry_before, bytes_before) = measure(summary);
@@ -211,9 +353,12 @@ impl Summaries {
             self.by_age.extend(expiry.map(|expiry| (expiry, key)));
         }
         if (expiry.is_some(), bytes) != (expiry_before.is_some(), bytes_before) {
-            self.by_size.remove(&(bytes_before, key));
-            self.by_size.extend(expiry.map(|_| (bytes, key)));
+            let burst_index = (key.lane() == Lane::Burst).then_some(&mut self.bursts_by_size);
+            for index in [&mut self.by_size].into_iter().chain(burst_index) {
+                index.remove(&(bytes_before, key));
+                index.extend(expiry.map(|_| (bytes, key)));
+            }
         }
-        self.bytes = self.bytes - bytes_before + bytes;
+        (bytes_before, bytes)
     }
 }

@@ -38,7 +38,9 @@ impl Segments for StoredMessages {
 impl StoredMessages {
     /// Stores the shard's in-memory messages, and returns the shard as restored from a snapshot.
     pub fn restart(&mut self, shard: &ChannelShard) -> ChannelShard {
-        self.0.extend(shard.snapshot().tail().map(|(key, record)| ((key, record.at), record.clone())));
+        for (key, records) in shard.snapshot().tail() {
+            self.0.extend(records.iter().map(|record| ((key, record.at), record.clone())));
+        }
         let chunks = early_chunks(shard, Position(0));
         ChannelShard::restore(&shard.encode_state(), chunks.iter().map(Vec::as_slice))
             .expect("a snapshot restores")

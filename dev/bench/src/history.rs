@@ -1,9 +1,11 @@
 //! The `history` benchmark: a node with a long message history under a memory limit.
 //!
 //! It measures memory usage, startup time, history queries, searches, disk usage, backup and restore. With
-//! Raft, it also measures adding members and an unsafe recovery.
+//! Raft, it also measures adding members and an unsafe recovery. `--conversations` selects a case with many
+//! direct conversations instead.
 
 mod backup;
+mod conversations;
 mod membership;
 mod search;
 mod writer;
@@ -21,7 +23,10 @@ use clap::Args;
 use fixtures::MemoryLimit;
 use harness::wait_until;
 
-use self::writer::{ACCOUNT_COUNT, CHANNEL_COUNT, Writer};
+use self::{
+    conversations::Groups,
+    writer::{ACCOUNT_COUNT, CHANNEL_COUNT, Writer},
+};
 use crate::{
     load::{
         RESPONSE_TIMEOUT,
@@ -42,6 +47,10 @@ pub(crate) struct Options {
     /// Number of messages to write. Results are reported after 10% and 100% of the messages.
     #[arg(long, default_value_t = 10_000_000)]
     messages: usize,
+    /// Instead of channel messages, write this many direct conversations of four messages each, with their read
+    /// markers. The room has a tenth as many accounts.
+    #[arg(long, conflicts_with_all = ["messages", "always_on", "split"])]
+    conversations: Option<usize>,
     /// Memory limit in MiB for each of the node, backup and restore processes. Requires root to create a
     /// cgroup. Use 0 for no limit.
     #[arg(long, default_value_t = 256)]
@@ -54,7 +63,8 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "store")]
     split: bool,
     /// Fail if a result exceeds its limit: 5 s for startup, 20 ms for the p99 latency of a history page, 100
-    /// bytes of segment storage per message, or 300 ms for a search.
+    /// bytes of segment storage per message, or 300 ms for a search. With `--conversations`, also fail if the
+    /// message rate falls below half of its initial value.
     #[arg(long)]
     check: bool,
 }
@@ -64,6 +74,8 @@ const SHARDS: u16 = 4;
 const CONCURRENT_WRITERS: usize = 100;
 /// Number of messages that each writer sends before it waits for acknowledgements.
 const MESSAGES_PER_BATCH: usize = 20;
+const MAX_START_SECONDS: f64 = 5.0;
+const MAX_PAGE_P99_MS: f64 = 20.0;
 const PAGE_COUNT: usize = 500;
 const MESSAGES_PER_PAGE: usize = 50;
 /// Timeout for an operation that copies the entire history, such as a backup.
@@ -80,15 +92,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         None => Room::start(&program, 1, SHARDS)?,
     };
     let data = server.as_ref().map_or_else(|| room.data_dir(0), |server| server.data_dir());
-    let measured = configure(&mut room, &directory.path().join("accounts"))
-        .and_then(|()| measure_history_growth(&mut room, &data, options))
-        .and_then(|()| search::measure_searches(&mut room, &data, options.check))
-        .and_then(|()| backup::measure_backup_and_restore(&room, &program, options.store))
-        .and_then(|()| match options.store {
-            Some(_) => Ok(()),
-            None if options.split => membership::split_history(&mut room)
-                .and_then(|all| search::measure_searches(&mut room, &all, options.check)),
-            None => membership::measure_join_and_recovery(&mut room, &program),
+    let groups = options.conversations.map(Groups::for_conversations);
+    let account_count = groups.map_or(ACCOUNT_COUNT, Groups::account_count);
+    let measured =
+        configure(&mut room, &directory.path().join("accounts"), account_count).and_then(|()| match groups {
+            Some(groups) => conversations::measure(&mut room, &data, groups, options.check),
+            None => measure_channels(&mut room, &data, &program, options),
         });
     measured.with_context(|| {
         let log = room.log_text(0).unwrap_or_default();
@@ -101,18 +110,33 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     })
 }
 
-fn configure(room: &mut Room, accounts: &Path) -> Result<()> {
+/// Runs the measurements of a room with long channel histories. `program` is the path of the node's binary.
+fn measure_channels(room: &mut Room, data_dir: &Path, program: &Path, options: &Options) -> Result<()> {
+    measure_history_growth(room, data_dir, options)?;
+    search::measure_searches(room, data_dir, options.check)?;
+    backup::measure_backup_and_restore(room, program, options.store)?;
+    match options.store {
+        Some(_) => Ok(()),
+        None if options.split => {
+            let all_data = membership::split_history(room)?;
+            search::measure_searches(room, &all_data, options.check)
+        }
+        None => membership::measure_join_and_recovery(room, program),
+    }
+}
+
+fn configure(room: &mut Room, accounts: &Path, account_count: usize) -> Result<()> {
     let channel = |n| serde_json::from_value(serde_json::json!({"name": format!("#room{n}")}));
     room.chat.channels = (0..CHANNEL_COUNT).map(channel).collect::<Result<_, _>>()?;
     room.chat.history.max_bytes = Some("100Gi".to_owned());
-    writer::create_accounts(accounts)?;
+    writer::create_accounts(accounts, account_count)?;
     room.serves_backups = true;
     room.accounts_dir = Some(accounts.to_owned());
     room.kill(0);
     room.start_nodes()?;
     // Creating an account advances the position of the directory shard by one.
     wait_until("the accounts exist", || {
-        (room.status(0)?.shards[0].position > ACCOUNT_COUNT as u64).then_some(())
+        (room.status(0)?.shards[0].position > account_count as u64).then_some(())
     })
 }
 
@@ -146,7 +170,7 @@ fn measure_history_growth(room: &mut Room, data_dir: &Path, options: &Options) -
         println!(
             "| {written} | {rate:.0} | {peak} | {start:.1} | {median:.1} | {p99:.1} | {bytes:.0} | {files:.0} |"
         );
-        let meets_goals = start <= 5.0 && p99 <= 20.0 && bytes <= 100.0;
+        let meets_goals = start <= MAX_START_SECONDS && p99 <= MAX_PAGE_P99_MS && bytes <= 100.0;
         ensure!(!options.check || meets_goals, "the last row exceeds a limit of --check");
     }
     println!();

@@ -25,11 +25,22 @@ pub(super) fn vocabulary_word(number: u64) -> [u8; 6] {
     std::array::from_fn(|digit| b"0123456789abcdef"[(word >> (4 * digit) & 15) as usize])
 }
 
-/// Creates `directory` and writes a password hash file into it for each account.
-pub(super) fn create_accounts(directory: &Path) -> Result<()> {
+/// Creates `directory` and writes a password hash file into it for each of `count` accounts.
+pub(super) fn create_accounts(directory: &Path, count: usize) -> Result<()> {
     fs::create_dir(directory)?;
-    Ok((0..ACCOUNT_COUNT)
+    Ok((0..count)
         .try_for_each(|account| fs::write(directory.join(format!("person{account}")), PASSWORD_HASH))?)
+}
+
+/// Connects, and queues the commands that sign in to `account`.
+pub(super) fn sign_in(server: SocketAddr, account: usize) -> Result<Connection> {
+    let (mut connection, nick) = (Connection::open(server)?, format!("person{account}"));
+    // Request `draft/chathistory`, so that the server does not replay missed messages automatically.
+    connection.queue(&format!(
+        "CAP REQ :echo-message batch draft/chathistory\r\nPASS {nick}:{PASSWORD}\r\nNICK {nick}\r\n\
+         USER bench 0 * :bench\r\nCAP END\r\n"
+    ));
+    Ok(connection)
 }
 
 /// A signed-in client that sends generated messages to its channels in round-robin order.
@@ -47,20 +58,15 @@ impl Writer {
     ///
     /// `seed` determines the words of the generated messages.
     pub(super) fn connect(server: SocketAddr, account: usize, seed: u64, is_always_on: bool) -> Result<Self> {
-        let (mut connection, nick) = (Connection::open(server)?, format!("person{account}"));
+        let mut connection = sign_in(server, account)?;
         let first = account * CHANNELS_PER_ACCOUNT % CHANNEL_COUNT;
         let channels = first..first + CHANNELS_PER_ACCOUNT;
         let names: Vec<_> = channels.clone().map(|channel| format!("#room{channel}")).collect();
         let always_on = if is_always_on { "PRIVMSG NickServ :SET ALWAYS-ON ON\r\n" } else { "" };
-        // Request `draft/chathistory`, so that the server does not replay missed messages automatically.
-        connection.queue(&format!(
-            "CAP REQ :echo-message batch draft/chathistory\r\nPASS {nick}:{PASSWORD}\r\nNICK {nick}\r\n\
-             USER bench 0 * :bench\r\nCAP END\r\n{always_on}JOIN {}\r\nPING ready\r\n",
-            names.join(",")
-        ));
+        connection.queue(&format!("{always_on}JOIN {}\r\nPING ready\r\n", names.join(",")));
         connection.flush()?;
         let random = (seed * ACCOUNT_COUNT as u64 + account as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        Ok(Self { connection, echo_prefix: format!(":{nick}!"), channels, sent: 0, random })
+        Ok(Self { connection, echo_prefix: format!(":person{account}!"), channels, sent: 0, random })
     }
 
     pub(super) fn wait_until_ready(&mut self) -> Result<()> {

@@ -20,12 +20,9 @@ impl ChunkStore for JetStreamStore {
     async fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         let (connections, VerifiedConnection { connection, .. }) =
             (&*self.connections, &self.connections.verified_connection()?);
-        let chunks = ShardSnapshots { connections, connection, shard }.active_chunks().await;
-        Ok(chunks
-            .map_err(|error| connections.handle_request_error(connection, error))?
-            .first()
-            .copied()
-            .filter(ChunkRef::is_catalog))
+        let active = ShardSnapshots { connections, connection, shard }.active_chunks().await;
+        let (chunks, _) = active.map_err(|error| connections.handle_request_error(connection, error))?;
+        Ok(chunks.first().copied().filter(ChunkRef::is_catalog))
     }
 
     async fn read_chunk(
@@ -49,13 +46,14 @@ impl ChunkStore for JetStreamStore {
         let written = chunk.to_ref();
         let shard_snapshots = ShardSnapshots { connections, connection, shard };
         let failed = |error| connections.handle_request_error(connection, error);
+        let (active_chunks, revision) = shard_snapshots.active_chunks().await.map_err(failed)?;
         // A compaction that removes nothing produces an identical chunk. Skip the upload, because the stream
         // would keep both copies.
-        if shard_snapshots.active_chunks().await.map_err(failed)?.contains(&written) {
+        if active_chunks.contains(&written) {
             return Ok(written);
         }
         shard_snapshots.upload_chunk(&written.name(), &chunk.bytes).await.map_err(failed)?;
-        self.uploads.pending_chunks().insert((shard, written));
+        self.uploads.pending_chunks().insert((shard, written), revision);
         Ok(written)
     }
 }

@@ -25,6 +25,7 @@ mod consumer_watchdog;
 mod credentials;
 mod error;
 mod free_space;
+mod garbage_collection;
 mod heartbeats;
 mod index;
 mod lineage;

@@ -1,13 +1,14 @@
 //! Stores snapshots in the stream. A snapshot is uploaded in parts and then activated by a single message.
 //!
 //! The previous snapshot and the entries after it are retained until the next activation. A stream that loses
-//! its latest messages therefore falls back to a snapshot that is still complete.
+//! its latest messages therefore falls back to a snapshot that is still complete. `garbage_collection.rs`
+//! deletes older data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
     sync::{Mutex, MutexGuard},
-    time::{Duration, Instant, SystemTime},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::{
     connection::Connection,
     connections::{Connections, VerifiedConnection},
     error::ApiError,
+    garbage_collection::ABANDONED_UPLOAD_AGE,
 };
 
 /// Size in bytes of the parts into which snapshots and history chunks are split.
@@ -42,12 +44,9 @@ const MAX_PARTS_IN_FLIGHT: usize = 4;
 /// Maximum number of attempts to load or activate a snapshot when other chat nodes replace it concurrently.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Age after which an uploaded snapshot is deleted if it was never activated.
-const ABANDONED_UPLOAD_AGE: Duration = Duration::from_secs(3_600);
-
 /// The stream message that makes an uploaded snapshot the shard's active snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct SnapshotManifest {
+pub(crate) struct SnapshotManifest {
     /// Log index of the last entry that the snapshot covers.
     index: Index,
     /// Stream sequence number of the last entry that the snapshot covers.
@@ -55,7 +54,7 @@ struct SnapshotManifest {
     /// Stream sequence number of the oldest log entry to keep. Earlier entries are purged.
     ///
     /// It is the last entry that the previous snapshot covers, or 0 if there was no previous snapshot.
-    oldest_retained_sequence: u64,
+    pub(crate) oldest_retained_sequence: u64,
     /// Name of the stored object that contains the encoded snapshot.
     object_name: String,
     /// Length of the encoded snapshot in bytes.
@@ -64,7 +63,7 @@ struct SnapshotManifest {
     /// Names of the stored objects that the previous snapshot uses and this snapshot does not.
     ///
     /// They are deleted when the next snapshot is activated.
-    obsolete_objects: BTreeSet<String>,
+    pub(crate) obsolete_objects: BTreeSet<String>,
 }
 
 impl SnapshotManifest {
@@ -72,7 +71,7 @@ impl SnapshotManifest {
         postcard::from_bytes(payload).ok()
     }
 
-    fn objects(&self) -> BTreeSet<String> {
+    pub(crate) fn objects(&self) -> BTreeSet<String> {
         self.chunks.iter().map(ChunkRef::name).chain([self.object_name.clone()]).collect()
     }
 }
@@ -83,18 +82,22 @@ pub(crate) fn oldest_retained_sequence(manifest: &[u8]) -> Option<u64> {
     SnapshotManifest::decode(manifest).map(|active| active.oldest_retained_sequence)
 }
 
+/// Maps uploaded chunks to the shard's revision before the upload. The revision is the stream sequence number
+/// of the active manifest, or 0 if the shard has no snapshot.
+type PendingChunks = BTreeMap<(ShardId, ChunkRef), u64>;
+
 /// Tracks uploaded objects that no snapshot references yet.
 #[derive(Default)]
 pub(crate) struct UploadTracker {
     /// The chunks of message history that this process has uploaded for snapshots that are not active yet.
-    pending_chunks: Mutex<BTreeSet<(ShardId, ChunkRef)>>,
+    pending_chunks: Mutex<PendingChunks>,
     /// Time when this process last deleted abandoned uploads, for each shard.
     last_cleanup: Mutex<BTreeMap<ShardId, Instant>>,
 }
 
 impl UploadTracker {
-    pub(crate) fn pending_chunks(&self) -> MutexGuard<'_, BTreeSet<(ShardId, ChunkRef)>> {
-        self.pending_chunks.lock().expect("no thread panics while it holds the set")
+    pub(crate) fn pending_chunks(&self) -> MutexGuard<'_, PendingChunks> {
+        self.pending_chunks.lock().expect("no thread panics while it holds the chunks")
     }
 
     /// Returns whether it is time to delete the shard's abandoned uploads, and restarts the cleanup interval
@@ -132,7 +135,7 @@ pub(crate) async fn save(
     let pending_chunks = uploads.pending_chunks().clone();
     match shard_snapshots.save(new, &pending_chunks).await {
         Ok((snapshot, active)) => {
-            uploads.pending_chunks().retain(|(of, _)| *of != shard);
+            uploads.pending_chunks().retain(|(of, _), _| *of != shard);
             if let Err(error) =
                 shard_snapshots.remove_obsolete(&active, uploads.start_cleanup_if_due(shard)).await
             {
@@ -158,9 +161,11 @@ impl From<ApiError> for SaveError {
 }
 
 /// The manifests of a newly activated snapshot and of the snapshot that it replaced.
-struct Activation {
-    new: SnapshotManifest,
-    previous: Option<SnapshotManifest>,
+pub(crate) struct Activation {
+    pub(crate) new: SnapshotManifest,
+    /// Stream sequence number of the new manifest.
+    pub(crate) revision: u64,
+    pub(crate) previous: Option<SnapshotManifest>,
 }
 
 impl ShardSnapshots<'_> {
@@ -174,7 +179,7 @@ impl ShardSnapshots<'_> {
     async fn save(
         &self,
         new: &NewSnapshot,
-        pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
+        pending_chunks: &PendingChunks,
     ) -> Result<(Snapshot, Activation), SaveError> {
         let (shard, given) = (self.shard, new.meta.index);
         let mut has_made_space = false;
@@ -205,8 +210,8 @@ impl ShardSnapshots<'_> {
                     }));
                 }
             };
-            let (active, snapshot) = match self.upload(new, previous.as_ref(), sequence, pending_chunks).await
-            {
+            let uploaded = self.upload(new, previous.as_ref(), revision, sequence, pending_chunks).await;
+            let (active, snapshot) = match uploaded {
                 Err(SaveError::Api(error)) if error.is_full() && !has_made_space => {
                     has_made_space = true;
                     if let Some(active) = &previous {
@@ -219,7 +224,7 @@ impl ShardSnapshots<'_> {
             let payload = postcard::to_allocvec(&active).expect("writing to memory does not fail");
             let subject = self.connections.names.snapshot_subject(shard);
             match self.connection.publish(&subject, payload.into(), Some(revision)).await {
-                Ok(_) => return Ok((snapshot, Activation { new: active, previous })),
+                Ok(revision) => return Ok((snapshot, Activation { new: active, revision, previous })),
                 // Another node has activated a snapshot meanwhile.
                 Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {}
                 Err(error) => return Err(error.into()),
@@ -234,18 +239,19 @@ impl ShardSnapshots<'_> {
         &self,
         new: &NewSnapshot,
         previous: Option<&SnapshotManifest>,
+        previous_revision: u64,
         sequence: u64,
-        pending_chunks: &BTreeSet<(ShardId, ChunkRef)>,
+        pending_chunks: &PendingChunks,
     ) -> Result<(SnapshotManifest, Snapshot), SaveError> {
         let present = previous.map(SnapshotManifest::objects).unwrap_or_default();
         let mut chunks = new.kept_chunks.clone();
-        // A chunk that the previous snapshot does not use must have been uploaded by this process. Any other
-        // existing object may be obsolete and about to be deleted.
+        // A chunk that the previous snapshot does not use must have been uploaded by this process, after that
+        // snapshot was activated. The node that activated the snapshot may be about to delete any older
+        // upload.
         for chunk in chunks.iter().filter(|chunk| !present.contains(&chunk.name())) {
             let end = chunk.bytes.saturating_sub(1)..chunk.bytes;
-            if !pending_chunks.contains(&(self.shard, *chunk))
-                || self.load_object(&chunk.name(), end).await?.is_none()
-            {
+            let is_current_upload = pending_chunks.get(&(self.shard, *chunk)) == Some(&previous_revision);
+            if !is_current_upload || self.load_object(&chunk.name(), end).await?.is_none() {
                 return Err(SaveError::Snapshot(SnapshotError::UnknownChunk { file: chunk.name() }));
             }
         }
@@ -310,33 +316,6 @@ impl ShardSnapshots<'_> {
         stream::iter(parts).buffered(MAX_PARTS_IN_FLIGHT).try_collect().await
     }
 
-    /// Deletes the log entries and stored objects that neither the new nor the previous snapshot needs.
-    ///
-    /// If `include_abandoned` is set, also deletes the remains of interrupted uploads.
-    async fn remove_obsolete(&self, activated: &Activation, include_abandoned: bool) -> Result<(), ApiError> {
-        let Activation { new, previous } = activated;
-        let (connection, names) = (self.connection, &self.connections.names);
-        let mut obsolete =
-            previous.as_ref().map(|previous| previous.obsolete_objects.clone()).unwrap_or_default();
-        let needed = &new.objects() | &new.obsolete_objects;
-        if include_abandoned {
-            obsolete.extend(self.find_abandoned_uploads(&needed).await?);
-        }
-        for object in obsolete.difference(&needed) {
-            connection
-                .purge(&names.stream, &names.object_filter(self.shard, object), PurgeScope::All)
-                .await?;
-        }
-        if new.oldest_retained_sequence > 0 {
-            let entries = names.entries_filter(self.shard);
-            connection
-                .purge(&names.stream, &entries, PurgeScope::Before(new.oldest_retained_sequence))
-                .await?;
-        }
-        // Keep the manifest of the previous snapshot as well.
-        connection.purge(&names.stream, &names.snapshot_subject(self.shard), PurgeScope::AllButLast(2)).await
-    }
-
     /// Deletes the log entries that are included in the `active` snapshot. The last of these entries is kept.
     async fn purge_covered_entries(&self, active: &SnapshotManifest) -> Result<(), ApiError> {
         let (connection, names) = (self.connection, &self.connections.names);
@@ -344,24 +323,6 @@ impl ShardSnapshots<'_> {
         connection.purge(&names.stream, &names.entries_filter(self.shard), removed).await?;
         self.connections.with_index(self.shard, |index| index.trim(active.sequence));
         Ok(())
-    }
-
-    /// Returns the names of the objects that are not in `needed` and are older than [`ABANDONED_UPLOAD_AGE`].
-    /// Interrupted uploads leave such objects behind.
-    async fn find_abandoned_uploads(&self, needed: &BTreeSet<String>) -> Result<Vec<String>, ApiError> {
-        let (connection, names) = (self.connection, &self.connections.names);
-        let subjects = connection.list_subjects(&names.stream, &names.all_objects_filter(self.shard)).await?;
-        let objects: BTreeMap<_, _> =
-            subjects.iter().filter_map(|subject| Some((subject.rsplit('.').nth(1)?, subject))).collect();
-        let mut abandoned = Vec::new();
-        for (object, subject) in objects.into_iter().filter(|(object, _)| !needed.contains(*object)) {
-            let Some(part) = connection.last_message(&names.stream, subject).await? else { continue };
-            let age = SystemTime::now().duration_since(part.time.into()).unwrap_or_default();
-            if age > ABANDONED_UPLOAD_AGE {
-                abandoned.push(object.to_owned());
-            }
-        }
-        Ok(abandoned)
     }
 }
 
@@ -451,8 +412,11 @@ impl ShardSnapshots<'_> {
         Ok(Ok(LoadedSnapshot { snapshot, chunks, sequence: active.sequence }))
     }
 
-    pub(crate) async fn active_chunks(&self) -> Result<Vec<ChunkRef>, ApiError> {
-        Ok(self.active_manifest().await?.map(|(active, _)| active.chunks).unwrap_or_default())
+    /// Returns the chunks of the active snapshot and the stream sequence number of its manifest. The sequence
+    /// number is 0 if the shard has no snapshot.
+    pub(crate) async fn active_chunks(&self) -> Result<(Vec<ChunkRef>, u64), ApiError> {
+        let active = self.active_manifest().await?;
+        Ok(active.map(|(active, revision)| (active.chunks, revision)).unwrap_or_default())
     }
 
     pub(crate) async fn load_object(

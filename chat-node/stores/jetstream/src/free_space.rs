@@ -49,6 +49,8 @@ pub(crate) struct SpaceTracker {
 }
 
 /// Storage usage and limits of a NATS account. A negative limit means unlimited.
+///
+/// An account has either one overall limit or a limit for each tier. Usage always counts every replica.
 #[derive(Deserialize)]
 struct AccountInfo {
     #[serde(flatten)]
@@ -163,13 +165,20 @@ impl SpaceTracker {
 }
 
 impl AccountInfo {
-    /// Returns the used bytes and the limit in bytes for each account limit that applies to the stream.
+    /// Returns the used bytes and the limit in bytes for each account limit that applies to the stream. Both
+    /// are scaled to one replica, which is the unit of the stream's own size and of uploads.
+    ///
+    /// The overall limit covers all replicas together, whereas the limit of a tier is already per replica.
+    /// See `jsAccount.wouldExceedLimits` in nats-server's `server/jetstream.go`.
     fn limits_for_stream(&self, info: &Info) -> impl Iterator<Item = (u64, i64)> {
-        let tier = self.tiers.get(&format!("R{}", info.config.num_replicas));
-        let storage = info.config.storage;
-        [Some(&self.all), tier].into_iter().flatten().map(move |usage| match storage {
-            StorageType::File => (usage.storage, usage.limits.max_storage),
-            StorageType::Memory => (usage.memory, usage.limits.max_memory),
-        })
+        let replicas = u8::try_from(info.config.num_replicas).unwrap_or(u8::MAX).max(1);
+        let used_per_replica_and_limit = |usage: &Usage| match info.config.storage {
+            StorageType::File => (usage.storage / u64::from(replicas), usage.limits.max_storage),
+            StorageType::Memory => (usage.memory / u64::from(replicas), usage.limits.max_memory),
+        };
+        let (used, limit) = used_per_replica_and_limit(&self.all);
+        let overall = (used, limit / i64::from(replicas));
+        let tier = self.tiers.get(&format!("R{replicas}")).map(used_per_replica_and_limit);
+        [Some(overall), tier].into_iter().flatten()
     }
 }

@@ -34,7 +34,7 @@ use crate::{
 /// Interval between the pings that detect a dead connection.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time to wait for a response before an idempotent request is sent again.
+/// Minimum time to wait for a response before an idempotent request is sent again.
 const RESEND_DELAY: Duration = Duration::from_millis(500);
 
 /// Reconnect delay that effectively disables the client library's automatic reconnection. The client's
@@ -53,6 +53,9 @@ pub(crate) struct Connection {
     /// Version of the configuration (the URL file and the CA file) when this connection was opened. Used to
     /// detect that the connection is outdated.
     pub(crate) config_epoch: u64,
+    /// A subject that this node may both publish and subscribe to, and whose subscribers ignore empty
+    /// messages.
+    echo_subject: String,
     _runtime: ClientRuntime,
 }
 
@@ -82,6 +85,7 @@ impl Connection {
     pub(crate) async fn open(
         (endpoint, config_epoch): (Endpoint, u64),
         credentials: Option<&str>,
+        echo_subject: String,
         connect_timeout: Duration,
         request_timeout: Duration,
     ) -> Result<Self, OpenError> {
@@ -112,6 +116,7 @@ impl Connection {
             address,
             flushes_always: endpoint.flushes_always,
             config_epoch,
+            echo_subject,
             _runtime: runtime,
         })
     }
@@ -224,7 +229,39 @@ impl Connection {
     /// Resending avoids waiting for a timeout if the stream's leader has failed and a new leader is already
     /// available.
     pub(crate) async fn request_hedged(&self, subject: &str, payload: Bytes) -> Result<Message, ApiError> {
-        run_hedged(|| self.request(subject, None, payload.clone())).await
+        self.run_hedged(|| self.request(subject, None, payload.clone())).await
+    }
+
+    /// Runs `attempt` as a hedged request and returns the first result. Each attempt must have a timeout.
+    ///
+    /// Starts another concurrent attempt whenever [`RESEND_DELAY`] passes without a result, unless the
+    /// response is merely queued on a slow connection. More attempts would then only lengthen the queue.
+    pub(crate) async fn run_hedged<F: Future>(&self, mut attempt: impl FnMut() -> F) -> F::Output {
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            attempts.push(attempt());
+            let overdue = async {
+                tokio::time::sleep(RESEND_DELAY).await;
+                // If the connection has failed, the attempts report the error.
+                let _ = self.wait_for_queued_responses().await;
+            };
+            tokio::select! {
+                biased;
+                Some(outcome) = attempts.next() => return outcome,
+                () = overdue => {}
+            }
+        }
+    }
+
+    /// Waits until everything that the server has already queued for this connection has arrived.
+    ///
+    /// The server writes to a connection in order, so any message on a new subscription arrives after the
+    /// queued data. The client library offers no such round trip: its `flush` does not wait for the server.
+    async fn wait_for_queued_responses(&self) -> Result<(), ApiError> {
+        let mut echoes = self.subscribe(self.echo_subject.clone()).await?;
+        self.send(self.echo_subject.clone(), Bytes::new()).await?;
+        echoes.next().await;
+        Ok(())
     }
 
     /// Publishes a core NATS message without waiting for an acknowledgement.
@@ -239,19 +276,6 @@ impl Connection {
 
     pub(crate) fn new_inbox(&self) -> String {
         self.client.new_inbox()
-    }
-}
-
-/// Runs `attempt` as a hedged request and returns the first result.
-///
-/// Starts another concurrent attempt whenever [`RESEND_DELAY`] passes without a result.
-pub(crate) async fn run_hedged<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
-    let mut attempts = FuturesUnordered::new();
-    loop {
-        attempts.push(attempt());
-        if let Ok(Some(outcome)) = tokio::time::timeout(RESEND_DELAY, attempts.next()).await {
-            return outcome;
-        }
     }
 }
 

@@ -182,8 +182,15 @@ impl Connections {
         self.state().address = endpoint.address();
         let text = credentials.as_deref().map(String::from_utf8_lossy);
         let (connect_timeout, request_timeout) = (self.options.connect_timeout, self.options.request_timeout);
-        let connection =
-            Connection::open((endpoint, epoch), text.as_deref(), connect_timeout, request_timeout).await?;
+        let echo_subject = self.names.heartbeat_subject();
+        let connection = Connection::open(
+            (endpoint, epoch),
+            text.as_deref(),
+            echo_subject,
+            connect_timeout,
+            request_timeout,
+        )
+        .await?;
         // If the files were reloaded while connecting, the reload found no connection to close. The reader
         // would keep using this outdated connection, while appends would reject it.
         if !self.endpoint.is_current(epoch) {

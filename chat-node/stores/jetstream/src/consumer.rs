@@ -8,10 +8,7 @@ use futures::{FutureExt, StreamExt};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{
-    connection::{Connection, run_hedged},
-    error::ApiError,
-};
+use crate::{connection::Connection, error::ApiError};
 
 /// Interval at which the server sends heartbeats to an idle consumer.
 const IDLE_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,7 +54,7 @@ impl Consumer {
         // A cluster may place the consumer on any server. For several minutes that includes servers that were
         // killed, in which case no response arrives. Each attempt uses its own inbox, so that the servers
         // delete the surplus consumers.
-        run_hedged(|| Self::create(connection, stream, filter, first_sequence, headers_only)).await
+        connection.run_hedged(|| Self::create(connection, stream, filter, first_sequence, headers_only)).await
     }
 
     async fn create(

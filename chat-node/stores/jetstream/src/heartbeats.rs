@@ -23,6 +23,7 @@ use crate::{
     connection::Connection,
     connections::{Connections, VerifiedConnection},
     error::ApiError,
+    snapshots,
 };
 
 /// Time after which the heartbeat counter of a silent chat node is dropped. The failure detector declares the
@@ -123,6 +124,7 @@ impl State {
         let Some((_, subscriber)) = &mut self.subscription else { return };
         while let Some(Some(message)) = subscriber.next().now_or_never() {
             let text = std::str::from_utf8(&message.payload).unwrap_or_default();
+            // Skips the empty messages of `Connection::wait_for_queued_responses`.
             let Some((node, counter)) = text.split_once(' ') else { continue };
             let Ok(node) = node.parse().map(Incarnation) else { continue };
             if counter == LEAVE_MARKER {
@@ -170,6 +172,9 @@ async fn read_leader(
 }
 
 /// Replaces the leader record, unless another chat node has replaced it first. Returns the resulting record.
+///
+/// The stream briefly has no record, during which any node may become the leader. At most one node succeeds:
+/// the publish requires that no record exists, and the purge cannot remove a record newer than `current`.
 async fn replace_leader(
     connections: &Connections,
     verified: &VerifiedConnection,
@@ -187,9 +192,12 @@ async fn replace_leader(
         Err(error) if error.has_code(ApiError::WRONG_LAST_SEQUENCE) => {
             read_leader(connections, verified).await
         }
-        // There is no leader until space is available. Appends on any chat node request the snapshots that
-        // free space.
-        Err(error) if error.is_full() => Ok(LeaderRecord { incarnation: String::new(), sequence: 0 }),
+        // There is no leader until space is available. Freeing space is normally the leader's job, so do it
+        // here. The next heartbeat tries again.
+        Err(error) if error.is_full() => {
+            snapshots::purge_covered_entries(connections, connection).await?;
+            Ok(LeaderRecord { incarnation: String::new(), sequence: 0 })
+        }
         Err(error) => Err(error),
     }
 }

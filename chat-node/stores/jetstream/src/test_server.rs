@@ -82,7 +82,12 @@ impl TestServer {
 
     /// Starts a cluster of three servers.
     pub fn start_cluster() -> Self {
-        Self::start_members(3, false, "", AdminAuth::Anonymous)
+        Self::start_cluster_with("", AdminAuth::Anonymous)
+    }
+
+    /// Starts a cluster of three servers with `settings` appended to their configuration files.
+    pub fn start_cluster_with(settings: &str, admin: AdminAuth) -> Self {
+        Self::start_members(3, false, settings, admin)
     }
 
     /// Starts `server_count` servers, which must be version 2.10 or newer. If `fsync_always` is set, they

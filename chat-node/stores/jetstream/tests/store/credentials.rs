@@ -105,13 +105,18 @@ fn token(issuer: &KeyPair, subject: &KeyPair, issued_at: u64, nats: &Value) -> S
 ///
 /// The configuration revokes all users issued before `time`.
 fn operator(account: &KeyPair, time: u64) -> (String, String) {
+    let unlimited = json!({"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1});
+    operator_with_limits(account, time, unlimited)
+}
+
+/// Like [`operator`], but with the given JetStream limits in the account's JWT.
+pub(crate) fn operator_with_limits(account: &KeyPair, time: u64, limits: Value) -> (String, String) {
     let (operator, user) = (KeyPair::new(KeyPairType::Operator), KeyPair::new(KeyPairType::User));
-    // The system account may not have JetStream.
-    let of_account = |account: &KeyPair, storage: i64| {
-        let limits = json!({
-            "subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1,
-            "leaf": -1, "mem_storage": storage, "disk_storage": storage, "streams": storage, "consumer": storage,
-        });
+    let of_account = |account: &KeyPair, mut limits: Value| {
+        for unlimited in ["subs", "data", "payload", "imports", "exports", "conn", "leaf"] {
+            limits[unlimited] = json!(-1);
+        }
+        limits["wildcards"] = json!(true);
         let revocations = json!({"*": time - 1});
         let nats = json!({"type": "account", "version": 2, "limits": limits, "revocations": revocations});
         token(&operator, account, time, &nats)
@@ -128,9 +133,10 @@ fn operator(account: &KeyPair, time: u64) -> (String, String) {
         "operator: {of_operator}\nresolver: MEMORY\nsystem_account: {}\nresolver_preload: {{ {}: {}, {}: {} }}",
         system.public_key(),
         system.public_key(),
-        of_account(&system, 0),
+        // The system account may not have JetStream.
+        of_account(&system, json!({})),
         account.public_key(),
-        of_account(account, -1)
+        of_account(account, limits)
     );
     let credentials = format!(
         "-----BEGIN NATS USER JWT-----\n{of_user}\n------END NATS USER JWT------\n\n\

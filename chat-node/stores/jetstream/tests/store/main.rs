@@ -1,11 +1,16 @@
 //! Tests the JetStream log against real NATS servers.
 
+mod account_limits;
+mod client;
 mod cluster;
 mod configuration;
 mod credentials;
+mod garbage_collection;
 mod history;
 mod lagging;
+mod leader;
 mod relay;
+mod slow_network;
 mod space;
 mod tls;
 

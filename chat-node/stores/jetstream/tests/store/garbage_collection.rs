@@ -74,7 +74,7 @@ fn abandoned_uploads_are_deleted() {
     room.other.save(&[used], &[]).expect("saved");
     let abandoned = room.other.write_chunk(chunk(2, 1 << 20));
     room.collector.save(&[used], &[]).expect("saved");
-    assert_eq!(room.other.read_chunk(abandoned), Err(ChunkError::Missing));
+    assert_eq!(room.other.read_chunk(abandoned).err(), Some(ChunkError::Missing));
     assert_eq!(room.other.read_chunk(used), Ok(chunk(1, 10).bytes));
 }
 

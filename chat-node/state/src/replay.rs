@@ -85,8 +85,10 @@ pub enum Gap {
 /// - A gap in a channel is reported only if an event of *that channel* was evicted, so an idle client gets no
 ///   gap just because the buffer has moved on. A member's evicted QUIT counts as such an event if the client
 ///   had only reached the preceding `Forgotten` event.
-/// - A QUIT whose `Forgotten` event was evicted is shown. An evicted QUIT is detected only for the last 1,024
-///   users who left.
+/// - If a `Forgotten` event was evicted, the shard's record of the departed user decides whether the QUIT is
+///   shown. If that record was pruned as well, the QUIT is omitted, and a gap is reported for every channel
+///   that the two users may have shared.
+/// - An evicted QUIT is detected only for the last 1,024 users who left.
 /// - A gap in a deleted channel is reported as long as the user's departure from the channel is in the replay
 ///   buffer. After that, the departure itself is reported as missing.
 /// - Two kinds of gap are not reported: one that contained only an invitation in a shard where the user never
@@ -345,6 +347,7 @@ impl<'a> ReplayState<'a> {
             .users_with_evicted_quit(directory_seen)
             .filter_map(|user| shard.forgotten_user(user))
             .collect();
+        let unknown_departures = self.departures_with_unknown_channels(shard);
         for (id, ReplayMember(own)) in self.membership.iter().filter(|(id, _)| id.shard == shard.shard()) {
             let events_evicted =
                 shard.last_evicted_in_channel(*id).is_some_and(|last| last > after && last >= own.joined);
@@ -366,7 +369,11 @@ impl<'a> ReplayState<'a> {
                 |left: &&Forgotten| left.channels.contains(id) && (own.joined..=after).contains(&left.at);
             let quits_evicted = || quits.iter().any(is_quit_evicted);
             let directory_events_evicted = directory_seen.0 + 1 < oldest_in_directory.0;
-            if events_evicted || (directory_events_evicted && (names_evicted() || quits_evicted())) {
+            let may_miss_quit = unknown_departures.iter().any(|at| (own.joined..=after).contains(at));
+            if events_evicted
+                || may_miss_quit
+                || (directory_events_evicted && (names_evicted() || quits_evicted()))
+            {
                 let name =
                     view.channel_name(*id).expect("the channel exists, or the replay buffer has the leave");
                 gaps.insert(Gap::Channel { channel: *id, name, oldest });
@@ -375,6 +382,23 @@ impl<'a> ReplayState<'a> {
         if shard.last_evicted_for_user(self.user).is_some_and(|last| last > after) {
             gaps.insert(Gap::Direct { shard: shard.shard(), oldest });
         }
+    }
+
+    /// Returns the positions at which `shard` removed users whose QUIT the client missed, and whose channels
+    /// are no longer known.
+    fn departures_with_unknown_channels(&self, shard: &ChannelShard) -> Vec<Position> {
+        let mut positions = Vec::new();
+        for found in &self.directory_events {
+            if let EventKind::NickReleased { user, prefix, forgotten, .. } = &found.event.kind
+                && let Some((_, at)) = forgotten.iter().find(|(id, _)| *id == shard.shard())
+                && *at < shard.replay_buffer().oldest()
+                && shard.forgotten_user(*user).is_none()
+                && !is_mailbox_prefix(prefix)
+            {
+                positions.push(*at);
+            }
+        }
+        positions
     }
 
     /// Applies the user's own rank changes (such as `+o`) from a `ModeChanged` event, or reverts them if
@@ -530,8 +554,6 @@ impl<'a> ReplayState<'a> {
     fn process_directory_event(&mut self, event: &Event) -> bool {
         match &event.kind {
             EventKind::UserModesChanged { user, .. } => *user == self.user,
-            // A mailbox is never in a channel.
-            EventKind::NickReleased { prefix, .. } if is_mailbox_prefix(prefix) => false,
             EventKind::NickReleased { user, forgotten, .. } => {
                 self.pending_quits.remove(user)
                     || forgotten
@@ -552,8 +574,8 @@ impl<'a> ReplayState<'a> {
     /// replay.
     ///
     /// `at` is the position of the event that removed `other` from the channels of `shard`. If that event is
-    /// part of the replay, it is handled there and the result is `false`. If it was evicted, the result is
-    /// `true`.
+    /// part of the replay, it is handled there and the result is `false`. The result is also `false` if the
+    /// channels of `other` are no longer known.
     fn shared_channel_before_replay(&self, other: UserId, shard: ShardId, at: Position) -> bool {
         let Some(view) = self.shards.get(&shard) else { return false };
         if at > view.after && at >= view.shard.replay_buffer().oldest() {
@@ -566,22 +588,28 @@ impl<'a> ReplayState<'a> {
             }
             // `at` is a later position than that of the `Forgotten` event.
             Some(_) => false,
-            None => true,
+            None => view.shard.forgotten_user(other).is_some_and(|record| {
+                record.channels.iter().any(|channel| self.was_in_channel(view.shard, *channel, record.at))
+            }),
         }
     }
 
-    /// Returns whether the resuming user was in `channel` at position `at`, which must be before the start of
-    /// the replay.
+    /// Returns whether the resuming user was in `channel` at position `at`, which must be before the first
+    /// replayed event. A membership whose end was evicted from the replay buffer does not count.
     fn was_in_channel(&self, shard: &ChannelShard, channel: ChannelId, at: Position) -> bool {
         let own = shard.replay_buffer().events_for(at, &BTreeSet::from([Audience::User(self.user)]));
-        let next_change = own
-            .iter()
-            .flat_map(|found| membership_changes(found.event))
-            .find(|(who, changed, _)| *who == self.user && *changed == channel);
-        match next_change {
-            Some((_, _, is_in)) => !is_in,
-            None => shard.channel(channel).is_some_and(|channel| channel.member(self.user).is_some()),
-        }
+        let next_change = own.iter().find_map(|found| {
+            let mut changes = membership_changes(found.event).into_iter();
+            let (_, _, is_join) =
+                changes.find(|(who, changed, _)| *who == self.user && *changed == channel)?;
+            Some(MembershipChange { position: found.event.position, is_join })
+        });
+        let member = match next_change {
+            Some(change) if change.is_join => None,
+            Some(change) => shard.departed_member(change.position),
+            None => shard.channel(channel).and_then(|channel| channel.member(self.user)),
+        };
+        member.is_some_and(|member| member.joined <= at)
     }
 }
 

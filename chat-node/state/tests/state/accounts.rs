@@ -78,8 +78,7 @@ fn a_nick_belongs_to_its_account() {
     assert_eq!(refused(again), Refusal::AccountExists);
 }
 
-/// Removing the placeholder user (mailbox) of an offline account must not be replayed as a QUIT. A replay
-/// normally includes a QUIT when it is no longer known who shared a channel with the user.
+/// Removing the placeholder user (mailbox) of an offline account must not be replayed as a QUIT.
 #[test]
 fn closing_a_mailbox_is_not_replayed_as_a_quit() {
     let (mut room, node, ann) = room_with_account();

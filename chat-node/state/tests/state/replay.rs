@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chat_state::{
-    channels::ChannelShard,
+    channels::{ChannelShard, MAX_FORGOTTEN_USERS},
     command::{ChannelCommand, DirectoryCommand, MemberRank, MessageKind, ModeChange, Target},
     directory::Directory,
     event::{Event, EventKind},
@@ -279,6 +279,22 @@ proptest! {
                 }
             }
             let got: BTreeSet<EventId> = event_ids(&replay).into_iter().collect();
+            // If the user's own departure from a channel was evicted, it is unknown who shared that channel.
+            let has_evicted_departure = observer.shown.iter().any(|(shard, event, _)| {
+                let departed = match &event.kind {
+                    EventKind::Parted { .. } => event.actor,
+                    EventKind::Kicked { target, .. } => Some(*target),
+                    _ => None,
+                };
+                departed == Some(user) && event.position < oldest(*shard)
+            });
+            for (shard, event, viewers) in &observer.shown {
+                if matches!(event.kind, EventKind::NickReleased { .. }) {
+                    let event_id = (*shard, event.position);
+                    prop_assert!(viewers.contains(&user) || !got.contains(&event_id), "a non-member's QUIT");
+                    kept.retain(|kept| *kept != event_id || !has_evicted_departure);
+                }
+            }
             for event_id in &kept {
                 prop_assert!(got.contains(event_id), "user {user} missed {event_id:?}, which is in the replay buffer");
             }
@@ -464,6 +480,51 @@ fn an_evicted_quit_is_a_gap() {
     assert_eq!(gaps(alice.user, &seen_all), []);
     assert_eq!(gaps(stranger.user, &seen), []);
     let _ = other;
+}
+
+/// The `Forgotten` event, which lists the departed user's channels, was evicted before the nick was released.
+#[test]
+fn a_quit_is_not_replayed_to_non_members_after_an_eviction() {
+    let (mut room, alice, bob, _) = two_in_lounge();
+    let (outsider, latecomer) = (room.open(alice.node, "outsider"), room.open(alice.node, "latecomer"));
+    let other = room.join(outsider, "#other");
+    let seen = positions(&room);
+    expect_event(room.close(bob));
+    room.forget(alice.node, ShardId(1), bob.user);
+    room.join(latecomer, "#lounge");
+    room.now_ms += 400_000;
+    room.topic(outsider, other, "evicts the older events");
+    let has_pending_quit =
+        |user| replay(user, &room.directory, &room.shards, &seen).pending_quits.contains(&bob.user);
+    assert_eq!([alice.user, outsider.user, latecomer.user].map(has_pending_quit), [true, false, false]);
+    room.release_nick(alice.node, bob.user);
+    let has_quit = |user| kinds(&room, user, &seen).contains(&"QUIT");
+    assert_eq!([alice.user, outsider.user, latecomer.user].map(has_quit), [true, false, false]);
+}
+
+/// The shard has also pruned its record of the departed user, so it is unknown who shared a channel.
+#[test]
+fn a_quit_with_unknown_channels_is_a_gap() {
+    let (mut room, alice, bob, channel) = two_in_lounge();
+    let outsider = room.open(alice.node, "outsider");
+    expect_event(room.close(bob));
+    room.forget(alice.node, ShardId(1), bob.user);
+    let forgotten = vec![(ShardId(1), room.one().position())];
+    for _ in 0..=MAX_FORGOTTEN_USERS {
+        let passer = room.open(alice.node, "passer");
+        room.close(passer);
+        room.forget(alice.node, ShardId(1), passer.user);
+        room.release_nick(alice.node, passer.user);
+    }
+    room.now_ms += 400_000;
+    room.send_to_channel(alice, channel, "evicts the older events", None);
+    assert_eq!(room.one().forgotten_user(bob.user), None);
+    let seen = positions(&room);
+    room.propose_to_directory(alice.node, DirectoryCommand::ReleaseNick { user: bob.user, forgotten });
+    let missed = replay(outsider.user, &room.directory, &room.shards, &seen);
+    assert_eq!((missed.events, missed.gaps), (vec![], vec![]));
+    let gap = channel_gap(&room, channel, room.one().replay_buffer().oldest());
+    assert_eq!(replay(alice.user, &room.directory, &room.shards, &seen).gaps, [gap]);
 }
 
 #[test]

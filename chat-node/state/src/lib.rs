@@ -13,7 +13,7 @@
 //! - The state machines: `directory/mod.rs`, `channels/mod.rs`.
 //! - Code that both share: `common.rs`, `producers.rs`, `clock.rs`, `deletions.rs`, `names.rs`.
 //! - Session resume: `replay.rs`, `replay_buffer.rs`, `nick_history.rs`.
-//! - A memory-efficient map: `small_map.rs`.
+//! - Memory-efficient maps: `small_map.rs`, `shared_map.rs`.
 
 pub mod channels;
 mod clock;
@@ -27,6 +27,7 @@ pub mod outcome;
 pub mod producers;
 pub mod replay;
 pub mod replay_buffer;
+mod shared_map;
 mod small_map;
 pub mod snapshot;
 

@@ -1,7 +1,10 @@
 //! Account numbers, by which channel shards identify accounts. Also tracks deleted accounts until all channel
 //! shards have processed the deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +15,7 @@ use crate::{
     ids::{AccountNumber, PersonId, UserId},
     names::folded,
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// Maximum time in milliseconds by which a new account's registration time is advanced, to keep it distinct
@@ -25,8 +29,8 @@ const REGISTRATION_COLLISION_WINDOW_MS: u64 = 1_000;
 pub(super) struct AccountNumbers {
     last: AccountNumber,
     /// The number of each account, keyed by case-folded account name.
-    numbers: BTreeMap<String, AccountNumber>,
-    names: BTreeMap<AccountNumber, String>,
+    numbers: SharedMap<Arc<str>, AccountNumber>,
+    names: SharedMap<AccountNumber, Arc<str>>,
     /// The account of each user who has quit but whose nick has not been released yet.
     closing: BTreeMap<UserId, AccountNumber>,
     closing_by_account: BTreeSet<(AccountNumber, UserId)>,
@@ -43,20 +47,25 @@ pub(super) struct ErasureTargets {
 }
 
 impl AccountNumbers {
-    pub(super) fn assign(&mut self, name: &str) {
+    pub(super) fn assign(&mut self, name: &Arc<str>) {
         self.last.0 += 1;
         self.restore(name, self.last);
     }
 
-    pub(super) fn restore(&mut self, name: &str, number: AccountNumber) {
-        self.numbers.insert(name.to_owned(), number);
-        self.names.insert(number, name.to_owned());
+    pub(super) fn restore(&mut self, name: &Arc<str>, number: AccountNumber) {
+        self.numbers.insert(Arc::clone(name), number);
+        self.names.insert(number, Arc::clone(name));
+    }
+
+    pub(super) fn share_names(&mut self, share_name: impl Fn(&mut Arc<str>)) {
+        self.numbers.update_entries(|name, _| share_name(name));
+        self.names.update_entries(|_, name| share_name(name));
     }
 
     /// Removes the mapping between an account's name and its number, and returns the number. Returns `None`
     /// if account numbers are not enabled yet.
     pub(super) fn remove(&mut self, account: &Account) -> Option<AccountNumber> {
-        let number = self.numbers.remove(&folded(&account.name))?;
+        let number = self.numbers.remove(folded(&account.name).as_str())?;
         self.names.remove(&number);
         self.latest_removed_registration_ms =
             self.latest_removed_registration_ms.max(account.registered_at_ms);
@@ -140,7 +149,7 @@ impl Directory {
     /// Accounts have no numbers until the feature level (log format version) reaches
     /// [`AccountNumber::SINCE`].
     pub fn account_number(&self, name: &str) -> Option<AccountNumber> {
-        self.accounts.numbers.numbers.get(&folded(name)).copied()
+        self.accounts.numbers.numbers.get(folded(name).as_str()).copied()
     }
 
     /// Returns the number and name of the account that `user` is signed in to.

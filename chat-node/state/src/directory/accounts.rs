@@ -1,9 +1,6 @@
 //! Accounts, which reserve a nick for their owner, and the users who are signed in to them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,13 +11,13 @@ use crate::{
     },
     directory::{
         Directory,
-        absent_users::MAX_ABSENCE_MS,
+        absent_users::{AbsentUsers, MAX_ABSENCE_MS, NEVER_EXPIRES},
+        account_links::{AccountIndex, AccountLinks},
         account_numbers::{AccountNumbers, ErasureTargets},
         apply::Effect,
         attestations::{Attestations, OwnerChange},
         devices::Devices,
         former_users::FormerUsers,
-        identities::Identities,
         managed_accounts::PendingAccountDeletions,
         read_markers::ReadMarkers,
     },
@@ -29,6 +26,7 @@ use crate::{
     ids::{AccountNumber, FeatureLevel, Incarnation, Position, UserId},
     names::{folded, is_valid_nick},
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// Maximum number of accounts in a room.
@@ -39,21 +37,19 @@ const MAX_ACCOUNTS: usize = 1_000_000;
 /// Included in snapshots once the feature level (log format version) reaches [`Accounts::SINCE`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Accounts {
-    /// The accounts, keyed by case-folded name.
-    pub(super) accounts: BTreeMap<String, Arc<Account>>,
-    signed_in: BTreeMap<UserId, UserSignIn>,
+    /// The accounts, keyed by case-folded name. The other maps share these keys' allocations.
+    pub(super) accounts: SharedMap<Arc<str>, Arc<Account>>,
+    signed_in: SharedMap<UserId, UserSignIn>,
     pub(super) server_operators: BTreeSet<UserId>,
-    /// The time at which each disconnected user's last session closed, in Unix milliseconds. A value of 0
-    /// schedules the user for immediate removal.
-    ///
-    /// A mailbox (the placeholder user of an offline account) has no sessions. Its value is calculated from
-    /// the time at which it should expire.
-    pub(super) absent_since: BTreeMap<UserId, u64>,
+    pub(super) absent: AbsentUsers,
     pub(super) read_markers: ReadMarkers,
     pub(super) former_users: FormerUsers,
     /// Maps the fingerprint of each TLS client certificate to the case-folded name of its account.
-    pub(super) certificates: BTreeMap<Fingerprint, String>,
-    pub(super) identities: Identities,
+    pub(super) certificates: AccountLinks<Fingerprint>,
+    /// Maps each identity from the external identity provider to the case-folded name of its account.
+    ///
+    /// An identity keeps its account even if its user name at the provider changes.
+    pub(super) identities: AccountLinks<IdentityHash>,
     /// Users of deleted accounts whose messages must still be erased from history.
     ///
     /// Only used for accounts that were deleted under an older log format, in which messages identify the
@@ -75,14 +71,14 @@ pub struct Accounts {
     pub(super) numbers: AccountNumbers,
     /// Index from case-folded account name to its signed-in users. Derived from `signed_in`.
     #[serde(skip)]
-    users: BTreeMap<String, BTreeSet<UserId>>,
+    users: AccountIndex<UserId>,
 }
 
 /// Records which account a user is signed in to, and since when.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct UserSignIn {
     /// Case-folded name of the account.
-    account: String,
+    account: Arc<str>,
     /// Position of the sign-in event in the directory shard.
     at: Position,
 }
@@ -142,26 +138,52 @@ impl Accounts {
 
     /// Returns the users who are signed in to the account with the case-folded `name`.
     fn users_of(&self, name: &str) -> impl Iterator<Item = UserId> {
-        self.users.get(name).into_iter().flatten().copied()
+        self.users.values_of(name)
     }
 
-    /// Rebuilds the index from accounts to their signed-in users. Called after restoring a snapshot.
-    pub(super) fn index_sign_ins(&mut self) {
-        for (user, signed_in) in &self.signed_in {
-            self.users.entry(signed_in.account.clone()).or_default().insert(*user);
-        }
+    /// Returns the case-folded `name` as a string that shares the allocation of the account's key, if there
+    /// is such an account.
+    pub(super) fn shared_name(&self, name: &str) -> Arc<str> {
+        self.accounts.get_key_value(name).map_or_else(|| name.into(), |(key, _)| Arc::clone(key))
     }
 
-    fn insert_sign_in(&mut self, user: UserId, account: String, at: Position) {
+    /// Rebuilds the indexes, and makes all copies of an account's name share one allocation. Called after
+    /// restoring a snapshot.
+    pub(super) fn rebuild_indexes(&mut self) {
+        self.accounts.update_entries(|key, account| {
+            if *key == account.name {
+                *key = Arc::clone(&account.name);
+            }
+        });
+        let accounts = &self.accounts;
+        let share_name = |name: &mut Arc<str>| {
+            if let Some((key, _)) = accounts.get_key_value(&**name) {
+                *name = Arc::clone(key);
+            }
+        };
+        self.signed_in.update_entries(|user, signed_in| {
+            share_name(&mut signed_in.account);
+            self.users.insert(Arc::clone(&signed_in.account), *user);
+        });
+        self.absent.rebuild_index();
+        self.certificates.rebuild_index(share_name);
+        self.identities.rebuild_index(share_name);
+        self.read_markers.share_names(share_name);
+        self.devices.share_names(share_name);
+        self.attestations.share_names(share_name);
+        self.numbers.share_names(share_name);
+    }
+
+    fn insert_sign_in(&mut self, user: UserId, account: &str, at: Position) {
         self.remove_sign_in(user);
-        self.users.entry(account.clone()).or_default().insert(user);
+        let account = self.shared_name(account);
+        self.users.insert(Arc::clone(&account), user);
         self.signed_in.insert(user, UserSignIn { account, at });
     }
 
     fn remove_sign_in(&mut self, user: UserId) {
-        let Some(UserSignIn { account, .. }) = self.signed_in.remove(&user) else { return };
-        if self.users.get_mut(&account).is_some_and(|users| users.remove(&user) && users.is_empty()) {
-            self.users.remove(&account);
+        if let Some(UserSignIn { account, .. }) = self.signed_in.remove(&user) {
+            self.users.remove(account, user);
         }
     }
 
@@ -175,7 +197,7 @@ impl Accounts {
         self.remove_sign_in(user);
         self.server_operators.remove(&user);
         self.attestations.server_operators.remove(&user);
-        self.absent_since.remove(&user);
+        self.absent.remove(user);
         self.read_markers.remove_user(user);
     }
 
@@ -186,30 +208,32 @@ impl Accounts {
     pub(super) fn add_mailbox(
         &mut self,
         user: UserId,
-        account: String,
+        account: &str,
         at: Position,
         expires_at_ms: Option<u64>,
     ) {
         self.insert_sign_in(user, account, at);
-        let since_ms = expires_at_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(MAX_ABSENCE_MS));
-        self.absent_since.insert(user, since_ms);
+        let since_ms = expires_at_ms.map_or(NEVER_EXPIRES, |at_ms| at_ms.saturating_sub(MAX_ABSENCE_MS));
+        self.absent.insert(user, since_ms);
     }
 
     pub(super) fn renew_sign_in(&mut self, user: UserId, at: Position) {
-        self.signed_in.entry(user).and_modify(|signed_in| signed_in.at = at);
+        if let Some(signed_in) = self.signed_in.get_mut(&user) {
+            signed_in.at = at;
+        }
     }
 
     /// Schedules a disconnected user for removal from the room. A background job performs the removal.
     pub(super) fn schedule_close(&mut self, user: UserId) {
-        self.absent_since.insert(user, 0);
+        self.absent.insert(user, 0);
     }
 
     /// Schedules all disconnected users of the account `name` for removal from the room. A background job
     /// performs the removal.
     fn schedule_close_of_absent_users(&mut self, name: &str) {
-        for (user, since_ms) in &mut self.absent_since {
-            if self.signed_in.get(user).is_some_and(|signed_in| signed_in.account == name) {
-                *since_ms = 0;
+        for user in self.users.values_of(name) {
+            if self.absent.contains(user) {
+                self.absent.insert(user, 0);
             }
         }
     }
@@ -218,7 +242,7 @@ impl Accounts {
     /// owns the nick. `account` is `None` for guests.
     pub(super) fn may_use_nick(&self, nick: &str, account: Option<&str>) -> bool {
         let nick = folded(nick);
-        !self.accounts.contains_key(&nick) || account == Some(&nick)
+        !self.accounts.contains_key(nick.as_str()) || account == Some(&nick)
     }
 
     /// Checks that the credentials in `signed_in` are still valid, and returns the case-folded account name.
@@ -231,7 +255,7 @@ impl Accounts {
         current_account: Option<&str>,
     ) -> Result<String, Refusal> {
         let name = folded(&signed_in.account);
-        let account = self.accounts.get(&name);
+        let account = self.accounts.get(name.as_str());
         match &signed_in.proof {
             SignInProof::PasswordSetAt(position) => account
                 .filter(|account| account.password_set_at == *position)
@@ -263,7 +287,7 @@ impl Accounts {
         name: String,
         current_account: Option<&str>,
     ) -> Result<String, Refusal> {
-        match (self.identities.account_of(identity), self.accounts.get(&name)) {
+        match (self.identities.account_of(identity), self.accounts.get(name.as_str())) {
             (Some(account), _) => Ok(account.to_owned()),
             (None, None) if self.accounts.len() >= MAX_ACCOUNTS => Err(Refusal::ListFull),
             (None, None) => Ok(name),
@@ -288,7 +312,7 @@ impl Accounts {
         }
         self.read_markers.remove_account(name);
         self.former_users.remove_account(name);
-        self.certificates.retain(|_, account| account != name);
+        self.certificates.remove_account(name);
         self.identities.remove_account(name);
         self.attestations.remove_account(name);
         self.devices.remove_account(name);
@@ -316,7 +340,7 @@ impl Directory {
     /// account.
     pub fn account_of_former_user(&self, user: UserId) -> Option<&Account> {
         let name = self.accounts.former_users.account_of(user)?;
-        self.accounts.accounts.get(name).map(|account| &**account)
+        self.accounts.accounts.get(name.as_str()).map(|account| &**account)
     }
 
     /// Returns the users who are signed in to `account`.
@@ -325,7 +349,7 @@ impl Directory {
     }
 
     pub fn account(&self, name: &str) -> Option<&Account> {
-        self.accounts.accounts.get(&folded(name)).map(|account| &**account)
+        self.accounts.accounts.get(folded(name).as_str()).map(|account| &**account)
     }
 
     pub fn accounts(&self) -> impl Iterator<Item = &Account> {
@@ -354,7 +378,7 @@ impl Directory {
         let name = self.user(user).ok_or(Refusal::UnknownUser)?.nick.clone();
         self.reject_account_switch(user, &folded(&name))?;
         self.create_account(&name, password)?;
-        Ok(self.set_account(user, folded(&name)))
+        Ok(self.set_account(user, &folded(&name)))
     }
 
     pub(super) fn register_before_open(
@@ -400,13 +424,13 @@ impl Directory {
             self.sign_out_other_sessions(&account, Some(session))?;
         }
         // Emit an event even if the user is already signed in, because the client is waiting for a reply.
-        Ok(self.set_account(user, account))
+        Ok(self.set_account(user, &account))
     }
 
-    fn set_account(&mut self, user: UserId, account: String) -> Effect {
-        let name = self.account(&account).map(|account| account.name.clone());
+    fn set_account(&mut self, user: UserId, account: &str) -> Effect {
+        let name = self.account(account).map(|account| account.name.clone());
         let at = self.state.common.next_position();
-        self.schedule_mailbox_close(&account);
+        self.schedule_mailbox_close(account);
         self.accounts.insert_sign_in(user, account, at);
         let prefix = self.prefix(user).cloned().unwrap_or_default();
         (Some(user), EventKind::AccountChanged { user, prefix, account: name.map(|name| name.to_string()) })
@@ -441,7 +465,7 @@ impl Directory {
             self.link_identity(signed_in, &account);
             self.schedule_mailbox_close(&account);
             let at = self.state.common.next_position();
-            self.accounts.insert_sign_in(*user, account, at);
+            self.accounts.insert_sign_in(*user, &account, at);
         }
         Ok((user, kind))
     }
@@ -457,7 +481,7 @@ impl Directory {
         let present = user.and_then(|user| self.accounts.account_name_of(user));
         let name = self.accounts.validate_sign_in(signed_in, present)?;
         let limit = usize::from(self.settings().limits.nick_length);
-        if self.accounts.accounts.contains_key(&name) || is_valid_nick(&signed_in.account, limit) {
+        if self.accounts.accounts.contains_key(name.as_str()) || is_valid_nick(&signed_in.account, limit) {
             Ok(name)
         } else {
             Err(Refusal::InvalidNick)
@@ -485,8 +509,9 @@ impl Directory {
         }
         if owner != OwnerChange::Unchanged {
             self.save_account(&signed_in.account, None, AccountKind::Identified);
-            self.accounts.certificates.retain(|_, of| of != account);
-            self.accounts.identities.insert(identity, account.to_owned());
+            self.accounts.certificates.remove_account(account);
+            let name = self.accounts.shared_name(account);
+            self.accounts.identities.insert(identity, name);
         }
         if let SignInProof::Attested(person) = &signed_in.proof {
             self.record_provider_sign_in(account, person, owner);
@@ -519,7 +544,8 @@ impl Directory {
 
     pub(super) fn set_always_on(&mut self, user: UserId, is_on: bool) -> Result<Effect, Refusal> {
         let name = folded(&self.account_of(user).ok_or(Refusal::NotSignedIn)?.name);
-        let account = Arc::make_mut(self.accounts.accounts.get_mut(&name).ok_or(Refusal::NotSignedIn)?);
+        let account =
+            Arc::make_mut(self.accounts.accounts.get_mut(name.as_str()).ok_or(Refusal::NotSignedIn)?);
         account.is_always_on = is_on;
         let kind = EventKind::AlwaysOnChanged { account: account.name.to_string(), is_on };
         if !is_on {
@@ -583,8 +609,7 @@ impl Directory {
         self.save_account(name, Some(password), kind);
         // Anyone who knew the old password could have added a certificate.
         if self.level() >= AccountNumber::SINCE {
-            let key = folded(name);
-            self.accounts.certificates.retain(|_, of| *of != key);
+            self.accounts.certificates.remove_account(&folded(name));
         }
         self.sign_out_other_sessions(name, Some(by.session))
     }
@@ -602,11 +627,13 @@ impl Directory {
             kind,
             is_always_on: existing.is_some_and(|account| account.is_always_on),
         };
+        let key = folded(name);
+        let key: Arc<str> = if *account.name == *key { Arc::clone(&account.name) } else { key.into() };
         if existing.is_none() && self.level() >= AccountNumber::SINCE {
-            self.accounts.numbers.assign(&folded(name));
+            self.accounts.numbers.assign(&key);
         }
         // Revoke the device tokens, which may have been obtained with the old password.
-        self.accounts.devices.remove_account(&folded(name));
-        self.accounts.accounts.insert(folded(name), Arc::new(account));
+        self.accounts.devices.remove_account(&key);
+        self.accounts.accounts.insert(key, Arc::new(account));
     }
 }

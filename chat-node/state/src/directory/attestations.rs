@@ -14,6 +14,7 @@ use crate::{
     ids::{Position, SessionId, UserId},
     names::folded,
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// The latest claims that the identity provider made (attested) about each account's owner.
@@ -23,7 +24,7 @@ use crate::{
 pub(super) struct Attestations {
     /// The claims for each account, keyed by case-folded name. An account has no entry if its owner has not
     /// signed in since the log format began to record claims.
-    accounts: BTreeMap<String, Arc<AttestedAccount>>,
+    accounts: SharedMap<Arc<str>, Arc<AttestedAccount>>,
     /// Users who are server operators because of the identity provider's claims, each with the account that
     /// grants the status.
     pub(super) server_operators: BTreeMap<UserId, String>,
@@ -50,7 +51,13 @@ impl Attestations {
     }
 
     pub(super) fn restore(&mut self, account: &str, attested: Option<Arc<AttestedAccount>>) {
-        self.accounts.extend(attested.map(|attested| (account.to_owned(), attested)));
+        if let Some(attested) = attested {
+            self.accounts.insert(account.into(), attested);
+        }
+    }
+
+    pub(super) fn share_names(&mut self, share_name: impl Fn(&mut Arc<str>)) {
+        self.accounts.update_entries(|account, _| share_name(account));
     }
 }
 
@@ -67,7 +74,7 @@ pub(super) enum OwnerChange {
 
 impl Directory {
     pub fn attested(&self, account: &str) -> Option<&AttestedAccount> {
-        self.accounts.attestations.accounts.get(&folded(account)).map(|attested| &**attested)
+        self.accounts.attestations.accounts.get(folded(account).as_str()).map(|attested| &**attested)
     }
 
     /// Returns the age of the claims in `attested`: the time in milliseconds since the account's owner last
@@ -100,10 +107,9 @@ impl Directory {
         person: &AttestedUser,
         owner: OwnerChange,
     ) {
+        let name = self.accounts.shared_name(account);
         for alias in &person.aliases {
-            if self.accounts.identities.account_of(alias).is_none() {
-                self.accounts.identities.insert(*alias, account.to_owned());
-            }
+            self.accounts.identities.insert_if_unlinked(*alias, &name);
         }
         if owner != OwnerChange::Unchanged {
             self.accounts.attestations.remove_account(account);
@@ -120,8 +126,8 @@ impl Directory {
 
     fn record_attestation(&mut self, account: &str, attestation: &Attestation) -> &mut AttestedAccount {
         let now_ms = self.expiry_time_ms();
-        let attested =
-            Arc::make_mut(self.accounts.attestations.accounts.entry(account.to_owned()).or_default());
+        let account = self.accounts.shared_name(account);
+        let attested = Arc::make_mut(self.accounts.attestations.accounts.get_or_default(&account));
         if attestation.issued_at_s >= attested.attestation.issued_at_s {
             attested.attestation.clone_from(attestation);
         }

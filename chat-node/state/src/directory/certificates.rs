@@ -1,5 +1,7 @@
 //! TLS client certificates that can sign in to accounts.
 
+use std::collections::BTreeSet;
+
 use crate::{
     command::Fingerprint,
     directory::{Account, Directory, apply::Effect},
@@ -15,13 +17,15 @@ const MAX_CERTIFICATES_PER_ACCOUNT: usize = 20;
 impl Directory {
     /// Returns the account that this TLS client certificate signs in to.
     pub fn account_of_certificate(&self, certificate: &Fingerprint) -> Option<&Account> {
-        self.accounts.accounts.get(self.accounts.certificates.get(certificate)?).map(|account| &**account)
+        self.accounts
+            .accounts
+            .get(self.accounts.certificates.account_of(certificate)?)
+            .map(|account| &**account)
     }
 
     /// Returns the fingerprints of the TLS client certificates that can sign in to `account`.
-    pub fn certificates_of(&self, account: &str) -> impl Iterator<Item = &Fingerprint> {
-        let account = folded(account);
-        self.accounts.certificates.iter().filter(move |(_, of)| **of == account).map(|(found, _)| found)
+    pub fn certificates_of(&self, account: &str) -> BTreeSet<Fingerprint> {
+        self.accounts.certificates.credentials_of(&folded(account)).collect()
     }
 
     pub(super) fn set_certificate(
@@ -32,12 +36,13 @@ impl Directory {
     ) -> Result<Effect, Refusal> {
         let account = self.editable_account(user)?;
         if signs_in {
-            if self.certificates_of(&account).count() >= MAX_CERTIFICATES_PER_ACCOUNT {
+            if self.certificates_of(&account).len() >= MAX_CERTIFICATES_PER_ACCOUNT {
                 return Err(Refusal::ListFull);
             }
-            self.accounts.certificates.insert(certificate, folded(&account));
-        } else if self.accounts.certificates.get(&certificate) == Some(&folded(&account)) {
-            self.accounts.certificates.remove(&certificate);
+            let name = self.accounts.shared_name(&folded(&account));
+            self.accounts.certificates.insert(certificate, name);
+        } else if self.accounts.certificates.account_of(&certificate) == Some(&folded(&account)) {
+            self.accounts.certificates.remove(certificate);
             // Revoke the device tokens, which may have been obtained with this certificate.
             self.accounts.devices.remove_account(&folded(&account));
             self.sign_out_other_sessions(&account, Some(session))?;

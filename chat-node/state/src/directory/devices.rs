@@ -1,6 +1,6 @@
 //! Device tokens, which keep a device signed in to an account, and signing out.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,7 @@ use crate::{
     ids::{AccountNumber, SessionId, UserId},
     names::folded,
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// The devices on which each account stays signed in, oldest first, keyed by case-folded account name.
@@ -18,7 +19,7 @@ use crate::{
 /// Stored once the feature level (log format version) reaches
 /// [`DEVICES_SINCE`](crate::command::DirectoryCommand::DEVICES_SINCE).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Devices(BTreeMap<String, DevicesOfAccount>);
+pub(super) struct Devices(SharedMap<Arc<str>, DevicesOfAccount>);
 
 pub(super) type DevicesOfAccount = Arc<Vec<Device>>;
 
@@ -41,7 +42,11 @@ impl Devices {
     }
 
     pub(super) fn restore(&mut self, account: &str, devices: DevicesOfAccount) {
-        self.0.insert(account.to_owned(), devices);
+        self.0.insert(account.into(), devices);
+    }
+
+    pub(super) fn share_names(&mut self, share_name: impl Fn(&mut Arc<str>)) {
+        self.0.update_entries(|account, _| share_name(account));
     }
 }
 
@@ -65,7 +70,9 @@ impl Directory {
             return Err(Refusal::Malformed);
         }
         let device = Device { token, signed_in_at_ms: self.expiry_time_ms() };
-        let devices = Arc::make_mut(self.accounts.devices.0.entry(account).or_default());
+        let account = self.accounts.shared_name(&account);
+        let devices = Arc::make_mut(self.accounts.devices.0.get_or_default(&account));
+        devices.reserve_exact(1);
         devices.push(device);
         devices.drain(..devices.len().saturating_sub(max_devices.into()));
         Ok((Some(by), EventKind::DevicesChanged))
@@ -77,7 +84,7 @@ impl Directory {
         account: &str,
         token: &TokenHash,
     ) -> Result<Effect, Refusal> {
-        let devices = self.accounts.devices.0.get_mut(&folded(account)).ok_or(Refusal::NoChange)?;
+        let devices = self.accounts.devices.0.get_mut(folded(account).as_str()).ok_or(Refusal::NoChange)?;
         let at = devices.iter().position(|device| device.token == *token).ok_or(Refusal::NoChange)?;
         Arc::make_mut(devices).remove(at);
         Ok((Some(by), EventKind::DevicesChanged))

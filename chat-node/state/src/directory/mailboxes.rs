@@ -39,7 +39,7 @@ pub fn is_mailbox_prefix(prefix: &str) -> bool {
 impl Directory {
     pub(super) fn open_mailbox(&mut self, by: UserId, account: &str, shards: u16) -> Result<Effect, Refusal> {
         let nick = self.account(account).ok_or(Refusal::NoSuchAccount)?.name.to_string();
-        let name = folded(&nick);
+        let name = self.accounts.shared_name(&folded(&nick));
         if shards == 0 {
             return Err(Refusal::Malformed);
         }
@@ -63,12 +63,15 @@ impl Directory {
         };
         mailbox.update_prefix();
         self.state.users.insert(user, Arc::new(mailbox));
-        self.nicks.insert(name.clone(), user);
-        self.mailboxes.insert(user);
+        self.nicks.insert(Arc::clone(&name), user);
         let expires_at_ms =
             self.is_connected(&name).then(|| self.expiry_time_ms() + TEMPORARY_MAILBOX_LIFETIME_MS);
-        self.accounts.add_mailbox(user, name, position, expires_at_ms);
+        self.accounts.add_mailbox(user, &name, position, expires_at_ms);
         Ok((Some(by), EventKind::MailboxOpened { user }))
+    }
+
+    pub(super) fn is_mailbox(&self, user: UserId) -> bool {
+        self.user(user).is_some_and(User::is_mailbox)
     }
 
     fn is_connected(&self, account: &str) -> bool {
@@ -84,7 +87,7 @@ impl Directory {
     ///
     /// `account` is the case-folded account name.
     pub(super) fn schedule_mailbox_close(&mut self, account: &str) {
-        if let Some(mailbox) = self.nick_owner(account).filter(|user| self.mailboxes.contains(user)) {
+        if let Some(mailbox) = self.nick_owner(account).filter(|user| self.is_mailbox(*user)) {
             self.accounts.schedule_close(mailbox);
         }
     }

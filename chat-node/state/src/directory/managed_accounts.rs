@@ -119,7 +119,7 @@ impl Directory {
         self.account(name).is_some_and(|account| {
             account.is_managed()
                 && account.password == credentials.password
-                && self.certificates_of(name).eq(&credentials.certificates)
+                && self.certificates_of(name) == credentials.certificates
         })
     }
 
@@ -179,16 +179,18 @@ impl Directory {
             let password = self.account(name).and_then(|account| account.password.as_ref());
             let is_password_revoked =
                 password.is_some_and(|password| Some(password) != credentials.password.as_ref());
-            let is_credential_revoked = is_password_revoked
-                || self.certificates_of(name).any(|found| !credentials.certificates.contains(found));
+            let is_credential_revoked =
+                is_password_revoked || !self.certificates_of(name).is_subset(&credentials.certificates);
             if is_credential_revoked {
                 self.sign_out_other_sessions(&key, None)?;
             }
             self.save_account(name, credentials.password.as_ref(), AccountKind::Managed);
             self.accounts.identities.remove_account(&key);
-            self.accounts.certificates.retain(|_, of| *of != key);
-            let certificates = credentials.certificates.iter();
-            self.accounts.certificates.extend(certificates.map(|found| (*found, key.clone())));
+            self.accounts.certificates.remove_account(&key);
+            let name = self.accounts.shared_name(&key);
+            for certificate in &credentials.certificates {
+                self.accounts.certificates.insert(*certificate, Arc::clone(&name));
+            }
         }
         Ok(kind)
     }
@@ -233,9 +235,8 @@ impl Directory {
     ///
     /// Panics if the account does not exist.
     fn take_sign_in_methods(&mut self, key: &str, deadline: Deadline) -> PendingAccountDeletion {
-        let account = Arc::clone(&self.accounts.accounts[key]);
-        let certificates = self.certificates_of(key).copied().collect();
-        self.accounts.certificates.retain(|_, of| of != key);
+        let account = Arc::clone(self.accounts.accounts.get(key).expect("the account exists"));
+        let certificates = self.accounts.certificates.remove_account(key);
         let sign_in_methods = SignInMethods {
             credentials: Credentials { password: account.password.clone(), certificates },
             devices: self.accounts.devices.remove_account(key),
@@ -274,21 +275,22 @@ impl Directory {
         // Sign-ins that were verified before the lock remain invalid.
         let password_set_at = self.state.common.next_position();
         let accounts = &mut self.accounts;
-        accounts.accounts.insert(key.to_owned(), Arc::new(Account { password_set_at, ..(*account).clone() }));
+        let name = accounts.shared_name(key);
+        accounts
+            .accounts
+            .insert(Arc::clone(&name), Arc::new(Account { password_set_at, ..(*account).clone() }));
         accounts.devices.restore(key, sign_in_methods.devices);
         accounts.attestations.restore(key, sign_in_methods.attested);
         // A certificate or an identity may have been assigned to another account in the meantime.
         for certificate in sign_in_methods.credentials.certificates {
-            accounts.certificates.entry(certificate).or_insert_with(|| key.to_owned());
+            accounts.certificates.insert_if_unlinked(certificate, &name);
         }
         for identity in sign_in_methods.identities {
-            if accounts.identities.account_of(&identity).is_none() {
-                accounts.identities.insert(identity, key.to_owned());
-            }
+            accounts.identities.insert_if_unlinked(identity, &name);
         }
         if let Some(SavedAccountData { number, former_users, read_markers }) = saved_data {
             if let Some(number) = number {
-                accounts.numbers.restore(key, number);
+                accounts.numbers.restore(&name, number);
             }
             accounts.former_users.restore(key, former_users);
             accounts.read_markers.restore(key, read_markers);

@@ -4,13 +4,14 @@
 //!   `detached_sessions.rs`.
 //! - Accounts: `accounts.rs`, `account_numbers.rs`, `managed_accounts.rs`, `read_markers.rs`,
 //!   `preferences.rs`.
-//! - Sign-in methods: `certificates.rs`, `devices.rs`, and for identity providers `identities.rs` and
+//! - Sign-in methods: `certificates.rs`, `devices.rs`, `account_links.rs`, and for identity providers
 //!   `attestations.rs`.
 //! - Offline accounts: `absent_users.rs`, `mailboxes.rs`.
 //! - Moderation: `server_operators.rs`, `server_bans.rs`, `hidden_hosts.rs`.
 //! - The ID of the room's data: `data_id.rs`.
 
 mod absent_users;
+mod account_links;
 mod account_numbers;
 mod accounts;
 mod apply;
@@ -22,7 +23,6 @@ mod detached_sessions;
 mod devices;
 mod former_users;
 mod hidden_hosts;
-mod identities;
 mod mailboxes;
 mod managed_accounts;
 mod nodes;
@@ -62,6 +62,7 @@ use crate::{
     common::CommonState,
     ids::{FeatureLevel, Generation, Incarnation, Lineage, MemberId, Position, SessionId, ShardId, UserId},
     replay_buffer::ReplayBuffer,
+    shared_map::SharedMap,
 };
 
 /// The state machine of the directory shard (shard 0), which tracks users, sessions, accounts and nodes.
@@ -88,14 +89,14 @@ pub struct Directory {
     pub(crate) replay_buffer: ReplayBuffer,
     /// Maps each case-folded nick to its owner, including users that are being removed from the room. Rebuilt
     /// when a snapshot is loaded.
-    nicks: BTreeMap<String, UserId>,
+    nicks: SharedMap<Arc<str>, UserId>,
     /// Maps the hash of each valid resume token to its session. Rebuilt when a snapshot is loaded.
     tokens: BTreeMap<TokenHash, SessionId>,
     /// Index of the sessions that have no connection. Rebuilt when a snapshot is loaded.
     detached: DetachedSessions,
-    /// The placeholder users that receive direct messages for offline accounts. Rebuilt when a snapshot is
-    /// loaded.
-    mailboxes: BTreeSet<UserId>,
+    /// The users that are not mailboxes, of which there can be one for every account. Rebuilt when a snapshot
+    /// is loaded.
+    regular_users: BTreeSet<UserId>,
 }
 
 /// The core state of the directory shard: its nodes, users and sessions. All versions of the snapshot format
@@ -107,7 +108,7 @@ pub(crate) struct State {
     /// The member ID and nonce of the node registrations that ended most recently. Used to ignore a delayed
     /// duplicate of a registration, which would otherwise register the node again.
     ended_incarnations: Vec<(MemberId, u64)>,
-    users: BTreeMap<UserId, Arc<User>>,
+    users: SharedMap<UserId, Arc<User>>,
     sessions: BTreeMap<SessionId, Arc<Session>>,
     closing: BTreeMap<UserId, Arc<ClosingUser>>,
     /// The users whose nicks were most recently released, keyed by the log position of the release.
@@ -221,7 +222,7 @@ impl Directory {
                 common: CommonState::new(ShardId::DIRECTORY, lineage),
                 nodes: BTreeMap::new(),
                 ended_incarnations: Vec::new(),
-                users: BTreeMap::new(),
+                users: SharedMap::default(),
                 sessions: BTreeMap::new(),
                 closing: BTreeMap::new(),
                 released_nicks: BTreeMap::new(),
@@ -232,12 +233,12 @@ impl Directory {
             server_bans: ServerBans::new(),
             hidden_hosts: HiddenHosts::default(),
             away: AwaySessions::default(),
-            preferences: Preferences::new(),
+            preferences: Preferences::default(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
-            nicks: BTreeMap::new(),
+            nicks: SharedMap::default(),
             tokens: BTreeMap::new(),
             detached: DetachedSessions::default(),
-            mailboxes: BTreeSet::new(),
+            regular_users: BTreeSet::new(),
         }
     }
 
@@ -257,7 +258,7 @@ impl Directory {
     /// Returns `None` if the user is being removed from the room, or is only a mailbox (a placeholder for an
     /// offline account).
     pub fn user_by_nick(&self, folded_nick: &str) -> Option<UserId> {
-        self.message_recipient(folded_nick).filter(|user| !self.mailboxes.contains(user))
+        self.nick_owner(folded_nick).filter(|user| self.regular_users.contains(user))
     }
 
     /// Returns the owner of this case-folded nick, even if that user is being removed from the room.
@@ -283,11 +284,11 @@ impl Directory {
     /// Returns all users, except mailboxes (placeholder users that receive direct messages for offline
     /// accounts).
     pub fn users(&self) -> impl Iterator<Item = (UserId, &User)> {
-        self.state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, user)| (*id, &**user))
+        self.regular_users.iter().filter_map(|id| Some((*id, self.user(*id)?)))
     }
 
     pub fn user_count(&self) -> usize {
-        self.state.users.len() - self.mailboxes.len()
+        self.regular_users.len()
     }
 
     pub fn session_count(&self) -> usize {

@@ -1,11 +1,7 @@
 //! The preferences of guests and accounts. An account's preferences persist between its sessions and are
 //! deleted with the account.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem::discriminant,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
 use crate::{
     command::Preference,
@@ -13,12 +9,13 @@ use crate::{
     event::EventKind,
     ids::{PersonId, UserId},
     outcome::Refusal,
+    shared_map::SharedMap,
 };
 
 /// The preferences of each guest and account, such as muted conversations and silenced users.
 ///
 /// They are stored from log format version [`Preference::SINCE`] on.
-pub(super) type Preferences = BTreeMap<PersonId, Arc<BTreeSet<Preference>>>;
+pub(super) type Preferences = SharedMap<PersonId, Arc<BTreeSet<Preference>>>;
 
 impl Directory {
     fn person_of(&self, user: UserId) -> PersonId {
@@ -81,8 +78,9 @@ impl Directory {
     pub(super) fn move_guest_preferences_to_account(&mut self, user: UserId) {
         if let Some(own) = self.preferences.remove(&PersonId::Guest(user))
             && let account @ PersonId::Account(_) = self.person_of(user)
+            && !self.preferences.contains_key(&account)
         {
-            self.preferences.entry(account).or_insert(own);
+            self.preferences.insert(account, own);
         }
     }
 }

@@ -55,7 +55,8 @@ impl Directory {
             last_evicted_change: Position(0),
         };
         opened.update_prefix();
-        self.nicks.insert(folded(&open.nick), user);
+        self.nicks.insert(folded(&open.nick).into(), user);
+        self.regular_users.insert(user);
         self.state.users.insert(user, Arc::new(opened));
         if let Some(key) = host_key {
             self.hidden_hosts.insert(user, &open.host, key);
@@ -73,7 +74,7 @@ impl Directory {
         open: &OpenSession,
         host_key: Option<&HostKey>,
     ) -> Result<Effect, Refusal> {
-        let is_mailbox = self.mailboxes.contains(&user);
+        let is_mailbox = self.is_mailbox(user);
         if (is_mailbox && !is_well_formed(open))
             || open.token.is_some_and(|token| self.tokens.contains_key(&token))
         {
@@ -113,7 +114,7 @@ impl Directory {
         if let Some(key) = host_key {
             self.hidden_hosts.insert(user, &open.host, key);
         }
-        self.mailboxes.remove(&user);
+        self.regular_users.insert(user);
         self.accounts.renew_sign_in(user, self.state.common.next_position());
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Snapshot and restore of the directory.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     clock::UnconfirmedJump,
@@ -14,6 +14,7 @@ use crate::{
     ids::{AccountNumber, Index, Position},
     names::folded,
     replay_buffer::{ReplayBudget, ReplayBuffer},
+    shared_map::SharedMap,
     snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
 };
 
@@ -122,11 +123,11 @@ impl Directory {
         let away;
         (accounts.numbers, away) = decode_extension(state.common.level >= AccountNumber::SINCE, &mut added)?;
         let preferences = decode_extension(state.common.level >= Preference::SINCE, &mut added)?;
-        accounts.index_sign_ins();
+        accounts.rebuild_indexes();
         let replay_buffer = ReplayBuffer::restore(oldest, events, state.common.position)?;
-        let open = state.users.iter().map(|(id, user)| (folded(&user.nick), *id));
-        let closing = state.closing.iter().map(|(id, closing)| (folded(&closing.user.nick), *id));
-        let nicks: BTreeMap<_, _> = open.chain(closing).collect();
+        let open = state.users.iter().map(|(id, user)| (accounts.shared_name(&folded(&user.nick)), *id));
+        let closing = state.closing.iter().map(|(id, closing)| (folded(&closing.user.nick).into(), *id));
+        let nicks: SharedMap<_, _> = open.chain(closing).collect();
         if nicks.len() != state.users.len() + state.closing.len() {
             return Err(RestoreError::Inconsistent("two users have the same nick"));
         }
@@ -136,7 +137,8 @@ impl Directory {
             .flat_map(|(id, session)| session.tokens().map(|token| (token.hash, *id)))
             .collect();
         let detached = DetachedSessions::from_state(&state, &hidden_hosts);
-        let mailboxes = state.users.iter().filter(|(_, user)| user.is_mailbox()).map(|(id, _)| *id).collect();
+        let regular_users =
+            state.users.iter().filter(|(_, user)| !user.is_mailbox()).map(|(id, _)| *id).collect();
         Ok(Self {
             state,
             tolerance,
@@ -150,7 +152,7 @@ impl Directory {
             nicks,
             tokens,
             detached,
-            mailboxes,
+            regular_users,
         })
     }
 }

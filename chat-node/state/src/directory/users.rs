@@ -35,8 +35,8 @@ impl Directory {
         let prefix = Arc::clone(&found.prefix);
         let old = std::mem::replace(&mut found.nick, nick.to_owned());
         found.update_prefix();
-        self.nicks.remove(&folded(&old));
-        self.nicks.insert(folded(nick), user);
+        self.nicks.remove(folded(&old).as_str());
+        self.nicks.insert(folded(nick).into(), user);
         Ok((Some(user), EventKind::NickChanged { user, prefix, nick: nick.to_owned() }))
     }
 
@@ -144,7 +144,7 @@ impl Directory {
         let max_age_ms = self.history_limits().max_age_ms;
         self.accounts.remove_user(user, self.state.common.expiry_time_ms(), max_age_ms);
         self.hidden_hosts.remove_user(user);
-        self.mailboxes.remove(&user);
+        self.regular_users.remove(&user);
         let mut found = Arc::unwrap_or_clone(found);
         found.sessions.clear();
         let kind = EventKind::Closing {
@@ -173,7 +173,7 @@ impl Directory {
             return Err(Refusal::Malformed);
         }
         let closing = self.state.closing.remove(&user).expect("the user is closing");
-        self.nicks.remove(&folded(&closing.user.nick));
+        self.nicks.remove(folded(&closing.user.nick).as_str());
         self.accounts.numbers.remove_closing_user(user);
         self.state.released_nicks.insert(self.state.common.next_position(), user);
         if self.state.released_nicks.len() > MAX_RELEASED_NICKS {

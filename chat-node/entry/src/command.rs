@@ -68,6 +68,9 @@ impl Command {
             ) => {
                 return AccountNumber::SINCE;
             }
+            Self::Channel(ChannelCommand::DropMessageIds { .. }) => {
+                return ChannelCommand::DROP_MESSAGE_IDS_SINCE;
+            }
             Self::Channel(command) if command.uses_account_numbers() => return AccountNumber::SINCE,
             Self::Directory(
                 DirectoryCommand::Provider(_)

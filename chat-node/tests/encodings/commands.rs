@@ -346,6 +346,7 @@ fn channel_commands() -> Vec<ChannelCommand> {
         },
         ChannelCommand::PartAccount { account: ACCOUNT, name: "#lounge".into() },
         redaction(),
+        ChannelCommand::DropMessageIds { sessions: vec![(UserId(1), SessionId(2))] },
     ]
 }
 

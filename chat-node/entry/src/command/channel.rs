@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     conversation::{ConversationKey, MessageStamp},
-    ids::{AccountNumber, ChannelId, Lineage, Position, ShardId, UserId},
+    ids::{AccountNumber, ChannelId, FeatureLevel, Lineage, Position, SessionId, ShardId, UserId},
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -222,9 +222,16 @@ pub enum ChannelCommand {
         target: Target,
         message: Arc<Message>,
     },
+    /// Drops the message IDs that the shard stores to detect duplicates, for sessions that have ended.
+    DropMessageIds {
+        sessions: Vec<(UserId, SessionId)>,
+    },
 }
 
 impl ChannelCommand {
+    /// The first feature level (log format version) that supports [`Self::DropMessageIds`].
+    pub const DROP_MESSAGE_IDS_SINCE: FeatureLevel = FeatureLevel(6);
+
     /// Returns whether the command identifies accounts by their numeric ID. Such commands require at least
     /// the log format version [`AccountNumber::SINCE`].
     pub(super) fn uses_account_numbers(&self) -> bool {

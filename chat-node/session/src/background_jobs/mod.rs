@@ -49,7 +49,10 @@ use crate::{
         managed_accounts::ManagedAccounts,
         provider_rights::sync_provider_rights,
         requests::{Job, JobRequests, RETRY_AFTER_MS},
-        users::{announce_away, erase_legacy_messages, propagate_account_deletions, remove_closing_user},
+        users::{
+            announce_away, drop_ids_of_ended_sessions, erase_legacy_messages, propagate_account_deletions,
+            remove_closing_user,
+        },
     },
     replicas::Replicas,
     types::Now,
@@ -428,6 +431,7 @@ impl BackgroundJobs {
         }
         set_replay_budget(worker, self.replay_budget, job_requests);
         erase_legacy_messages(worker, job_requests);
+        drop_ids_of_ended_sessions(worker, job_requests);
         sync_provider_rights(worker, job_requests);
         // A node that has just started may have settings that cancel the pending deletions.
         if is_initialized {

@@ -34,6 +34,7 @@ pub(crate) enum Job {
     Erase(ShardId),
     EndAccount(AccountNumber, ShardId),
     Away(SessionId),
+    DropMessageIds(ShardId),
     EndServerOperator(UserId),
     LendRank(ChannelId, UserId),
     GracePeriod(ShardId, u64),

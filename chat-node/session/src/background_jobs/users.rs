@@ -18,6 +18,12 @@ use crate::{
 /// load, because every shard scans its channels for each account.
 const MAX_DELETED_ACCOUNTS_PER_RUN: usize = 16;
 
+/// Interval between two searches of a shard for the message IDs of ended sessions. A search scans all of the
+/// shard's users.
+const MESSAGE_ID_CLEANUP_INTERVAL_S: u64 = 60;
+/// Maximum number of sessions in one `DropMessageIds` command.
+const MAX_SESSIONS_PER_CLEANUP: usize = 4_096;
+
 /// Background job that cleans up after a user has quit. Removes the user from every shard that may have state
 /// for it, and then releases the nick.
 pub(crate) fn remove_closing_user(
@@ -77,6 +83,25 @@ pub(crate) fn propagate_account_deletions(worker: &Worker, job_requests: &mut Jo
         for shard in unaware.filter(|shard| shard.level() >= AccountNumber::SINCE).map(ChannelShard::shard) {
             let command = ChannelCommand::RemoveAccount { account, ended: ended.clone() };
             job_requests.request_once(Job::EndAccount(account, shard), shard, Command::Channel(command));
+        }
+    }
+}
+
+/// Background job that drops the message IDs of ended sessions whose users are still in the room.
+pub(crate) fn drop_ids_of_ended_sessions(worker: &Worker, job_requests: &mut JobRequests<'_>) {
+    let directory = worker.replicas.directory();
+    // The shards take turns, so that their scans do not delay the same tick.
+    let second = job_requests.now.monotonic_ms / 1000;
+    for shard in worker.replicas.channels() {
+        let is_due = (second + u64::from(shard.shard().0)).is_multiple_of(MESSAGE_ID_CLEANUP_INTERVAL_S);
+        if !is_due || shard.level() < ChannelCommand::DROP_MESSAGE_IDS_SINCE {
+            continue;
+        }
+        let ended = shard.ended_sessions_with_message_ids(directory);
+        let sessions: Vec<_> = ended.take(MAX_SESSIONS_PER_CLEANUP).collect();
+        if !sessions.is_empty() {
+            let command = Command::Channel(ChannelCommand::DropMessageIds { sessions });
+            job_requests.request_once(Job::DropMessageIds(shard.shard()), shard.shard(), command);
         }
     }
 }

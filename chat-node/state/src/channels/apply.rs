@@ -134,6 +134,9 @@ impl ChannelShard {
             Command::Channel(ChannelCommand::SetModes { channel, flags, key, flood, by }) => {
                 self.set_modes(*channel, flags, key.as_ref(), *flood, by).map(|kind| (None, kind))
             }
+            Command::Channel(ChannelCommand::DropMessageIds { sessions }) => {
+                self.drop_message_ids(sessions).map(|kind| (None, kind))
+            }
             Command::Channel(ChannelCommand::UnregisterOrphaned { channel }) => {
                 self.remove_registration(*channel).map(|kind| (None, kind))
             }
@@ -210,6 +213,7 @@ impl ChannelShard {
             | ChannelCommand::LinkAccount { .. }
             | ChannelCommand::RemoveAccount { .. }
             | ChannelCommand::PartAccount { .. }
+            | ChannelCommand::DropMessageIds { .. }
             | ChannelCommand::CopyDirectMessage { .. }
             | ChannelCommand::GrantRank { .. }
             | ChannelCommand::SetProviderRank { .. }

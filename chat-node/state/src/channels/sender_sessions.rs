@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{ChannelShard, State},
     command::{Message, MessageKind, Target},
+    directory::Directory,
     entry::{Origin, Proposal},
+    event::EventKind,
     ids::{ChannelId, Generation, Position, SessionId, UserId},
     outcome::Refusal,
     small_map::SmallMap,
@@ -72,6 +74,10 @@ impl RecentMessageIds {
     /// Records a message ID that has passed [`Self::check`].
     pub(crate) fn store(&mut self, id: u64, digest: u64, position: Position) {
         if let Err(index) = self.find(id) {
+            // A full window has slightly more than 1,024 IDs, so doubling its capacity would waste half.
+            if self.stored.len() as u64 >= MESSAGE_ID_WINDOW {
+                self.stored.reserve_exact(1);
+            }
             self.stored.insert(index, StoredId { id, position, digest });
         }
         self.highest = self.highest.max(id);
@@ -79,6 +85,12 @@ impl RecentMessageIds {
         while self.stored.front().is_some_and(|stored| stored.id < start) {
             self.stored.pop_front();
         }
+    }
+
+    /// Drops all IDs, and moves the window past them so that [`Self::check`] still rejects them.
+    fn clear(&mut self) {
+        self.stored = VecDeque::new();
+        self.highest = self.highest.saturating_add(MESSAGE_ID_WINDOW + 1);
     }
 
     fn window_start(&self) -> u64 {
@@ -150,6 +162,40 @@ impl ChannelShard {
         }
         Ok(origin)
     }
+
+    /// Returns the sessions that have ended in `directory`, but whose message IDs this shard still stores.
+    ///
+    /// The IDs are otherwise dropped only when their user quits, which an always-on user may never do.
+    pub fn ended_sessions_with_message_ids<'a>(
+        &'a self,
+        directory: &'a Directory,
+    ) -> impl Iterator<Item = (UserId, SessionId)> + 'a {
+        // A session's ID is the directory position at which the session was opened.
+        let has_ended = |id: SessionId| id.0 <= directory.position().0 && directory.session(id).is_none();
+        self.state.participants.iter().flat_map(move |(user, participant)| {
+            let with_ids = participant.sessions.iter().filter(|(_, sender)| !sender.ids.stored.is_empty());
+            with_ids.map(|(session, _)| (*user, *session)).filter(move |(_, session)| has_ended(*session))
+        })
+    }
+
+    /// Drops the message IDs of ended sessions. Their generations are retained, so that a delayed proposal
+    /// from a replaced connection is still rejected.
+    pub(super) fn drop_message_ids(
+        &mut self,
+        sessions: &[(UserId, SessionId)],
+    ) -> Result<EventKind, Refusal> {
+        let mut outcome = Err(Refusal::NoChange);
+        for (user, session) in sessions {
+            if let Some(participant) = self.state.participants.get_mut(user)
+                && let Some(sender) = Arc::make_mut(participant).sessions.get_mut(session)
+                && !sender.ids.stored.is_empty()
+            {
+                sender.ids.clear();
+                outcome = Ok(EventKind::Noted);
+            }
+        }
+        outcome
+    }
 }
 
 fn raise_generation(sender: &mut Sender, generation: Generation) -> Result<(), Refusal> {
@@ -219,6 +265,15 @@ mod tests {
             }
         }
         assert_eq!(ids.stored.len(), 1025);
+    }
+
+    #[test]
+    fn dropped_ids_are_not_accepted_again() {
+        let mut ids = RecentMessageIds::default();
+        ids.store(7, 70, Position(1));
+        ids.clear();
+        assert_eq!(ids.check(7, 70), Err(Refusal::DuplicateWindow));
+        assert_eq!(ids.check(8, 80), Ok(()), "a delayed message that was never stored");
     }
 
     #[test]

@@ -23,6 +23,7 @@
 //! - `delivery/mod.rs`: turns events into lines.
 //! - `registration/mod.rs`, `resume/mod.rs`, `sign_in/mod.rs`: opening a session, resuming a session, and
 //!   signing in.
+//! - `storage_quota.rs`: the limit on the data that one client address adds to the state.
 //! - `request.rs` and `reply/mod.rs`: the context of a command, and its replies, including error replies.
 //! - `worker/mod.rs`: [`Worker`] and its data.
 //! - `connection/mod.rs`, `lines/mod.rs`, `replicas.rs`, `direct_history.rs`, `close.rs`, `limits.rs`:
@@ -43,6 +44,7 @@ mod request;
 mod resume;
 mod service;
 mod sign_in;
+mod storage_quota;
 mod token;
 mod types;
 mod worker;

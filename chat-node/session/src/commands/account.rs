@@ -14,6 +14,7 @@ use crate::{
     request::Request,
     service::Service,
     sign_in::accounts::PASSWORD_LENGTH,
+    storage_quota::StoredItem,
     worker::Worker,
 };
 
@@ -62,7 +63,7 @@ impl Request<'_> {
             {
                 Some((_, text)) => self.send_nickserv_notice(&format!("{text}.")),
                 None if !self.check_writable(Service::NickServ.name()) => {}
-                None if !self.may_register_more() => self.send_nickserv_notice(TOO_MANY_REGISTRATIONS),
+                None if let Err(text) = self.count_registration() => self.send_nickserv_notice(&text),
                 None => {
                     let via = AuthMethod::NickServ { then_nick: None };
                     self.hash_new_password(password, CheckPurpose::Register(via));
@@ -237,11 +238,20 @@ impl<Who> Request<'_, Who> {
         match self.worker.account_registration_error(nick, password) {
             Some((code, text)) => self.fail("REGISTER", code, &[nick], &text),
             None if !self.check_writable("REGISTER") => {}
-            None if !self.may_register_more() => {
-                self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], TOO_MANY_REGISTRATIONS);
+            None if let Err(text) = self.count_registration() => {
+                self.fail("REGISTER", "TEMPORARILY_UNAVAILABLE", &[nick], &text);
             }
             None => self.hash_new_password(password, CheckPurpose::Register(AuthMethod::RegisterCommand)),
         }
+    }
+
+    /// Counts a new account against the limits of the client's address. If a limit is reached, returns a
+    /// message for the user.
+    fn count_registration(&mut self) -> Result<(), String> {
+        if !self.may_register_more() {
+            return Err(TOO_MANY_REGISTRATIONS.to_owned());
+        }
+        self.charge_storage_quota(StoredItem::Account)
     }
 
     fn may_register_more(&mut self) -> bool {

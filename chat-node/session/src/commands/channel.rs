@@ -15,6 +15,7 @@ use crate::{
     lines::to_protocol_rank,
     replicas::{ChannelRef, Replicas},
     request::Request,
+    storage_quota::StoredItem,
     types::{Identity, LineOutcome},
     worker::Worker,
 };
@@ -87,7 +88,13 @@ impl Request<'_> {
             }
             return targets.len();
         }
-        if let Some((name, key)) = targets.pop_front() {
+        let mut rejected_count = 0;
+        while let Some((name, key)) = targets.pop_front() {
+            let creates_channel = self.worker.replicas.find_channel(&name).is_none();
+            if creates_channel && !self.check_storage_quota("JOIN", &name, StoredItem::Channel) {
+                rejected_count += 1;
+                continue;
+            }
             let shard = self.worker.replicas.shard_of(&name);
             let join = ChannelCommand::Join { name: name.clone(), key, prefix, real_name };
             let directory = self.worker.replicas.directory();
@@ -108,8 +115,9 @@ impl Request<'_> {
             let command = self.worker.with_operator_privileges(self.identity, command);
             let kind = PendingKind::Join { name, rest: targets };
             self.propose(shard, Command::Channel(command), kind);
+            break;
         }
-        0
+        rejected_count
     }
 
     pub(crate) fn part(&mut self, line: &Line<'_>) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chat_protocol::{UnixMillis, casemap};
 use chat_state::{
-    channels::{ChannelShard, Registration},
+    channels::{ChannelShard, MAX_REGISTERED_CHANNELS, Registration},
     command::{AccountId, Attestation, ChannelCommand, Command, MemberRank},
     directory::Account,
     directory::AccountKind,
@@ -13,7 +13,7 @@ use chat_state::{
 
 use crate::{
     connection::pending_commands::PendingKind, replicas::ChannelRef, request::Request, service::Service,
-    types::LineOutcome, worker::Worker,
+    storage_quota::StoredItem, types::LineOutcome, worker::Worker,
 };
 
 const HELP: &[&str] = &[
@@ -110,6 +110,14 @@ impl Request<'_> {
                 "An account can register {MAX_CHANNELS_PER_ACCOUNT} channels. Drop one first."
             ));
         }
+        if self.worker.replicas.shard(context.channel.id.shard).registrations().len()
+            >= MAX_REGISTERED_CHANNELS
+        {
+            return Err(format!(
+                "The shard that stores {name} has reached its limit of {MAX_REGISTERED_CHANNELS} registered channels."
+            ));
+        }
+        self.charge_storage_quota(StoredItem::ChannelRegistration)?;
         let done = format!("{name} is registered, and you are its founder.");
         let command = ChannelCommand::Register { channel: context.channel.id, founder };
         self.change_registration(context, command, done);
@@ -194,6 +202,9 @@ impl Request<'_> {
             .find(|(listed, _)| casemap::eq_ignore_case(listed, &account.name));
         if rank.is_none() && listed.is_none() {
             return Err(format!("{} is not in the list.", account.name));
+        }
+        if listed.is_none() {
+            self.charge_storage_quota(StoredItem::AccessEntry)?;
         }
         let done = match rank {
             Some(rank) => format!("{} becomes {} when joining {name}.", account.name, rank_name(rank)),

@@ -11,6 +11,7 @@ use crate::{
     connection::pending_commands::PendingKind,
     replicas::{ChannelRef, Replicas},
     request::Request,
+    storage_quota::StoredItem,
     types::LineOutcome,
 };
 
@@ -53,6 +54,9 @@ impl Request<'_> {
             && !self.ensure_shard_access(&[replicas.home_shard(target)])
         {
             return Some(LineOutcome::Wait);
+        }
+        if !self.check_storage_quota("INVITE", &channel_ref.name, StoredItem::Invitation) {
+            return None;
         }
         let (prefix, shard) = (self.worker.replicas.prefix_of(self.identity)?, channel_ref.id.shard);
         let kind = PendingKind::Invite { name: channel_ref.name.to_string(), nick: target_nick.clone() };

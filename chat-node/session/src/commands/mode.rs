@@ -23,6 +23,7 @@ use crate::{
     lines::{channel_flag, flag_letter, format_mode_changes, to_protocol_rank},
     replicas::{ChannelRef, Replicas},
     request::Request,
+    storage_quota::StoredItem,
 };
 
 impl Request<'_> {
@@ -161,6 +162,15 @@ impl Request<'_> {
                 {
                     let params = [&*channel_ref.name, &list.letter().to_string()];
                     self.send_numeric(numeric::ERR_BANLISTFULL, &params);
+                    return None;
+                }
+                if set
+                    && !self.check_storage_quota(
+                        "MODE",
+                        &channel_ref.name,
+                        StoredItem::ChannelMask(mask.as_str()),
+                    )
+                {
                     return None;
                 }
                 ModeChange::List { list: list_kind(list), mask: mask.to_string(), set }

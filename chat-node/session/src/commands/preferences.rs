@@ -19,6 +19,7 @@ use crate::{
     limits::MAX_TARGETS,
     replicas::Replicas,
     request::Request,
+    storage_quota::StoredItem,
     types::Identity,
     worker::Worker,
 };
@@ -121,8 +122,10 @@ impl Request<'_> {
         preference: Preference,
         is_set: bool,
     ) {
+        let adds_entry = is_set && preference != Preference::AccountsOnly;
         if self.worker.replicas.directory().has_preference(self.identity.user, &preference) != is_set
             && self.check_writable(verb)
+            && (!adds_entry || self.check_storage_quota(verb, subject, StoredItem::Preference(subject)))
         {
             let command = Command::Directory(DirectoryCommand::SetPreference { preference, is_set });
             self.propose(

@@ -8,8 +8,11 @@ use chat_state::{
 };
 
 use crate::{
+    commands::channel::is_channel_visible,
     connection::pending_commands::{PendingKind, ReplyTarget},
+    replicas::Replicas,
     request::Request,
+    storage_quota::StoredItem,
     worker::Worker,
 };
 
@@ -32,10 +35,18 @@ impl Request<'_> {
             return self.fail("MARKREAD", "INVALID_PARAMS", &[target, at], text);
         };
         let current = self.worker.replicas.directory().read_marker(self.identity.user, target);
-        if current.is_some_and(|marker| marker >= at_ms) {
+        let is_ignored = match current {
+            Some(marker) => marker >= at_ms,
+            // This is not an error, because the target may have ceased to exist since the client showed it.
+            None => !self.worker.replicas.is_known_target(self.identity.user, target),
+        };
+        if is_ignored {
             return self.send_read_marker(self.identity.user, target);
         }
-        if self.check_writable("MARKREAD") {
+        if self.check_writable("MARKREAD")
+            && (current.is_some()
+                || self.check_storage_quota("MARKREAD", target, StoredItem::ReadMarker(target)))
+        {
             let at_ms = at_ms.min(self.worker.replicas.max_read_marker_ms(
                 self.identity.user,
                 target,
@@ -45,6 +56,17 @@ impl Request<'_> {
             let kind = PendingKind::MarkRead { target: target.to_owned() };
             self.propose(ShardId::DIRECTORY, Command::Directory(command), kind);
         }
+    }
+}
+
+impl Replicas {
+    /// Returns whether `target` is a channel that `user` can see, an account, a user who is online, or the
+    /// peer of one of the direct conversations of `user`.
+    fn is_known_target(&self, user: UserId, target: &str) -> bool {
+        if name::is_channel_target(target) {
+            return self.find_channel(target).is_some_and(|channel| is_channel_visible(channel, Some(user)));
+        }
+        self.directory().account(target).is_some() || self.direct_history(user, target).is_some()
     }
 }
 

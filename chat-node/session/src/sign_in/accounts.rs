@@ -18,6 +18,7 @@ use crate::{
     },
     request::Request,
     service::Service,
+    storage_quota::StoredItem,
     types::{ConnectionId, Identity, Now},
     worker::{
         Worker,
@@ -28,7 +29,7 @@ use crate::{
 /// Error code and description for an attempt to register an account that already exists.
 pub(crate) const ACCOUNT_EXISTS: (&str, &str) = ("ACCOUNT_EXISTS", "This account exists already");
 pub(crate) const NO_SPACE_FOR_ACCOUNTS: (&str, &str) =
-    ("TEMPORARILY_UNAVAILABLE", "This network has no space for more accounts");
+    ("TEMPORARILY_UNAVAILABLE", "This network has reached its limit of 1,000,000 accounts");
 
 /// Allowed length of a password, in bytes.
 pub(crate) const PASSWORD_LENGTH: std::ops::RangeInclusive<usize> = 8..=300;
@@ -122,7 +123,23 @@ impl<Who> Request<'_, Who> {
             registration.signed_in = Some(signed_in);
             return self.reply_signed_in(&account, &via);
         }
+        if self.is_charged_as_former_guest(&signed_in.account)
+            && let Err(text) = self.charge_storage_quota(StoredItem::FormerGuest)
+        {
+            let text = format!("{text}, or sign in while you connect");
+            return self.reply_not_signed_in(&CheckPurpose::SignIn(via), &text);
+        }
         self.propose_account_command(DirectoryCommand::SignIn(signed_in), PendingKind::SignIn(via));
+    }
+
+    /// Returns whether a sign-in to `account` is charged to the storage quota, because it links the messages
+    /// of a guest to the account. The accounts of server operators are exempt.
+    fn is_charged_as_former_guest(&self, account: &str) -> bool {
+        let Some(Identity { user, .. }) = self.connection().identity() else { return false };
+        let (replicas, directory) = (&self.worker.replicas, self.worker.replicas.directory());
+        directory.account_of(user).is_none()
+            && replicas.channels().iter().any(|shard| shard.has_guest_messages(user))
+            && !directory.account(account).is_some_and(|account| self.worker.may_be_server_operator(account))
     }
 
     pub(crate) fn propose_account_command(&mut self, command: DirectoryCommand, kind: PendingKind) {

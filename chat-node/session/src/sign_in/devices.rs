@@ -13,6 +13,7 @@ use crate::{
     connection::{credential_check::AuthMethod, pending_commands::PendingKind},
     request::Request,
     sign_in::accounts::password_sign_in,
+    storage_quota::StoredItem,
     token::{self, Token},
     worker::Worker,
 };
@@ -86,8 +87,18 @@ impl<Who> Request<'_, Who> {
         else {
             return;
         };
+        let is_shared = self.worker.is_guest_account(account);
+        if is_shared
+            && !self.worker.for_connection(self.id).check_storage_quota(
+                "SIGNIN",
+                account,
+                StoredItem::GuestDevice,
+            )
+        {
+            return;
+        }
         let token = Token::for_account(&signed_in.account, &mut *self.worker.random);
-        let max_devices = if self.worker.is_guest_account(account) { MAX_GUEST_DEVICES } else { MAX_DEVICES };
+        let max_devices = if is_shared { MAX_GUEST_DEVICES } else { MAX_DEVICES };
         let command = DirectoryCommand::RememberDevice { signed_in, token: token.hash(), max_devices };
         // Use a new request without a label, because this is not a reply to a command of the client.
         self.worker

@@ -35,6 +35,7 @@ use crate::{
     replicas::Replicas,
     resume::ResumeState,
     sign_in::SignInState,
+    storage_quota::StorageQuotas,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
         backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
@@ -73,6 +74,7 @@ pub struct Worker {
     pub(crate) registrations: Registrations,
     pub(crate) resumes: ResumeState,
     pub(crate) sign_ins: SignInState,
+    pub(crate) storage_quotas: StorageQuotas,
     /// The users with mode `+i` (invisible), counted by LUSERS.
     pub(crate) invisible: BTreeSet<UserId>,
     /// The highest number of users since the node started, reported by LUSERS.
@@ -123,6 +125,7 @@ impl Worker {
             registrations: Registrations::default(),
             resumes: ResumeState::default(),
             sign_ins,
+            storage_quotas: StorageQuotas::default(),
             invisible,
             max_users: 0,
             outbox: Outbox::default(),

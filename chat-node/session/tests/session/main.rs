@@ -5,4 +5,5 @@ mod backlog;
 mod harness;
 mod released;
 mod rights;
+mod stored_data;
 mod transcripts;

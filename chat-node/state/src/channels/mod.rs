@@ -58,7 +58,7 @@ pub use self::{
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
     messages::MAX_TIMESTAMP_LEAD_MS,
-    registrations::Registration,
+    registrations::{MAX_REGISTERED_CHANNELS, Registration},
     sender_sessions::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
     snapshot::Snapshot,
 };

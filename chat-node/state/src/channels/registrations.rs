@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum number of registered channels per shard.
-const MAX_REGISTERED_CHANNELS: usize = 10_000;
+pub const MAX_REGISTERED_CHANNELS: usize = 10_000;
 
 /// The ChanServ registrations of a shard's channels. They are stored only if the shard's log format supports
 /// accounts.
@@ -55,7 +55,7 @@ impl ChannelShard {
         self.registrations.get(&channel).map(|registration| &**registration)
     }
 
-    pub fn registrations(&self) -> impl Iterator<Item = (ChannelId, &Registration)> {
+    pub fn registrations(&self) -> impl ExactSizeIterator<Item = (ChannelId, &Registration)> {
         self.registrations.iter().map(|(channel, registration)| (*channel, &**registration))
     }
 

@@ -82,6 +82,12 @@ impl ChannelShard {
         self.user_accounts.former_guests_by_account.range(all).map(|(_, user)| *user)
     }
 
+    /// Returns whether this shard may have messages that `user` sent or received as a guest.
+    pub fn has_guest_messages(&self, user: UserId) -> bool {
+        self.user_accounts.wrote_as_guest.contains(&user)
+            || self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
+    }
+
     pub fn last_nick_of(&self, guest: UserId) -> Option<&str> {
         self.user_accounts.last_nicks.get(&guest).map(|nick| &**nick)
     }
@@ -127,9 +133,7 @@ impl ChannelShard {
                 self.copy_membership_to_account(account, user, channel);
             }
         }
-        if self.user_accounts.wrote_as_guest.contains(&user)
-            || self.indexes.direct_conversations.contains_key(&PersonId::Guest(user))
-        {
+        if self.has_guest_messages(user) {
             self.user_accounts
                 .former_guests
                 .insert(user, (account, self.time_ms().saturating_add(MAX_TIMESTAMP_LEAD_MS)));

@@ -1,0 +1,150 @@
+//! The storage quota of each client address, which limits how fast one address can add data to the room's
+//! state. Message history has limits of its own.
+//!
+//! The limits per account and per channel multiply: an address could register thousands of accounts, each
+//! with 50 channels that have full ban lists. Every command that adds such data is therefore charged to one
+//! quota. The quota is a token bucket that holds one day's allowance. Each worker has its own buckets, which
+//! are not stored.
+
+use std::{collections::HashMap, net::IpAddr};
+
+use chat_protocol::name::network_of;
+use contract::config::ConnectionLimits;
+
+use crate::request::Request;
+
+const DAY_MS: u64 = 86_400_000;
+/// Daily quota in bytes for each connection that an address may have.
+///
+/// A new user who registers an account and sets 100 read markers and preferences uses about 50 KiB.
+const DAILY_BYTES_PER_CONNECTION: u64 = 64 << 10;
+/// Minimum number of buckets that triggers the removal of full buckets.
+const MIN_CLEANUP_BUCKETS: usize = 1_024;
+
+/// Data that a command adds to the room's state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StoredItem<'a> {
+    Account,
+    Channel,
+    ChannelRegistration,
+    /// A ban, a ban exception or an invite exception, with its mask.
+    ChannelMask(&'a str),
+    AccessEntry,
+    Invitation,
+    /// A `SILENCE`, `MUTE` or `ACCEPT` entry, with its mask or name.
+    Preference(&'a str),
+    /// A new read marker, with its target.
+    ReadMarker(&'a str),
+    /// The link from a guest's messages to the account that the guest signs in to.
+    FormerGuest,
+    /// A device token of the account that all guests share.
+    GuestDevice,
+}
+
+impl StoredItem<'_> {
+    /// Returns the bytes that are charged for the item: an estimate of its memory, unless noted otherwise.
+    fn cost_bytes(self) -> u64 {
+        match self {
+            // Includes the data that is not charged separately: the account's channel list, devices,
+            // certificates and mailbox.
+            Self::Account => 32 << 10,
+            // The room has a limited number of these for all users, so one address must take them slowly.
+            Self::ChannelRegistration | Self::GuestDevice => 16 << 10,
+            // Includes the topic.
+            Self::Channel => 2 << 10,
+            // The mask of a ban is stored twice.
+            Self::ChannelMask(mask) => 256 + 2 * mask.len() as u64,
+            Self::AccessEntry | Self::Invitation | Self::FormerGuest => 256,
+            Self::Preference(text) => 64 + text.len() as u64,
+            Self::ReadMarker(target) => 8 + target.len() as u64,
+        }
+    }
+}
+
+/// The token buckets of the addresses that have recently stored data through this worker.
+#[derive(Debug, Default)]
+pub(crate) struct StorageQuotas {
+    /// The buckets, keyed by IPv4 address, IPv6 network or host name.
+    buckets: HashMap<String, Bucket>,
+    /// The number of buckets that triggers the next removal of full buckets.
+    cleanup_at_len: usize,
+}
+
+/// A token bucket in the form of the generic cell rate algorithm (GCRA).
+#[derive(Debug, Default)]
+struct Bucket {
+    /// The monotonic time at which the bucket will be full again, in microseconds.
+    full_at_us: u64,
+    /// Whether a rejection has been logged since the bucket was last full.
+    is_logged: bool,
+}
+
+impl StorageQuotas {
+    /// Takes `bytes` from the bucket of `host`. Returns `false`, and takes nothing, if it has too few.
+    fn try_charge(&mut self, host: &str, bytes: u64, daily_bytes: u64, now_ms: u64) -> bool {
+        let address = match host.parse::<IpAddr>().map(network_of) {
+            Ok(network) if network.is_loopback() => return true,
+            Ok(network) => network.to_string(),
+            Err(_) => host.to_owned(),
+        };
+        let (now_us, day_us) = (now_ms * 1_000, DAY_MS * 1_000);
+        if self.buckets.len() >= self.cleanup_at_len {
+            self.buckets.retain(|_, bucket| bucket.full_at_us > now_us);
+            self.cleanup_at_len = (2 * self.buckets.len()).max(MIN_CLEANUP_BUCKETS);
+        }
+        let bucket = self.buckets.entry(address).or_default();
+        if bucket.full_at_us <= now_us {
+            *bucket = Bucket { full_at_us: now_us, is_logged: false };
+        }
+        let full_at_us = bucket.full_at_us + bytes * day_us / daily_bytes;
+        if full_at_us - now_us <= day_us {
+            bucket.full_at_us = full_at_us;
+            return true;
+        }
+        if !std::mem::replace(&mut bucket.is_logged, true) {
+            tracing::warn!(
+                address = host,
+                daily_bytes,
+                "a client address has used up its storage quota; if many users share the address, raise \
+                 maxConnectionsPerAddress"
+            );
+        }
+        false
+    }
+}
+
+/// Returns the daily quota of an address in bytes. It grows with the number of connections that an address
+/// may have, but a connection limit below the default does not lower it.
+fn daily_quota_bytes(limits: &ConnectionLimits) -> u64 {
+    let default_connections = ConnectionLimits::default().max_connections_per_address;
+    u64::from(limits.max_connections_per_address.max(default_connections)) * DAILY_BYTES_PER_CONNECTION
+}
+
+impl<Who> Request<'_, Who> {
+    /// Charges `item` to the storage quota of the client's address. If the quota is used up, returns a
+    /// message for the user. Server operators are exempt.
+    pub(crate) fn charge_storage_quota(&mut self, item: StoredItem<'_>) -> Result<(), String> {
+        if self.connection().identity().is_some_and(|identity| self.worker.is_server_operator(identity.user))
+        {
+            return Ok(());
+        }
+        let daily_bytes = daily_quota_bytes(&self.worker.config.limits);
+        let host = &self.worker.connections.get(self.id).client_info.host;
+        let now_ms = self.worker.now.monotonic_ms;
+        if self.worker.storage_quotas.try_charge(host, item.cost_bytes(), daily_bytes, now_ms) {
+            return Ok(());
+        }
+        let daily_mib = daily_bytes >> 20;
+        Err(format!(
+            "Your address has used up its storage quota of {daily_mib} MiB per day, please try again later"
+        ))
+    }
+
+    /// Like [`Self::charge_storage_quota`], but sends `FAIL <verb> QUOTA_EXCEEDED <subject>` and returns
+    /// `false` if the quota is used up.
+    pub(crate) fn check_storage_quota(&mut self, verb: &str, subject: &str, item: StoredItem<'_>) -> bool {
+        let Err(text) = self.charge_storage_quota(item) else { return true };
+        self.fail(verb, "QUOTA_EXCEEDED", &[subject], &text);
+        false
+    }
+}

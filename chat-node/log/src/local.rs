@@ -213,7 +213,7 @@ impl LocalLog {
         for (shard, index) in &after {
             self.wal.compact(shard.0, index.0)?;
         }
-        let entries = Entries { reader: self.wal.reader(self.wal.start()), after };
+        let entries = Entries { reader: self.wal.reader(self.wal.start()), after, encoded_bytes: 0 };
         Ok(Recovered { identity: self.identity.clone(), snapshots, entries, report, skipped_snapshots })
     }
 
@@ -363,7 +363,7 @@ impl LocalLog {
     ///
     /// `from` must be at or before the first entry to return.
     pub fn entries(&self, from: Cursor, after: BTreeMap<ShardId, Index>) -> Entries {
-        Entries { reader: self.wal.reader(from), after }
+        Entries { reader: self.wal.reader(from), after, encoded_bytes: 0 }
     }
 
     /// Finds where to start reading the WAL, given the first wanted index of each shard in `from`.
@@ -471,9 +471,15 @@ pub struct Entries {
     reader: Reader,
     /// For each shard, the index after which iteration continues. Entries up to this index are skipped.
     after: BTreeMap<ShardId, Index>,
+    encoded_bytes: usize,
 }
 
 impl Entries {
+    /// Returns the total encoded size of the entries that the iterator has returned so far.
+    pub fn encoded_bytes(&self) -> usize {
+        self.encoded_bytes
+    }
+
     /// Returns the iterator's progress: the WAL position of the next record, and for each shard the index
     /// after which iteration continues.
     pub fn cursor(&self) -> (Option<Cursor>, &BTreeMap<ShardId, Index>) {
@@ -494,6 +500,7 @@ impl Iterator for Entries {
             let after = self.after.entry(shard).or_default();
             if record.kind == RecordKind::Entry && record.index > after.0 {
                 *after = Index(record.index);
+                self.encoded_bytes += record.payload.len();
                 return Some(decode(shard, &record));
             }
         }

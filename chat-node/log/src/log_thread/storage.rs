@@ -220,11 +220,13 @@ impl Storage {
             let mut entries = self.committer.log().entries(*cursor, std::mem::take(after));
             let mut batch = Vec::new();
             let mut bytes = 0;
+            let mut struct_bytes = 0;
             let mut ended = true;
-            for entry in entries.by_ref() {
+            while let Some(entry) = entries.next() {
                 let (shard, entry) = entry?;
-                bytes +=
-                    size_of_val(&*entry) + entry.proposals.len() * size_of::<chat_entry::entry::Proposal>();
+                struct_bytes += size_of_val(&*entry) + size_of_val(entry.proposals.as_slice());
+                // The encoded size stands in for the heap memory of the commands, such as message text.
+                bytes = struct_bytes + entries.encoded_bytes();
                 batch.push((shard, entry));
                 if bytes >= CATCH_UP_BYTES {
                     ended = false;

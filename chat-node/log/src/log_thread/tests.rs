@@ -329,3 +329,26 @@ fn entries_record_their_commit_time() {
     assert_eq!(batch[0].1.time_ms, 1234);
     assert!(clock.1.load(Ordering::SeqCst));
 }
+
+#[test]
+fn a_lagging_subscriber_gets_long_messages_in_bounded_batches() {
+    const MESSAGES: u32 = 400;
+    let Opened { log, .. } = start(Arc::new(MemoryDisk::new()), panic_on_fatal());
+    log.set_incarnation(Incarnation(1));
+    let mut writer = log.subscribe(BTreeMap::new()).expect("subscribed");
+    let text = "x".repeat(16_000);
+    for n in 0..MESSAGES {
+        let requests = vec![conformance_tests::request(1, n, &text)];
+        log.append(writer.id(), ShardId(1), requests).expect("space in the queue");
+        next(&mut writer);
+    }
+    let mut lagging = log.subscribe(BTreeMap::new()).expect("subscribed");
+    let mut received = 0;
+    while received < MESSAGES as usize {
+        let Delivery::Committed(batch) = next(&mut lagging) else { continue };
+        let messages: usize = batch.iter().map(|(_, entry)| entry.proposals.len()).sum();
+        let text_bytes = messages * text.len();
+        assert!(text_bytes < 2 * crate::subscriber::CATCH_UP_BYTES, "a batch has {text_bytes} bytes of text");
+        received += messages;
+    }
+}

@@ -7,18 +7,22 @@ use std::{
 
 use chat_raft::control::Control;
 use contract::status::{Durability, LIVEZ_PATH, NodeState, NodeStatus, STATUS_PATH};
+use futures::{StreamExt, stream};
 use hyper::{
     Request, StatusCode,
     body::Incoming,
     header::{CONTENT_TYPE, HeaderValue},
 };
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
     admin::{self, Routes, control_api},
     certificates::Certificate,
     listeners::{AdminListeners, http, https, listen::AcceptBackoff, rejection_sender::RejectionSender},
 };
+
+/// Maximum number of connections that one port serves at a time. Further connections wait to be accepted.
+const MAX_CONNECTIONS: usize = 64;
 
 #[derive(Clone)]
 pub(crate) struct StartupAdmin {
@@ -59,25 +63,22 @@ impl StartupAdmin {
         }
     }
 
-    /// Serves the admin port, one connection at a time. This is enough during startup, when it only receives
-    /// short probes.
     async fn serve_admin(&self, listener: &TcpListener, routes: Routes) -> Infallible {
-        let mut backoff = AcceptBackoff::new();
-        loop {
-            let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
-            http::serve_one(stream, |request| self.handle_request(routes, request)).await;
-        }
+        serve_concurrently(listener, |stream| {
+            http::serve_one(stream, move |request| self.handle_request(routes, request))
+        })
+        .await
     }
 
     async fn serve_control(&self, listener: &TcpListener, certificate: &Certificate) -> Infallible {
-        let refusal_sender = RejectionSender::new();
-        let mut backoff = AcceptBackoff::new();
-        loop {
-            let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await else { continue };
-            let handshake = https::handshake(stream, certificate.server_config(), &refusal_sender).await;
-            let Some(stream) = handshake else { continue };
-            http::serve_one(stream, |request| self.handle_request(Routes::Control, request)).await;
-        }
+        let refusal_sender = &RejectionSender::new();
+        serve_concurrently(listener, |stream| async move {
+            if let Some(stream) = https::handshake(stream, certificate.server_config(), refusal_sender).await
+            {
+                http::serve_one(stream, |request| self.handle_request(Routes::Control, request)).await;
+            }
+        })
+        .await
     }
 
     async fn handle_request(
@@ -140,4 +141,22 @@ impl StartupAdmin {
             cluster: self.cluster.as_ref().map(Control::cluster_status),
         }
     }
+}
+
+/// Accepts connections and runs `serve` for each of them, so that a silent connection does not delay others.
+///
+/// No tasks are spawned, so dropping the future closes all connections.
+async fn serve_concurrently<F: Future<Output = ()>>(
+    listener: &TcpListener,
+    serve: impl FnMut(TcpStream) -> F,
+) -> Infallible {
+    let connections = stream::unfold(AcceptBackoff::new(), |mut backoff| async move {
+        loop {
+            if let Some((stream, _)) = backoff.handle_accept(listener.accept().await).await {
+                return Some((stream, backoff));
+            }
+        }
+    });
+    connections.for_each_concurrent(MAX_CONNECTIONS, serve).await;
+    unreachable!("the stream of connections never ends")
 }

@@ -111,6 +111,12 @@ fn the_control_port_reports_an_unreachable_store() {
     let (status, answer) = eventually("the control port answers", || ask(Some(&operator)).ok());
     assert!(status == 200 && answer.contains("waiting for the store"), "{status} {answer}");
     assert!(ask(None).is_err());
+    eventually("the control port answers before a silent connection has timed out", || {
+        let silent = TcpStream::connect(control).expect("connected");
+        silent.set_nonblocking(true).expect("set");
+        ask(Some(&operator)).ok()?;
+        silent.peek(&mut [0]).err().filter(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    });
     let get = |path| {
         eventually("the admin port answers", || node::admin_client(admin).request(Method::GET, path, "").ok())
             .0

@@ -38,6 +38,7 @@ pub enum CloseReason {
     Hibernating,
     Rebalanced,
     NodeFull,
+    LowMemory,
     /// The node's admission control rejected the client. Contains the error message.
     NotAdmitted(String),
     LogUnavailable,
@@ -96,7 +97,8 @@ impl CloseReason {
                 (TryAgainLater, "This chat is going into hibernation and keeps its messages, try again later")
             }
             Self::Rebalanced => (ServiceRestart, "Another node has more room, please reconnect"),
-            Self::NodeFull => (TryAgainLater, "This server is full, try again later"),
+            Self::NodeFull => (TryAgainLater, "This server is full, try again later (maxConnections)"),
+            Self::LowMemory => (TryAgainLater, "This server is low on memory, try again later"),
             Self::NotAdmitted(text) => (TryAgainLater, text.as_str()),
             Self::LogUnavailable => {
                 (TryAgainLater, "The server cannot accept new sessions now, please try again")
@@ -105,7 +107,7 @@ impl CloseReason {
             Self::TooManyWrongPasswords => {
                 (TryAgainLater, "Too many wrong passwords, try again in a few minutes")
             }
-            Self::ExcessFlood => (Reconnect, "Excess Flood"),
+            Self::ExcessFlood => (Reconnect, "Excess Flood (commandsPerSecond)"),
             Self::SendQueueExceeded => (Reconnect, "SendQ exceeded"),
             Self::RegistrationTimeout => (Reconnect, "Registration timed out"),
             Self::PingTimeout => (Reconnect, "Ping timeout"),
@@ -166,7 +168,7 @@ mod tests {
             PingTimeout, SessionGone, AccountChanged, HttpRequest, UntrustedGateway(text()), InvalidWebIrc,
             PasswordRequired, AccountRequired, WrongPassword, Banned(text()), TooManySessions,
             ResumedElsewhere, SignedOut, PasswordChanged, CredentialsRemoved,
-            SignInExpired, ProviderRequired, AccountLocked, Hibernating,
+            SignInExpired, ProviderRequired, AccountLocked, Hibernating, LowMemory,
         ];
         for reason in all {
             let (code, text) = (u16::from(reason.code()), reason.text().to_lowercase());

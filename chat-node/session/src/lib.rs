@@ -49,6 +49,7 @@ mod worker;
 
 pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, SettingsRevision};
 pub use close::{CloseCode, CloseReason};
+pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
 pub use sign_in::rules::{SignInRules, UserAttribute};
 pub use types::{
@@ -59,6 +60,7 @@ pub use worker::{
     accept_queue::AcceptQueue,
     backlog::MemoryPressure,
     history_job::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
+    job_owner::JobOwner,
     passwords::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
     token_job::{ProviderUser, TokenJob, VerifiedToken},
 };

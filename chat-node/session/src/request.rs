@@ -73,8 +73,9 @@ impl Request<'_> {
     /// The command is tracked as pending. `kind` holds the details needed to reply to the client later.
     pub(crate) fn propose(&mut self, shard: ShardId, command: Command, kind: PendingKind) {
         let (origin, label) = (self.next_origin(), self.label);
-        self.connection_mut().pending.push_back(Pending { shard, request: origin.request, kind, label });
         self.worker.request(shard, Some(origin), command);
+        self.worker.charge_last_request(self.id, origin.user, &kind);
+        self.connection_mut().pending.push_back(Pending { shard, request: origin.request, kind, label });
     }
 
     pub(crate) fn next_origin(&mut self) -> Origin {

@@ -1,7 +1,8 @@
 //! Input and output types of the session layer.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
+use chat_protocol::name::network_of;
 use chat_state::{
     command::{Fingerprint, FloodLimit},
     ids::{Generation, SessionId, UserId},
@@ -42,8 +43,18 @@ pub struct ClientInfo {
     pub certificate: Option<Fingerprint>,
     /// Whether the client is a trusted gateway, which may pass on its user's address with WEBIRC.
     pub is_gateway: bool,
-    /// Whether the client may only resume an existing session, because the node is full.
+    /// Whether the client may only resume an existing session, because the node is full. Server operators may
+    /// still open a session.
     pub must_resume: bool,
+}
+
+impl ClientInfo {
+    /// Returns the IPv4 address or IPv6 /64 network whose limits the client shares. Returns `None` for
+    /// loopback addresses and gateways, which are exempt.
+    pub(crate) fn limited_address(&self) -> Option<IpAddr> {
+        let address = network_of(self.host.parse().ok()?);
+        (!address.is_loopback() && !self.is_gateway).then_some(address)
+    }
 }
 
 /// A source of random bytes. The simulation injects a deterministic implementation.
@@ -138,6 +149,8 @@ pub struct Counters {
     pub closed_timeout: u64,
     /// Number of clients rejected because the node was full.
     pub rejected_node_full: u64,
+    /// Number of clients rejected because the node was low on memory.
+    pub rejected_low_memory: u64,
     /// Number of this worker's requests that the log rejected instead of appending them.
     pub rejected_requests: u64,
     /// Number of clients that resumed a session after the log had lost events that they had already received.

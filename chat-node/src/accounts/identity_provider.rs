@@ -3,14 +3,13 @@
 //!
 //! - `provider.rs` fetches the provider's keys and endpoints, using the HTTP client in `client.rs`.
 //! - `token.rs` and `signatures.rs` verify tokens.
-//! - `sign_in.rs` obtains a token for the web client.
+//! - `sign_in.rs` obtains a token for the web client, within the limits of `request_limiter.rs`.
 //! - `claims.rs` reads a token's claims, and `user_info.rs` fetches missing claims.
 //! - `policy.rs` maps claims to a user.
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, mpsc},
-    thread,
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -18,7 +17,7 @@ use chat_session::{ProviderUser, TokenJob};
 use contract::{config, sign_in_rules::may_contain_email};
 
 use self::{policy::Policy, provider::ProviderMetadata};
-use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
+use crate::worker::{fair_pool::FairPool, password_hasher::ReplyTo, pool::WorkerCommand};
 
 mod claims;
 mod client;
@@ -26,6 +25,7 @@ mod client;
 pub(crate) mod fuzz_target;
 mod policy;
 mod provider;
+mod request_limiter;
 pub(crate) mod sign_in;
 mod signatures;
 mod token;
@@ -45,35 +45,28 @@ const PROVIDER_UNAVAILABLE_MESSAGE: &str =
 
 /// A handle to the thread pool that verifies tokens. The threads exit when the last handle is dropped.
 #[derive(Clone)]
-pub(crate) struct TokenVerifier(Option<mpsc::Sender<(TokenJob, ReplyTo)>>);
+pub(crate) struct TokenVerifier(Option<Arc<FairPool<(TokenJob, ReplyTo)>>>);
 
 impl TokenVerifier {
     /// Starts the verifier threads. Starts none if no identity provider is configured.
     pub(crate) fn start(provider: Option<Arc<IdentityProvider>>) -> io::Result<Self> {
         let Some(provider) = provider else { return Ok(Self(None)) };
-        let (sender, jobs) = mpsc::channel::<(TokenJob, ReplyTo)>();
-        let jobs = Arc::new(Mutex::new(jobs));
-        for _ in 0..VERIFIER_THREAD_COUNT {
-            let (provider, jobs) = (Arc::clone(&provider), Arc::clone(&jobs));
-            thread::Builder::new().name("identity-provider".into()).spawn(move || {
-                // Fetch the keys early, so that a configuration error is logged before the first sign-in.
-                let _ = provider.metadata(None);
-                let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
-                while let Ok((job, reply_to)) = next() {
-                    let person = provider.authenticate(job.token());
-                    // Sending fails only if the worker has stopped, and then the result is not needed.
-                    let _ = reply_to.commands.send(WorkerCommand::TokenVerified(job.finish(person)));
-                    reply_to.worker_waker.notify();
-                }
-            })?;
-        }
-        Ok(Self(Some(sender)))
+        let fetch_keys = {
+            let provider = Arc::clone(&provider);
+            // Fetch the keys early, so that a configuration error is logged before the first sign-in.
+            move || drop(provider.metadata(None))
+        };
+        let run = move |(job, reply_to): (TokenJob, ReplyTo)| {
+            let user = provider.authenticate(job.token());
+            reply_to.send(WorkerCommand::TokenVerified(job.finish(user)));
+        };
+        let pool = FairPool::start("identity-provider", VERIFIER_THREAD_COUNT, fetch_keys, run)?;
+        Ok(Self(Some(Arc::new(pool))))
     }
 
     pub(crate) fn verify(&self, job: TokenJob, reply_to: &ReplyTo) {
-        if let Some(sender) = &self.0 {
-            // The threads run until the last handle is dropped, so sending cannot fail.
-            let _ = sender.send((job, reply_to.clone()));
+        if let Some(pool) = &self.0 {
+            pool.submit(job.owner.clone(), (job, reply_to.clone()));
         }
     }
 }

@@ -87,8 +87,11 @@ impl NodeCollector {
         ]
         .into_iter()
         .chain(RejectReason::ALL.map(|refusal| {
-            let closed_by_workers =
-                if refusal == RejectReason::NodeFull { counters.rejected_node_full } else { 0 };
+            let closed_by_workers = match refusal {
+                RejectReason::NodeFull => counters.rejected_node_full,
+                RejectReason::LowMemory => counters.rejected_low_memory,
+                _ => 0,
+            };
             (refusal.metric_label(), shared_state.admission.rejected_count(refusal) + closed_by_workers)
         }));
         encode_family(

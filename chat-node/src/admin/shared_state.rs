@@ -118,7 +118,7 @@ impl SharedState {
         let config = Arc::new(config);
         logging::set_level(config.telemetry.level);
         file_descriptors::raise_limit(config.limits.max_connections);
-        self.admission.set_limits(config.limits.max_connections, config.limits.max_connections_per_address);
+        self.admission.configure(&config);
         if let (Some(cluster), LogConfig::Raft(log)) = (&self.cluster, &config.log) {
             cluster.set_split_options(settings::split_options(log));
         }

@@ -8,8 +8,10 @@ use std::{
     net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
     thread::JoinHandle,
+    time::Duration,
 };
 
+use chat_session::OPERATOR_RESERVE_TIMEOUT_MS;
 use contract::config::NodeConfig;
 use hyper::{
     Request, Response, StatusCode, body::Incoming as RequestBody, header::HeaderMap, upgrade::OnUpgrade,
@@ -21,6 +23,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::oneshot,
     sync::watch,
+    time::timeout,
 };
 use tokio_rustls::server::TlsStream;
 
@@ -29,7 +32,7 @@ use crate::{
     certificates::Certificate,
     listeners::{
         ClientListeners, IrcEndpoint, WebEndpoint,
-        admission::{Admission, Permit, RejectReason},
+        admission::{Admission, Permit, RejectReason, Slot},
         forwarded::{self, ForwardedError},
         http::{self, Body},
         https,
@@ -114,6 +117,12 @@ async fn accept_web(listener: TcpListener, admission: Arc<Admission>, web: Arc<W
     loop {
         let Some((stream, peer)) = backoff.handle_accept(listener.accept().await).await else { continue };
         match admission.admit(web.worker_pool.expected_wait()) {
+            // An operator may need to load the web client, but HTTP alone must not hold a slot for long. An
+            // upgraded WebSocket outlives this task.
+            Ok(permit) if permit.slot == Slot::Operator => {
+                let connection = handle_connection(stream, peer.ip(), permit, Arc::clone(&web));
+                tokio::spawn(timeout(Duration::from_millis(OPERATOR_RESERVE_TIMEOUT_MS), connection));
+            }
             Ok(permit) => {
                 tokio::spawn(handle_connection(stream, peer.ip(), permit, Arc::clone(&web)));
             }
@@ -208,7 +217,7 @@ async fn respond<C: UpgradableConnection>(
         }
     };
     if let Some(provider) = web.identity_provider.as_ref().filter(|_| request.uri().path() == sign_in::PATH) {
-        let mut response = sign_in::handle_request(request, provider).await;
+        let mut response = sign_in::handle_request(request, client.address, provider).await;
         web::add_security_headers(&mut response);
         return response;
     }

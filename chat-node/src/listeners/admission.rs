@@ -2,6 +2,9 @@
 //!
 //! A full node keeps extra slots for clients that resume a session, so that new clients cannot displace a
 //! user who briefly lost the connection. Only the session layer can tell whether a client resumes.
+//!
+//! If the room has server operators, a few more slots are reserved for them, even when the node is out of
+//! memory. The session layer disconnects all other clients from those slots.
 
 use std::{
     borrow::Cow,
@@ -16,6 +19,7 @@ use std::{
 
 use chat_protocol::name::network_of;
 use chat_session::MemoryPressure;
+use contract::config::NodeConfig;
 
 /// Maximum expected wait in the login queue. If the wait is longer, new connections are rejected.
 ///
@@ -34,6 +38,12 @@ const SLOTS_PER_RESUME_SLOT: u32 = 10;
 /// little memory.
 const MIN_CONNECTION_LIMIT: u32 = 200;
 
+/// Number of connection slots that are reserved for server operators.
+pub(crate) const OPERATOR_SLOTS: u32 = 32;
+/// Maximum number of operator slots that one address may use. A browser opens up to six connections to load
+/// the web client, and one more for its WebSocket.
+const OPERATOR_SLOTS_PER_ADDRESS: u32 = 8;
+
 /// Returns the number of extra connection slots that a full node reserves for clients that resume a session.
 pub(crate) fn resume_slots(max_connections: u32) -> u32 {
     max_connections.div_ceil(SLOTS_PER_RESUME_SLOT)
@@ -50,7 +60,10 @@ pub(crate) struct Admission {
 struct AdmissionState {
     max: u32,
     max_per_address: u32,
+    /// Number of open connections, not counting those in operator slots.
     total: u32,
+    has_server_operators: bool,
+    used_operator_slots: u32,
     /// The connection limit that applies under high memory pressure.
     ///
     /// It is the number of connections that were open when the pressure rose, subject to a minimum. A new
@@ -60,6 +73,8 @@ struct AdmissionState {
     /// Number of open connections per client network (see [`network_of`]). Loopback addresses are not
     /// counted.
     by_address: HashMap<IpAddr, u32>,
+    /// Like `by_address`, for the connections in operator slots.
+    operator_slots_by_address: HashMap<IpAddr, u32>,
     draining: bool,
     /// The last time that a new connection found all regular slots in use.
     last_full_at: Option<Instant>,
@@ -74,6 +89,25 @@ impl AdmissionState {
             MemoryPressure::Critical => 0,
         }
     }
+
+    /// Returns the reason to report when there is no slot for a client.
+    fn capacity_reason(&self) -> RejectReason {
+        if self.effective_limit() < self.max { RejectReason::LowMemory } else { RejectReason::NodeFull }
+    }
+
+    fn address_counts(&mut self, slot: Slot) -> &mut HashMap<IpAddr, u32> {
+        if slot == Slot::Operator { &mut self.operator_slots_by_address } else { &mut self.by_address }
+    }
+}
+
+/// The kind of connection slot that a client was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slot {
+    Regular,
+    /// The node is full. The client must resume a session, or sign in as a server operator.
+    Resume,
+    /// The slots for resuming are in use too. The client must be a server operator.
+    Operator,
 }
 
 /// The reason why a connection is rejected.
@@ -93,8 +127,7 @@ pub(crate) enum RejectReason {
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<Admission>,
-    /// Whether the client may only resume an existing session, because the node is full.
-    pub(crate) must_resume: bool,
+    pub(crate) slot: Slot,
     /// The client address whose connection limit this permit counts against. `None` if it has not been
     /// counted.
     address: Option<IpAddr>,
@@ -107,9 +140,9 @@ impl RejectReason {
     /// Returns the message that is sent to the rejected client.
     pub(crate) fn message(self) -> Cow<'static, str> {
         match self {
-            Self::NodeFull => "This server is full, try again later".into(),
+            Self::NodeFull => "This server is full, try again later (maxConnections)".into(),
             Self::LowMemory => "This server is low on memory, try again later".into(),
-            Self::AddressFull => "Too many connections from your address".into(),
+            Self::AddressFull => "Too many connections from your address (maxConnectionsPerAddress)".into(),
             Self::Draining => "This server is being stopped, please reconnect".into(),
             Self::Busy { seconds } => {
                 format!("Many people are connecting: please try again in {seconds} seconds").into()
@@ -145,16 +178,24 @@ impl RejectReason {
 }
 
 impl Admission {
+    pub(crate) fn from_config(config: &NodeConfig) -> Arc<Self> {
+        let admission = Self::new(config.limits.max_connections, config.limits.max_connections_per_address);
+        admission.configure(config);
+        admission
+    }
+
     pub(crate) fn new(max: u32, max_per_address: u32) -> Arc<Self> {
         let state = Mutex::new(AdmissionState { max, max_per_address, ..AdmissionState::default() });
         Arc::new(Self { state, rejected: Default::default() })
     }
 
     /// Sets the limits for new connections. Existing connections stay open.
-    pub(crate) fn set_limits(&self, max: u32, max_per_address: u32) {
+    pub(crate) fn configure(&self, config: &NodeConfig) {
         let mut open = self.lock();
-        open.max = max;
-        open.max_per_address = max_per_address;
+        open.max = config.limits.max_connections;
+        open.max_per_address = config.limits.max_connections_per_address;
+        open.has_server_operators =
+            !config.accounts.operators.is_empty() || !config.accounts.operator_rules.is_empty();
     }
 
     pub(crate) fn set_memory_pressure(&self, pressure: MemoryPressure) {
@@ -182,19 +223,20 @@ impl Admission {
             );
         }
         let max = open.effective_limit();
-        let must_resume = open.total >= max;
-        if must_resume {
+        if open.total >= max {
             open.last_full_at = Some(Instant::now());
         }
-        if open.total >= max.saturating_add(resume_slots(max)) {
-            return Err(self.record_rejection(if max < open.max {
-                RejectReason::LowMemory
-            } else {
-                RejectReason::NodeFull
-            }));
-        }
-        open.total += 1;
-        Ok(Permit { admission: Arc::clone(self), must_resume, address: None })
+        let slot = if open.total < max.saturating_add(resume_slots(max)) {
+            let slot = if open.total < max { Slot::Regular } else { Slot::Resume };
+            open.total += 1;
+            slot
+        } else if open.has_server_operators && open.used_operator_slots < OPERATOR_SLOTS {
+            open.used_operator_slots += 1;
+            Slot::Operator
+        } else {
+            return Err(self.record_rejection(open.capacity_reason()));
+        };
+        Ok(Permit { admission: Arc::clone(self), slot, address: None })
     }
 
     fn record_rejection(&self, refusal: RejectReason) -> RejectReason {
@@ -239,10 +281,13 @@ impl Permit {
             return Ok(());
         }
         let mut open = self.admission.lock();
-        let max = open.max_per_address;
-        let count = open.by_address.entry(address).or_default();
+        let (max, reason) = match self.slot {
+            Slot::Operator => (OPERATOR_SLOTS_PER_ADDRESS, open.capacity_reason()),
+            Slot::Regular | Slot::Resume => (open.max_per_address, RejectReason::AddressFull),
+        };
+        let count = open.address_counts(self.slot).entry(address).or_default();
         if *count >= max {
-            return Err(self.admission.record_rejection(RejectReason::AddressFull));
+            return Err(self.admission.record_rejection(reason));
         }
         *count += 1;
         self.address = Some(address);
@@ -253,13 +298,17 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut open = self.admission.lock();
-        open.total -= 1;
+        match self.slot {
+            Slot::Operator => open.used_operator_slots -= 1,
+            Slot::Regular | Slot::Resume => open.total -= 1,
+        }
+        let counts = open.address_counts(self.slot);
         if let Some(address) = self.address
-            && let Some(count) = open.by_address.get_mut(&address)
+            && let Some(count) = counts.get_mut(&address)
         {
             *count -= 1;
             if *count == 0 {
-                open.by_address.remove(&address);
+                counts.remove(&address);
             }
         }
     }
@@ -300,16 +349,30 @@ mod tests {
         let mut permits: Vec<_> = (0..300).map(|_| admit(&admission, local).expect("room")).collect();
         admission.set_memory_pressure(MemoryPressure::High);
         let returning: Vec<_> = (0..30).map(|_| admit(&admission, local).expect("a tenth more")).collect();
-        assert!(returning.iter().all(|permit| permit.must_resume));
+        assert!(returning.iter().all(|permit| permit.slot == Slot::Resume));
         assert_eq!(admit(&admission, local).expect_err("no more"), RejectReason::LowMemory);
         drop(returning);
         assert!(admission.is_overloaded(), "the room needs more nodes");
         permits.pop();
-        assert!(!admit(&admission, local).expect("a free place").must_resume);
+        assert_eq!(admit(&admission, local).expect("a free place").slot, Slot::Regular);
         admission.set_memory_pressure(MemoryPressure::Critical);
         assert_eq!(admit(&admission, local).expect_err("none"), RejectReason::LowMemory);
         admission.set_memory_pressure(MemoryPressure::Low);
         permits.extend((0..2).map(|_| admit(&admission, local).expect("room")));
+    }
+
+    #[test]
+    fn operator_slots_are_bounded_and_one_address_cannot_take_them_all() {
+        let admission = Admission::new(10, 128);
+        admission.lock().has_server_operators = true;
+        admission.set_memory_pressure(MemoryPressure::Critical);
+        let admit_all = |host| Vec::from_iter((0..128).filter_map(|_| admit(&admission, address(host)).ok()));
+        let permits = [1, 2, 3, 4, 5].map(admit_all);
+        assert_eq!(permits.each_ref().map(Vec::len), [8, 8, 8, 8, 0]);
+        assert!(permits.iter().flatten().all(|permit| permit.slot == Slot::Operator));
+        assert_eq!(admit(&admission, address(6)).expect_err("full"), RejectReason::LowMemory);
+        drop(permits);
+        assert_eq!(admit_all(1).len(), 8);
     }
 
     #[test]
@@ -331,9 +394,9 @@ mod tests {
         let mut permits: Vec<_> = [local, local, IpAddr::V6(Ipv6Addr::LOCALHOST)]
             .map(|address| admit(&admission, address).expect("exempt"))
             .into();
-        assert!(!permits.iter().any(|permit| permit.must_resume) && !admission.is_overloaded());
+        assert!(permits.iter().all(|permit| permit.slot == Slot::Regular) && !admission.is_overloaded());
         permits.push(admit(&admission, local).expect("a place for a client that returns"));
-        assert!(permits[3].must_resume && admission.is_overloaded());
+        assert!(permits[3].slot == Slot::Resume && admission.is_overloaded());
         assert_eq!(admit(&admission, local).expect_err("full"), RejectReason::NodeFull);
         drop(permits);
         assert!(!admission.is_overloaded(), "the crowd is gone");

@@ -2,7 +2,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::listeners::admission::resume_slots;
+use crate::listeners::admission::{OPERATOR_SLOTS, resume_slots};
 
 /// Number of file descriptors reserved for purposes other than accepted client connections: listeners, the
 /// log, epoll, admin connections, and connections that are being rejected.
@@ -11,7 +11,8 @@ const RESERVED_DESCRIPTORS: u64 = 256;
 /// Raises the process's file descriptor limit to fit `max_connections`. Logs a warning if the system does not
 /// allow enough descriptors.
 pub(crate) fn raise_limit(max_connections: u32) {
-    let wanted = u64::from(max_connections) + u64::from(resume_slots(max_connections)) + RESERVED_DESCRIPTORS;
+    let extra_slots = resume_slots(max_connections) + OPERATOR_SLOTS;
+    let wanted = u64::from(max_connections) + u64::from(extra_slots) + RESERVED_DESCRIPTORS;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // `None` means that there is no limit.
     let Some(soft) = current.filter(|soft| *soft < wanted) else { return };

@@ -268,10 +268,7 @@ impl Node {
             clock: Arc::clone(clock),
             member,
             worker_pool: WorkerPool::new(handles),
-            admission: Admission::new(
-                config.limits.max_connections,
-                config.limits.max_connections_per_address,
-            ),
+            admission: Admission::from_config(config),
             certificates,
             log: Arc::clone(&log),
             segments: Arc::clone(&segments),

@@ -7,11 +7,14 @@ use chat_session::{ClientInfo, CloseCode, ConnectionId, Now};
 use mio::{Interest, Token, event::Event};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
-use crate::worker::{
-    WAKER_TOKEN, WorkerThread,
-    pool::IncomingConnection,
-    socket::{ReadResult, Socket, WriteResult},
-    transport::Transport,
+use crate::{
+    listeners::admission::Slot,
+    worker::{
+        WAKER_TOKEN, WorkerThread,
+        pool::IncomingConnection,
+        socket::{ReadResult, Socket, WriteResult},
+        transport::Transport,
+    },
 };
 
 impl WorkerThread {
@@ -24,9 +27,12 @@ impl WorkerThread {
             framing,
             certificate: None,
             is_gateway,
-            must_resume: permit.must_resume,
+            must_resume: permit.slot == Slot::Resume,
         };
         let id = self.core.connect(client_info, now);
+        if permit.slot == Slot::Operator {
+            self.core.restrict_to_server_operators(id);
+        }
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.inbox.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
             tracing::warn!(%error, "cannot register a client socket with epoll; closing the connection");

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError, mpsc},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -11,7 +11,7 @@ use chat_history::{HistoryError, SegmentStore};
 use chat_session::{HistoryJob, SearchJob};
 use chat_state::channels::history::{Matches, Search};
 
-use crate::worker::{password_hasher::ReplyTo, pool::WorkerCommand};
+use crate::worker::{fair_pool::FairPool, password_hasher::ReplyTo, pool::WorkerCommand};
 
 /// Number of threads that read history. The threads mostly wait for I/O.
 const READER_THREADS: usize = 4;
@@ -30,6 +30,9 @@ const SEARCH_SOFT_TIMEOUT: Duration = Duration::from_millis(150);
 
 const SEARCH_TIMEOUT_TEXT: &str =
     "The search took too long: add a word or a conversation, or try again later";
+const SEARCH_QUEUE_TEXT: &str = "Too many searches are waiting: this server runs two at a time, and one for each address. Try again later";
+const READ_TIMEOUT_TEXT: &str =
+    "Older messages could not be read within the limit of 5 seconds, please try again";
 const UNAVAILABLE_TEXT: &str = "Older messages cannot be read at the moment, please try again";
 const DAMAGED_TEXT: &str = "A part of these messages is damaged; the log of the server says which";
 
@@ -42,7 +45,7 @@ pub(crate) struct HistoryReader {
     searches: Queue<SearchJob>,
 }
 
-type Queue<Job> = mpsc::Sender<(Job, Instant, ReplyTo)>;
+type Queue<Job> = Arc<FairPool<(Job, Instant, ReplyTo)>>;
 
 impl HistoryReader {
     pub(crate) fn start(store: &Arc<SegmentStore>) -> io::Result<Self> {
@@ -50,7 +53,7 @@ impl HistoryReader {
             WorkerCommand::HistoryRead(job.run(|query| {
                 let answer = (queued.elapsed() < JOB_TIMEOUT)
                     .then(|| store.execute_query(query))
-                    .ok_or(UNAVAILABLE_TEXT)?;
+                    .ok_or(READ_TIMEOUT_TEXT)?;
                 answer.map_err(|error| client_error_text(&error).to_owned())
             }))
         })?;
@@ -65,12 +68,11 @@ impl HistoryReader {
     }
 
     pub(crate) fn read(&self, job: HistoryJob, reply_to: &ReplyTo) {
-        // Sending cannot fail, because the threads run until the last handle is dropped.
-        let _ = self.pages.send((job, Instant::now(), reply_to.clone()));
+        self.pages.submit(job.owner.clone(), (job, Instant::now(), reply_to.clone()));
     }
 
     pub(crate) fn search(&self, job: SearchJob, reply_to: &ReplyTo) {
-        let _ = self.searches.send((job, Instant::now(), reply_to.clone()));
+        self.searches.submit(job.owner.clone(), (job, Instant::now(), reply_to.clone()));
     }
 }
 
@@ -81,29 +83,21 @@ fn spawn_pool<Job: Send + 'static>(
     store: &Arc<SegmentStore>,
     run: fn(&SegmentStore, Job, Instant) -> WorkerCommand,
 ) -> io::Result<Queue<Job>> {
-    let (queue, jobs): (Queue<Job>, _) = mpsc::channel();
-    let jobs = Arc::new(Mutex::new(jobs));
-    for _ in 0..threads {
-        let (jobs, store) = (Arc::clone(&jobs), Arc::clone(store));
-        let next = move || jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        thread::Builder::new().name(name.into()).spawn(move || {
-            // On Linux, this affects only the calling thread. A sandbox may deny the call, which is harmless.
-            let _ = rustix::process::nice(niceness);
-            while let Ok((job, queued, reply_to)) = next() {
-                // Sending only fails if the worker has stopped and no longer needs the result.
-                let _ = reply_to.commands.send(run(&store, job, queued));
-                reply_to.worker_waker.notify();
-            }
-        })?;
-    }
-    Ok(queue)
+    let store = Arc::clone(store);
+    let set_priority = move || {
+        // On Linux, this affects only the calling thread. A sandbox may deny the call, which is harmless.
+        let _ = rustix::process::nice(niceness);
+    };
+    let run_and_reply =
+        move |(job, queued, reply_to): (Job, Instant, ReplyTo)| reply_to.send(run(&store, job, queued));
+    FairPool::start(name, threads, set_priority, run_and_reply).map(Arc::new)
 }
 
 fn search(store: &SegmentStore, search: &Search, queued: Instant) -> Result<Matches, &'static str> {
     let started_at = Instant::now();
     let has_timed_out = || queued.elapsed() >= JOB_TIMEOUT;
     if has_timed_out() {
-        return Err(SEARCH_TIMEOUT_TEXT);
+        return Err(SEARCH_QUEUE_TEXT);
     }
     let should_stop =
         |has_result| has_timed_out() || (has_result && started_at.elapsed() >= SEARCH_SOFT_TIMEOUT);

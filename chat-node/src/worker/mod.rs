@@ -10,9 +10,11 @@
 //!   for framing.
 //! - `stats.rs` defines the counters and histograms.
 //! - `password_hasher.rs`, `history_reader.rs` and `snapshots.rs` run slow work on separate threads.
+//!   `fair_pool.rs` shares such threads among client addresses.
 //! - `tail_limiter.rs` drops messages from memory once they are stored.
 
 mod connections;
+pub(crate) mod fair_pool;
 pub(crate) mod history_reader;
 pub(crate) mod job_runner;
 pub(crate) mod latency;

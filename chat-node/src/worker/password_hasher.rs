@@ -4,12 +4,11 @@
 use std::{
     io,
     sync::{Arc, mpsc},
-    thread,
 };
 
 use chat_session::PasswordJob;
 
-use crate::worker::{pool::WorkerCommand, waker::WorkerWaker};
+use crate::worker::{fair_pool::FairPool, pool::WorkerCommand, waker::WorkerWaker};
 
 /// Number of PBKDF2 iterations for a new password. Hashing takes about 20 ms on a server core.
 ///
@@ -24,25 +23,27 @@ pub(crate) struct ReplyTo {
     pub(crate) worker_waker: Arc<WorkerWaker>,
 }
 
+impl ReplyTo {
+    pub(crate) fn send(&self, result: WorkerCommand) {
+        // Sending only fails if the worker has stopped and no longer needs the result.
+        let _ = self.commands.send(result);
+        self.worker_waker.notify();
+    }
+}
+
 /// A handle to the password hashing thread. The thread stops when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct PasswordHasher(mpsc::Sender<(PasswordJob, ReplyTo)>);
+pub(crate) struct PasswordHasher(Arc<FairPool<(PasswordJob, ReplyTo)>>);
 
 impl PasswordHasher {
     pub(crate) fn start() -> io::Result<Self> {
-        let (sender, jobs) = mpsc::channel::<(PasswordJob, ReplyTo)>();
-        thread::Builder::new().name("passwords".into()).spawn(move || {
-            for (job, reply_to) in jobs {
-                // Sending only fails if the worker has stopped and no longer needs the result.
-                let _ = reply_to.commands.send(WorkerCommand::PasswordHashed(job.run()));
-                reply_to.worker_waker.notify();
-            }
-        })?;
-        Ok(Self(sender))
+        let run = |(job, reply_to): (PasswordJob, ReplyTo)| {
+            reply_to.send(WorkerCommand::PasswordHashed(job.run()));
+        };
+        Ok(Self(Arc::new(FairPool::start("passwords", 1, || {}, run)?)))
     }
 
     pub(crate) fn hash(&self, job: PasswordJob, reply_to: &ReplyTo) {
-        // Sending cannot fail, because the thread runs until the last handle is dropped.
-        let _ = self.0.send((job, reply_to.clone()));
+        self.0.submit(job.owner.clone(), (job, reply_to.clone()));
     }
 }

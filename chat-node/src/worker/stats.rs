@@ -150,6 +150,7 @@ impl Totals {
             closed_send_queue,
             closed_timeout,
             rejected_node_full,
+            rejected_low_memory,
             rejected_requests,
             resumed_after_loss,
             resume_events_read,
@@ -161,6 +162,7 @@ impl Totals {
         self.counters.closed_send_queue += closed_send_queue;
         self.counters.closed_timeout += closed_timeout;
         self.counters.rejected_node_full += rejected_node_full;
+        self.counters.rejected_low_memory += rejected_low_memory;
         self.counters.rejected_requests += rejected_requests;
         self.counters.resumed_after_loss += resumed_after_loss;
         self.counters.resume_events_read += resume_events_read;

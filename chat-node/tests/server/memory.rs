@@ -13,6 +13,7 @@ use socket2::SockRef;
 use crate::{
     client::{Client, tag},
     node::{NO_RATE_LIMIT, Node, limits_yaml, node_command, temp_dir, wait_until},
+    operator_reserve::{become_operator, operator_yaml, sign_in, wait_for_operator_account},
     store::{RESUMABLE, read_resume_token, resume},
 };
 
@@ -57,7 +58,9 @@ fn slow_readers_are_disconnected_when_memory_is_low() {
 fn a_node_out_of_memory_rejects_writes_with_the_reason_and_recovers() {
     const MIB: u64 = 512;
     let (limit, data) = (memory_limit(MIB), temp_dir());
-    let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), NO_RATE_LIMIT);
+    let yaml = NO_RATE_LIMIT.to_owned() + &operator_yaml(data.path());
+    let node = Node::spawn(Command::new(limit.script_path()), &data.path().join("node"), &yaml);
+    wait_for_operator_account(&node);
     let mut speaker = connect_speaker(&node);
 
     // Another process in the same cgroup holds the memory until its stdout is closed.
@@ -67,17 +70,21 @@ fn a_node_out_of_memory_rejects_writes_with_the_reason_and_recovers() {
     other.args(["-c", script]).arg(limit.cgroup_of(node.pid())).arg(bytes.to_string());
     let mut other = other.stdout(Stdio::piped()).spawn().expect("started");
     wait_until("the node notices", || node.log_output().contains("out of memory"));
-    Client::tcp(&node).wait("This server is low on memory");
+    sign_in(Client::tcp(&node), "guest").wait("This server is low on memory");
     wait_until("it is read-only", || node.status().state == NodeState::ReadOnly);
     assert!(node.status().reason.contains("raise its memory limit"));
     assert_eq!(node.metric("chat_read_only"), 1.0);
     assert_eq!(node.admin_get("/readyz").0, 200, "a rollout can replace it");
     speaker.send("PRIVMSG #lounge :refused");
     assert!(speaker.wait_for_refusal().contains("READ_ONLY :this node is out of memory"));
+    let mut root = become_operator(Client::tcp(&node));
+    root.send("KICK #lounge speaker");
+    speaker.wait(" KICK #lounge speaker");
 
     drop(other.stdout.take());
     other.wait().expect("it ends");
     wait_until("it serves again", || node.status().state == NodeState::Serving);
+    speaker.join("#lounge");
     speaker.send("PRIVMSG #lounge :accepted");
     speaker.wait(":accepted");
     wait_until("it admits clients again", || node.log_output().contains("enough memory again"));

@@ -208,7 +208,7 @@ impl Request<'_> {
         if !is_own && !self.worker.is_server_operator(self.identity.user) {
             return self.send_nickserv_notice(&format!("You are not signed in as {name}."));
         }
-        if !self.check_writable(Service::NickServ.name()) {
+        if !self.check_log_writable(Service::NickServ.name()) {
             return;
         }
         if with_messages && !is_own {

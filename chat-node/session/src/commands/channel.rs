@@ -11,6 +11,7 @@ use chat_state::{
 };
 
 use crate::{
+    commands::long_reply::WorkBudget,
     connection::pending_commands::{JoinTargets, PendingKind},
     lines::to_protocol_rank,
     replicas::{ChannelRef, Replicas},
@@ -35,11 +36,13 @@ pub(super) fn split_unique_names(list: &str) -> Vec<&str> {
 impl Request<'_> {
     pub(crate) fn join(&mut self, line: &Line<'_>) -> LineOutcome {
         let names = line.params.get_or_empty(0);
-        if !self.check_writable("JOIN") {
+        if names == "0" {
+            if self.check_log_writable("JOIN") {
+                self.part_all();
+            }
             return LineOutcome::Done;
         }
-        if names == "0" {
-            self.part_all();
+        if !self.check_writable("JOIN") {
             return LineOutcome::Done;
         }
         let mut keys = line.params.get_or_empty(1).split(',');
@@ -114,11 +117,15 @@ impl Request<'_> {
 
     pub(crate) fn part(&mut self, line: &Line<'_>) {
         let names = line.params.get_or_empty(0);
-        if !self.check_writable("PART") {
+        if !self.check_log_writable("PART") {
             return;
         }
         let reason = line.params.non_empty(1).map(str::to_owned);
-        for name in split_unique_names(names) {
+        let names = split_unique_names(names);
+        if let Some(reason) = &reason {
+            self.connection_mut().bucket.charge_for_size(reason.len(), 1, names.len());
+        }
+        for name in names {
             match self.require_channel(name).filter(|channel| self.check_membership(channel)) {
                 Some(channel) => self.leave(&channel, reason.clone()),
                 None => self.worker.remove_from_account_channels(self.identity.user, name),
@@ -190,7 +197,7 @@ impl Request<'_> {
             self.send_numeric(numeric::RPL_ENDOFNAMES, &["*"]);
             return;
         };
-        for name in names.split(',').filter(|name| !name.is_empty()) {
+        for name in split_unique_names(names) {
             let channel_ref = self.worker.replicas.channel(name);
             self.send_names(channel_ref.as_ref(), name);
         }
@@ -257,6 +264,7 @@ impl<Who> Request<'_, Who> {
         let channel = channel_ref
             .and_then(|channel_ref| self.worker.replicas.shard(channel_ref.id.shard).channel(channel_ref.id));
         let mut reply = self.new_names_reply();
+        reply.record_work(channel.map_or(0, |channel| channel.members.len()) * WorkBudget::SCAN_COST);
         if let Some(channel) = channel.filter(|channel| is_channel_visible(channel, requester)) {
             let symbol = if channel.has(ChannelFlag::Secret) { "@" } else { "=" };
             let mut has_space = true;

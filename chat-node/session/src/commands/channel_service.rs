@@ -83,7 +83,11 @@ impl Request<'_> {
         command: ChannelCommand,
         success_notice: String,
     ) {
-        if self.check_writable(Service::ChanServ.name()) {
+        let is_writable = match command {
+            ChannelCommand::Unregister { .. } => self.check_log_writable(Service::ChanServ.name()),
+            _ => self.check_writable(Service::ChanServ.name()),
+        };
+        if is_writable {
             let command = self.worker.with_operator_privileges(self.identity, command);
             let kind = PendingKind::Registration { name: context.channel.name.to_string(), success_notice };
             let shard = context.channel.id.shard;

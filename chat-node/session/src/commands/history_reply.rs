@@ -96,7 +96,8 @@ impl<Who> Request<'_, Who> {
         }
         self.worker.outbox.last_history_job += 1;
         let (number, label) = (self.worker.outbox.last_history_job, self.label);
-        self.worker.outbox.history_jobs.push(HistoryJob { connection: self.id, number, queries });
+        let owner = self.connection().job_owner();
+        self.worker.outbox.history_jobs.push(HistoryJob { owner, connection: self.id, number, queries });
         let connection = self.connection_mut();
         let label = label.and_then(|label| connection.labels.postpone(label));
         connection.history_reads.push(PendingHistoryRead {
@@ -271,6 +272,7 @@ impl<Who> Request<'_, Who> {
         more: Option<&str>,
         lines: &[u8],
     ) {
+        self.worker.charge_address(self.id, lines.len());
         let more = more.filter(|_| self.connection().has(Capability::MessageTags));
         let batch = self.connection().has(Capability::Batch);
         if let Some(label) = self.label.filter(|_| batch) {

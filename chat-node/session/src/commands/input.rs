@@ -141,6 +141,10 @@ impl Worker {
         if is_collected && connection.is_batch_exempt_from_rate_limit() {
             return LineOutcome::Done;
         }
+        if self.delay_for_address(id) {
+            return LineOutcome::Wait;
+        }
+        let connection = self.connections.get_mut(id);
         let command = line.as_ref().ok().and_then(table::find);
         let uses_initial_allowance =
             command.is_some_and(|command| command.is_sent_per_channel) && connection.join_burst.take(ticks);

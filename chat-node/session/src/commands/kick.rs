@@ -15,7 +15,7 @@ impl Request<'_> {
     pub(crate) fn kick(&mut self, line: &Line<'_>) {
         let (name, nicks) = (line.params.get_or_empty(0), line.params.get_or_empty(1));
         let Some(channel_ref) = self.require_channel(name) else { return };
-        if !self.check_member_or_server_operator(&channel_ref) || !self.check_writable("KICK") {
+        if !self.check_member_or_server_operator(&channel_ref) || !self.check_log_writable("KICK") {
             return;
         }
         if !self.check_channel_operator(&channel_ref) {
@@ -24,7 +24,9 @@ impl Request<'_> {
         let limit = usize::from(self.worker.replicas.directory().settings().limits.kick_length);
         let by = self.client_name();
         let reason = name::truncate(line.params.non_empty(2).unwrap_or(&by), limit).to_owned();
-        for nick in split_unique_names(nicks) {
+        let nicks = split_unique_names(nicks);
+        self.connection_mut().bucket.charge_for_size(reason.len(), 1, nicks.len());
+        for nick in nicks {
             self.kick_one(&channel_ref, nick, &reason);
         }
     }

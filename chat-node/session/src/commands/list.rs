@@ -51,7 +51,7 @@ impl Request<'_> {
                 break;
             }
         }
-        let reply = reply.mark_truncated_if_exhausted(&budget);
+        let reply = reply.finish_search(&budget);
         self.send_long_reply("LIST", reply);
         self.send_numeric(numeric::RPL_LISTEND, &[]);
     }

@@ -12,6 +12,8 @@ pub(crate) struct LongReply {
     lines: Vec<u8>,
     capacity: usize,
     truncated: bool,
+    /// The work units that it took to find the lines.
+    work: usize,
 }
 
 /// Maximum number of work units that one command may use. A unit is about the cost of processing one
@@ -50,10 +52,17 @@ impl LongReply {
         !self.truncated && self.add(write)
     }
 
-    /// Marks the reply as truncated if the search used up its work `budget` and may have missed matches.
-    pub(super) fn mark_truncated_if_exhausted(mut self, budget: &WorkBudget) -> Self {
+    /// Records the work that the search took. Marks the reply as truncated if the search used up its `budget`
+    /// and may have missed matches.
+    pub(super) fn finish_search(mut self, budget: &WorkBudget) -> Self {
         self.truncated |= budget.0.get() == 0;
+        self.record_work(MAX_WORK_PER_COMMAND - budget.0.get());
         self
+    }
+
+    /// Records work units that are charged to the client's address when the reply is sent.
+    pub(super) fn record_work(&mut self, work: usize) {
+        self.work += work;
     }
 
     /// Adds a line even if it exceeds the size limit.
@@ -76,7 +85,7 @@ impl LongReply {
 
 impl<Who> Request<'_, Who> {
     pub(crate) fn new_long_reply(&self) -> LongReply {
-        LongReply { lines: Vec::new(), capacity: self.reply_capacity(), truncated: false }
+        LongReply { lines: Vec::new(), capacity: self.reply_capacity(), truncated: false, work: 0 }
     }
 
     /// Creates a buffer for a NAMES reply.
@@ -97,6 +106,7 @@ impl<Who> Request<'_, Who> {
 
     /// Sends a buffered reply, followed by `NOTE TOO_MANY_MATCHES` if it was truncated.
     pub(crate) fn send_long_reply(&mut self, verb: &str, reply: LongReply) {
+        self.worker.charge_address(self.id, reply.work + reply.lines.len());
         self.reply(|_, out| *out = reply.lines);
         if reply.truncated {
             let text = "There may be more matches than fit into one reply; narrow your request";

@@ -67,7 +67,7 @@ impl Request<'_> {
                 return LineOutcome::Done;
             }
         };
-        self.send_message(kind, targets, text, line.tags)
+        self.send_message(kind, targets, text, 1, line.tags)
     }
 
     pub(super) fn send_message(
@@ -75,6 +75,7 @@ impl Request<'_> {
         kind: MessageKind,
         targets: &str,
         text: &str,
+        line_count: usize,
         sent_tags: Tags<'_>,
     ) -> LineOutcome {
         let verb = verb(kind);
@@ -133,6 +134,10 @@ impl Request<'_> {
         }
         let flow =
             self.send_to_targets(&raw_targets, &MessageContent { kind, text, tags: &tags, id: message_id });
+        if flow == LineOutcome::Done {
+            let bytes = text.len() + tags.len();
+            self.connection_mut().bucket.charge_for_size(bytes, line_count, raw_targets.len());
+        }
         let is_too_long = || reaction_bytes(&tags).is_some_and(|bytes| bytes > MAX_REACTION_BYTES);
         if flow == LineOutcome::Done
             && kind == MessageKind::Tagmsg

@@ -54,7 +54,7 @@ use crate::{
         pending_commands::{PendingKind, ReplyTarget, TokenConfirmation},
     },
     request::Request,
-    types::{ConnectionId, LineOutcome},
+    types::{ConnectionId, Identity, LineOutcome},
     worker::Worker,
 };
 
@@ -103,17 +103,31 @@ impl<Who> Request<'_, Who> {
         self.send_numeric(numeric::ERR_NEEDMOREPARAMS, &[verb]);
     }
 
-    /// Returns whether the chat node accepts writes. If it does not, sends `FAIL READ_ONLY` with the reason.
+    /// Returns whether the chat node accepts writes from this client. If it does not, sends `FAIL READ_ONLY`
+    /// with the reason.
+    ///
+    /// A node that is out of memory still accepts writes from server operators, so that they can clean up.
     pub(crate) fn check_writable(&mut self, verb: &str) -> bool {
-        let out_of_memory =
-            self.worker.out_of_memory_reason().filter(|_| self.worker.overload_reason().is_some());
-        match self.worker.read_only.clone().or(out_of_memory.map(str::to_owned)) {
-            Some(reason) => {
-                self.fail(verb, "READ_ONLY", &[], &reason);
-                false
-            }
-            None => true,
+        if !self.check_log_writable(verb) {
+            return false;
         }
+        let is_operator = |identity: Identity| self.worker.is_server_operator(identity.user);
+        if let Some(reason) = self.worker.out_of_memory_reason()
+            && self.worker.overload_reason().is_some()
+            && !self.connection().identity().is_some_and(is_operator)
+        {
+            self.fail(verb, "READ_ONLY", &[], reason);
+            return false;
+        }
+        true
+    }
+
+    /// Like [`Self::check_writable`], but ignores a lack of memory. For commands that free memory, and for
+    /// OPER.
+    pub(crate) fn check_log_writable(&mut self, verb: &str) -> bool {
+        let Some(reason) = self.worker.read_only.clone() else { return true };
+        self.fail(verb, "READ_ONLY", &[], &reason);
+        false
     }
 }
 

@@ -13,11 +13,6 @@ use chat_state::command::MessageKind;
 
 use crate::{connection::Connection, request::Request, service::Service, types::LineOutcome};
 
-/// For rate limiting, a multiline message counts as one additional command per this many bytes.
-const BYTES_PER_COMMAND: usize = 2_048;
-/// Number of bytes added to a multiline message's size for each of its lines, for rate limiting.
-const LINE_OVERHEAD_BYTES: usize = 64;
-
 /// A multiline batch that a client has opened and not yet closed.
 #[derive(Debug)]
 pub(crate) struct OpenBatch {
@@ -153,13 +148,7 @@ impl Request<'_> {
             Err(error) => return self.reject_batch(&error),
         };
         let kind = batch.kind.unwrap_or(MessageKind::Privmsg);
-        let flow = self.send_message(kind, &batch.target, &text, Tags::from_raw(&batch.tags));
-        if flow == LineOutcome::Done {
-            self.connection_mut()
-                .bucket
-                .charge((text.len() + batch.line_count * LINE_OVERHEAD_BYTES) / BYTES_PER_COMMAND);
-        }
-        flow
+        self.send_message(kind, &batch.target, &text, batch.line_count, Tags::from_raw(&batch.tags))
     }
 
     pub(super) fn reject_batch(&mut self, error: &MultilineError) -> LineOutcome {

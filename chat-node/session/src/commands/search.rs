@@ -64,7 +64,8 @@ impl Request<'_> {
         let job_id = self.worker.outbox.last_history_job;
         let label = self.label;
         let direction = search.direction();
-        self.worker.outbox.search_jobs.push(SearchJob { connection: self.id, number: job_id, search });
+        let owner = self.connection().job_owner();
+        self.worker.outbox.search_jobs.push(SearchJob { owner, connection: self.id, number: job_id, search });
         let (started_ms, connection) = (self.worker.now.monotonic_ms, self.connection_mut());
         let label = label.and_then(|label| connection.labels.postpone(label));
         connection.search = Some(Box::new(RunningSearch { job_id, started_ms, label, target, direction }));

@@ -60,7 +60,7 @@ impl Request<'_> {
             };
             return self.send_numeric_with_text(numeric::ERR_NOOPERHOST, &[], text);
         }
-        if !self.check_writable("OPER") {
+        if !self.check_log_writable("OPER") {
             return;
         }
         match password {
@@ -148,7 +148,7 @@ impl Request<'_> {
             "a server operator banned a mask"
         );
         let command = DirectoryCommand::BanFromServer { mask: mask.clone(), seconds, reason: reason.clone() };
-        self.propose_account_command(command, PendingKind::ServerBan { mask });
+        self.propose_account_command(command, PendingKind::ServerBan { verb: "KLINE", mask });
         for (user, nick) in matched {
             let reason = format!("{KILL_REASON_PREFIX} ({by} ({reason}))");
             self.propose_account_command(DirectoryCommand::Kill { user, reason }, PendingKind::Kill { nick });
@@ -171,7 +171,7 @@ impl Request<'_> {
         if self.check_writable("UNKLINE") {
             tracing::info!(operator = self.client_name(), mask, "a server operator removed a ban");
             let command = DirectoryCommand::UnbanFromServer { mask: mask.clone() };
-            self.propose_account_command(command, PendingKind::ServerBan { mask });
+            self.propose_account_command(command, PendingKind::ServerBan { verb: "UNKLINE", mask });
         }
     }
 

@@ -45,6 +45,7 @@ impl Worker {
             self.tick_connection(id, now);
         }
         self.tick_backlog();
+        self.tick_address_budgets();
         self.runnable.append(&mut self.throttled);
         self.tick_relocation(movable, part == 0, now);
         self.run_ready_connections();
@@ -55,6 +56,9 @@ impl Worker {
             && !self.is_session_allowed(identity.user, identity.session)
         {
             return self.close(id, CloseReason::SignInExpired);
+        }
+        if self.must_leave_operator_reserve(id) {
+            return self.reject_for_lack_of_capacity(id);
         }
         let connection = self.connections.get(id);
         if let Some(identity) = connection.identity()

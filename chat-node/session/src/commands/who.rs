@@ -60,7 +60,7 @@ impl Request<'_> {
                 break;
             }
         }
-        let reply = reply.mark_truncated_if_exhausted(&budget);
+        let reply = reply.finish_search(&budget);
         self.send_long_reply("WHO", reply);
         // Echo the mask as it was sent (`0` means all users), because clients match the reply against it.
         let asked = line.params.non_empty(0).unwrap_or(request.mask);

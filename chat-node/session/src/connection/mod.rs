@@ -12,7 +12,7 @@ pub(crate) mod rate_limit;
 pub(crate) mod registration;
 pub(crate) mod table;
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
 use chat_protocol::{Capabilities, Capability, capability::CapVersion};
 use chat_state::{command::MessageKind, ids::Position};
@@ -30,7 +30,7 @@ use crate::{
     lines::{encode::LineFormat, labeled_response::LabeledResponses},
     token::Token,
     types::{ClientInfo, Framing, Identity, Now},
-    worker::history_job::QueryResult,
+    worker::{history_job::QueryResult, job_owner::JobOwner},
 };
 
 /// The stage of a connection's lifecycle, from registration to close.
@@ -72,6 +72,12 @@ pub(crate) enum Phase {
 
 pub(crate) struct Connection {
     pub(crate) client_info: ClientInfo,
+    /// See [`ClientInfo::limited_address`].
+    pub(crate) limited_address: Option<IpAddr>,
+    /// Whether the connection uses a slot that is reserved for server operators.
+    pub(crate) is_in_operator_reserve: bool,
+    /// Dropped with the connection, which tells other threads that its jobs are no longer needed.
+    liveness: Arc<()>,
     pub(crate) phase: Phase,
     /// The capabilities that the client requested. Some take effect only in combination with other
     /// capabilities.
@@ -104,6 +110,8 @@ pub(crate) struct Connection {
     pub(crate) is_reading_paused: bool,
     /// Whether processing of the client's input is paused by the rate limit.
     pub(crate) is_throttled: bool,
+    /// Whether the connection is queued for its turn under the rate limit of its address.
+    pub(crate) waits_for_address: bool,
     pub(crate) bucket: TokenBucket,
     pub(crate) join_burst: JoinBurst,
 
@@ -145,7 +153,10 @@ impl Connection {
     pub(crate) fn new(client_info: ClientInfo, bucket: TokenBucket, now: Now) -> Self {
         let line_format = LineFormat::new(client_info.framing, Capabilities::EMPTY);
         Self {
+            limited_address: client_info.limited_address(),
             client_info,
+            is_in_operator_reserve: false,
+            liveness: Arc::new(()),
             phase: Phase::Registering(Registration::new(now)),
             requested: Capabilities::EMPTY,
             capabilities: Capabilities::EMPTY,
@@ -162,6 +173,7 @@ impl Connection {
             input_bytes: 0,
             is_reading_paused: false,
             is_throttled: false,
+            waits_for_address: false,
             bucket,
             join_burst: JoinBurst::default(),
             rejected_nick: None,
@@ -184,6 +196,10 @@ impl Connection {
             is_asked_to_reconnect: false,
             last_broadcast: 0,
         }
+    }
+
+    pub(crate) fn job_owner(&self) -> JobOwner {
+        JobOwner { address: self.limited_address, connection: Arc::downgrade(&self.liveness) }
     }
 
     pub(crate) fn framing(&self) -> Framing {

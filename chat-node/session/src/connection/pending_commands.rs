@@ -104,6 +104,7 @@ pub(crate) enum PendingKind {
         nick: String,
     },
     ServerBan {
+        verb: &'static str,
         mask: String,
     },
     Redact {

@@ -4,6 +4,11 @@ use contract::config::ConnectionLimits;
 
 use crate::types::Now;
 
+/// Number of bytes that a command may make the room store or relay for each command that it is charged.
+pub(crate) const BYTES_PER_COMMAND: usize = 2_048;
+/// Number of bytes added to a text's size for each of its lines, to account for the sender and the target.
+const LINE_OVERHEAD_BYTES: usize = 64;
+
 /// An extra command budget that lets a newly registered client rejoin its channels.
 ///
 /// These commands bypass the normal rate limit, under which rejoining fifty channels would take half a
@@ -76,6 +81,13 @@ impl TokenBucket {
     /// The balance may become negative, which delays later commands until the bucket has refilled.
     pub(crate) fn charge(&mut self, commands: usize) {
         self.millitokens = self.millitokens.saturating_sub_unsigned(commands as u64 * 1000);
+    }
+
+    /// Charges one additional command for each [`BYTES_PER_COMMAND`] that a command stores or relays.
+    ///
+    /// The command sends `bytes` of text and tags, in `lines` lines, to each of `targets` channels or users.
+    pub(crate) fn charge_for_size(&mut self, bytes: usize, lines: usize, targets: usize) {
+        self.charge((bytes + lines * LINE_OVERHEAD_BYTES) * targets / BYTES_PER_COMMAND);
     }
 
     /// Puts back the tokens of a command that could not run yet.

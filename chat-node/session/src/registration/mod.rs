@@ -1,12 +1,14 @@
 //! Connection registration: CAP, followed by NICK, USER and PASS, or by RESUME instead of those three.
 //!
 //! `capabilities.rs` negotiates capabilities, `open_session.rs` requests the session from the directory shard, and
-//! `welcome.rs` sends the welcome numerics and ISUPPORT.
+//! `welcome.rs` sends the welcome numerics and ISUPPORT. `operator_reserve.rs` admits server operators to a
+//! full node.
 
 mod capabilities;
 mod early_account;
 mod nick_requests;
 mod open_session;
+pub(crate) mod operator_reserve;
 pub(crate) mod welcome;
 
 use std::{
@@ -110,6 +112,7 @@ impl<Who> Request<'_, Who> {
                 let options = line.params.get_or_empty(4);
                 client_info.secure &=
                     options.split(' ').any(|option| option.split('=').next() == Some("secure"));
+                self.connection_mut().limited_address = client_info.limited_address();
                 self.worker.outbox.webirc_clients.push((self.id, address));
                 return;
             }

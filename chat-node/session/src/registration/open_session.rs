@@ -38,12 +38,15 @@ impl Worker {
         }
     }
 
-    fn session_rejection_reason(&self) -> Option<String> {
-        self.read_only.clone().or(self.out_of_memory_reason().map(str::to_owned))
+    /// Returns why a client cannot open or resume a session now. Lack of memory does not stop a server
+    /// operator.
+    fn session_rejection_reason(&self, is_operator: bool) -> Option<String> {
+        let out_of_memory = self.out_of_memory_reason().filter(|_| !is_operator);
+        self.read_only.clone().or(out_of_memory.map(str::to_owned))
     }
 
-    fn reject_if_read_only(&mut self, id: ConnectionId) -> bool {
-        if let Some(reason) = self.session_rejection_reason() {
+    fn reject_if_read_only(&mut self, id: ConnectionId, is_operator: bool) -> bool {
+        if let Some(reason) = self.session_rejection_reason(is_operator) {
             self.for_connection(id).fail("*", "READ_ONLY", &[], &reason);
             self.close(id, CloseReason::LogUnavailable);
             return true;
@@ -55,12 +58,12 @@ impl Worker {
         if self.connections.get_mut(id).sasl.take().is_some() {
             self.for_connection(id).send_numeric(numeric::ERR_SASLABORTED, &[]);
         }
-        if self.reject_if_read_only(id) {
-            return;
+        let (connection, is_operator) = (self.connections.get(id), self.is_signed_in_for_operator(id));
+        let has_regular_slot = !connection.client_info.must_resume && !connection.is_in_operator_reserve;
+        if !has_regular_slot && !is_operator {
+            return self.reject_for_lack_of_capacity(id);
         }
-        if self.connections.get(id).client_info.must_resume {
-            self.counters.rejected_node_full += 1;
-            self.close(id, CloseReason::NodeFull);
+        if self.reject_if_read_only(id, is_operator) {
             return;
         }
         let registration = self.take_registration(id);
@@ -120,15 +123,25 @@ impl Worker {
     }
 
     pub(crate) fn attach(&mut self, id: ConnectionId) {
-        if let Some(reason) = self.session_rejection_reason() {
+        let resume = self.connections.get_mut(id).registration().resume.take();
+        let Resume { token: shown, seen } = resume.expect("the client asked to resume");
+        let presented_token = token::hash(&shown);
+        let directory = self.replicas.directory();
+        let known = directory
+            .session_by_token(&presented_token)
+            .and_then(|id| Some((directory.session(id)?.user, id)));
+        let is_operator = self.is_signed_in_for_operator(id)
+            || known.is_some_and(|(user, _)| self.is_or_may_become_server_operator(user));
+        if self.connections.get(id).is_in_operator_reserve && !is_operator {
+            return self.reject_for_lack_of_capacity(id);
+        }
+        if let Some(reason) = self.session_rejection_reason(is_operator) {
             self.defer_resume(id, &reason);
             return;
         }
-        let mut registration = self.take_registration(id);
-        let Resume { token: shown, seen } = registration.resume.take().expect("the client asked to resume");
+        let registration = self.take_registration(id);
         let request = self.next_open_request_id();
         let token = Token::new(&mut *self.random);
-        let presented_token = token::hash(&shown);
         let attach = AttachSession {
             request,
             presented_token,
@@ -137,10 +150,6 @@ impl Worker {
         };
         self.registrations.opening.insert(request, id);
         self.connections.get_mut(id).phase = Phase::Attaching { registration, request, token, seen };
-        let directory = self.replicas.directory();
-        let known = directory
-            .session_by_token(&presented_token)
-            .and_then(|id| Some((directory.session(id)?.user, id)));
         if known.is_some_and(|(user, session)| !self.is_session_allowed(user, session)) {
             return self.on_resume_rejected(request);
         }

@@ -251,7 +251,7 @@ impl PendingKind {
     /// Returns the name of the IRC command that this pending request belongs to.
     fn command_name(&self) -> &'static str {
         match self {
-            Self::Message { verb, .. } | Self::Preference { verb, .. } => verb,
+            Self::Message { verb, .. } | Self::Preference { verb, .. } | Self::ServerBan { verb, .. } => verb,
             Self::Redact { .. } => "REDACT",
             Self::Join { .. } => "JOIN",
             Self::Part { .. } => "PART",
@@ -275,7 +275,6 @@ impl PendingKind {
             Self::ServerOperator => "OPER",
             Self::Announce => "WALLOPS",
             Self::Kill { .. } => "KILL",
-            Self::ServerBan { .. } => "KLINE",
         }
     }
 
@@ -293,7 +292,7 @@ impl PendingKind {
             | Self::Mode { name }
             | Self::Registration { name, .. }
             | Self::Invite { name, .. } => name,
-            Self::Nick { nick } | Self::Kill { nick } | Self::ServerBan { mask: nick } => nick,
+            Self::Nick { nick } | Self::Kill { nick } | Self::ServerBan { mask: nick, .. } => nick,
             Self::SignIn(_)
             | Self::Register(_)
             | Self::SetPassword { .. }

@@ -44,8 +44,7 @@ impl<Who> Request<'_, Who> {
     ///
     /// An unknown account gives the same result as a wrong password, and takes the same time.
     pub(crate) fn check_password(&mut self, account: &str, password: &str, purpose: CheckPurpose) {
-        let host = &self.connection().client_info.host;
-        if !self.worker.sign_ins.limits.allow(host, account, self.worker.now.monotonic_ms) {
+        if !self.may_try_password(account) {
             return self.reject_password(&purpose, CloseReason::TooManyWrongPasswords);
         }
         let known =
@@ -55,6 +54,15 @@ impl<Who> Request<'_, Who> {
             None => (self.worker.sign_ins.fake_salt(account), self.worker.config.password_iterations),
         };
         self.hash_password(account, password, (salt, iterations), purpose);
+    }
+
+    /// Returns whether the limits on wrong passwords allow this client another attempt for `account`.
+    ///
+    /// Call this again before revealing the result of an attempt, because the client's other connections may
+    /// have used up the limit in the meantime.
+    pub(super) fn may_try_password(&self, account: &str) -> bool {
+        let host = &self.connection().client_info.host;
+        self.worker.sign_ins.limits.allow(host, account, self.worker.now.monotonic_ms)
     }
 
     /// Starts hashing a new password with a random salt.
@@ -73,7 +81,9 @@ impl<Who> Request<'_, Who> {
     ) {
         let number = self.start_credential_check(account, purpose);
         let password = password.to_owned();
+        let owner = self.connection().job_owner();
         self.worker.outbox.password_jobs.push(PasswordJob {
+            owner,
             connection: self.id,
             number,
             password,
@@ -247,6 +257,9 @@ impl<Who> Request<'_, Who> {
                 let kind = PendingKind::SetPassword { account: Some(account.clone()) };
                 let command = DirectoryCommand::ModerateAccount { account, password: Some(keys) };
                 self.propose_account_command(command, kind);
+            }
+            purpose if !self.may_try_password(&check.account) => {
+                self.reject_password(&purpose, CloseReason::TooManyWrongPasswords);
             }
             purpose => {
                 let account = self.worker.replicas.directory().account(&check.account);

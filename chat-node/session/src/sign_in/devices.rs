@@ -54,7 +54,7 @@ impl Request<'_> {
             self.fail("SIGNOUT", "TEMPORARILY_UNAVAILABLE", &[], text);
             return false;
         }
-        self.check_writable("SIGNOUT")
+        self.check_log_writable("SIGNOUT")
     }
 }
 

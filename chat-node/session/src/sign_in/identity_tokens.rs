@@ -43,7 +43,8 @@ impl<Who> Request<'_, Who> {
             return self.reject_token("A token of the identity provider is needed");
         };
         let number = self.start_credential_check("", CheckPurpose::SignIn(AuthMethod::Sasl));
-        self.worker.outbox.token_jobs.push(TokenJob { connection: self.id, number, token });
+        let owner = self.connection().job_owner();
+        self.worker.outbox.token_jobs.push(TokenJob { owner, connection: self.id, number, token });
     }
 
     fn resolve_provider_account(&mut self, person: ProviderUser) -> Result<SignedIn, String> {

@@ -1,17 +1,24 @@
 //! Rate limits on failed sign-ins, against password guessing, and on account registrations, against nick
 //! squatting.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+
+use chat_protocol::name::{network_of, truncate};
 
 /// Length of the rate limit window. A counter resets this long after its first attempt.
 const WINDOW_MS: u64 = 300_000;
-/// Number of stored counters that triggers the removal of expired counters.
-const COUNTER_CLEANUP_THRESHOLD: usize = 10_000;
+/// Maximum number of counters, which take a few MiB. Beyond it, the oldest counter is dropped. One address
+/// creates at most 202 counters in a window.
+const MAX_COUNTERS: usize = 16_384;
+/// Length to which an account name is truncated in a counter's key, because the client chooses the name.
+const MAX_ACCOUNT_KEY_BYTES: usize = 64;
 
 /// Per-worker rate limiter for failed sign-ins and account registrations.
 #[derive(Debug, Default)]
 pub(super) struct SignInLimits {
     counters: HashMap<CounterKey, WindowCounter>,
+    /// The keys of `counters`, oldest counter first.
+    by_age: VecDeque<CounterKey>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -32,9 +39,18 @@ struct WindowCounter {
     since_ms: u64,
 }
 
+/// Returns the key under which `host` is counted. An IPv6 /64 network counts as one address.
+fn address_key(host: &str) -> String {
+    host.parse().map_or_else(|_| host.to_owned(), |address| network_of(address).to_string())
+}
+
+fn account_key(account: &str) -> String {
+    truncate(account, MAX_ACCOUNT_KEY_BYTES).to_ascii_lowercase()
+}
+
 impl CounterKey {
     fn for_sign_in(host: &str, account: &str) -> [Self; 3] {
-        let (host, account) = (host.to_owned(), account.to_ascii_lowercase());
+        let (host, account) = (address_key(host), account_key(account));
         [Self::AddressAndAccount(host.clone(), account.clone()), Self::Address(host), Self::Account(account)]
     }
 
@@ -64,9 +80,6 @@ impl SignInLimits {
     /// If `is_shared_account` is set, `account` is the account that all guests share. Its per-account counter
     /// is then not incremented, so that a few clients cannot lock out all guests.
     pub(super) fn record_failure(&mut self, host: &str, account: &str, is_shared_account: bool, now_ms: u64) {
-        if self.counters.len() >= COUNTER_CLEANUP_THRESHOLD {
-            self.counters.retain(|_, failures| failures.is_current(now_ms));
-        }
         for counted in CounterKey::for_sign_in(host, account) {
             if !(is_shared_account && matches!(counted, CounterKey::Account(_))) {
                 self.increment(counted, now_ms);
@@ -75,16 +88,29 @@ impl SignInLimits {
     }
 
     fn increment(&mut self, counted: CounterKey, now_ms: u64) {
-        let failures = self.counters.entry(counted).or_insert(WindowCounter { count: 0, since_ms: now_ms });
-        if !failures.is_current(now_ms) {
-            *failures = WindowCounter { count: 0, since_ms: now_ms };
+        while self.by_age.front().is_some_and(|oldest| !self.counters[oldest].is_current(now_ms)) {
+            self.remove_oldest();
         }
-        failures.count += 1;
+        if let Some(counter) = self.counters.get_mut(&counted) {
+            counter.count += 1;
+            return;
+        }
+        if self.counters.len() == MAX_COUNTERS {
+            self.remove_oldest();
+        }
+        self.by_age.push_back(counted.clone());
+        self.counters.insert(counted, WindowCounter { count: 1, since_ms: now_ms });
+    }
+
+    fn remove_oldest(&mut self) {
+        if let Some(oldest) = self.by_age.pop_front() {
+            self.counters.remove(&oldest);
+        }
     }
 
     /// Returns whether `host` may register another account, and counts the registration if so.
     pub(super) fn allow_registration(&mut self, host: &str, now_ms: u64) -> bool {
-        let counted = CounterKey::Registrations(host.to_owned());
+        let counted = CounterKey::Registrations(address_key(host));
         let is_allowed = self.is_allowed(&counted, now_ms);
         if is_allowed {
             self.increment(counted, now_ms);
@@ -95,11 +121,12 @@ impl SignInLimits {
     /// Clears the failed sign-ins recorded for `account`. Called when its password changes, which makes
     /// earlier guesses irrelevant.
     pub(super) fn clear_account_failures(&mut self, account: &str) {
-        let account = account.to_ascii_lowercase();
+        let account = account_key(account);
         self.counters.retain(|counted, _| match counted {
             CounterKey::AddressAndAccount(_, name) | CounterKey::Account(name) => *name != account,
             CounterKey::Address(_) | CounterKey::Registrations(_) => true,
         });
+        self.by_age.retain(|counted| self.counters.contains_key(counted));
     }
 }
 
@@ -150,5 +177,16 @@ mod tests {
             limits.record_failure(&format!("192.0.2.{n}"), "everybody", true, 0);
         }
         assert!(limits.allow("203.0.113.1", "everybody", 0), "strangers cannot lock everybody out");
+    }
+
+    #[test]
+    fn the_number_of_counters_is_bounded() {
+        let mut limits = SignInLimits::default();
+        for n in 0..50_000_u32 {
+            limits.allow_registration(&std::net::Ipv4Addr::from_bits(n).to_string(), 0);
+        }
+        assert!(limits.counters.len() <= MAX_COUNTERS, "{}", limits.counters.len());
+        limits.allow_registration("192.0.2.1", WINDOW_MS);
+        assert_eq!(limits.counters.len(), 1, "expired counters are removed");
     }
 }

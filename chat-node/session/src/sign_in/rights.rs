@@ -86,6 +86,14 @@ impl Worker {
         )
     }
 
+    /// Returns whether a token with the hashed claims `facts` can make `account` a server operator.
+    ///
+    /// The final decision is made by [`Self::may_be_server_operator`], once the claims are stored.
+    pub(crate) fn token_may_grant_server_operator(&self, account: &str, facts: &BTreeSet<Fact>) -> bool {
+        self.config.server_operators.iter().any(|name| casemap::eq_ignore_case(name, account))
+            || self.config.sign_in_rules.server_operators.iter().any(|rule| rule.is_met_by(facts))
+    }
+
     /// Returns whether the configuration makes `account` an operator of `channel`.
     pub(crate) fn is_configured_channel_operator(&self, account: &Account, channel: &str) -> bool {
         let channel = Folded::new(channel);

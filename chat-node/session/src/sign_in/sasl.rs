@@ -5,6 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use chat_protocol::{Capability, Line, LineWriter, casemap, numeric};
 
 use crate::{
+    close::CloseReason,
     connection::credential_check::{AuthMethod, CheckPurpose, SaslExchange, SaslStep, Scram},
     request::Request,
     sign_in::{accounts::password_sign_in, devices},
@@ -164,9 +165,8 @@ impl<Who> Request<'_, Who> {
         if !self.check_authzid(authzid.strip_prefix("a=").unwrap_or(authzid), &account) {
             return Some(());
         }
-        let host = &self.connection().client_info.host;
-        if !self.worker.sign_ins.limits.allow(host, &account, self.worker.now.monotonic_ms) {
-            return None;
+        if !self.check_scram_attempt(&account) {
+            return Some(());
         }
         let mut random = [0; 18];
         self.worker.random.fill(&mut random);
@@ -190,7 +190,23 @@ impl<Who> Request<'_, Who> {
         Some(())
     }
 
+    /// Returns whether the client may try a password for `account`. If not, sends `ERR_SASLFAIL`.
+    fn check_scram_attempt(&mut self, account: &str) -> bool {
+        let is_allowed = self.may_try_password(account);
+        if !is_allowed {
+            self.send_numeric_with_text(
+                numeric::ERR_SASLFAIL,
+                &[],
+                &CloseReason::TooManyWrongPasswords.text(),
+            );
+        }
+        is_allowed
+    }
+
     fn scram_final(&mut self, scram: Scram, message: &str) -> Option<()> {
+        if !self.check_scram_attempt(&scram.account) {
+            return Some(());
+        }
         let (without_proof, proof) = message.rsplit_once(",p=")?;
         let (binding, rest) = without_proof.strip_prefix("c=")?.split_once(",r=")?;
         let is_same_exchange =

@@ -2,13 +2,14 @@
 
 use chat_state::channels::history::{Matches, Query, Record, Search};
 
-use crate::types::ConnectionId;
+use crate::{types::ConnectionId, worker::job_owner::JobOwner};
 
 /// The messages that a history query returned, or an error message.
 pub(crate) type QueryResult = Result<Vec<Record>, String>;
 
 #[derive(Debug)]
 pub struct HistoryJob {
+    pub owner: JobOwner,
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) queries: Vec<Query>,
@@ -35,6 +36,7 @@ impl HistoryJob {
 
 #[derive(Debug)]
 pub struct SearchJob {
+    pub owner: JobOwner,
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) search: Search,

@@ -3,13 +3,16 @@
 //! - `reorder_buffer.rs` orders entries across shards.
 //! - `monitors.rs` and `user_activity.rs` track users for MONITOR, WHOIS and WHOWAS.
 //! - `accept_queue.rs` rate-limits new connections, and `presence_budget.rs` rate-limits presence updates.
-//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs` and `backlog.rs` form the
-//!   interface to the I/O layer.
+//! - `address_budgets.rs` rate-limits the work that one address causes.
+//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs` and
+//!   `backlog.rs` form the interface to the I/O layer.
 
 pub(crate) mod accept_queue;
+mod address_budgets;
 pub(crate) mod backlog;
 mod hints;
 pub(crate) mod history_job;
+pub(crate) mod job_owner;
 pub(crate) mod monitors;
 pub(crate) mod outbox;
 pub(crate) mod passwords;
@@ -37,9 +40,9 @@ use crate::{
     sign_in::SignInState,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
-        backlog::Backlog, monitors::Monitors, outbox::Outbox, passwords::PasswordJob,
-        presence_budget::PresenceBudget, reorder_buffer::ReorderBuffer, token_job::TokenJob,
-        user_activity::UserActivity,
+        address_budgets::AddressBudgets, backlog::Backlog, monitors::Monitors, outbox::Outbox,
+        passwords::PasswordJob, presence_budget::PresenceBudget, reorder_buffer::ReorderBuffer,
+        token_job::TokenJob, user_activity::UserActivity,
     },
 };
 
@@ -84,6 +87,7 @@ pub struct Worker {
     pub(crate) runnable: Vec<ConnectionId>,
     /// Connections whose next line is delayed by the rate limit.
     pub(crate) throttled: Vec<ConnectionId>,
+    address_budgets: AddressBudgets,
     pub(crate) ticks: u64,
     pub(crate) read_only: Option<String>,
     pub(crate) backlog: Backlog,
@@ -128,6 +132,7 @@ impl Worker {
             outbox: Outbox::default(),
             runnable: Vec::new(),
             throttled: Vec::new(),
+            address_budgets: AddressBudgets::default(),
             ticks: 0,
             read_only: None,
             backlog: Backlog::default(),

@@ -6,10 +6,11 @@ use chat_state::command::PasswordKeys;
 use ring::{hmac, pbkdf2};
 use sha2::{Digest, Sha256};
 
-use crate::types::ConnectionId;
+use crate::{types::ConnectionId, worker::job_owner::JobOwner};
 
 /// A password to hash. Hashing takes tens of milliseconds, so the I/O layer runs it on another thread.
 pub struct PasswordJob {
+    pub owner: JobOwner,
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) password: String,

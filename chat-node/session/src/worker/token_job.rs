@@ -4,12 +4,13 @@ use std::fmt;
 
 use chat_state::command::{Attestation, IdentityHash, NameSource};
 
-use crate::types::ConnectionId;
+use crate::{types::ConnectionId, worker::job_owner::JobOwner};
 
 /// A request to verify a token from the identity provider.
 ///
 /// The worker passes this job to the I/O layer, because verification may have to fetch the provider's keys.
 pub struct TokenJob {
+    pub owner: JobOwner,
     pub(crate) connection: ConnectionId,
     pub(crate) number: u64,
     pub(crate) token: String,

@@ -3,6 +3,9 @@
 
 mod backlog;
 mod harness;
+mod low_memory;
+mod rate_limits;
 mod released;
 mod rights;
+mod sign_in_limits;
 mod transcripts;

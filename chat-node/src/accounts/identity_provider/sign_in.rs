@@ -4,7 +4,7 @@
 //! the client secret, so it redirects the browser to the provider and exchanges the authorization code for a
 //! token.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use form_urlencoded::Serializer;
@@ -15,9 +15,12 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, LOCATION},
 };
 use serde::Deserialize;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 
-use super::{IdentityProvider, PROVIDER_UNAVAILABLE_MESSAGE, provider::ProviderMetadata, user_info};
+use super::{
+    IdentityProvider, PROVIDER_UNAVAILABLE_MESSAGE, provider::ProviderMetadata,
+    request_limiter::RequestLimiter, user_info,
+};
 use crate::listeners::http::{self, Body};
 
 /// URL path of the sign-in endpoint.
@@ -31,12 +34,13 @@ const ENTRA_SPA_ERROR_CODE: &str = "AADSTS9002327";
 const ENTRA_SPA_HINT: &str =
     "an administrator must register the redirect URI for the platform \"Web\", and set a client secret. ";
 /// Limits concurrent requests to the identity provider, since unauthenticated clients can trigger them.
-static PROVIDER_REQUEST_PERMITS: Semaphore = Semaphore::const_new(16);
+static PROVIDER_REQUESTS: RequestLimiter = RequestLimiter::new();
 
 /// Handles a sign-in request. `GET` redirects to the identity provider, and `POST` exchanges an authorization
 /// code for a token.
 pub(crate) async fn handle_request(
     request: Request<Incoming>,
+    client: IpAddr,
     provider: &Arc<IdentityProvider>,
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
@@ -59,14 +63,14 @@ pub(crate) async fn handle_request(
         },
         _ => return http::method_not_allowed("GET, POST"),
     };
-    let Ok(_permit) = PROVIDER_REQUEST_PERMITS.try_acquire() else {
-        return http::text_response(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Too many sign-ins are in progress, please try again.\n",
-        );
+    let permit = match PROVIDER_REQUESTS.try_acquire(client) {
+        Ok(permit) => permit,
+        Err(text) => return http::text_response(StatusCode::SERVICE_UNAVAILABLE, text),
     };
     let (provider, is_redirect) = (Arc::clone(provider), head.method == Method::GET);
     let task = tokio::task::spawn_blocking(move || {
+        // The request continues if the client disconnects, so the task must hold the permit.
+        let _permit = permit;
         if is_redirect {
             provider.authorization_url(&text).map(redirect)
         } else {

@@ -1,5 +1,6 @@
 //! Runs transcripts against the session layer in an in-memory [`room`].
 
+mod client;
 pub(crate) mod random;
 pub(crate) mod room;
 mod server;

@@ -1,5 +1,5 @@
-//! Tests that one address cannot evade the limits on wrong passwords and registrations, or use them to lock
-//! out the owner of an account.
+//! Tests the limits on wrong passwords, registrations and sessions, and that one address can neither evade
+//! them nor use them to lock out the owner of an account.
 
 use chat_session::Framing;
 use chat_state::{ids::FeatureLevel, settings::Settings};
@@ -49,4 +49,13 @@ fn concurrent_guesses_from_one_address_do_not_lock_out_the_owner() {
     assert!(sign_in(&mut room, "198.51.100.1", "correct-horse").contains(" 001 "));
     let answered = guessers.iter().filter(|id| room.run(**id, &[]).contains("Wrong account name"));
     assert_eq!(answered.count(), 10);
+}
+
+#[test]
+fn an_account_has_at_most_64_sessions() {
+    let mut room = room();
+    for n in 0..64 {
+        assert!(sign_in(&mut room, &format!("192.0.2.{n}"), "correct-horse").contains(" 001 "));
+    }
+    assert!(sign_in(&mut room, "198.51.100.1", "correct-horse").contains("account has too many connections"));
 }

@@ -3,7 +3,10 @@
 
 mod backlog;
 mod harness;
+mod low_memory;
+mod rate_limits;
 mod released;
 mod rights;
+mod sign_in_limits;
 mod stored_data;
 mod transcripts;

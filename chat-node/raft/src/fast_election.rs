@@ -102,7 +102,6 @@ pub(crate) async fn stand_for_election(node: Arc<Node>, shard: ShardId, failure:
         if !is_absent() || group.raft.handle_transfer_leader(release).await.is_err() {
             return;
         }
-        node.expect_election(group);
     }
     time::sleep(FIRST_ELECTION_DELAY + failure.election_stagger() * rank).await;
     for _ in 0..MAX_ELECTION_ATTEMPTS {

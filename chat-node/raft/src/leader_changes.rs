@@ -1,4 +1,4 @@
-//! Records the elections that this node wins in each shard's leader history.
+//! Records the elections that this node wins in each shard's leader history, and starts its heartbeats.
 
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ async fn record_group_elections(node: &Node, group: &Group) {
         let is_leader = metrics.borrow_and_update().current_leader == Some(node.me.0);
         if is_leader && !was_leader {
             group.leader_history.record_election(node.now(), node.settings.clock.now_ms());
+            // The timer of a follower runs at the idle interval, which is too long for the first heartbeat.
+            node.timer.wake();
         }
         was_leader = is_leader;
         if metrics.changed().await.is_err() {

@@ -90,7 +90,6 @@ impl Node {
                         group.leader_history.record_transfer_request(self.now());
                     }
                     let taken = group.raft.handle_transfer_leader(rpc.into()).await;
-                    self.expect_election(group);
                     or_failed(
                         taken.map(|taken| Response::TransferLeader(taken.map_err(|error| error.to_string()))),
                     )

@@ -1,5 +1,6 @@
-//! The timer that all Raft groups of a node share. It triggers the heartbeats of leaders. It also enables
-//! openraft's own ticks, which wake each group 20 times a second, but only while an election may be due.
+//! The timer that all Raft groups of a node share. It triggers the heartbeats of leaders, releases delayed
+//! appends, and starts an early election if the leader of a busy group is silent. Regular elections run on
+//! openraft's own election timer.
 //!
 //! The timer decides when Raft acts, never what Raft accepts. The heartbeats are ordinary Raft heartbeats, so
 //! nodes of every version understand them. All groups send their heartbeats at the same moment, so that they
@@ -25,10 +26,6 @@ use crate::{
     runtime::{Instant, Runtime},
 };
 
-/// How long the leader must be silent before openraft's periodic timeout check (its tick) is enabled. This is
-/// one tick before the earliest possible election.
-const ENABLE_TICKS_AFTER: Duration =
-    Duration::from_millis(ELECTION_TIMEOUT_MS.0 + ELECTION_TIMEOUT_MS.1 - 50);
 /// How long after the leader's last message a follower rejects other candidates.
 const FOLLOWER_LEASE: Duration = Duration::from_millis(ELECTION_TIMEOUT_MS.1);
 
@@ -124,19 +121,9 @@ impl GroupTimer {
     }
 }
 
-impl Node {
-    /// Wakes the timer so that `group` can hold an election early. Call this after this node has stopped
-    /// honoring the current leader's lease.
-    pub(crate) fn expect_election(&self, group: &Group) {
-        group.timer.state().leader_heard_at = None;
-        self.timer.wake();
-    }
-}
-
 /// The actions that the timer must take for one Raft group.
 struct TimerActions {
     send_heartbeat: bool,
-    enable_ticks: bool,
     election: Option<LeaderFailure>,
     /// The latest time at which the timer must check the group again. `None` means at the next heartbeat
     /// interval.
@@ -153,28 +140,17 @@ fn next_actions(group: &Group, now: Instant, next: NextHeartbeats) -> TimerActio
         let send_heartbeat = heartbeats.poll_heartbeat((&*metrics).into(), now, next);
         return TimerActions {
             send_heartbeat,
-            enable_ticks: false,
             election: None,
             next_check_at: heartbeats.is_idle().then_some(next.idle),
         };
     }
     state.heartbeats = None;
-    // A sole voter takes over immediately, even from a leader that is still alive.
-    if metrics.membership_config.voter_ids().eq([metrics.id]) {
-        state.leader_heard_at = None;
-    }
-    let next_check_at = state.leader_heard_at.map(|at| at + ENABLE_TICKS_AFTER).filter(|until| *until > now);
-    let mut actions = TimerActions {
-        send_heartbeat: false,
-        enable_ticks: next_check_at.is_none(),
-        election: None,
-        next_check_at,
-    };
+    let mut actions = TimerActions { send_heartbeat: false, election: None, next_check_at: Some(next.idle) };
     if let Some(contact) = metrics.last_leader_contact
         && let Some(overdue_at) = state.early_election_deadline(*contact)
     {
         if overdue_at > now {
-            actions.next_check_at = next_check_at.min(Some(overdue_at));
+            actions.next_check_at = Some(overdue_at);
         } else {
             actions.election = Some(LeaderFailure::SilentSince(*contact));
             state.entries_heard_at = None;
@@ -191,7 +167,7 @@ fn committed_learners(group: &Group) -> BTreeSet<u64> {
     metrics.membership_config.membership().non_write_voter_ids().filter(|_| is_settled).collect()
 }
 
-/// Drives the heartbeats and election timeouts of all of the node's groups. Runs until it is dropped.
+/// Drives the heartbeats and early elections of all of the node's groups. Runs until it is dropped.
 pub(crate) async fn run_timer(node: Arc<Node>) {
     let timer = &node.timer;
     let mut woken = timer.is_idle.subscribe();
@@ -213,12 +189,10 @@ pub(crate) async fn run_timer(node: Arc<Node>) {
         }
         for (shard, group) in node.shards().zip(&node.groups) {
             is_quiet &= !group.log.pacing.may_have_delayed_appends();
-            let TimerActions { send_heartbeat, enable_ticks, election, next_check_at } =
-                next_actions(group, now, next);
+            let TimerActions { send_heartbeat, election, next_check_at } = next_actions(group, now, next);
             if let Some(failure) = election {
                 tokio::spawn(stand_for_election(Arc::clone(&node), shard, failure));
             }
-            group.raft.runtime_config().tick(enable_ticks);
             if send_heartbeat {
                 // Fails only if the group has stopped, and then the node stops as well.
                 let _ = group.raft.trigger().heartbeat().await;

@@ -270,12 +270,16 @@ impl DataDir {
         Ok(())
     }
 
-    /// Like [`Self::clear`], but keeps the message history so that it can be imported after the node rejoins.
+    /// Like [`Self::clear`], but keeps the message history of `shards` so that it can be imported after the
+    /// node rejoins.
     ///
     /// This disk may have the only copy of that history if the cluster was forcibly recovered from a loss of
     /// quorum.
-    pub fn clear_except_history(self) -> Result<(), DataDirError> {
-        for (Snapshot { meta, chunks, .. }, _) in self.snapshots.iter().flatten() {
+    pub fn clear_except_history(self, shards: &[ShardId]) -> Result<(), DataDirError> {
+        let snapshots = self.snapshots.iter().flatten().map(|(snapshot, _)| snapshot);
+        for Snapshot { meta, chunks, .. } in
+            snapshots.filter(|snapshot| shards.contains(&snapshot.meta.shard))
+        {
             let earlier = self.store.imported_chunks(meta.shard).unwrap_or_default();
             // A complete import that is still pending has older history than the snapshot, so it is not
             // replaced.

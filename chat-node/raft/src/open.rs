@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use chat_entry::ids::{Lineage, MemberId};
+use chat_entry::ids::{Lineage, MemberId, ShardId};
 use chat_log::{
     clock::Clock,
     disk::Disk,
@@ -23,7 +23,12 @@ use chat_log::{
 use futures::future::BoxFuture;
 use tokio::{runtime::Runtime, sync::mpsc, task::JoinSet, time};
 
-use self::announcer::{Announcer, JoinError, request_join};
+use self::{
+    announcer::{Announcer, JoinError, request_join},
+    rejoin::{
+        REJOIN_DELAY, find_unreplicated_shards, should_rejoin_with_history, warn_of_unreplicated_history,
+    },
+};
 use crate::{
     admin::BootstrapRequest,
     control::Control,
@@ -49,14 +54,12 @@ use crate::{
 };
 
 mod announcer;
+mod rejoin;
 
 /// Interval between startup retries: locking the data directory, joining the room, and catching up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for a data directory that another process has locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a removed member waits before it joins as a new member. The delay gives whoever removed it time
-/// to stop the node.
-const REJOIN_DELAY: Duration = Duration::from_secs(30);
 
 /// The options for starting a member of a room.
 pub struct Options {
@@ -110,7 +113,10 @@ pub enum OpenError {
 /// The reason why a startup attempt ended before the member could serve clients.
 enum StartupInterruption {
     /// The member was removed from the room.
-    Removed,
+    Removed {
+        /// The shards whose history may be on no other disk. The node keeps this history when it rejoins.
+        unreplicated_shards: Vec<ShardId>,
+    },
     /// An unsafe recovery (continuing alone after the loss of quorum) was requested and saved to disk. The
     /// next startup attempt performs it.
     UnsafeRecovery,
@@ -191,17 +197,19 @@ async fn open_member(
                 tracing::warn!(
                     "another member has performed an unsafe recovery: this node joins the new cluster and keeps its history"
                 );
-                startup.open_data_dir().await?.clear_except_history()?;
+                let all_shards: Vec<_> = (0..=options.shards).map(ShardId).collect();
+                startup.open_data_dir().await?.clear_except_history(&all_shards)?;
             }
-            Err(StartupInterruption::Removed) => {
+            Err(StartupInterruption::Removed { unreplicated_shards }) => {
                 control.set_removed();
+                warn_of_unreplicated_history(&unreplicated_shards);
                 on_wait(format!(
                     "this member was removed from the room. The node joins as a new member in {} s",
                     REJOIN_DELAY.as_secs()
                 ));
                 time::sleep(REJOIN_DELAY).await;
                 DataDir::open(Arc::clone(&environment.disk), &startup.new_identity(), &options.wal)?
-                    .clear()?;
+                    .clear_except_history(&unreplicated_shards)?;
             }
         }
     }
@@ -267,10 +275,15 @@ impl Startup<'_> {
         let node = self.start_node(data_dir, cluster, peers).await?;
         self.control.set_running(&node);
         let announcer = Announcer { node: Arc::clone(&node), peers: self.options.peers.clone() };
-        if let Err(interruption) = self.catch_up(&announcer).await {
+        if let Err(mut interruption) = self.catch_up(&announcer).await {
             self.control.set_waiting(member, Some(cluster));
             server_task.shutdown().await;
             node.shut_down().await;
+            if let StartupInterruption::Removed { unreplicated_shards } = &mut interruption {
+                // Ask only after this node has stopped responding. Otherwise, two removed members that return
+                // at the same time could each rely on the other's copy.
+                *unreplicated_shards = find_unreplicated_shards(&announcer).await;
+            }
             return Err(interruption);
         }
 
@@ -399,7 +412,7 @@ impl Startup<'_> {
                         tracing::info!(%member, %cluster, "the room admitted this node");
                         return Ok(cluster);
                     }
-                    Err(JoinError::Removed) => return Err(StartupInterruption::Removed),
+                    Err(JoinError::Removed) => return Err(StartupInterruption::Removed { unreplicated_shards: Vec::new() }),
                     Err(JoinError::NotAdmitted(reason)) if reason.is_empty() => {
                         (self.on_wait)(format!("waiting for {waiting_for}"));
                     }
@@ -449,7 +462,7 @@ impl Startup<'_> {
             node.update_peer_addresses();
             let announced = announcer.announce().await;
             if matches!(announced, Err(JoinError::Removed)) {
-                return Err(StartupInterruption::Removed);
+                return Err(StartupInterruption::Removed { unreplicated_shards: Vec::new() });
             }
             let wait_reason = if let Some(reason) = node.peers.superseded_reason() {
                 if should_rejoin_with_history(announcer).await {
@@ -512,21 +525,6 @@ fn spawn_background_tasks(node: &Arc<Node>) -> JoinSet<()> {
     tasks.spawn(track_acknowledged(Arc::clone(node)));
     tasks.spawn(run_unsafe_recovery(Arc::clone(node)));
     tasks
-}
-
-/// Returns whether this node should keep its message history and join the new cluster, after an unsafe
-/// recovery has replaced its own cluster.
-///
-/// Two conditions must hold. The history must be split across nodes, so that other nodes may lack this node's
-/// part. And the new cluster must be reported by a known member of the room.
-async fn should_rejoin_with_history(announcer: &Announcer) -> bool {
-    let node = &announcer.node;
-    if !node.history().may_have_partial_history() {
-        return false;
-    }
-    announcer.contact_all_peers().await;
-    // Only members count: any other node may have the disk of an earlier room with the same name.
-    node.members().into_keys().any(|id| node.peers.is_superseded_by(MemberId(id)))
 }
 
 /// Makes one attempt to catch up with the leaders of all shards. On failure, returns a description of what

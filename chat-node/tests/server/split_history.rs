@@ -1,13 +1,18 @@
 //! Tests rooms with split history, in which only a shard's voters store its history. The rooms grow, shrink,
 //! lose disks and are restored, and every node must still serve the complete history.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use chat_state::ids::channel_shard;
 use contract::{
     config::{LogConfig, NodeConfig},
     split_history::HistoryExtent,
-    status::Cluster,
+    status::{Cluster, QuorumLoss},
 };
 use harness::node::config_file;
 
@@ -157,10 +162,41 @@ impl SplitRoom {
     }
 
     fn remove_member(&self, member: &str) {
-        eventually("the removal is accepted", || {
-            admin_client(self.nodes[&0].admin).remove_member(member).ok()
+        let (&n, node) = self.nodes.first_key_value().expect("a node is running");
+        eventually("the removal is accepted", || admin_client(node.admin).remove_member(member).ok());
+        wait_until("the member has left", || self.cluster(n).members.iter().all(|other| other.id != member));
+    }
+
+    /// Waits until one of the nodes in `candidates` reports the expected loss and accepts an unsafe recovery.
+    fn request_unsafe_recovery(&self, candidates: &[usize], is_expected: impl Fn(&QuorumLoss) -> bool) {
+        eventually("a rescue is accepted", || {
+            candidates.iter().find_map(|n| {
+                let admin = self.room.node_specs[*n].admin;
+                let status = try_status(admin)?;
+                let Cluster { id, loss, .. } = status.cluster?;
+                loss.filter(|loss| is_expected(loss))?;
+                let arguments = ["rescue", &admin.to_string(), "--member", &status.member, "--gives-up", &id];
+                run_command(node_command().args(arguments)).ok()
+            })
         });
-        wait_until("the member has left", || self.cluster(0).members.iter().all(|other| other.id != member));
+    }
+
+    /// Overwrites the shard's history segments on the disk of node `n` with zeros, so that no other node can
+    /// copy them. Returns the path and the original content of each file.
+    fn make_segments_unreadable(&self, n: usize, shard: u16) -> Vec<(PathBuf, Vec<u8>)> {
+        let chunk_prefix = format!("chunk-{shard:05}-");
+        let catalog_prefix = format!("{chunk_prefix}{:020}-", 0);
+        let mut originals = Vec::new();
+        for file in fs::read_dir(&self.room.node_specs[n].data).expect("listed") {
+            let file = file.expect("listed");
+            let name = file.file_name().into_string().expect("UTF-8");
+            if name.starts_with(&chunk_prefix) && !name.starts_with(&catalog_prefix) {
+                let content = fs::read(file.path()).expect("read");
+                fs::write(file.path(), vec![0; content.len()]).expect("written");
+                originals.push((file.path(), content));
+            }
+        }
+        originals
     }
 
     fn restore_history(&self, from: &Path) -> Command {
@@ -272,22 +308,8 @@ fn unsafe_recovery_keeps_the_history_on_surviving_disks_and_reports_the_rest() {
     room.nodes.clear();
 
     let starting = [0, 1].map(|n| room.start(n));
-    eventually("a rescue is accepted", || {
-        room.room.node_specs[..2].iter().find_map(|spec| {
-            let status = try_status(spec.admin)?;
-            let Cluster { id, loss, .. } = status.cluster?;
-            loss.filter(|loss| loss.history_lost == lost && !loss.history_elsewhere.is_empty())?;
-            let address = spec.admin.to_string();
-            run_command(node_command().args([
-                "rescue",
-                &address,
-                "--member",
-                &status.member,
-                "--gives-up",
-                &id,
-            ]))
-            .ok()
-        })
+    room.request_unsafe_recovery(&[0, 1], |loss| {
+        loss.history_lost == lost && !loss.history_elsewhere.is_empty()
     });
     room.nodes.extend(starting.map(StartingNode::wait_until_ready).into_iter().enumerate());
     room.assert_history_complete(&kept);
@@ -310,4 +332,53 @@ fn unsafe_recovery_keeps_the_history_on_surviving_disks_and_reports_the_rest() {
         run_command(&mut backup_command(&room.nodes[&0], folder.path())).ok()
     });
     room.assert_history_complete(&kept);
+}
+
+/// Waits out the 30 s after which a removed member joins again.
+#[test]
+fn a_removed_member_brings_back_the_only_copy_of_a_shard() {
+    const SHARD: u16 = 1;
+    let mut room = SplitRoom::new(1);
+    room.bootstrap(4);
+    room.send_messages(0);
+    room.wait_until_split();
+    let (voters, learners): (Vec<_>, Vec<_>) = (0..4).partition(|n| room.stored_shards(*n).contains(&SHARD));
+    let (holder, replaced, survivor) = (voters[0], voters[1], learners[0]);
+    room.nodes.clear();
+    room.lose_disk(replaced);
+    room.lose_disk(voters[2]);
+    let starting = room.start(survivor);
+    room.request_unsafe_recovery(&[survivor], |loss| loss.history_lost == [SHARD]);
+    room.nodes.insert(survivor, starting.wait_until_ready());
+
+    // The holder joins the new cluster with its history, and stops before another node has copied it.
+    let originals = room.make_segments_unreadable(holder, SHARD);
+    room.add_nodes([replaced, holder]);
+    let import = room.room.node_specs[holder].data.join(format!("import-{SHARD:016}"));
+    wait_until("the holder has imported its history", || !import.exists());
+    wait_until("every shard has three voters", || {
+        room.cluster(survivor).groups.iter().all(|group| group.voters.len() == 3)
+    });
+    let member = room.nodes[&holder].status().member;
+    room.nodes.remove(&holder);
+    for (path, content) in originals {
+        fs::write(path, content).expect("written");
+    }
+    room.remove_member(&member);
+    assert_eq!(read_message_numbers(&mut room.connect_guest(survivor), SHARD), None);
+
+    // The whole room restarts, and the holder is the first node to come back.
+    room.nodes.clear();
+    let starting = room.start(holder);
+    wait_until("the holder has opened its log", || {
+        let cluster = try_status(room.room.node_specs[holder].admin).and_then(|status| status.cluster);
+        cluster.is_some_and(|cluster| !cluster.members.is_empty())
+    });
+    room.add_nodes([survivor, replaced]);
+    room.nodes.insert(holder, starting.wait_until_ready());
+    assert_ne!(room.nodes[&holder].status().member, member);
+    room.assert_history_complete(ALL_SHARDS);
+    room.wait_until_split();
+    let output = room.nodes[&holder].log_output();
+    assert!(output.contains("keeps the history of shard 1,"), "it deletes the other shards: {output}");
 }

@@ -160,15 +160,21 @@ impl Announcer {
 
     /// Connects once to every known peer address, to learn which cluster each peer belongs to.
     pub(super) async fn contact_all_peers(&self) {
+        // Only the handshake matters: it shows which cluster the other node belongs to.
+        self.call_all_peers(&Request::GetLogEnds).await;
+    }
+
+    /// Sends `request` to every known peer address, and returns the responses that arrive in time.
+    pub(super) async fn call_all_peers(&self, request: &Request) -> Vec<Response> {
         let names = self.peer_addresses();
         let nodes = join_all(names.iter().map(|name| self.node.peers.resolve_nodes(name))).await;
         let addresses: BTreeSet<_> = nodes.into_iter().flatten().collect();
         let ask = |address: String| async move {
-            // Only the handshake matters: it shows which cluster the other node belongs to.
-            let _ =
-                self.node.peers.call_address(&address, encode(&Request::GetLogEnds), REQUEST_TIMEOUT).await;
+            let (_, body) =
+                self.node.peers.call_address(&address, encode(request), REQUEST_TIMEOUT).await.ok()?;
+            decode(&body).ok()
         };
-        join_all(addresses.into_iter().map(ask)).await;
+        join_all(addresses.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// Announces this node periodically until the node must stop. Returns the reason for stopping.

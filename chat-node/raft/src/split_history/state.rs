@@ -109,6 +109,11 @@ impl SplitHistoryState {
         self.is_split || self.peer_split_seen_at.is_some_and(|at| self.is_fresh(at))
     }
 
+    /// Returns whether this node stores any history segments of `shard`.
+    pub(crate) fn has_segments(&self, shard: ShardId) -> bool {
+        self.shard(shard).stored.bytes > 0
+    }
+
     pub(super) fn is_missing_any_history(&self) -> bool {
         self.shards.iter().any(|shard| !shard.holding().cutoff.is_none())
     }

@@ -73,6 +73,16 @@ impl<'a> ClusterView<'a> {
         self.groups.values().filter(is_missing).map(|group| group.shard).collect()
     }
 
+    /// Returns whether the history is split, and some shard's history is not known to be on a live member.
+    ///
+    /// This includes shards without a leader. The volume of a former member may then have the only copy.
+    pub fn may_be_missing_history(&self, stateful: &Stateful) -> bool {
+        let is_stored = |shard: u16| {
+            self.groups.get(&shard).is_some_and(|group| self.members_with_history(group).next().is_some())
+        };
+        self.history_reports().next().is_some() && !(1..=stateful.shards).all(is_stored)
+    }
+
     /// Returns whether any shard has too few voters that store its message history.
     ///
     /// Pod readiness does not show this, because pods are ready while they copy history.

@@ -450,9 +450,11 @@ impl MembershipPlanner<'_> {
     }
 
     /// Returns a step that deletes a PVC left over from a scale-down. Returns `None` if there is no such PVC,
-    /// or if the room retains its volumes.
+    /// if the room retains its volumes, or if the PVC may have the only copy of a shard's history.
     fn delete_unused_claim(&self, replicas: i32) -> Option<Step> {
-        if self.stateful.volume.retain == Retain::Retain {
+        if self.stateful.volume.retain == Retain::Retain
+            || self.cluster_view.may_be_missing_history(self.stateful)
+        {
             return None;
         }
         let referenced = self.cluster_view.referenced_ordinals(self.cluster_id());

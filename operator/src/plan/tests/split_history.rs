@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::backup::{bucket, condition};
 use crate::{
-    api::{Mode, Stateful},
+    api::{Mode, Retain, Stateful},
     report::condition_types::{HISTORY_LIMITED, RECONCILING, RESTORED, STALLED, find},
     testing::{Model, stateful_room},
 };
@@ -134,6 +134,19 @@ fn missing_history_is_reported_and_blocks_no_drain() {
     let (message, id) = (condition(&model, STALLED), &model.status().cluster.as_ref().unwrap().id);
     assert!(message.contains("history of shard 3") && message.contains(id), "{message}");
     assert_eq!(may_be_evicted(&model), 1);
+}
+
+#[test]
+fn volume_of_a_former_member_is_not_deleted_while_history_is_missing() {
+    let mut model = split_room(4);
+    edit(&mut model, |stateful| stateful.storage.retain = Retain::Delete);
+    store(&mut model, 500, "WWCW WWCW WWCW ----");
+    model.edit(|spec| spec.replicas = Some(3));
+    model.settle();
+    assert_eq!((model.cluster.members.len(), model.observed.claims.len()), (3, 4));
+
+    store(&mut model, 500, "WWWW WWWW WWWW");
+    assert_eq!(model.observed.claims.len(), 3);
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl HistoryError {
     /// Returns a function that converts a [`ChunkError`] for the given chunk into a `HistoryError`.
     pub(crate) fn for_chunk(shard: ShardId, file: ChunkRef) -> impl Fn(ChunkError) -> Self {
         move |error| match error {
-            ChunkError::Unavailable(reason) => Self::Unavailable(reason),
+            ChunkError::Unavailable(reason) | ChunkError::Full(reason) => Self::Unavailable(reason),
             error => Self::Chunk { shard, file, error },
         }
     }

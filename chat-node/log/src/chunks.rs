@@ -20,11 +20,14 @@ pub enum ChunkError {
     /// The disk or store could not be accessed. The chunk may be intact, and a retry may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// The disk or store rejected the operation for lack of space.
+    #[error("{0}")]
+    Full(String),
 }
 
 impl From<StoreError> for ChunkError {
     fn from(error: StoreError) -> Self {
-        Self::Unavailable(error.to_string())
+        if error.is_full() { Self::Full(error.to_string()) } else { Self::Unavailable(error.to_string()) }
     }
 }
 

@@ -113,12 +113,15 @@ impl Identity {
         })
     }
 
-    /// Removes the identity file, if it exists, and fsyncs the directory.
+    /// Removes the identity file and any partially written version of it, and fsyncs the directory.
     pub fn remove(disk: &dyn Disk) -> io::Result<()> {
-        match disk.remove(FILE) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => disk.sync_dir(),
+        for name in [FILE, TEMPORARY] {
+            match disk.remove(name) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
         }
+        disk.sync_dir()
     }
 
     fn try_write(&self, disk: &dyn Disk) -> io::Result<()> {

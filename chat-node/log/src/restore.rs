@@ -2,6 +2,11 @@
 //!
 //! The state of each shard becomes a snapshot at index 1. The last write completes the restore. Until then,
 //! no node starts with the data, and the restore can be repeated.
+//!
+//! A restore that does not fit fails before its first write if the free space is known. Otherwise it fails at
+//! the first rejected write, and deletes what it has written.
+
+mod space;
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -9,16 +14,18 @@ use chat_entry::{
     entry::{Entry, Proposal, find_new_lineage},
     ids::{Index, Lineage, ShardId},
 };
+pub use space::{RestoreTarget, SpaceShortage, restored_bytes};
+use space::{bytes_written_by_save, needed_disk_bytes};
 use tokio::{sync::mpsc, time};
 
 use crate::{
-    chunks::{ChunkError, ChunkStore, Chunks},
+    chunks::{ChunkError, Chunks},
     data_files::is_data_file,
-    disk::Disk,
+    disk::{Disk, is_out_of_space},
     identity::{Identity, IdentityError},
     shared::{
         open::OpenedStore,
-        store::{Reader, Snapshots, Store, StoreError, StoredEntry},
+        store::{Extent, Reader, Snapshots, Store, StoreError, StoredEntry},
     },
     snapshot::{NewChunk, NewSnapshot, Snapshot, SnapshotError, SnapshotStore},
     wal::{AppendError, Batch, Group, OpenMode, RecordKind, SpacePolicy, Wal, WalError, WalOptions},
@@ -51,8 +58,10 @@ pub enum StorageContent {
 pub enum RestoreError {
     #[error("cannot write to {location}: {source}")]
     Io { location: String, source: io::Error },
-    #[error("{location} has no space for the backup: give the node a larger volume")]
-    Full { location: String },
+    #[error(transparent)]
+    DoesNotFit(#[from] SpaceShortage),
+    #[error("{cause}. The partially restored data could not be deleted: {reason}")]
+    RollbackFailed { cause: Box<RestoreError>, reason: String },
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
@@ -63,6 +72,31 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     #[error("cannot store the history: {0}")]
     Chunk(#[from] ChunkError),
+}
+
+impl RestoreError {
+    /// Returns whether the disk or store rejected a write for lack of space.
+    fn is_rejected_write(&self) -> bool {
+        match self {
+            Self::Io { source, .. }
+            | Self::Identity(IdentityError::Io { source, .. })
+            | Self::Wal(WalError::Io { source, .. })
+            | Self::Snapshot(SnapshotError::Io { source, .. }) => is_out_of_space(source),
+            Self::Store(error) => error.is_full(),
+            Self::Wal(WalError::NoSpace { .. })
+            | Self::Snapshot(SnapshotError::Full { .. } | SnapshotError::StoreFull { .. })
+            | Self::Chunk(ChunkError::Full(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Adds the failure of the rollback, if any, to the error that caused the rollback.
+    fn with_rollback_result(self, result: Result<(), impl std::error::Error>) -> Self {
+        match result {
+            Ok(()) => self,
+            Err(error) => Self::RollbackFailed { cause: self.into(), reason: error.to_string() },
+        }
+    }
 }
 
 /// The snapshots and history chunks from which a log is restored.
@@ -105,29 +139,45 @@ fn is_freshly_restored(disk: &Arc<dyn Disk>, identity: &Identity) -> bool {
 pub fn restore_to_disk(
     disk: &Arc<dyn Disk>,
     identity: &Identity,
-    RestoreData { snapshots, mut chunks }: RestoreData<'_>,
+    data: RestoreData<'_>,
 ) -> Result<(), RestoreError> {
     identity.validate()?;
+    let needed = needed_disk_bytes(data.snapshots, &WalOptions::new(identity.member.0));
+    let shortage = |available| RestoreError::from(SpaceShortage::on_disk(disk.location(), needed, available));
+    // The files of an earlier attempt will be replaced, so their space is available.
+    let replaced_bytes = data_file_bytes(&**disk)?;
+    let available = disk.free_bytes().map_err(io_error(&**disk))?.saturating_add(replaced_bytes);
+    if available < needed {
+        return Err(shortage(available));
+    }
+    let was_empty = inspect_disk(disk)? == StorageContent::Nothing;
+    let Err(mut error) = write_to_disk(disk, identity, data) else { return Ok(()) };
+    if error.is_rejected_write() {
+        error = data_file_bytes(&**disk).map_or(error, shortage);
+    }
+    Err(error.with_rollback_result(roll_back_directory(&**disk, was_empty)))
+}
+
+fn write_to_disk(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    RestoreData { snapshots, mut chunks }: RestoreData<'_>,
+) -> Result<(), RestoreError> {
     prepare_directory(&**disk).map_err(io_error(&**disk))?;
-    let full = || RestoreError::Full { location: disk.location() };
     let store = SnapshotStore::new(Arc::clone(disk));
     while let Some((shard, chunk)) = chunks.blocking_recv() {
-        let has_space = disk.free_bytes().is_ok_and(|free| free > chunk.bytes.len() as u64);
-        Chunks::write(&store, shard, chunk).map_err(|error| if has_space { error.into() } else { full() })?;
+        Chunks::write(&store, shard, chunk)?;
     }
     // The log starts after the snapshots. If it had an entry at their index, Raft would send that entry to
     // new members instead of the snapshot.
     let mut purges = Batch::default();
     for snapshot in snapshots {
-        store.save(snapshot).map_err(|error| match error {
-            SnapshotError::Full { .. } => full(),
-            error => error.into(),
-        })?;
+        store.save(snapshot)?;
         purges.push(snapshot.meta.shard.0, RecordKind::Purge, 0, RESTORED_INDEX.0, |_| {});
     }
     let (mut wal, _) = Wal::open(Arc::clone(disk), WalOptions::new(identity.member.0), OpenMode::Create)?;
     wal.append(&mut purges, SpacePolicy::Ordinary).map_err(|error| match error {
-        AppendError::Full => full(),
+        AppendError::Full => io_error(&**disk)(io::ErrorKind::StorageFull.into()),
         AppendError::Fatal(error) => error.into(),
     })?;
     identity.write(&**disk)?;
@@ -140,11 +190,36 @@ fn prepare_directory(disk: &dyn Disk) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => disk.sync_dir()?,
     }
+    remove_restored_files(disk)
+}
+
+/// Removes the files of a failed restore.
+///
+/// Unless the directory was empty before, the marker file remains as evidence that a backup exists.
+fn roll_back_directory(disk: &dyn Disk, was_empty: bool) -> io::Result<()> {
+    let has_marker = disk.list()?.iter().any(|file| file.name == RESTORE_MARKER_FILE);
+    // Without the marker file, the restore has either changed nothing or written everything.
+    if !has_marker {
+        return Ok(());
+    }
+    remove_restored_files(disk)?;
+    if was_empty {
+        disk.remove(RESTORE_MARKER_FILE)?;
+    }
+    disk.sync_dir()
+}
+
+fn remove_restored_files(disk: &dyn Disk) -> io::Result<()> {
     Identity::remove(disk)?;
     for file in disk.list()?.iter().filter(|file| is_data_file(&file.name)) {
         disk.remove(&file.name)?;
     }
     disk.sync_dir()
+}
+
+fn data_file_bytes(disk: &dyn Disk) -> Result<u64, RestoreError> {
+    let files = disk.list().map_err(io_error(disk))?;
+    Ok(files.iter().filter(|file| is_data_file(&file.name)).map(|file| file.length).sum())
 }
 
 fn io_error(disk: &dyn Disk) -> impl FnOnce(io::Error) -> RestoreError {
@@ -171,20 +246,28 @@ pub async fn inspect_store<S: Store>(opened: &OpenedStore<S>) -> Result<StorageC
     if snapshots.by_shard.values().any(|(snapshot, _)| snapshot.meta.index != RESTORED_INDEX) {
         return Ok(StorageContent::Room);
     }
+    Ok(if run_with_reader(opened, has_room_entries(store, extents[0])).await? {
+        StorageContent::Room
+    } else if snapshots.by_shard.is_empty() {
+        StorageContent::Nothing
+    } else {
+        StorageContent::UnusedBackup
+    })
+}
+
+/// Returns whether a node has written to the directory shard, whose range of entries is `extent`.
+async fn has_room_entries(store: &impl Store, extent: Extent) -> Result<bool, StoreError> {
     // A room's log starts with the registration of a node. Only entries that start a lineage can precede it.
-    let probing = async {
-        let mut read = extents[0].snapshot;
-        while read < extents[0].last {
-            let entries =
-                retry_while_unavailable(|| store.read_range(ShardId::DIRECTORY, read, PROBE_BYTES)).await?;
-            let Some(last) = entries.last().filter(|_| entries.iter().all(only_begins_lineage)) else {
-                return Ok(StorageContent::Room);
-            };
-            read = last.index;
-        }
-        Ok(if snapshots.by_shard.is_empty() { StorageContent::Nothing } else { StorageContent::UnusedBackup })
-    };
-    run_with_reader(opened, probing).await
+    let mut read = extent.snapshot;
+    while read < extent.last {
+        let entries =
+            retry_while_unavailable(|| store.read_range(ShardId::DIRECTORY, read, PROBE_BYTES)).await?;
+        let Some(last) = entries.last().filter(|_| entries.iter().all(only_begins_lineage)) else {
+            return Ok(true);
+        };
+        read = last.index;
+    }
+    Ok(false)
 }
 
 fn only_begins_lineage(entry: &StoredEntry) -> bool {
@@ -196,40 +279,112 @@ fn only_begins_lineage(entry: &StoredEntry) -> bool {
 ///
 /// Shards that already have a snapshot are skipped, so an interrupted restore can be repeated. The snapshot
 /// of the directory shard (shard 0) is written last.
-pub async fn restore_to_store<S: Store + ChunkStore>(
+///
+/// If the backup does not fit, the shards that had no snapshot before are deleted.
+pub async fn restore_to_store<S: RestoreTarget>(
     opened: &OpenedStore<S>,
-    RestoreData { snapshots, mut chunks }: RestoreData<'_>,
+    RestoreData { snapshots, chunks }: RestoreData<'_>,
 ) -> Result<(), RestoreError> {
-    let OpenedStore { store, extents: _, snapshots: present } = opened;
-    let writing = async {
-        // A snapshot cannot cover more entries than exist, so append a no-op entry. Appending it repeatedly
-        // is harmless.
-        let no_op: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(0))]).into();
-        let missing =
-            || snapshots.iter().rev().filter(|snapshot| !present.by_shard.contains_key(&snapshot.meta.shard));
-        for snapshot in missing() {
-            retry_while_unavailable(|| store.append(snapshot.meta.shard, Arc::clone(&no_op))).await?;
-        }
-        let mut unsaved = Vec::from_iter(missing());
-        let mut previous_shard = None;
-        while let Some((shard, chunk)) = chunks.recv().await {
-            // Save a shard's snapshot as soon as its chunks are written. Unreferenced chunks expire in some
-            // stores, and a repeated restore can then skip the shard.
-            let complete = previous_shard.replace(shard).filter(|previous| *previous != shard);
-            if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
-                save_snapshot(store, unsaved.remove(at)).await?;
+    let store = &opened.store;
+    let missing = missing_snapshots(opened, snapshots);
+    let needed = restored_bytes(missing.iter().copied());
+    store.enforce_space_limit();
+    let restoring = async {
+        let available = match retry_while_unavailable(|| store.free_bytes()).await? {
+            Some(free) if free < needed => free,
+            _ => {
+                let mut written_bytes = 0;
+                match write_to_store(store, &missing, chunks, &mut written_bytes).await {
+                    Err(error) if error.is_rejected_write() => written_bytes,
+                    result => return result,
+                }
             }
-            if !present.by_shard.contains_key(&shard) {
-                let is_transient = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
-                retry(is_transient, || store.write_chunk(shard, chunk.clone())).await?;
-            }
-        }
-        for snapshot in unsaved {
-            save_snapshot(store, snapshot).await?;
-        }
-        Ok(())
+        };
+        Err(SpaceShortage::in_store::<S>(needed, available).into())
     };
-    run_with_reader(opened, writing).await
+    match run_with_reader(opened, restoring).await {
+        Err(error @ RestoreError::DoesNotFit(_)) => {
+            Err(error.with_rollback_result(roll_back_store(opened, &missing).await))
+        }
+        result => result,
+    }
+}
+
+/// Deletes the uploads of an interrupted restore if the store has too little free space for `snapshots`. These
+/// uploads may occupy the space that is missing.
+///
+/// The store must be reopened before it is used for anything else.
+pub async fn reclaim_space_if_short<S: RestoreTarget>(
+    opened: &OpenedStore<S>,
+    snapshots: &[NewSnapshot],
+) -> Result<(), StoreError> {
+    let missing = missing_snapshots(opened, snapshots);
+    let free = run_with_reader(opened, retry_while_unavailable(|| opened.store.free_bytes())).await?;
+    if free.is_some_and(|free| free < restored_bytes(missing.iter().copied())) {
+        roll_back_store(opened, &missing).await?;
+    }
+    Ok(())
+}
+
+/// Returns the snapshots that the store did not have when it was opened, with the directory shard last.
+fn missing_snapshots<'a, S>(opened: &OpenedStore<S>, snapshots: &'a [NewSnapshot]) -> Vec<&'a NewSnapshot> {
+    let is_missing = |snapshot: &&NewSnapshot| !opened.snapshots.by_shard.contains_key(&snapshot.meta.shard);
+    snapshots.iter().rev().filter(is_missing).collect()
+}
+
+/// Writes `snapshots` and their chunks, and adds the size of each successful write to `written_bytes`.
+async fn write_to_store(
+    store: &impl RestoreTarget,
+    snapshots: &[&NewSnapshot],
+    mut chunks: mpsc::Receiver<(ShardId, NewChunk)>,
+    written_bytes: &mut u64,
+) -> Result<(), RestoreError> {
+    // A snapshot cannot cover more entries than exist, so append a no-op entry. Appending it repeatedly is
+    // harmless.
+    let no_op: Arc<[u8]> = Entry::encode_proposals(&[Proposal::begin_lineage(Lineage(0))]).into();
+    for snapshot in snapshots {
+        retry_while_unavailable(|| store.append(snapshot.meta.shard, Arc::clone(&no_op))).await?;
+    }
+    let mut unsaved = snapshots.to_vec();
+    let mut previous_shard = None;
+    while let Some((shard, chunk)) = chunks.recv().await {
+        // Save a shard's snapshot as soon as its chunks are written. Unreferenced chunks expire in some stores,
+        // and a repeated restore can then skip the shard.
+        let complete = previous_shard.replace(shard).filter(|previous| *previous != shard);
+        if let Some(at) = unsaved.iter().position(|snapshot| Some(snapshot.meta.shard) == complete) {
+            let snapshot = unsaved.remove(at);
+            save_snapshot(store, snapshot).await?;
+            *written_bytes += bytes_written_by_save(snapshot);
+        }
+        if snapshots.iter().any(|snapshot| snapshot.meta.shard == shard) {
+            let is_transient = |error: &ChunkError| matches!(error, ChunkError::Unavailable(_));
+            *written_bytes += retry(is_transient, || store.write_chunk(shard, chunk.clone())).await?.bytes;
+        }
+    }
+    for snapshot in unsaved {
+        save_snapshot(store, snapshot).await?;
+        *written_bytes += bytes_written_by_save(snapshot);
+    }
+    Ok(())
+}
+
+/// Deletes the shards of `snapshots`, unless a node has started to use the store since it was inspected.
+async fn roll_back_store<S: RestoreTarget>(
+    opened: &OpenedStore<S>,
+    snapshots: &[&NewSnapshot],
+) -> Result<(), StoreError> {
+    let store = &opened.store;
+    let is_in_use = async {
+        let directory = retry_while_unavailable(|| store.extents()).await?[0];
+        Ok::<_, StoreError>(directory.snapshot > RESTORED_INDEX || has_room_entries(store, directory).await?)
+    };
+    if run_with_reader(opened, is_in_use).await? {
+        return Err(StoreError::Fatal(
+            "a chat node has started a room in the store during the restore".to_owned(),
+        ));
+    }
+    // The reader has stopped by now. It would report the deleted entries as data loss.
+    retry_while_unavailable(|| store.delete_shards(snapshots)).await
 }
 
 async fn save_snapshot(store: &impl Store, snapshot: &NewSnapshot) -> Result<(), SnapshotError> {
@@ -284,3 +439,6 @@ async fn retry<T, E, F: Future<Output = Result<T, E>>>(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -164,6 +164,8 @@ pub enum SnapshotError {
     MissingIdentity { file: String },
     #[error("cannot save a snapshot to the store at {place}: {reason}")]
     Store { place: String, reason: String },
+    #[error("the store at {place} has no space for a snapshot: {reason}")]
+    StoreFull { place: String, reason: String },
     #[error("the snapshot would drop history of shard {shard} that this node must retain")]
     DropsNeededHistory { shard: ShardId },
     #[error("too many snapshots are waiting to be stored: the disk is too slow")]

@@ -11,13 +11,14 @@ use chat_backup::{
 use chat_history::{Cutoff, PendingSnapshot};
 use chat_jetstream::JetStreamStore;
 use chat_log::{
-    chunks::ChunkStore,
     clock::{Clock, SystemClock},
     disk::{Disk, FileDisk},
-    restore::{self, RESTORED_INDEX, RestoreData, RestoreError, StorageContent},
+    restore::{
+        self, RESTORED_INDEX, RestoreData, RestoreError, RestoreTarget, SpaceShortage, StorageContent,
+    },
     shared::{
         open::{OpenError, OpenedStore},
-        store::{Snapshots, Store},
+        store::Snapshots,
     },
     snapshot::{NewChunk, NewSnapshot},
 };
@@ -76,13 +77,13 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
         LogConfig::Local { shards } => restore_to_disk(arguments, config, *shards),
         LogConfig::Raft(raft) => restore_to_disk(arguments, config, raft.shards),
         LogConfig::Valkey(log) => {
-            restore_to_store(arguments, || ValkeyStore::open(open_log::valkey_options(log)))
+            restore_to_store(arguments, log.shards, || ValkeyStore::open(open_log::valkey_options(log)))
         }
         LogConfig::Postgres(log) => {
-            restore_to_store(arguments, || PostgresStore::open(open_log::postgres_options(log)))
+            restore_to_store(arguments, log.shards, || PostgresStore::open(open_log::postgres_options(log)))
         }
         LogConfig::JetStream(log) => {
-            restore_to_store(arguments, || JetStreamStore::open(open_log::jetstream_options(log)))
+            restore_to_store(arguments, log.shards, || JetStreamStore::open(open_log::jetstream_options(log)))
         }
     }?;
     let log = open_log::log_summary(config);
@@ -282,8 +283,9 @@ fn restore_to_disk(arguments: &Arguments, config: &NodeConfig, shards: u16) -> R
     Ok(Outcome::Restored(backup.into()))
 }
 
-fn restore_to_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
+fn restore_to_store<S: RestoreTarget, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(
     arguments: &Arguments,
+    shards: u16,
     open: impl Fn() -> O,
 ) -> Result<Outcome, BackupError> {
     // The runtime's worker thread keeps the store connections alive while this thread reads the backup.
@@ -292,20 +294,35 @@ fn restore_to_store<S: Store + ChunkStore, O: Future<Output = Result<OpenedStore
         .enable_all()
         .build()
         .map_err(to_backup_error)?;
-    let open =
-        || runtime.block_on(open_with_retry(arguments.wait.as_duration(), &open)).map_err(to_backup_error);
+    let open = || match runtime.block_on(open_with_retry(arguments.wait.as_duration(), &open)) {
+        Err(OpenError::Full(reason)) => Err(explain_full_store::<S>(arguments, shards, reason)),
+        opened => opened.map_err(to_backup_error),
+    };
     let content = runtime.block_on(restore::inspect_store(&open()?)).map_err(to_backup_error)?;
     if content == StorageContent::Room {
         return Ok(Outcome::HasData);
     }
     let opened = open()?;
-    let shards = u16::try_from(opened.extents.len() - 1).expect("shards are numbered by u16");
     let Some(backup) = VerifiedBackup::read(arguments, content, shards, &opened.snapshots)? else {
         return Ok(Outcome::NoBackup);
     };
+    runtime.block_on(restore::reclaim_space_if_short(&opened, &backup.snapshots)).map_err(to_backup_error)?;
+    drop(opened);
+    let opened = open()?;
     opened.store.set_feature_level(FeatureLevel(backup.manifest.feature_level));
     backup.write(arguments, |restored| runtime.block_on(restore::restore_to_store(&opened, restored)))?;
     Ok(Outcome::Restored(backup.into()))
+}
+
+/// Returns the error for a store that is too full to create an empty room. `reason` is the store's own message.
+fn explain_full_store<S: RestoreTarget>(arguments: &Arguments, shards: u16, reason: String) -> BackupError {
+    match VerifiedBackup::read(arguments, StorageContent::Nothing, shards, &Snapshots::default()) {
+        Ok(Some(backup)) => {
+            to_backup_error(SpaceShortage::in_store::<S>(restore::restored_bytes(&backup.snapshots), 0))
+        }
+        Ok(None) => BackupError(reason),
+        Err(error) => error,
+    }
 }
 
 async fn open_with_retry<S, O: Future<Output = Result<OpenedStore<S>, OpenError>>>(

@@ -195,7 +195,7 @@ async fn open_with_retry<S: Store, O: Future<Output = Result<OpenedStore<S>, Ope
         match open_unless_partially_restored(&open).await {
             Ok(opened) => return Ok(opened),
             Err(OpenError::Unusable(reason)) => return Err(reason),
-            Err(OpenError::Unavailable(reason)) => {
+            Err(OpenError::Unavailable(reason) | OpenError::Full(reason)) => {
                 if tries % ATTEMPTS_PER_WARNING == 0 {
                     tracing::warn!(error = reason, "waiting for the store");
                 }

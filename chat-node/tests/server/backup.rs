@@ -4,6 +4,7 @@ pub(crate) mod commands;
 pub(crate) mod encryption;
 mod listing;
 mod lost_data;
+mod no_space;
 mod object_store;
 mod s3_responses;
 

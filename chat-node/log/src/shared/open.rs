@@ -23,6 +23,9 @@ pub enum OpenError {
     /// A transient error. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// The store has no space to create the room. A retry succeeds once there is space.
+    #[error("{0}")]
+    Full(String),
     /// A permanent error. Retries will fail until the configuration or the store is changed.
     #[error("{0}")]
     Unusable(String),
@@ -32,6 +35,7 @@ impl From<StoreError> for OpenError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Fatal(reason) => Self::Unusable(reason),
+            error if error.is_full() => Self::Full(error.to_string()),
             error => Self::Unavailable(error.to_string()),
         }
     }
@@ -40,7 +44,7 @@ impl From<StoreError> for OpenError {
 impl From<OpenError> for StoreError {
     fn from(error: OpenError) -> Self {
         match error {
-            OpenError::Unavailable(reason) => Self::Unavailable(reason),
+            OpenError::Unavailable(reason) | OpenError::Full(reason) => Self::Unavailable(reason),
             OpenError::Unusable(reason) => Self::Fatal(reason),
         }
     }

@@ -1,8 +1,8 @@
 //! The traits that each kind of shared store implements to hold a log.
 //!
 //! To add a new kind of store:
-//! 1. Add a crate in `chat-node/stores` that implements [`Store`], [`Reader`] and `ChunkStore`. `postgres` is
-//!    the shortest example. `open.rs` reads and reloads the URL and certificates.
+//! 1. Add a crate in `chat-node/stores` that implements [`Store`], [`Reader`], `ChunkStore` and
+//!    `RestoreTarget`. `postgres` is the shortest example. `open.rs` reads and reloads the URL and certificates.
 //! 2. Add a test server that implements the traits in `dev/fixtures/src/store_server.rs`.
 //!    `store_tests::run_all` runs the tests that every store must pass. `on_every_store!` in
 //!    `chat-node/tests/server/store.rs` runs the tests with complete nodes.
@@ -43,6 +43,23 @@ pub enum StoreError {
     /// exit.
     #[error("{0}")]
     Fatal(String),
+}
+
+impl StoreError {
+    /// Returns whether the store rejected the operation for lack of space.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Refused(RejectReason::StoreFull, _))
+    }
+
+    /// Converts this error into the error of a snapshot that could not be saved to the store at `place`.
+    pub fn to_snapshot_error(&self, place: String) -> SnapshotError {
+        let reason = self.to_string();
+        if self.is_full() {
+            SnapshotError::StoreFull { place, reason }
+        } else {
+            SnapshotError::Store { place, reason }
+        }
+    }
 }
 
 /// A log entry as read from the store, with its payload still encoded.

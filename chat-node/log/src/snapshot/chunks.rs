@@ -33,7 +33,7 @@ impl SnapshotStore {
 
 impl Chunks for SnapshotStore {
     fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
-        let indexes = snapshot_indexes(&self.files().map_err(|error| unavailable(&error))?, shard);
+        let indexes = snapshot_indexes(&self.files().map_err(|error| to_chunk_error(&error))?, shard);
         let Some(newest) = indexes.first() else { return Ok(None) };
         format::decode_catalog_ref(
             &self.read_range(&format::snapshot_name(shard, *newest), 0..format::START_BYTES)?,
@@ -51,7 +51,7 @@ impl Chunks for SnapshotStore {
         // from a peer.
         let temporary = format::temporary_name(&format!("{name}-0"));
         self.write_via_temporary(shard, &temporary, &name, &[&chunk.bytes])
-            .map_err(|error| unavailable(&error))?;
+            .map_err(|error| to_chunk_error(&error))?;
         Ok(written)
     }
 
@@ -72,6 +72,9 @@ impl Chunks for SnapshotStore {
     }
 }
 
-fn unavailable(error: &SnapshotError) -> ChunkError {
-    ChunkError::Unavailable(error.to_string())
+fn to_chunk_error(error: &SnapshotError) -> ChunkError {
+    match error {
+        SnapshotError::Full { .. } => ChunkError::Full(error.to_string()),
+        _ => ChunkError::Unavailable(error.to_string()),
+    }
 }

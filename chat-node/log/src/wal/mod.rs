@@ -38,6 +38,7 @@ use format::{SEGMENT_HEADER_BYTES, SegmentCrc, segment_name};
 use groups::Groups;
 pub use groups::{Group, LatestRecord};
 pub use read::{Cursor, OwnedRecord, Reader};
+pub(crate) use segment::min_free_bytes_beside;
 use segment::{EntryRange, Segment, create_segment, min_free_bytes, to_append_error};
 
 use crate::disk::{Disk, DiskFile, is_out_of_space};

@@ -68,6 +68,22 @@ pub(super) fn min_free_bytes(options: &WalOptions) -> u64 {
     sizes.segment + sizes.reserve
 }
 
+/// Returns the free disk space needed to create a log in a data directory that already contains `used_bytes`.
+///
+/// The reserves grow with the size of the disk, which includes the result. The result is therefore found by
+/// fixed-point iteration.
+pub(crate) fn min_free_bytes_beside(used_bytes: u64, options: &WalOptions) -> u64 {
+    let mut free = 0;
+    loop {
+        let sizes = EffectiveSizes::for_disk(used_bytes + free, options);
+        let needed = sizes.reserve + sizes.essential_reserve + MIN_SEGMENT_BYTES;
+        if needed <= free {
+            return free;
+        }
+        free = needed;
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) sequence: u64,

@@ -107,6 +107,12 @@ impl SpaceTracker {
             .is_ok_and(|bytes| bytes <= self.free_bytes.load(Ordering::Relaxed))
     }
 
+    /// Returns the free space at the last refresh, or `None` if the stream and the account have no limit.
+    pub(crate) fn measured_free_bytes(&self) -> Option<u64> {
+        let free = self.free_bytes.load(Ordering::Relaxed);
+        (free != i64::MAX).then(|| u64::try_from(free).unwrap_or(0))
+    }
+
     /// Subtracts the size of a new log entry from the estimated space that is left for appends.
     pub(crate) fn subtract_entry_size(&self, payload_bytes: usize) {
         let bytes = i64::try_from(payload_bytes + MESSAGE_OVERHEAD_BYTES).unwrap_or(i64::MAX);

@@ -30,6 +30,7 @@ mod index;
 mod lineage;
 mod names;
 mod reader;
+mod restore;
 mod snapshots;
 mod store;
 mod stream;

@@ -39,6 +39,7 @@ mod lineage;
 mod notifications;
 mod obsolete;
 mod reader;
+mod restore;
 mod schema;
 mod snapshots;
 mod store;

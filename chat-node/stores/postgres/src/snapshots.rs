@@ -21,8 +21,7 @@ const MAX_LOAD_ATTEMPTS: usize = 5;
 
 pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result<Snapshot, SnapshotError> {
     let shard = new.meta.shard;
-    let failed =
-        |error: &StoreError| SnapshotError::Store { place: connections.address(), reason: error.to_string() };
+    let failed = |error: &StoreError| error.to_snapshot_error(connections.address());
     let connection = connections.main_connection().await.map_err(|error| failed(&error.into()))?;
     let mut chunks = new.kept_chunks.clone();
     for chunk in &new.new_chunks {

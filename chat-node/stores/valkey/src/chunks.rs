@@ -30,6 +30,10 @@ impl ValkeyStore {
 }
 
 impl ChunkStore for ValkeyStore {
+    fn has_space_for(&self, bytes: u64) -> bool {
+        self.connections.memory.has_space_for(bytes)
+    }
+
     async fn catalog(&self, shard: ShardId) -> Result<Option<ChunkRef>, ChunkError> {
         let (mut connection, _) = self.connections.writer().await.map_err(StoreError::from)?;
         let Some(key) = active_snapshot_key(&self.connections, &mut connection, shard).await? else {
@@ -51,7 +55,9 @@ impl ChunkStore for ValkeyStore {
     async fn write_chunk(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
         let (keys, written) = (&self.connections.keys, chunk.to_ref());
         let mut connection = writer_with_snapshot_timeout(&self.connections).await?;
-        let uploaded = upload(&mut connection, keys, shard, &keys.chunk(shard, &written), &chunk.bytes).await;
+        let uploaded =
+            upload(&self.connections, &mut connection, shard, &keys.chunk(shard, &written), &chunk.bytes)
+                .await;
         uploaded.map_err(|error| self.connections.handle_writer_error(&error))?;
         Ok(written)
     }

@@ -21,6 +21,7 @@ use crate::{
     error::classify_error,
     identity::ServerIdentity,
     keys::Keys,
+    memory::MemoryTracker,
     primary::{Primary, PrimaryLocator, cluster_nodes},
     replication::{Confirmations, RequiredReplicas},
     sentinel, server,
@@ -66,6 +67,7 @@ pub struct Connections {
     /// Tracks which entries the replicas have confirmed. Relevant only if the URL requires confirmation by
     /// replicas.
     pub(crate) confirmations: Confirmations,
+    pub(crate) memory: MemoryTracker,
     endpoint: open::ReloadableEndpoint<Endpoint>,
     state: Mutex<State>,
 }
@@ -108,7 +110,14 @@ impl Connections {
     pub fn new(options: Options) -> Self {
         let keys = Arc::new(Keys::new(&options.room));
         let endpoint = open::ReloadableEndpoint::new(options.files.clone(), parse);
-        Self { options, keys, confirmations: Confirmations::new(), endpoint, state: Mutex::default() }
+        Self {
+            options,
+            keys,
+            confirmations: Confirmations::new(),
+            memory: MemoryTracker::default(),
+            endpoint,
+            state: Mutex::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -284,12 +293,13 @@ impl Connections {
             state.address.clone_from(&address);
             state.cluster_nodes = nodes;
         }
+        self.memory.set_free_bytes(server.free_memory_bytes);
         self.record_settings(&address, server.settings);
         Ok(ServerConnection { connection, identity, epoch })
     }
 
     /// Starts a background check of the server if one is due. The check refreshes the server's settings and
-    /// confirms that it is still the primary.
+    /// free memory, and confirms that it is still the primary.
     ///
     /// A primary that is partitioned from its sentinels still accepts writes, but loses them when it rejoins
     /// as a replica.
@@ -334,10 +344,13 @@ impl Connections {
         let Some((mut connection, _)) = writer else { return };
         let key = self.keys.log(ShardId::DIRECTORY);
         match server::inspect(&mut connection, &address, &key, &endpoint).await {
-            Ok(server) => self.record_settings(&address, server.settings),
+            Ok(server) => {
+                self.memory.set_free_bytes(server.free_memory_bytes);
+                self.record_settings(&address, server.settings);
+            }
             Err(OpenError::Unusable(reason)) => tracing::warn!("{reason}"),
             // The next command reports the outage.
-            Err(OpenError::Unavailable(_)) => {}
+            Err(OpenError::Unavailable(_) | OpenError::Full(_)) => {}
         }
     }
 

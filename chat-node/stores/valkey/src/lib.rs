@@ -10,6 +10,7 @@
 //! - `durability.rs` and `replication.rs` determine its durability guarantees.
 //! - `store.rs` appends entries and `reader.rs` reads them, using `keys.rs`, `hints.rs` and the Lua scripts
 //!   in `scripts.rs`.
+//! - `memory.rs` tracks the server's free memory, and `restore.rs` keeps a restore within that memory.
 
 mod chunks;
 mod connections;
@@ -19,9 +20,11 @@ mod error;
 mod hints;
 mod identity;
 mod keys;
+mod memory;
 mod primary;
 mod reader;
 mod replication;
+mod restore;
 mod scripts;
 mod sentinel;
 mod server;

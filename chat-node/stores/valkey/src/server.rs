@@ -26,6 +26,8 @@ pub(crate) struct ServerInfo {
     pub(crate) replication_id: Arc<str>,
     pub(crate) is_replica: bool,
     pub(crate) settings: DurabilitySettings,
+    /// The memory left below `maxmemory`, or `None` if the server has no limit or does not report it.
+    pub(crate) free_memory_bytes: Option<u64>,
 }
 
 /// The reply to the `INFO` command. Hosted services may omit some fields.
@@ -34,6 +36,22 @@ struct InfoReply(String);
 impl InfoReply {
     fn field(&self, name: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+    }
+
+    fn free_memory_bytes(&self) -> Option<u64> {
+        let number = |name| self.field(name)?.parse::<u64>().ok();
+        let limit = number("maxmemory").filter(|limit| *limit > 0)?;
+        // The buffers for replicas and for the append-only file do not count against the limit.
+        let exempt = number("mem_not_counted_for_evict").unwrap_or(0);
+        Some(limit.saturating_sub(number("used_memory")?.saturating_sub(exempt)))
+    }
+}
+
+/// Returns the memory left below `maxmemory`, or `None` if the server has no limit or does not report it.
+pub(crate) async fn read_free_memory(connection: &mut Connection) -> Result<Option<u64>, RedisError> {
+    match redis::cmd("INFO").query_async(connection).await {
+        Err(error) if is_unsupported_command(&error) => Ok(None),
+        info => Ok(InfoReply(info?).free_memory_bytes()),
     }
 }
 
@@ -107,6 +125,7 @@ pub(crate) async fn inspect(
         replication_id: id("master_replid").unwrap_or_default().into(),
         is_replica: info.field("role") == Some("slave"),
         settings,
+        free_memory_bytes: info.free_memory_bytes(),
     })
 }
 

@@ -1,12 +1,12 @@
 //! Stores snapshots. A new snapshot is uploaded alongside the active snapshot and then activated atomically.
 
-use std::borrow::Cow;
-
+use bytes::Bytes;
 use chat_entry::ids::{FeatureLevel, Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
-        NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot, encode_snapshot,
+        ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot,
+        encode_snapshot,
     },
 };
 use redis::RedisError;
@@ -55,22 +55,14 @@ pub(crate) async fn save(
     for chunk in &new.new_chunks {
         let kept = chunk.to_ref();
         let key = connections.keys.chunk(shard, &kept);
-        is_full |= upload(&mut connection, &connections.keys, shard, &key, &chunk.bytes)
-            .await
-            .map_err(|e| failed(&e))?;
+        is_full |=
+            upload(connections, &mut connection, shard, &key, &chunk.bytes).await.map_err(|e| failed(&e))?;
         chunks.push(kept);
     }
     chunks.sort();
-    let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
-    let key = connections.keys.snapshot(shard, new.meta.index, crc32c::crc32c(&bytes));
-    let (format, values) = if level >= MIN_LEVEL_FOR_PIECES && bytes.len() > PIECE_BYTES {
-        (FORMAT_VERSION_WITH_PIECES, split_into_pieces(&key, &bytes))
-    } else {
-        (FORMAT_VERSION, vec![(key, Cow::from(&bytes))])
-    };
+    let (format, values) = encode_values(&connections.keys, new, &chunks, level);
     for (key, value) in &values {
-        is_full |=
-            upload(&mut connection, &connections.keys, shard, key, value).await.map_err(|e| failed(&e))?;
+        is_full |= upload(connections, &mut connection, shard, key, value).await.map_err(|e| failed(&e))?;
     }
 
     let mut call = SAVE.key(connections.keys.head(shard));
@@ -118,14 +110,26 @@ pub(crate) async fn active_snapshot_key(
     Ok(key.await.map_err(|error| connections.handle_writer_error(&error))?.filter(|key| !key.is_empty()))
 }
 
-/// Splits an encoded snapshot into the key-value pairs to store.
+/// Encodes a snapshot, and returns the format version and the key-value pairs to store. `chunks` must be sorted.
 ///
-/// The first pair holds the number of pieces. Each following pair holds one piece.
-fn split_into_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8]>)> {
-    let (key, pieces) = (Keys::piece_count_key(key), bytes.chunks(PIECE_BYTES));
-    let mut values = vec![(key.clone(), pieces.len().to_string().into_bytes().into())];
-    values.extend(pieces.enumerate().map(|(number, piece)| (Keys::piece_key(&key, number), piece.into())));
-    values
+/// If the snapshot is split, the first pair holds the number of pieces, and each following pair holds one piece.
+pub(crate) fn encode_values(
+    keys: &Keys,
+    new: &NewSnapshot,
+    chunks: &[ChunkRef],
+    level: FeatureLevel,
+) -> (u64, Vec<(String, Bytes)>) {
+    let bytes = Bytes::from(encode_snapshot(&new.meta, chunks, &new.log_metadata, &new.state));
+    let key = keys.snapshot(new.meta.shard, new.meta.index, crc32c::crc32c(&bytes));
+    if level < MIN_LEVEL_FOR_PIECES || bytes.len() <= PIECE_BYTES {
+        return (FORMAT_VERSION, vec![(key, bytes)]);
+    }
+    let (key, pieces) = (Keys::piece_count_key(&key), bytes.chunks(PIECE_BYTES));
+    let mut values = vec![(key.clone(), pieces.len().to_string().into())];
+    values.extend(
+        pieces.enumerate().map(|(number, piece)| (Keys::piece_key(&key, number), bytes.slice_ref(piece))),
+    );
+    (FORMAT_VERSION_WITH_PIECES, values)
 }
 
 /// Uploads a snapshot or a chunk of message history to `key`, with a TTL.
@@ -133,18 +137,22 @@ fn split_into_pieces<'a>(key: &str, bytes: &'a [u8]) -> Vec<(String, Cow<'a, [u8
 /// If the key already exists, only its TTL is extended. The key contains the value's checksum, so the stored
 /// value is the same.
 ///
-/// Returns `true` if the server has reached its memory limit. The value is stored in that case too.
+/// Returns `true` if the server has reached its memory limit. The value is stored in that case too,
+/// except during a restore, which receives the `OOM` error.
 pub(crate) async fn upload(
+    connections: &Connections,
     connection: &mut Connection,
-    keys: &Keys,
     shard: ShardId,
     key: &str,
     bytes: &[u8],
 ) -> Result<bool, RedisError> {
+    let Connections { keys, memory, .. } = connections;
+    memory.subtract_upload(bytes.len());
     let mut set = redis::cmd("SET");
     set.arg(key).arg(bytes).arg("EX").arg(UPLOAD_TTL_SECONDS).arg("NX");
     let added: Option<String> = match set.query_async(connection).await {
-        Err(error) if error.code() == Some("OOM") => {
+        Err(error) if error.code() == Some("OOM") && memory.may_exceed_limit() => {
+            memory.set_full(true);
             let mut call = UPLOAD.key(key.to_owned());
             let _: u64 = call
                 .key(keys.head(shard))
@@ -181,7 +189,7 @@ fn snapshot_error(connections: &Connections, new: &NewSnapshot, error: &RedisErr
 }
 
 fn store_error(connections: &Connections, error: &StoreError) -> SnapshotError {
-    SnapshotError::Store { place: connections.address(), reason: error.to_string() }
+    error.to_snapshot_error(connections.address())
 }
 
 /// Loads the shard's active snapshot and the history chunks that are needed at startup. Returns `None` if the

@@ -290,8 +290,7 @@ impl Store for ValkeyStore {
     }
 
     async fn save_snapshot(&self, snapshot: NewSnapshot) -> Result<Snapshot, SnapshotError> {
-        let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
-        snapshots::save(&self.connections, &snapshot, level).await
+        snapshots::save(&self.connections, &snapshot, self.feature_level()).await
     }
 
     async fn heartbeat(&self, incarnation: Incarnation) -> Result<HeartbeatResponse, StoreError> {
@@ -321,6 +320,7 @@ impl Store for ValkeyStore {
             .filter_map(|pair| Some((Incarnation(pair[0].parse().ok()?), pair[1].parse().ok()?)))
             .collect();
         let is_full = nodes.iter().any(|field| field == "full");
+        self.connections.memory.set_full(is_full);
         let heartbeat =
             self.leader_election().on_heartbeat_reply(incarnation, leader, &counts, self.started.elapsed());
         match self.connections.confirmations.failure() {
@@ -343,6 +343,10 @@ impl Store for ValkeyStore {
 }
 
 impl ValkeyStore {
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        FeatureLevel(self.feature_level.load(Ordering::Relaxed))
+    }
+
     fn leader_election(&self) -> std::sync::MutexGuard<'_, LeaderElection> {
         self.leader_election.lock().expect("no thread panics while it holds the leader election")
     }

@@ -96,7 +96,7 @@ fn a_stream_has_three_replicas_unless_another_number_is_configured() {
                 true
             }
             Err(OpenError::Unavailable(_)) => false,
-            Err(OpenError::Unusable(reason)) => panic!("{reason}"),
+            Err(error) => panic!("{error}"),
         });
         durability
     };

@@ -168,7 +168,9 @@ fn keys_of_another_application_are_rejected() {
             OpenError::Unusable(reason) => {
                 assert!(reason.contains("another program uses the keys"), "{reason}");
             }
-            OpenError::Unavailable(reason) => panic!("{command} {key}: only unavailable: {reason}"),
+            OpenError::Unavailable(reason) | OpenError::Full(reason) => {
+                panic!("{command} {key}: only unavailable: {reason}")
+            }
         }
     }
 }

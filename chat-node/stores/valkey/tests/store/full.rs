@@ -3,15 +3,19 @@
 
 use std::time::{Duration, Instant};
 
-use chat_entry::ids::{Lineage, Position, ShardId};
+use chat_entry::ids::{Incarnation, Index, Lineage, Position, ShardId};
 use chat_log::{
+    chunks::ChunkStore,
     log::{Delivery, Log, RejectReason},
+    shared::store::{Reader, Store},
     snapshot::{ChunkRef, NewChunk, NewSnapshot, SnapshotMeta},
 };
-use chat_valkey::{ValkeyStore, test_server::TestServer};
-use fixtures::{PROCESS_TIMEOUT, StoreSetup, store_tests::Node};
+use chat_valkey::{Options, ValkeyStore, test_server::TestServer};
+use fixtures::{PROCESS_TIMEOUT, StoreServer, StoreSetup, store_tests::Node, wait_until};
 
-use crate::{ServerOf, cluster::SingleNodeCluster, hosted::Hosted, replicas::Replicated};
+use crate::{
+    ServerOf, ServerVariant, cluster::SingleNodeCluster, hosted::Hosted, open, replicas::Replicated,
+};
 
 /// Size of the history in the snapshots. It is much larger than the space left for entries.
 const HISTORY_BYTES: usize = 8 << 20;
@@ -93,4 +97,48 @@ fn a_full_cluster_recovers() {
 #[test]
 fn a_full_hosted_store_recovers() {
     assert_recovers_when_full::<ServerOf<Hosted>>();
+}
+
+/// Asserts that optional compactions pause while the server is full, and resume afterwards.
+fn assert_compactions_wait_for_memory(server: &TestServer) {
+    let options = Options { check_interval: Duration::ZERO, ..server.options(1) };
+    let (opened, runtime) = open(options).unwrap_or_else(|error| panic!("{error}"));
+    // Heartbeats require a reader that has verified the log.
+    let mut reader = opened.store.reader(vec![Index(0); 2]);
+    runtime.spawn(async move { while reader.next().await.is_ok() {} });
+    let wait_for_space = |expected: bool| {
+        wait_until(&format!("the store reports space: {expected}"), || {
+            // The reader makes progress only while the runtime is blocked on.
+            runtime.block_on(tokio::task::yield_now());
+            runtime.block_on(opened.store.heartbeat(Incarnation(1))).is_ok()
+                && opened.store.has_space_for(1 << 20) == expected
+        });
+    };
+    wait_for_space(true);
+    server.set_config("maxmemory", "1");
+    wait_for_space(false);
+    server.remove_space_limit();
+    wait_for_space(true);
+}
+
+#[test]
+fn optional_compactions_wait_while_the_server_is_full() {
+    assert_compactions_wait_for_memory(&TestServer::start());
+}
+
+#[test]
+fn optional_compactions_wait_while_a_hosted_store_is_full() {
+    assert_compactions_wait_for_memory(&Hosted::start());
+}
+
+#[test]
+fn optional_compactions_must_fit_into_the_remaining_memory() {
+    let server = TestServer::start();
+    server.limit_free_space(8 << 20);
+    let (opened, runtime) = open(server.options(1)).unwrap_or_else(|error| panic!("{error}"));
+    assert!(opened.store.has_space_for(4 << 20));
+    assert!(!opened.store.has_space_for(9 << 20));
+    let chunk = NewChunk { first: Position(1), last: Position(1), bytes: vec![7; 5 << 20] };
+    runtime.block_on(opened.store.write_chunk(ShardId(1), chunk)).expect("the chunk fits");
+    assert!(!opened.store.has_space_for(4 << 20));
 }

@@ -137,7 +137,7 @@ fn untrusted_servers_are_rejected_with_a_reason() {
         |ca: Option<&str>, message: &str| assert_unavailable(secure.options(ca), message);
     let assert_unusable = |ca: Option<&str>, message: &str| match secure.open_error(ca) {
         OpenError::Unusable(reason) => assert!(reason.contains(message), "{reason}"),
-        OpenError::Unavailable(reason) => panic!("only unavailable: {reason}"),
+        OpenError::Unavailable(reason) | OpenError::Full(reason) => panic!("only unavailable: {reason}"),
     };
     assert_unavailable(Some(&theirs.certificate), "a CA that is not trusted here");
     assert_unavailable(None, "a CA that is not trusted here");
@@ -166,7 +166,7 @@ fn untrusted_servers_are_rejected_with_a_reason() {
 fn assert_unavailable(options: Options, message: &str) {
     match open(options).err().expect("refused") {
         OpenError::Unavailable(reason) => assert!(reason.contains(message), "{reason}"),
-        OpenError::Unusable(reason) => panic!("unusable: {reason}"),
+        error => panic!("{error:?}"),
     }
 }
 

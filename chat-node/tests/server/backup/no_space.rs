@@ -229,9 +229,12 @@ fn a_valkey_that_is_already_full_reports_both_sizes() {
 fn the_uploads_of_an_interrupted_restore_do_not_count_as_used_space() {
     let (backup, mut room) = (LargeBackup::create(), StoreRoom::<Valkey>::new());
     backup.restore(&room).expect("there is no limit yet");
-    room.server.limit_to(backup.file_bytes * 3 / 4);
     for suffix in ["head", "log", "kept", "snapshot:*"] {
         room.server.delete_keys(&format!("chatroom:*:{suffix}"));
     }
+    // Enlarge one upload, so that the reclaimed memory also covers the server's request buffers.
+    let uploads: Vec<String> = room.server.execute("KEYS", &["*:chunk:*"]);
+    let _: u64 = room.server.execute("SETRANGE", &[&uploads[0], "8000000", "x"]);
+    room.server.limit_to(backup.file_bytes / 2);
     backup.assert_restores(&mut room);
 }

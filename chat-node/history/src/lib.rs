@@ -14,6 +14,8 @@
 //!   compactions (`compaction.rs`) that `compaction_policy.rs` selects. `builder.rs` writes a segment, and
 //!   `staged.rs` buffers small chunks until their snapshot is saved. `legacy_snapshot.rs` writes the format used below
 //!   feature level 5. `export.rs` copies segments for a backup.
+//! - Damage: `salvage.rs` rebuilds a damaged chunk from what is still readable. `damage.rs` tracks the chunks
+//!   that an administrator has given up, and `snapshots/abandoned_chunks.rs` replaces them.
 //! - Split history, where each node stores the older history of only some shards: `remote.rs` reads the
 //!   segments of other nodes, and `copy.rs` copies them. `snapshots/split_history.rs` decides when a node copies or
 //!   drops segments.
@@ -26,12 +28,14 @@ mod cache;
 mod compaction;
 mod compaction_policy;
 mod copy;
+mod damage;
 mod export;
 mod legacy_snapshot;
 mod pending_snapshot;
 mod reader;
 mod recovery_point;
 mod remote;
+mod salvage;
 mod search;
 mod segment;
 mod snapshots;
@@ -41,9 +45,11 @@ mod verifier;
 
 pub use chat_catalog::{Catalog, Cutoff, LocalHistoryPolicy, NoReplicas, Replicas};
 pub use compaction_policy::SegmentOptions;
-pub use export::export;
+pub use damage::{ChunkId, DamagedChunk};
+pub use export::{export, export_with_gaps};
 pub use pending_snapshot::PendingSnapshot;
 pub use recovery_point::{RecoverError, RecoveryPoint, RestoredState};
+pub use salvage::Gap;
 pub use search::ConcurrentRunner;
 pub use segment::check_catalog_covers;
 pub use snapshots::SnapshotWriter;

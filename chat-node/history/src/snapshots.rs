@@ -30,6 +30,7 @@ use crate::{
     store::{HistoryError, SegmentStore},
 };
 
+mod abandoned_chunks;
 mod split_history;
 
 /// Prepares the snapshots of all shards. Also compacts and repairs their message history, and copies it
@@ -123,6 +124,7 @@ impl SnapshotWriter {
         check_catalog_covers(&base, shard, channels.stored_through())?;
         let mut draft = self.take_draft(shard, base, retention);
         self.apply_local_changes(shard, &mut draft);
+        self.replace_abandoned_chunks(shard, &mut draft);
         let written = self.update_draft(shard, &mut draft, channels);
         draft.chunks.retain_only(&draft.catalog.files());
         let prepared = written.map(|()| {
@@ -419,7 +421,8 @@ impl SnapshotWriter {
         });
         let needs_repair = |shard| {
             !self.store.damaged_chunks(shard).is_empty()
-                && !self.store.replicas.candidates_for(shard, Position(u64::MAX)).is_empty()
+                && (!self.store.replicas.candidates_for(shard, Position(u64::MAX)).is_empty()
+                    || !self.store.abandoned_chunks(shard).is_empty())
         };
         let needs_snapshot = |shard: &ShardId| {
             let is_idle = self.running_compaction.as_ref().is_none_or(|running| running.shard != *shard);

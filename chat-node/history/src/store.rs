@@ -23,6 +23,7 @@ use chat_state::{
 use crate::{
     block::{self, Row},
     cache::LruCache,
+    damage::ConfirmedLosses,
     reader::ChunkReader,
     recovery_point::RecoveryPoint,
     remote::{RemoteSelector, SegmentSource},
@@ -87,6 +88,7 @@ pub struct SegmentStore {
     shards: BTreeMap<ShardId, Mutex<ShardState>>,
     pub(crate) remotes: BTreeMap<ShardId, RemoteSelector>,
     pub(crate) recent_bytes_per_shard: u64,
+    pub(crate) confirmed_losses: ConfirmedLosses,
     indexes: LruCache<(ShardId, ChunkRef), Vec<Block>>,
     pub(crate) word_indexes: LruCache<(ShardId, ChunkRef), IndexHeader>,
     blocks: LruCache<(ShardId, ChunkRef, u64), Vec<Row>>,
@@ -120,6 +122,7 @@ impl SegmentStore {
             replicas: Arc::new(NoReplicas),
             remotes: (1..=shards).map(|shard| (ShardId(shard), RemoteSelector::default())).collect(),
             recent_bytes_per_shard: limits.recent_bytes / u64::from(shards),
+            confirmed_losses: ConfirmedLosses::default(),
             indexes: LruCache::new(limits.cache_bytes / 4),
             word_indexes: LruCache::new(limits.cache_bytes / 8),
             blocks: LruCache::new(limits.cache_bytes / 8 * 5),
@@ -237,7 +240,7 @@ impl SegmentStore {
                 %error,
                 oldest_ms = extent.oldest_ms,
                 newest_ms = extent.newest_ms,
-                "history is damaged. A replicated room repairs it from another node. Otherwise, restore the room from a backup"
+                "history is damaged. A replicated room repairs it from another node. Otherwise, restore the room from a backup, or give up the damaged blocks with the ID under damagedHistory in /v1/status"
             );
         }
         Ok(false)

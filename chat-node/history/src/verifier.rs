@@ -14,7 +14,7 @@ const FAILED_READ_COST_BYTES: u64 = 16 << 20;
 ///
 /// A failure does not count if the shard's catalog (its list of segments) is unreadable too, since that
 /// indicates a storage outage.
-const MAX_READ_FAILURES: u32 = 10;
+pub(crate) const MAX_READ_FAILURES: u32 = 10;
 
 /// Verifies the checksums of all chunks, one chunk per step.
 #[derive(Debug, Default)]
@@ -62,7 +62,11 @@ impl Verifier {
 
 /// Reads a chunk, and marks it as damaged if it is corrupt or missing. Returns an error only if the check was
 /// inconclusive.
-fn verify_stored_chunk(store: &SegmentStore, shard: ShardId, file: ChunkRef) -> Result<(), HistoryError> {
+pub(crate) fn verify_stored_chunk(
+    store: &SegmentStore,
+    shard: ShardId,
+    file: ChunkRef,
+) -> Result<(), HistoryError> {
     match store.read_chunk(shard, file) {
         Ok(_) => Ok(()),
         Err(error @ HistoryError::Unavailable(_)) => Err(error),

@@ -1,6 +1,7 @@
 //! Tests segments with real state machines and snapshots on an in-memory disk. Query results are compared
 //! with a plain list of the messages sent.
 
+mod damage;
 #[path = "../../state/tests/state/room/mod.rs"]
 mod room;
 mod search;

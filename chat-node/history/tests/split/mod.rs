@@ -23,7 +23,7 @@ impl FakeReplicas {
         others
     }
 
-    fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a Node>, duty: LocalHistoryPolicy) {
+    pub(super) fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a Node>, duty: LocalHistoryPolicy) {
         *self.nodes.lock().unwrap() =
             nodes.into_iter().map(|node| Arc::new(node.snapshots.clone()) as _).collect();
         *self.duty.lock().unwrap() = duty;
@@ -47,7 +47,7 @@ impl Replicas for FakeReplicas {
 /// Returns a room, two voters, and a learner that has dropped its older history.
 ///
 /// The nodes save snapshots at different times, so their segment boundaries differ.
-fn split_room() -> (TestRoom, [Node; 2], Node) {
+pub(super) fn split_room() -> (TestRoom, [Node; 2], Node) {
     let (mut team, mut nodes) = (TestRoom::new(), [(); 3].map(|()| Node::new()));
     for n in 0..90 {
         team.send_messages(5 + n * 7 % 20);

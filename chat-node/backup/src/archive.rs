@@ -5,6 +5,8 @@
 //!
 //! - one `N/chunk-FIRST-LAST-CRC` for each chunk of the shard's segments, followed by `N/catalog`;
 //! - `N/history-K` files below feature level 5.
+//!
+//! An incomplete backup ends with `gaps.json`, because its gaps are known only after all history was read.
 
 use std::{
     collections::BTreeSet,
@@ -22,11 +24,16 @@ use chat_state::{
 use flate2::bufread::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 
+use crate::gap::Gap;
+
 const FORMAT: u32 = 2;
 /// Backup format version for a room that does not store its history in segments yet. Writing this older
 /// version lets earlier releases restore the backup.
 const LEGACY_FORMAT: u32 = 1;
 const MANIFEST: &str = "backup.json";
+const GAPS: &str = "gaps.json";
+/// Name of the file that ends the archive early if a complete backup is impossible. It contains the error.
+const DAMAGE_NOTICE: &str = "damaged";
 const MAX_MANIFEST_BYTES: u64 = 64 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -45,6 +52,12 @@ pub struct Manifest {
     pub feature_level: u16,
     /// Version of the chat node that created the backup.
     pub version: String,
+    /// Whether the backup omits damaged history.
+    #[serde(rename = "incomplete", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_incomplete: bool,
+    /// The history that the backup omits. [`read`] fills this field from `gaps.json`.
+    #[serde(skip)]
+    pub gaps: Vec<Gap>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -82,6 +95,8 @@ pub enum ReadError {
     NeedsNewerVersion(RestoreError),
     #[error("is damaged or incomplete: {0}")]
     Damaged(String),
+    #[error("ends at damaged history: {0}")]
+    DamagedHistory(String),
     #[error("is encrypted, and {0}")]
     Key(String),
     #[error("cannot be read: {0}")]
@@ -103,6 +118,8 @@ impl From<io::Error> for ReadError {
 ///
 /// Compression is left to the receiver, because it would be most of the work for a node that is also serving
 /// clients.
+///
+/// Damaged history that no node can provide is an error, unless the manifest marks the backup as incomplete.
 pub fn write(
     out: impl Write,
     manifest: &Manifest,
@@ -120,10 +137,24 @@ pub fn write(
     let format = if has_segments { FORMAT } else { LEGACY_FORMAT };
     add(MANIFEST, &serde_json::to_vec_pretty(&Versioned { format, rest: manifest })?)?;
     add("0/state", &room.directory.encode_state())?;
+    let mut gaps = Vec::new();
     for (number, shard) in (1..).zip(&room.channels) {
         if let Some(retention) = shard.retention() {
             let out = |chunk: &NewChunk| add(&format!("{number}/{}", chunk.to_ref().name()), &chunk.bytes);
-            let catalog = chat_history::export(history, ShardId(number), (shard, &retention), out)?;
+            let (id, state) = (ShardId(number), (shard, &retention));
+            let mut shard_gaps = Vec::new();
+            let exported = if manifest.is_incomplete {
+                chat_history::export_with_gaps(history, id, state, &mut shard_gaps, out)
+            } else {
+                chat_history::export(history, id, state, out)
+            };
+            if let Err(error) = &exported
+                && error.kind() == io::ErrorKind::InvalidData
+            {
+                add(&format!("{number}/{DAMAGE_NOTICE}"), error.to_string().as_bytes())?;
+            }
+            let catalog = exported?;
+            gaps.extend(shard_gaps.into_iter().map(|gap| Gap::new(id, gap)));
             add(&format!("{number}/catalog"), &catalog.encode().bytes)?;
         }
         let chunks = shard.encode_legacy_history(Position(0), HISTORY_FILE_BYTES);
@@ -131,6 +162,9 @@ pub fn write(
             add(&format!("{number}/history-{chunk}"), &bytes)?;
         }
         add(&format!("{number}/state"), &shard.encode_state())?;
+    }
+    if manifest.is_incomplete {
+        add(GAPS, &serde_json::to_vec_pretty(&gaps)?)?;
     }
     archive.into_inner()?.flush()
 }
@@ -162,7 +196,7 @@ fn read_tar(
 ) -> Result<Manifest, ReadError> {
     let mut archive = tar::Archive::new(input);
     let mut files = archive.entries()?;
-    let manifest = match files.next() {
+    let mut manifest = match files.next() {
         Some(Ok(file)) if *file.path_bytes() == *MANIFEST.as_bytes() => read_manifest(file)?,
         Some(Err(error)) if error.raw_os_error().is_some() => return Err(ReadError::Io(error)),
         _ => return Err(ReadError::NotABackup),
@@ -183,6 +217,9 @@ fn read_tar(
             match path.strip_prefix(&format!("{number}/")) {
                 Some("state") => break bytes,
                 Some(name) if name.starts_with("history-") => legacy_history.push(bytes),
+                Some(DAMAGE_NOTICE) => {
+                    return Err(ReadError::DamagedHistory(String::from_utf8_lossy(&bytes).into_owned()));
+                }
                 Some("catalog") => {
                     catalog =
                         Some(Catalog::decode(&bytes).map_err(|error| ReadError::Damaged(error.to_string()))?);
@@ -206,6 +243,12 @@ fn read_tar(
             )));
         }
         on_shard(decode_shard(ShardId(number), &state, &legacy_history, catalog)?);
+    }
+    if manifest.is_incomplete {
+        let file = files.next().transpose()?.filter(|file| *file.path_bytes() == *GAPS.as_bytes());
+        let file = file.ok_or_else(|| ReadError::Damaged(format!("{GAPS} is missing")))?;
+        manifest.gaps =
+            serde_json::from_reader(file).map_err(|error| ReadError::Damaged(format!("{GAPS}: {error}")))?;
     }
     // Read to the end, so that the gzip checksum in the trailer is verified.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
@@ -263,7 +306,14 @@ mod tests {
     use super::*;
 
     fn manifest() -> Manifest {
-        Manifest { room: "lounge".into(), shards: 2, feature_level: 0, version: "1.2.3".into() }
+        Manifest {
+            room: "lounge".into(),
+            shards: 2,
+            feature_level: 0,
+            version: "1.2.3".into(),
+            is_incomplete: false,
+            gaps: Vec::new(),
+        }
     }
 
     fn plain() -> Vec<u8> {

@@ -4,6 +4,7 @@
 //! entries, so it can be restored into any kind of log.
 //!
 //! - [`archive`] defines the file format, and [`encryption`] encrypts an archive with age.
+//! - [`gap`] describes the damaged history that an incomplete backup lacks.
 //! - [`storage`] stores backups on a disk or in S3.
 //! - [`name`] defines the file names, which contain the time of the backup.
 //! - [`retention`] selects the expired backups by their names.
@@ -11,6 +12,7 @@
 
 pub mod archive;
 pub mod encryption;
+pub mod gap;
 pub mod listing;
 pub mod name;
 pub mod retention;

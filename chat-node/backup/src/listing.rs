@@ -42,6 +42,13 @@ impl Listing {
         self.backups.iter().map(to_listed_backup).collect()
     }
 
+    /// Returns the newest complete backup that has the same room label and data ID as `own`.
+    pub fn last_complete(&self, own: &BackupName) -> Option<ListedBackup> {
+        let is_match =
+            |name: &BackupName| !name.is_incomplete && name.label_and_data_id() == own.label_and_data_id();
+        self.backups.iter().rfind(|(name, _)| is_match(name)).map(to_listed_backup)
+    }
+
     /// Returns the newest backup of each other room that has backups in this directory, newest first.
     ///
     /// Backups are grouped by the room label and data set ID in their names. The group of `own` is skipped.

@@ -3,12 +3,13 @@
 //! - Without a label: `20261225T030000Z.tar.gz`.
 //! - With a label: `20261225T030000Z-5f3a9c1e.tar.gz`.
 //! - If the room has a data ID, the label ends with it: `20261225T030000Z-5f3a9c1e-id_1a2b3c4d.tar.gz`.
+//! - If the backup lacks damaged history: `20261225T030000Z_incomplete-5f3a9c1e-id_1a2b3c4d.tar.gz`.
 //!
 //! The name of an encrypted backup ends in `.tar.gz.age`.
 
 use std::{fmt, str::FromStr};
 
-use contract::backup::{DATA_ID_PREFIX, ENCRYPTED_EXTENSION, EXTENSION};
+use contract::backup::{DATA_ID_PREFIX, ENCRYPTED_EXTENSION, EXTENSION, INCOMPLETE_MARKER};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
@@ -21,6 +22,8 @@ pub struct BackupName {
     pub taken_at: Timestamp,
     pub label: Option<Label>,
     pub is_encrypted: bool,
+    /// Whether the backup lacks messages because the room's history was damaged.
+    pub is_incomplete: bool,
 }
 
 /// The part of a backup's file name that tells rooms apart if they store backups in the same directory.
@@ -72,7 +75,8 @@ impl BackupName {
     }
 
     pub fn new(now: Timestamp, label: Option<Label>) -> Self {
-        Self { taken_at: Timestamp::from_second(now.as_second()).unwrap_or(now), label, is_encrypted: false }
+        let taken_at = Timestamp::from_second(now.as_second()).unwrap_or(now);
+        Self { taken_at, label, is_encrypted: false, is_incomplete: false }
     }
 
     /// Parses a file name. Returns `None` if it is not the name of a backup.
@@ -83,14 +87,19 @@ impl BackupName {
             Some((time, label)) => (time, Some(label.parse().ok()?)),
             None => (stem, None),
         };
+        let is_incomplete = time.ends_with(INCOMPLETE_MARKER);
+        let time = time.strip_suffix(INCOMPLETE_MARKER).unwrap_or(time);
         let taken_at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
-        Some(Self { taken_at, label, is_encrypted }).filter(|name| name.to_string() == file)
+        Some(Self { taken_at, label, is_encrypted, is_incomplete }).filter(|name| name.to_string() == file)
     }
 }
 
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.taken_at.strftime(TIME_FORMAT))?;
+        if self.is_incomplete {
+            f.write_str(INCOMPLETE_MARKER)?;
+        }
         if let Some(Label(label)) = &self.label {
             write!(f, "-{label}")?;
         }

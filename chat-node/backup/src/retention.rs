@@ -26,7 +26,8 @@ impl Retention {
     /// Returns the backups in `names` that have expired at the time when the backup `newest` was taken.
     ///
     /// Backups that name a different room or data set than `newest` never expire. This prevents an empty room
-    /// that replaced a lost room from deleting the lost room's backups.
+    /// that replaced a lost room from deleting the lost room's backups. The last complete backup never
+    /// expires either, however many incomplete backups follow it.
     pub fn expired(&self, mut names: Vec<BackupName>, newest: &BackupName) -> Vec<BackupName> {
         let (room, data) = newest.label_and_data_id();
         // Ignore backups from the future. They were named by a clock that was ahead, and would displace the
@@ -39,6 +40,8 @@ impl Retention {
         // Backups without a data ID expire too. They may contain a different data set, so the last of them is
         // kept.
         let last_without_id = names.iter().rfind(|name| name.label_and_data_id().1 != data).cloned();
+        let last_complete =
+            names.iter().rfind(|name| !name.is_incomplete && name.label_and_data_id().1 == data).cloned();
         let now = trusted_time(&names, newest);
         names.truncate(names.len().saturating_sub(self.keep.get()));
         let is_old = |name: &BackupName, keep_for| {
@@ -46,6 +49,7 @@ impl Retention {
         };
         names.retain(|name| {
             Some(name) != last_without_id.as_ref()
+                && Some(name) != last_complete.as_ref()
                 && self.keep_for.is_none_or(|keep_for| is_old(name, keep_for))
         });
         names
@@ -91,6 +95,14 @@ mod tests {
     #[test]
     fn backups_of_another_room_or_from_the_future_are_ignored() {
         assert_eq!(expired(2, None, &["01-lost", "02-lost", "18", "19", "20", "30", "31"]), [name("18")]);
+    }
+
+    #[test]
+    fn the_last_complete_backup_stays_until_another_complete_backup_exists() {
+        let days = ["01", "02", "10_incomplete", "19_incomplete", "20_incomplete"];
+        assert_eq!(expired(1, None, &days), [days[0], days[2], days[3]].map(name));
+        assert_eq!(expired(1, Some(2), &days), [days[0], days[2]].map(name));
+        assert_eq!(expired(1, None, &["02", "19_incomplete", "20"]), ["02", "19_incomplete"].map(name));
     }
 
     fn expired_of_new_data(days: &[&str]) -> Vec<BackupName> {

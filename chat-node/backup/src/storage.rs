@@ -132,6 +132,23 @@ fn resolve_location(location: &str) -> Result<(Box<dyn BackupStorage>, Option<&s
     Ok((open(folder)?, Some(file)))
 }
 
+/// Returns the error that asks for a choice between the incomplete backup `newest` and the last complete one.
+fn incomplete_backup_error(
+    folder: &dyn BackupStorage,
+    listing: &Listing,
+    newest: &BackupName,
+) -> StorageError {
+    let alternative = listing.last_complete(newest).map_or_else(
+        || "There is no complete backup of the same data".to_owned(),
+        |complete| format!("The last complete backup is {complete}, which lacks everything after that time"),
+    );
+    StorageError::permanent(format!(
+        "the newest backup in {} is {newest}, which lacks some messages because the room's history was \
+         damaged. {alternative}. Choose a backup by its file name, in spec.restore.backup or at the end of --from",
+        folder.location("")
+    ))
+}
+
 /// The location of a backup that was selected for reading.
 pub struct BackupSource {
     folder: Box<dyn BackupStorage>,
@@ -147,7 +164,8 @@ impl BackupSource {
     /// Selects the backup at `location`, or the newest backup if `location` is a directory.
     ///
     /// Returns `None` only if the directory is empty. A directory with only unrecognized files is an error,
-    /// because those files may be backups that were renamed or have a newer format.
+    /// because those files may be backups that were renamed or have a newer format. It is also an error
+    /// if the newest backup is incomplete, because only an administrator can decide which loss is smaller.
     pub fn find(location: &str) -> Result<Option<Self>, StorageError> {
         let (folder, file) = resolve_location(location)?;
         if let Some(file) = file {
@@ -155,6 +173,9 @@ impl BackupSource {
         }
         let listing = folder.listing()?;
         if let Some(newest) = listing.names().next_back() {
+            if newest.is_incomplete {
+                return Err(incomplete_backup_error(&*folder, &listing, newest));
+            }
             let alternatives = listing.newest_of_other_rooms(newest);
             return Ok(Some(Self { folder, file: newest.to_string(), alternatives }));
         }

@@ -9,6 +9,11 @@ use serde::{Deserialize, Serialize};
 /// It is served on the control port, and on the admin port only if `listeners.backupsOnAdmin` is set.
 /// Responds with 503 and a reason if the node may be lagging or is already sending a backup.
 pub const BACKUP_PATH: &str = "/v1/backup";
+/// Query string for [`BACKUP_PATH`] that requests an incomplete backup, which omits damaged history.
+///
+/// Without the query, the archive ends with an error at the first block that no node can provide. A client
+/// that does not know incomplete backups therefore never stores one as if it were complete.
+pub const INCOMPLETE_QUERY: &str = "incomplete";
 /// HTTP header that carries a backup's [`data_id`](crate::status::NodeStatus::data_id), which identifies the
 /// data set that the backup was taken from.
 ///
@@ -29,6 +34,16 @@ pub const DATA_ID_HEADER: &str = "chatroom-data-id";
 pub const HISTORY_PATH_PREFIX: &str = "/v1/history/";
 /// Prefix of the data ID in a backup's file name, as in `20261225T030000Z-id_1a2b3c4d.tar.gz`.
 pub const DATA_ID_PREFIX: &str = "id_";
+/// Suffix of the time in the file name of an incomplete backup, as in
+/// `20261225T030000Z_incomplete-id_1a2b3c4d.tar.gz`.
+///
+/// Versions before 0.5.0 cannot parse such a name, so they neither select nor count the backup.
+pub const INCOMPLETE_MARKER: &str = "_incomplete";
+
+/// Returns whether `file` is the name of an incomplete backup, which lacks damaged history.
+pub fn is_incomplete(file: &str) -> bool {
+    file.split(['-', '.']).next().is_some_and(|time| time.ends_with(INCOMPLETE_MARKER))
+}
 
 /// File extension of an unencrypted backup.
 pub const EXTENSION: &str = ".tar.gz";
@@ -55,6 +70,12 @@ pub enum Report {
         /// When the backup was taken, in RFC 3339 format.
         taken_at: String,
         bytes: u64,
+        /// Describes the damaged history that the backup lacks. `None` if the backup is complete.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gaps: Option<String>,
+        /// File name of the room's last complete backup. Set only if the new backup is incomplete.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        last_complete: Option<String>,
         /// The reason why expired backups could not be deleted, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         not_deleted: Option<String>,

@@ -429,7 +429,8 @@ pub struct ChatSettings {
     pub deletion_grace_period: Span,
     /// IDs of scheduled deletions to carry out immediately, without waiting for `deletionGracePeriod`. The
     /// IDs appear in the node's log output and status. An ID never matches a later deletion, so it is safe to
-    /// leave it in the file.
+    /// leave it in the file. An ID from `damagedHistory` in the status gives up the damaged blocks of that
+    /// chunk of history.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]
     pub delete_now: Vec<DeletionId>,

@@ -16,6 +16,7 @@ pub const MAX_LISTED_DELETIONS: usize = 100;
 const SUBJECT_ALL: &str = "all";
 const SUBJECT_HISTORY: &str = "history";
 const ACCOUNT_PREFIX: &str = "account:";
+const DAMAGE_PREFIX: &str = "damage:";
 
 /// Summary of the accounts, channels and history that will be deleted when their grace period expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +63,9 @@ pub enum DeletionKind {
 ///
 /// It matches only deletions that became pending at or before `TIME`. An ID that is left in the configuration
 /// therefore cannot confirm a later, accidental deletion.
+///
+/// An ID of the form `damage:SHARD-CRC@TIME` instead gives up the damaged blocks of exactly one chunk of
+/// history. Its `TIME` is the timestamp of the chunk's newest message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct DeletionId {
@@ -84,10 +88,25 @@ impl DeletionId {
         Self { subject: SUBJECT_ALL.to_owned(), since_ms }
     }
 
+    pub fn for_damaged_chunk(shard: u16, crc: u32, newest_ms: u64) -> Self {
+        Self { subject: format!("{DAMAGE_PREFIX}{shard}-{crc:08x}"), since_ms: newest_ms }
+    }
+
+    /// Returns the shard and the checksum of the damaged chunk that the ID refers to, or `None` if the ID
+    /// refers to a pending deletion.
+    pub fn damaged_chunk(&self) -> Option<(u16, u32)> {
+        parse_damaged_chunk(&self.subject)
+    }
+
     pub fn confirms(&self, pending: &Self) -> bool {
         (self.subject == SUBJECT_ALL || self.subject.eq_ignore_ascii_case(&pending.subject))
             && pending.since_ms <= self.since_ms
     }
+}
+
+fn parse_damaged_chunk(subject: &str) -> Option<(u16, u32)> {
+    let (shard, crc) = subject.strip_prefix(DAMAGE_PREFIX)?.split_once('-')?;
+    Some((shard.parse().ok()?, u32::from_str_radix(crc, 16).ok()?))
 }
 
 impl fmt::Display for DeletionId {
@@ -104,6 +123,7 @@ impl FromStr for DeletionId {
             [SUBJECT_ALL, SUBJECT_HISTORY].contains(&text)
                 || text.starts_with('#')
                 || text.starts_with(ACCOUNT_PREFIX)
+                || parse_damaged_chunk(text).is_some()
         };
         let parts = text.trim().rsplit_once('@').filter(|(subject, _)| is_subject(subject));
         let id = parts
@@ -182,7 +202,7 @@ mod tests {
         );
         let channel = DeletionId::new(DeletionKind::Channel, "#a@b", 7);
         assert_eq!(channel.to_string().parse(), Ok(channel));
-        for text in ["all", "ann@5", "all@now", ""] {
+        for text in ["all", "ann@5", "all@now", "damage:1@5", ""] {
             assert!(text.parse::<DeletionId>().is_err(), "{text}");
         }
     }

@@ -9,7 +9,8 @@
 //!   `sign_in_rules.rs` and `history_size.rs`. Valid ranges are in `setting_ranges.rs`.
 //! - Parsing the configuration: `text_encoding.rs`, `duration.rs` and `deny_unknown_fields.rs`. Error messages are in
 //!   `yaml.rs`.
-//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs` and `deletion.rs`.
+//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs` and
+//!   `damage.rs`.
 //! - Split history: `split_history.rs`. Voter placement is in `even_placement.rs`.
 //! - Backups: `backup.rs`. Encryption keys are in `age_keys.rs`.
 
@@ -18,6 +19,7 @@ pub mod backup;
 mod chat;
 pub mod config;
 mod connection_limits;
+pub mod damage;
 pub mod deletion;
 mod deny_unknown_fields;
 pub mod duration;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    damage::DamagedChunk,
     deletion::PendingDeletions,
     history_size::HistorySize,
     split_history::{StoredHistory, format_shards},
@@ -194,6 +195,10 @@ pub struct NodeStatus {
     /// node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySize>,
+    /// The chunks of history that this node has found to be damaged. At most
+    /// [`MAX_LISTED_DAMAGED_CHUNKS`](crate::damage::MAX_LISTED_DAMAGED_CHUNKS) are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged_history: Vec<DamagedChunk>,
     /// Data that will be deleted when its grace period expires, or `None` if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_deletions: Option<Box<PendingDeletions>>,

@@ -2,9 +2,11 @@
 //! so that it stays responsive under load.
 //!
 //! This file routes requests. `metrics.rs` encodes the metrics, `shared_state.rs` handles status, health and
-//! reloads, and `control_api.rs` handles the operator's requests.
+//! reloads, and `control_api.rs` handles the operator's requests. `damaged_history.rs` lists damaged chunks
+//! for the status, and applies the confirmations that give them up.
 
 pub(crate) mod control_api;
+pub(crate) mod damaged_history;
 pub(crate) mod measured_disk;
 pub(crate) mod metrics;
 pub(crate) mod room_state_summary;
@@ -173,7 +175,8 @@ async fn handle_request(
 ) -> Response<Body> {
     let path = request.uri().path();
     if path == BACKUP_PATH {
-        return backup::route::handle_request(request.method(), routes, shared_state).await;
+        return backup::route::handle_request(request.method(), request.uri().query(), routes, shared_state)
+            .await;
     }
     if path.starts_with(HISTORY_PATH_PREFIX) {
         return backup::history_route::handle_request(request, routes, shared_state).await;

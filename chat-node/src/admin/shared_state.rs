@@ -21,7 +21,7 @@ use contract::{
 use tokio::sync::watch;
 
 use crate::{
-    admin::{measured_disk::FlushHistogram, room_state_summary::StateSummary},
+    admin::{damaged_history, measured_disk::FlushHistogram, room_state_summary::StateSummary},
     certificates::Certificates,
     listeners::admission::Admission,
     logging,
@@ -122,6 +122,7 @@ impl SharedState {
         if let (Some(cluster), LogConfig::Raft(log)) = (&self.cluster, &config.log) {
             cluster.set_split_options(settings::split_options(log));
         }
+        damaged_history::apply_confirmations(&self.segments, &config);
         self.worker_pool.broadcast(|| WorkerCommand::Reconfigure(Arc::clone(&config)));
         tracing::info!(revision = config.revision, "reloaded the changed configuration file");
         self.config.send_replace(config);
@@ -185,6 +186,7 @@ impl SharedState {
             durability: self.log.durability(),
             durability_caveat: self.log.durability_caveat(),
             history: Some(state_summary.history).filter(|history| history.max_bytes > 0),
+            damaged_history: damaged_history::list(&self.segments),
             pending_deletions: state_summary.warnings.pending_deletions.clone().map(Box::new),
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
             shards: state_summary

@@ -11,6 +11,7 @@ use std::{
 use chat_backup::{
     archive::{self, ReadError},
     encryption::Recipients,
+    gap,
     name::{BackupName, Label},
     retention::Retention,
     storage::{self, BackupStorage, StorageError},
@@ -19,15 +20,19 @@ use clap::Args;
 use contract::{backup::Report, duration::Span};
 use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
+use reqwest::blocking::Response;
 
 use super::{
-    AttemptError, BackupError, format_other_backup,
+    AttemptError, BackupError, format_gaps, format_other_backup,
     node_client::{self, NodeClient},
     write_report,
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// How often one attempt tries a complete backup and then an incomplete one. A second round is needed if the
+/// history is repaired between the two downloads.
+const MAX_DOWNLOAD_ROUNDS: usize = 2;
 const VERSIONED_BUCKET_WARNING: &str = "the bucket has versioning, so deleting a backup only hides it. Add a lifecycle rule that \
                               expires noncurrent versions, unless the bucket has one";
 
@@ -99,31 +104,52 @@ pub(crate) fn run(arguments: Arguments) -> Result<String, BackupError> {
         retention.map_or(Ok(()), |retention| delete_expired(&*folder, retention, newest))
     };
 
-    let (name, bytes) = retry(wait.as_duration(), || {
-        let response = nodes.request_backup()?;
+    let store = |response: Response, is_incomplete| {
         let name = BackupName {
             is_encrypted: recipients.is_some(),
+            is_incomplete,
             ..BackupName::new(Timestamp::now(), label.clone())
         }
         .with_data_id(node_client::data_id(&response));
         // Also delete before storing, so that a lower retention frees space on a full volume. Errors are
         // reported by the second call below.
         let _ = delete_expired(&name);
-        verify_and_store(response, &*folder, &name, recipients.as_ref()).map(|bytes| (name, bytes))
+        verify_and_store(response, &*folder, name, recipients.as_ref())
+    };
+    let StoredBackup { name, bytes, gaps } = retry(wait.as_duration(), || {
+        // The name of an upload cannot be changed, so a backup starts over if it turns out to be incomplete.
+        for _ in 0..MAX_DOWNLOAD_ROUNDS {
+            let (node, response) = nodes.request_backup()?;
+            if let Some(stored) = store(response, false)? {
+                return Ok(stored);
+            }
+            if let Some(stored) = store(nodes.request_incomplete_backup(node)?, true)? {
+                return Ok(stored);
+            }
+        }
+        let reason = "the node can read a part of its history only intermittently. Nothing was stored. Check \
+                      the node's log, and its disk or store";
+        Err(AttemptError { reason: reason.to_owned(), is_transient: true })
     })?;
     let not_deleted = delete_expired(&name).err().map(|error| error.to_string());
     let not_deleted =
         not_deleted.or_else(|| folder.keeps_deleted_files().then(|| VERSIONED_BUCKET_WARNING.to_owned()));
     // Ignore listing errors, because write-only credentials are enough to store a backup.
-    let others = folder.listing().unwrap_or_default().newest_of_other_rooms(&name);
+    let listing = folder.listing().unwrap_or_default();
+    let others = listing.newest_of_other_rooms(&name);
+    let last_complete = listing.last_complete(&name).filter(|_| name.is_incomplete);
 
     let mut text = format!("stored {} ({bytes} bytes)", folder.location(&name.to_string()));
+    text.extend(gaps.as_deref().map(format_gaps));
+    text.extend(last_complete.iter().map(|backup| format!("\nthe last complete backup is {backup}")));
     text.extend(not_deleted.iter().map(|reason| format!("\nexpired backups are still there: {reason}")));
     text.extend(others.iter().map(format_other_backup));
     let stored = Report::Stored {
         name: name.to_string(),
         taken_at: name.taken_at.to_string(),
         bytes,
+        gaps,
+        last_complete: last_complete.map(|backup| backup.name),
         not_deleted,
         others,
     };
@@ -152,14 +178,22 @@ pub(super) fn retry<T>(
     }
 }
 
-/// Verifies, compresses and stores a backup, and returns its size in bytes. Nothing is stored unless the
-/// whole backup can be decoded.
+struct StoredBackup {
+    name: BackupName,
+    bytes: u64,
+    /// Describes the damaged history that the backup lacks, if any.
+    gaps: Option<String>,
+}
+
+/// Verifies, compresses and stores a backup. Nothing is stored unless the whole backup can be decoded.
+///
+/// Returns `None` and stores nothing if `name` is wrong about whether the backup is incomplete.
 fn verify_and_store(
     response: impl Read,
     folder: &dyn BackupStorage,
-    name: &BackupName,
+    name: BackupName,
     recipients: Option<&Recipients>,
-) -> Result<u64, AttemptError> {
+) -> Result<Option<StoredBackup>, AttemptError> {
     let mut file = folder.create(&name.to_string())?;
     if let Some(recipients) = recipients {
         file = recipients.encrypt(file)?;
@@ -171,12 +205,22 @@ fn verify_and_store(
     if let Some(error) = tee.write_error {
         return Err(StorageError::from(error).into());
     }
-    read.map_err(|error| AttemptError {
+    if matches!(read, Err(ReadError::DamagedHistory(_))) {
+        // The node accepts the next request once this response has ended.
+        let _ = io::copy(&mut tee.input, &mut io::sink());
+        return Ok(None);
+    }
+    let manifest = read.map_err(|error| AttemptError {
         reason: format!("the node's response {error}. Nothing was stored"),
         // The node may have stopped during the transfer.
         is_transient: matches!(error, ReadError::Io(_) | ReadError::Damaged(_)),
     })?;
-    Ok(tee.out.finish().map_err(StorageError::from)?.finish()?)
+    let gaps = gap::describe(&manifest.gaps);
+    if gaps.is_some() != name.is_incomplete {
+        return Ok(None);
+    }
+    let bytes = tee.out.finish().map_err(StorageError::from)?.finish()?;
+    Ok(Some(StoredBackup { name, bytes, gaps }))
 }
 
 fn delete_expired(

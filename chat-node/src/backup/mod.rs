@@ -45,6 +45,10 @@ impl From<StorageError> for AttemptError {
     }
 }
 
+fn format_gaps(gaps: &str) -> String {
+    format!("\nthe backup is incomplete, because the room's history was damaged. It lacks {gaps}")
+}
+
 fn format_other_backup(other: &ListedBackup) -> String {
     format!("\nthis location also has backups of another room or history; the latest is {other}")
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use chat_trust::Trust;
-use contract::backup::{BACKUP_PATH, DATA_ID_HEADER};
+use contract::backup::{BACKUP_PATH, DATA_ID_HEADER, INCOMPLETE_QUERY};
 use reqwest::{
     StatusCode,
     blocking::{Client, RequestBuilder, Response},
@@ -53,12 +53,17 @@ impl NodeClient {
         Ok(Self { addresses: address.to_owned(), tls })
     }
 
-    /// Requests a backup from each node in turn, and returns the first successful response.
-    pub(super) fn request_backup(&self) -> Result<Response, AttemptError> {
-        let (_, response) = self.try_each_node("could send a backup", |client, origin| {
+    /// Requests a backup from each node in turn, and returns the first successful response with the address
+    /// of its node.
+    pub(super) fn request_backup(&self) -> Result<(SocketAddr, Response), AttemptError> {
+        self.try_each_node("could send a backup", |client, origin| {
             client.get(format!("{origin}{BACKUP_PATH}"))
-        })?;
-        Ok(response)
+        })
+    }
+
+    /// Requests a backup that omits damaged history from the node at `address`.
+    pub(super) fn request_incomplete_backup(&self, address: SocketAddr) -> Result<Response, AttemptError> {
+        self.send(address, |client, origin| client.get(format!("{origin}{BACKUP_PATH}?{INCOMPLETE_QUERY}")))
     }
 
     /// Sends a request to each node in turn until one succeeds, and returns that node's address and response.

@@ -5,7 +5,7 @@ use std::{io, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use chat_backup::{
     archive::{self, Manifest, Shard},
-    encryption,
+    encryption, gap,
     storage::BackupSource,
 };
 use chat_history::{Cutoff, PendingSnapshot};
@@ -32,7 +32,7 @@ use contract::{
 };
 use tokio::{runtime, sync::mpsc, time::Instant};
 
-use super::{BackupError, format_other_backup, write_report};
+use super::{BackupError, format_gaps, format_other_backup, write_report};
 use crate::startup::open_log;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The backup to restore: a path, or s3://BUCKET/… as for `chat-node backup`. If this is a directory, its
-    /// latest backup is restored.
+    /// latest backup is restored, unless that backup is incomplete.
     #[arg(long, value_name = "BACKUP")]
     from: String,
     /// Restore only if the room is empty. If it already has data, succeed without changing anything.
@@ -100,6 +100,7 @@ pub(crate) fn run(arguments: &Arguments, config: &NodeConfig) -> Result<String, 
                     "\nonce all nodes are ready, run: chat-node restore-history --from {from} HOST:PORT..."
                 );
             }
+            text.extend(gap::describe(&manifest.gaps).as_deref().map(format_gaps));
             text.extend(source.alternatives.iter().map(format_other_backup));
             (Report::Restored { name: source.file().to_owned(), others: source.alternatives }, text)
         }

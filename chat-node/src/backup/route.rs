@@ -13,7 +13,11 @@ use bytes::Bytes;
 use chat_backup::archive::{self, Manifest};
 use chat_log::log::RejectReason;
 use chat_raft::control::Control;
-use contract::{backup::DATA_ID_HEADER, config::NodeConfig, split_history::format_shards};
+use contract::{
+    backup::{DATA_ID_HEADER, INCOMPLETE_QUERY},
+    config::NodeConfig,
+    split_history::format_shards,
+};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     Method, Response, StatusCode,
@@ -49,6 +53,7 @@ static BACKUP_PERMIT: Semaphore = Semaphore::const_new(1);
 
 pub(crate) async fn handle_request(
     method: &Method,
+    query: Option<&str>,
     routes: Routes,
     shared_state: &SharedState,
 ) -> Response<Body> {
@@ -80,17 +85,24 @@ pub(crate) async fn handle_request(
         shards: u16::try_from(room.channels.len()).expect("shards are numbered by u16"),
         feature_level: shared_state.state_summary().feature_level,
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        is_incomplete: query == Some(INCOMPLETE_QUERY),
+        gaps: Vec::new(),
     };
     let data_id = room.directory.data_id().and_then(|id| HeaderValue::try_from(id.to_string()).ok());
     let (sender, mut pieces) = mpsc::channel(MAX_QUEUED_FRAMES);
-    let out = BufWriter::with_capacity(MAX_FRAME_BYTES, BodyWriter { sender, runtime: Handle::current() });
+    let mut out =
+        BufWriter::with_capacity(MAX_FRAME_BYTES, BodyWriter { sender, runtime: Handle::current() });
     let segments = std::sync::Arc::clone(&shared_state.segments);
     let encoding = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
-        match archive::write(out, &manifest, &room, (&segments, chat_history::SegmentOptions::default())) {
+        match archive::write(&mut out, &manifest, &room, (&segments, chat_history::SegmentOptions::default()))
+        {
+            Ok(()) if manifest.is_incomplete => tracing::warn!("sent a backup without the damaged history"),
             Ok(()) => tracing::info!("sent a backup"),
             Err(error) => tracing::warn!(%error, "failed to send a complete backup"),
         }
-        drop(permit);
+        // Release the permit before the response ends, because the client may request another backup at once.
+        drop((room, permit));
+        drop(out);
     });
     if let Err(error) = encoding {
         return unavailable(&format!("cannot spawn a thread: {error}"));

@@ -252,6 +252,7 @@ impl Node {
         let segments = SegmentStore::open(chunks, &recovery_point, budget.segments)
             .map(|store| store.with_replicas(replicas));
         let segments = Arc::new(segments.map_err(|error| NodeError::Failed(error.to_string()))?);
+        admin::damaged_history::apply_confirmations(&segments, config);
         let writer =
             SnapshotWriter::new(Arc::clone(&segments), recovery_point.snapshots(), budget.segment_options);
         let (snapshot_queue, snapshot_writer) =

@@ -132,6 +132,7 @@ impl StartupAdmin {
             durability: Durability::Memory,
             durability_caveat: None,
             history: None,
+            damaged_history: Vec::new(),
             pending_deletions: None,
             managed_accounts: None,
             shards: Vec::new(),

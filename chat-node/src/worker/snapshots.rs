@@ -252,6 +252,7 @@ impl SnapshotThread {
     /// history, and forces snapshots where needed.
     fn run_maintenance(&mut self) {
         Verifier::verify_suspects(&self.store);
+        self.store.refresh_damage_marks();
         self.store.cache_recent_chunks();
         if self.log.is_snapshot_writer() {
             let mut waiting = self.writer.shards_needing_snapshot();

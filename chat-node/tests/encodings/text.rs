@@ -195,6 +195,7 @@ fn status(id: &str) -> NodeStatus {
         durability: Durability::QuorumFsync,
         durability_caveat: Some("set appendfsync always".into()),
         history: None,
+        damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,
         shards: vec![ShardStatus { shard: 0, index: 1, position: 2, snapshot_index: 3 }],

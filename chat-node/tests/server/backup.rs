@@ -1,6 +1,7 @@
 //! Backup and restore: from a snapshot of one node's volume, and from a backup of the store.
 
 pub(crate) mod commands;
+mod damage;
 pub(crate) mod encryption;
 mod listing;
 mod lost_data;

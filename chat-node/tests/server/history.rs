@@ -39,7 +39,7 @@ on_every_store! {
     a_busy_room_upgrades_to_segments_without_rejecting_messages
 }
 
-fn join_lounge(node: &Node, nick: &str) -> Client {
+pub(crate) fn join_lounge(node: &Node, nick: &str) -> Client {
     wait_until("the room has segments", || node.status().feature_level >= 5);
     let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
@@ -48,7 +48,7 @@ fn join_lounge(node: &Node, nick: &str) -> Client {
 
 /// Sends a message to `#lounge` for each of `numbers`. Each message has 4 KB, of which a quarter is
 /// incompressible.
-fn send_large_messages(client: &mut Client, numbers: std::ops::Range<usize>) {
+pub(crate) fn send_large_messages(client: &mut Client, numbers: std::ops::Range<usize>) {
     let (mut random, padding) = (numbers.start as u64, "x".repeat(3_000));
     for n in numbers.clone() {
         let mut noise = String::new();
@@ -64,7 +64,7 @@ fn send_large_messages(client: &mut Client, numbers: std::ops::Range<usize>) {
 }
 
 /// Pages backwards through the whole history of `#lounge`, and returns the message numbers, oldest first.
-fn read_message_numbers(node: &Node, nick: &str) -> Vec<usize> {
+pub(crate) fn read_message_numbers(node: &Node, nick: &str) -> Vec<usize> {
     let mut client = Client::tcp(node).register(nick, CAPABILITIES);
     client.join("#lounge");
     let (mut numbers, mut request) = (Vec::new(), "LATEST #lounge *".to_owned());
@@ -247,7 +247,7 @@ fn chunk_files(room: &Room, n: usize) -> BTreeSet<PathBuf> {
         .collect()
 }
 
-fn stop(mut node: Node) {
+pub(crate) fn stop(mut node: Node) {
     node.signal(Signal::TERM);
     assert!(node.wait().success());
 }

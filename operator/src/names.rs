@@ -100,7 +100,7 @@ pub const UNSAFE_RECOVERY_ANNOTATION: &str = "chatroom.dev/rescue";
 /// period.
 ///
 /// Its value is a comma-separated list of IDs from `status.pendingDeletions`. IDs are not reused, so a
-/// leftover annotation is harmless.
+/// leftover annotation is harmless. An ID from the `HistoryDamaged` condition gives up damaged history.
 pub const DELETE_NOW_ANNOTATION: &str = "chatroom.dev/delete-now";
 
 /// Annotation that a user sets on a ChatRoom to accept a data loss and let the room continue. Its value must

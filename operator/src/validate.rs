@@ -385,7 +385,7 @@ pub fn validate(
     let stateful = Stateful::from_chat_room(chat_room, observed);
     let log = log_config(mode, stateful.as_ref(), &name, &namespace, identity);
     let mut config = node_config(&chat_room.spec, &name, &namespace, log, defaults, &mut errors);
-    config.chat.delete_now = chat::deletions_for_config(chat_room);
+    config.chat.delete_now = chat::deletions_for_config(chat_room, observed);
     if let Some(autoscaling) = autoscaling {
         autoscaling::check(autoscaling, &mut errors);
     }

@@ -106,7 +106,8 @@ groups:
           summary: A part of the history of room {{ $labels.chatroom }} cannot be read
           description: >-
             A node of {{ $labels.namespace }}/{{ $labels.chatroom }} has found damaged history, and has not repaired it from
-            another node. Its log names the chunk. Restore a backup before the older ones are deleted.
+            another node. Restore the last complete backup, or give up the damaged blocks as the condition
+            HistoryDamaged describes.
 
       - alert: ChatRoomDeletionPending
         expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type=~"DeletionPending|RetentionHeld"})

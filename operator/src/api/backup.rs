@@ -101,6 +101,7 @@ pub struct Restore {
     pub room: Option<String>,
 
     /// Name of the backup, as in `status.lastBackup.name` of the source room. Defaults to the latest backup.
+    /// Required if the latest backup is incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 200))]
     #[schemars(extend("x-kubernetes-validations" = [{
@@ -246,6 +247,15 @@ pub struct LastBackup {
 
     /// Size of the backup file in bytes.
     pub bytes: u64,
+
+    /// Damaged history that the backup lacks. Set only if the backup is incomplete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaps: Option<String>,
+
+    /// File name of the last complete backup. Set only if this backup is incomplete and the backup directory
+    /// contains a complete backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_complete: Option<String>,
 
     /// Name of the Job that took the backup.
     pub job: String,

@@ -143,7 +143,7 @@ pub struct ChatRoomStatus {
     ///
     /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
     /// AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
-    /// HistoryLimited, RetentionHeld, VolumeDeleted and DataLost.
+    /// HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }

@@ -379,6 +379,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         durability,
         durability_caveat,
         history,
+        damaged_history,
         pending_deletions,
         managed_accounts,
         shards: _,
@@ -393,6 +394,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         is_overrun,
         (settings_revision, config_revision, feature_level, data_id),
         (durability, durability_caveat),
+        damaged_history,
         (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
         cluster.clone().map(|mut cluster| {
             cluster.history.iter_mut().for_each(|history| history.round_sizes());

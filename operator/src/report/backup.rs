@@ -2,7 +2,7 @@
 
 mod deadline;
 
-use contract::backup::Report;
+use contract::backup::{Report, is_incomplete};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{ContainerStateTerminated, Pod},
@@ -39,15 +39,19 @@ pub(super) fn last_successful_backup(
     now: Timestamp,
 ) -> Option<LastBackup> {
     let stored = |run: &JobRun| match run.report()? {
-        Report::Stored { name, taken_at, bytes, not_deleted, others } => Some(LastBackup {
-            name,
-            taken_at: Time(taken_at.parse().ok()?),
-            bytes,
-            job: run.job.name_any(),
-            destination: jobs::backup_destination(&run.job.metadata).cloned(),
-            not_deleted,
-            others: OtherBackup::from_report(others),
-        }),
+        Report::Stored { name, taken_at, bytes, gaps, last_complete, not_deleted, others } => {
+            Some(LastBackup {
+                name,
+                taken_at: Time(taken_at.parse().ok()?),
+                bytes,
+                gaps,
+                last_complete,
+                job: run.job.name_any(),
+                destination: jobs::backup_destination(&run.job.metadata).cloned(),
+                not_deleted,
+                others: OtherBackup::from_report(others),
+            })
+        }
         Report::Restored { .. } | Report::HasData | Report::NoBackup => None,
     };
     let recorded = chat_room.status.as_ref().and_then(|status| status.last_backup.clone());
@@ -126,6 +130,7 @@ pub(super) fn backed_up_condition(
         format!(", in {destination}, which is no longer the destination in spec.backup.to")
     }));
     last_text.extend(cron.ok().and_then(|cron| deadline::daylight_saving_caveat(spec, &cron, now)));
+    last_text.extend(last.as_ref().and_then(gaps_suffix));
     let cron_job = names::backup(&chat_room.name_any());
     // An earlier Job of the same name may still exist.
     let backup_command = kubectl_command(
@@ -149,18 +154,34 @@ pub(super) fn backed_up_condition(
             condition_types::NO_BACKUP_YET,
             format!("{last_text}. To take a backup now, run {backup_command}"),
         ),
-        (None, Some(LastBackup { not_deleted: Some(why), .. })) => (
-            ConditionStatus::True,
-            condition_types::EXPIRED_BACKUPS_KEPT,
-            format!("{last_text}; expired backups could not be deleted: {why}"),
-        ),
-        (None, Some(_)) => (ConditionStatus::True, condition_types::BACKUP_STORED, last_text),
+        (None, Some(LastBackup { gaps, not_deleted, .. })) => {
+            let reason = match (gaps, &not_deleted) {
+                (Some(_), _) => condition_types::BACKUP_INCOMPLETE,
+                (None, Some(_)) => condition_types::EXPIRED_BACKUPS_KEPT,
+                (None, None) => condition_types::BACKUP_STORED,
+            };
+            last_text.extend(not_deleted.map(|why| format!("; expired backups could not be deleted: {why}")));
+            (ConditionStatus::True, reason, last_text)
+        }
     };
     Some(RoomCondition {
         type_: condition_types::BACKED_UP,
         status,
         detail: ReasonAndMessage::new(reason, message + &predecessors),
     })
+}
+
+/// Returns a message suffix that describes what an incomplete backup lacks, or `None` if the backup is
+/// complete.
+fn gaps_suffix(backup: &LastBackup) -> Option<String> {
+    let gaps = backup.gaps.as_ref()?;
+    let alternative = backup.last_complete.as_ref().map_or_else(
+        || "No complete backup was found".to_owned(),
+        |name| format!("The last complete backup is {name}"),
+    );
+    Some(format!(
+        ". It is incomplete, because the room's history was damaged: it lacks {gaps}. {alternative}"
+    ))
 }
 
 /// Returns the reason why no backup Job can start, such as an invalid schedule or a missing CronJob.
@@ -278,8 +299,9 @@ pub(super) fn restored_condition(
             (ConditionStatus::Unknown, ReasonAndMessage::new(condition_types::RESULT_LOST, message))
         }
         Some(RestoreResult { restored: true, backup: Some(backup), others, .. }) => {
+            let caveat = if is_incomplete(backup) { ", which lacks history that was damaged" } else { "" };
             let message = format!(
-                "the room was restored from backup {backup}{}",
+                "the room was restored from backup {backup}{caveat}{}",
                 other_backups::alternatives_suffix(others)
             );
             (ConditionStatus::True, ReasonAndMessage::new(condition_types::COMPLETE, message))

@@ -37,6 +37,8 @@ pub const DELETION_PENDING: &str = "DeletionPending";
 /// Condition type that is set while the message history has reached its size limit, or while that limit
 /// exceeds the room's storage capacity.
 pub const HISTORY_LIMITED: &str = "HistoryLimited";
+/// Condition type that is set while a chat node cannot read a part of the message history.
+pub const HISTORY_DAMAGED: &str = "HistoryDamaged";
 /// Condition type that is set while the Secret with the room's user accounts has invalid entries or no usable
 /// account.
 pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
@@ -58,6 +60,7 @@ pub const BACKED_UP: &str = "BackedUp";
 pub const RESTORED: &str = "Restored";
 
 pub const BACKUP_STORED: &str = "BackupStored";
+pub const BACKUP_INCOMPLETE: &str = "BackupIncomplete";
 pub const BACKUP_FAILED: &str = "BackupFailed";
 pub const BACKUP_OVERDUE: &str = "BackupOverdue";
 pub const BACKUP_SUSPENDED: &str = "BackupSuspended";
@@ -135,6 +138,7 @@ pub const HISTORY_STAYS_SPLIT: &str = "HistoryStaysSplit";
 pub const SIZE_LIMIT_REACHED: &str = "SizeLimitReached";
 /// Reason for the `HistoryLimited` condition when the history size limit exceeds the room's storage capacity.
 pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";
+pub const DAMAGED_CHUNKS: &str = "DamagedChunks";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
 pub const PAUSED: &str = "Paused";

@@ -140,6 +140,7 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::AUTOSCALER_CONFLICT,
                 condition_types::DELETION_PENDING,
                 condition_types::HISTORY_LIMITED,
+                condition_types::HISTORY_DAMAGED,
                 condition_types::ACCOUNTS_INVALID,
                 condition_types::SETTINGS_IGNORED,
                 condition_types::SIGN_IN_UNRESTRICTED,
@@ -149,7 +150,8 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
             ];
             let good = !problem_types.contains(&condition.type_.as_str())
                 && condition.status == "True"
-                && condition.reason != condition_types::EXPIRED_BACKUPS_KEPT;
+                && ![condition_types::EXPIRED_BACKUPS_KEPT, condition_types::BACKUP_INCOMPLETE]
+                    .contains(&condition.reason.as_str());
             let type_ = if good { EventType::Normal } else { EventType::Warning };
             event(type_, &condition.reason, "Observe", &condition.message)
         })

@@ -9,6 +9,7 @@
 pub mod backup;
 pub mod condition_types;
 mod conditions;
+mod damaged_history;
 mod data_loss;
 mod deletions;
 pub mod events;

@@ -104,6 +104,7 @@ pub fn status(
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);
     room_conditions.extend(history_limited);
+    room_conditions.extend(super::damaged_history::history_damaged_condition(chat_room, observed));
     let restore = restore::restore_result(chat_room, observed);
     room_conditions.extend(backup::backed_up_condition(chat_room, observed, outcome, now));
     room_conditions.extend(backup::restored_condition(chat_room, observed, restore.as_ref(), now));

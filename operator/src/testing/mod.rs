@@ -90,6 +90,7 @@ pub(crate) fn serving_node() -> NodeStatus {
         durability: Durability::LocalFsync,
         durability_caveat: None,
         history: None,
+        damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,
         shards: Vec::new(),

@@ -12,6 +12,8 @@ use crate::{
     api,
     build::{ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, IDENTITY_PROVIDER_CA_FILE},
     names,
+    observe::Observed,
+    report::nodes::reported_status,
 };
 
 pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> ChatSettings {
@@ -87,11 +89,26 @@ pub(crate) fn confirmed_deletions(room: &api::ChatRoom) -> impl Iterator<Item = 
 /// room's `delete-now` annotation.
 ///
 /// The result goes into the `deleteNow` key of the nodes' configuration file. Older nodes reject that key, so
-/// the result is empty unless a deletion is pending.
-pub(super) fn deletions_for_config(room: &api::ChatRoom) -> Vec<DeletionId> {
+/// an ID is included only while it can have an effect.
+pub(super) fn deletions_for_config(room: &api::ChatRoom, observed: &Observed) -> Vec<DeletionId> {
     let has_pending_deletions =
         room.status.as_ref().is_some_and(|status| !status.pending_deletions.is_empty());
-    confirmed_deletions(room).flatten().filter(|_| has_pending_deletions).collect()
+    let is_needed = |id: &DeletionId| {
+        if id.damaged_chunk().is_some() { can_give_up_damage(id, observed) } else { has_pending_deletions }
+    };
+    confirmed_deletions(room).flatten().filter(is_needed).collect()
+}
+
+/// Returns whether a chat node reports the damaged chunk `id`, and all chat nodes run that node's version.
+///
+/// Older nodes reject a configuration file that contains such an ID.
+fn can_give_up_damage(id: &DeletionId, observed: &Observed) -> bool {
+    let statuses =
+        || observed.pods.iter().map(|pod| reported_status(observed.nodes.get(pod.metadata.uid.as_ref()?)));
+    let reporter = statuses().flatten().find(|node| node.damaged_history.iter().any(|chunk| chunk.id == *id));
+    reporter.is_some_and(|reporter| {
+        statuses().all(|node| node.is_some_and(|node| node.version == reporter.version))
+    })
 }
 
 /// Validates `spec.chat.accounts` and converts it into the nodes' account configuration.

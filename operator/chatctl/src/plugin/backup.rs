@@ -41,17 +41,27 @@ struct StoredBackup {
     name: String,
     taken_at: String,
     bytes: u64,
+    /// Describes the damaged history that the backup lacks, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gaps: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     not_deleted: Option<String>,
 }
 
 impl CommandOutput for BackupOutcome {
     fn lines(&self) -> Vec<String> {
-        let Some(StoredBackup { name, bytes, not_deleted, .. }) = &self.stored else {
+        let Some(StoredBackup { name, bytes, gaps, not_deleted, .. }) = &self.stored else {
             return vec![format!("Started Job {} to back up ChatRoom {}", self.job, self.room)];
         };
         let warning = not_deleted.as_ref().map(|why| format!("Expired backups were not deleted: {why}"));
-        [format!("Backup {name} is stored ({})", format_size(*bytes))].into_iter().chain(warning).collect()
+        let gaps = gaps
+            .as_ref()
+            .map(|gaps| format!("It is incomplete, because history is damaged: it lacks {gaps}"));
+        [format!("Backup {name} is stored ({})", format_size(*bytes))]
+            .into_iter()
+            .chain(gaps)
+            .chain(warning)
+            .collect()
     }
 }
 
@@ -145,9 +155,10 @@ async fn wait_for_backup(cluster: &Cluster, room: &str, job: &Job, limit: Durati
             }
             None => error.context(still_active_hint),
         })?;
-    if let Some(Report::Stored { name, taken_at, bytes, not_deleted, .. }) = run.and_then(|run| run.report())
+    if let Some(Report::Stored { name, taken_at, bytes, gaps, not_deleted, .. }) =
+        run.and_then(|run| run.report())
     {
-        return Ok(StoredBackup { name, taken_at, bytes, not_deleted });
+        return Ok(StoredBackup { name, taken_at, bytes, gaps, not_deleted });
     }
     // Kubernetes deletes a Job and its pods as soon as a later Job has finished. Fall back to the room's
     // status.
@@ -160,6 +171,7 @@ async fn wait_for_backup(cluster: &Cluster, room: &str, job: &Job, limit: Durati
         name: last.name,
         taken_at: last.taken_at.0.to_string(),
         bytes: last.bytes,
+        gaps: last.gaps,
         not_deleted: last.not_deleted,
     })
 }

@@ -33,7 +33,7 @@ pub(super) fn backed_up(room: ChatRoom) -> Model {
     model
 }
 
-fn restore_from(model: &mut Model, name: &str) {
+pub(super) fn restore_from(model: &mut Model, name: &str) {
     model.edit(|spec| {
         spec.restore = serde_json::from_value(json!({"from": bucket(name), "namespace": "old"})).unwrap();
     });

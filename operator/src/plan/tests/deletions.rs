@@ -43,7 +43,7 @@ fn locked_olga(status: &mut NodeStatus) {
     status.pending_deletions = PendingDeletions::from_list(vec![olga]).map(Box::new);
 }
 
-fn confirmed(model: &Model) -> Vec<String> {
+pub(super) fn confirmed(model: &Model) -> Vec<String> {
     let config = build::read_config(model.observed.objects.config_map.as_ref().unwrap()).unwrap();
     config.chat.delete_now.iter().map(ToString::to_string).collect()
 }

@@ -1,5 +1,6 @@
 mod backup;
 mod backup_options;
+mod damaged_history;
 mod data_loss;
 mod deletions;
 mod hibernation;

@@ -8,10 +8,10 @@ use operator::{
     pods,
     reason::kubectl_command,
     report::condition_types::{
-        BACKED_UP, BACKUP_SUSPENDED, BOOTSTRAPPING, CHANGING_MEMBERS, EXPIRED_BACKUPS_KEPT, GROWING,
-        HIBERNATED, HIBERNATING, NO_BACKUP, NO_BACKUP_YET, PAUSED, READY, RECONCILING, RECONFIGURING,
-        RESTORED, ROLLED_OUT, ROLLING, ROOM_HAD_DATA, SCALED_TO_ZERO, SCALING_LIMITED, STALLED,
-        STORE_REACHABLE,
+        BACKED_UP, BACKUP_INCOMPLETE, BACKUP_SUSPENDED, BOOTSTRAPPING, CHANGING_MEMBERS,
+        EXPIRED_BACKUPS_KEPT, GROWING, HIBERNATED, HIBERNATING, NO_BACKUP, NO_BACKUP_YET, PAUSED, READY,
+        RECONCILING, RECONFIGURING, RESTORED, ROLLED_OUT, ROLLING, ROOM_HAD_DATA, SCALED_TO_ZERO,
+        SCALING_LIMITED, STALLED, STORE_REACHABLE,
     },
     report::events::TRANSIENT_REASONS,
 };
@@ -133,7 +133,7 @@ pub(super) fn collect_findings(room: &Room) -> Vec<Finding> {
 fn is_good(condition: &Condition) -> bool {
     POSITIVE_CONDITIONS.contains(&condition.type_.as_str())
         && condition.status == "True"
-        && condition.reason != EXPIRED_BACKUPS_KEPT
+        && ![EXPIRED_BACKUPS_KEPT, BACKUP_INCOMPLETE].contains(&condition.reason.as_str())
 }
 
 fn severity(condition: &Condition, room: &Room) -> Severity {

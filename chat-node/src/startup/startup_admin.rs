@@ -133,6 +133,7 @@ impl StartupAdmin {
             durability: Durability::Memory,
             durability_caveat: None,
             history: None,
+            damaged_history: Vec::new(),
             pending_deletions: None,
             managed_accounts: None,
             shards: Vec::new(),

@@ -963,6 +963,14 @@ spec:
                         maximum: 10000000.0
                         minimum: 0.0
                         type: integer
+                      maxSharePercent:
+                        description: |-
+                          Percentage of `maxMessages` and `maxBytes` that one account or one address may write per hour. Further
+                          messages are delivered and stored too, but do not displace other users' messages, and are the first to be
+                          deleted when the history is full. 100 turns this protection off. Defaults to 5. Requires feature level 6.
+                        maximum: 100.0
+                        minimum: 1.0
+                        type: integer
                     type: object
                   limits:
                     default:
@@ -2269,9 +2277,9 @@ spec:
                   modified.
                 properties:
                   backup:
-                    description: >-
-                      Name of the backup, as in `status.lastBackup.name` of the source room. Defaults
-                      to the latest backup.
+                    description: |-
+                      Name of the backup, as in `status.lastBackup.name` of the source room. Defaults to the latest backup.
+                      Required if the latest backup is incomplete.
                     maxLength: 200
                     type: string
                     x-kubernetes-validations:
@@ -2671,7 +2679,7 @@ spec:
                   
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
                   AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
-                  HistoryLimited, RetentionHeld, VolumeDeleted and DataLost.
+                  HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2740,6 +2748,10 @@ spec:
                   changes.
                 properties:
                   r23f452d1:
+                    default: true
+                    description: Always true.
+                    type: boolean
+                  r995d825b:
                     default: true
                     description: Always true.
                     type: boolean
@@ -2949,8 +2961,16 @@ spec:
                   destination:
                     description: Bucket or volume in which the backup is stored.
                     type: string
+                  gaps:
+                    description: Damaged history that the backup lacks. Set only if the backup is incomplete.
+                    type: string
                   job:
                     description: Name of the Job that took the backup.
+                    type: string
+                  lastComplete:
+                    description: |-
+                      File name of the last complete backup. Set only if this backup is incomplete and the backup directory
+                      contains a complete backup.
                     type: string
                   name:
                     description: File name of the backup, for use in `spec.restore.backup`.

@@ -175,7 +175,7 @@ fn read_back(room: &Room, groups: Groups, account: usize) -> Result<[Duration; 2
         let (began, mut lines) = (Instant::now(), Vec::new());
         connection.queue(&format!("{command}PING done\r\n"));
         read_until_pong(&mut connection, |line| {
-            lines.extend(line.contains(marker).then(|| line.to_owned()))
+            lines.extend(line.contains(marker).then(|| line.to_owned()));
         })?;
         Ok((began.elapsed(), lines))
     };

@@ -1,7 +1,7 @@
 //! PRIVMSG, NOTICE and TAGMSG to channels and users, and TOPIC. A message that has an ID is stored exactly
 //! once.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use chat_protocol::wire_sizes::MAX_BODY_TEXT_BYTES;
 
@@ -166,8 +166,11 @@ impl ChannelShard {
                 self.record_pending_copy(sender, event.position);
                 self.local_conversation_owners(one, other)
             }
-            ConversationKey::Between(one, other) | ConversationKey::BetweenLane(one, other, _) => {
-                [one, other].into_iter().filter_map(PersonId::guest).collect()
+            ConversationKey::Between(one, other) => guests_among(one, other),
+            // A redaction notice can start a lane after its recipient has left. That guest must not become an
+            // owner, because nothing would remove the guest again.
+            ConversationKey::BetweenLane(one, other, _) => {
+                self.history.conversation_owners(key).unwrap_or_else(|| guests_among(one, other))
             }
         };
         self.add_to_history(key, record, owners);
@@ -212,6 +215,10 @@ impl ChannelShard {
             topic: text,
         })
     }
+}
+
+fn guests_among(one: PersonId, other: PersonId) -> BTreeSet<UserId> {
+    [one, other].into_iter().filter_map(PersonId::guest).collect()
 }
 
 /// Truncates the message text so that the IRC line fits the length limit for every recipient. All recipients

@@ -114,6 +114,14 @@ impl History {
         if let Self::Summarized(summaries) = self { Some(summaries) } else { None }
     }
 
+    /// Returns the guests for whom this shard retains the direct conversation that the lane `key` belongs to.
+    /// Returns `None` if no lane of that conversation has a summary.
+    pub(super) fn conversation_owners(&self, key: ConversationKey) -> Option<BTreeSet<UserId>> {
+        let summaries = self.summaries()?;
+        let summary = summaries.lane_keys(key.in_lane(Lane::Main)).find_map(|lane| summaries.get(lane))?;
+        Some(summary.owners.clone())
+    }
+
     /// Removes `user` from the guests for whom this shard retains the lane `key` of a direct conversation.
     /// Returns whether the lane exists and has no owners left.
     pub(super) fn remove_owner(&mut self, key: ConversationKey, user: UserId) -> bool {

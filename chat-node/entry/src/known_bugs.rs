@@ -108,6 +108,14 @@ pub enum InjectedBug {
     /// Segments are never rewritten to remove the messages that `maxMessages` or `maxBytes` evicted, or those
     /// of conversations that ended.
     EvictedTextRetained,
+    /// A shard restored from a snapshot loses a page of the packed summaries of its direct conversations.
+    PackedPageLost,
+    /// A purge that checks a segment for removed messages overlooks the blocks that contain nothing else.
+    PurgeOverlooksSkippedBlocks,
+    /// Redacting a message makes the previously redacted messages of its lane visible again.
+    EarlierRedactionsDiscarded,
+    /// A search returns messages that were removed from history but are still stored in a segment.
+    SearchReturnsRemoved,
 }
 
 thread_local! {

@@ -142,6 +142,12 @@ impl Compaction {
                 rows.iter()
                     .any(|(_, record)| !input.segment.covers(record.at) || !lane.retains(&record.stamp()))
             });
+            #[cfg(feature = "mutations")]
+            if chat_state::known_bugs::is_active(
+                chat_state::known_bugs::InjectedBug::PurgeOverlooksSkippedBlocks,
+            ) {
+                input.has_skipped_block = false;
+            }
             if has_removed_row || input.has_skipped_block {
                 *input = SegmentCursor::new(Arc::clone(&input.segment));
                 self.is_checking = false;

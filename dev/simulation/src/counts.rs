@@ -2,6 +2,8 @@
 
 use std::ops::AddAssign;
 
+use crate::history::model::RemovalCause;
+
 /// Counters for the faults and other events that occurred in one or more simulation runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -43,6 +45,11 @@ pub struct Counts {
     /// shard.
     pub history_transfers: u64,
     pub hours_until_purged: u64,
+    /// Number of removed messages whose text was verified to be gone from storage, by cause: expiry, erasure,
+    /// redaction, `maxMessages`, `maxBytes`, the end of a channel, and the departure of both guests.
+    pub purged_messages: [u64; RemovalCause::COUNT],
+    /// Number of messages that exceeded their writer's share of history.
+    pub burst_messages: u64,
     pub entries: u64,
     pub acknowledged: u64,
     pub gaps: u64,
@@ -75,6 +82,8 @@ impl AddAssign for Counts {
             chunks_damaged,
             history_transfers,
             hours_until_purged,
+            purged_messages,
+            burst_messages,
             entries,
             acknowledged,
             gaps,
@@ -102,6 +111,10 @@ impl AddAssign for Counts {
         self.chunks_damaged += chunks_damaged;
         self.history_transfers += history_transfers;
         self.hours_until_purged += hours_until_purged;
+        for (sum, count) in self.purged_messages.iter_mut().zip(purged_messages) {
+            *sum += count;
+        }
+        self.burst_messages += burst_messages;
         self.entries += entries;
         self.acknowledged += acknowledged;
         self.gaps += gaps;

@@ -105,7 +105,7 @@ impl World {
             (rates.backup_or_restore, Fault::Backup),
             (rates.stuck_reader, Fault::StuckReader),
             (rates.erase_messages, Fault::Erase),
-            (rates.erase_messages / 2, Fault::LimitHistory),
+            (rates.change_history_limits, Fault::LimitHistory),
             (rates.toggle_split_history, Fault::ToggleSplit),
         ]
     }

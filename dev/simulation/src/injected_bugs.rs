@@ -119,6 +119,32 @@ pub const ALL: &[InjectedBugCase] = &[
         &[RoomKind::Replicated, RoomKind::SharedStore],
     ),
     known(
+        "removal: evicted text stays in segments",
+        InjectedBug::EvictedTextRetained,
+        &[RoomKind::SharedStore],
+    ),
+    known(
+        "removal: a purge overlooks blocks without retained messages",
+        InjectedBug::PurgeOverlooksSkippedBlocks,
+        &[RoomKind::SharedStore],
+    ),
+    known(
+        "removal: a redaction forgets the earlier ones",
+        InjectedBug::EarlierRedactionsDiscarded,
+        &[RoomKind::SingleNode],
+    ),
+    known(
+        "removal: a search returns removed messages",
+        InjectedBug::SearchReturnsRemoved,
+        &[RoomKind::SingleNode],
+    ),
+    known(
+        "removal: a flood displaces other users' messages",
+        InjectedBug::BurstsIgnored,
+        &[RoomKind::SingleNode],
+    ),
+    known("a restore loses a page of packed summaries", InjectedBug::PackedPageLost, MAIN_ROOM_KINDS),
+    known(
         "split: a learner is promoted before its copy",
         InjectedBug::PromotionBeforeCopy,
         &[RoomKind::SplitHistory],

@@ -30,7 +30,11 @@
 //! - A room that is merely slow, or changes leaders often. Only ten seconds without a write count as a
 //!   violation.
 //! - Wrong message timestamps. History must survive any clock error, but no clock is defined as correct.
-//! - Erased text that remains on the disk of a single node.
+//! - Removed text that remains on the disk of a single node, or in a replay buffer whose resume window is
+//!   hours long.
+//! - A purge that picks the wrong segments. A shard records removals per 16,384 positions, and no run has
+//!   that many events.
+//! - `maxBytes` trimming too much, or trimming a conversation that is not the largest.
 //! - Slow history reads. Simulated reads take no time.
 //! - Bugs in the store crates. The model replaces those crates, so a stuck reader tests only the shared log
 //!   and the sessions.

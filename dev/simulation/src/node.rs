@@ -7,7 +7,7 @@ use chat_log::log::Request;
 use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
     command::{Command, DirectoryCommand},
-    deletions,
+    deletions::{self, HistoryLimits},
     ids::{Incarnation, Index, MemberId, ShardId},
     replay_buffer::ReplayBudget,
     settings::{DeclaredChannel, Settings},
@@ -240,13 +240,11 @@ impl Node {
     }
 
     /// Simulates a configuration reload that sets the given history retention limits.
-    pub(crate) fn set_history_limits(
-        &mut self,
-        plan: &Plan,
-        history_max_messages: u32,
-        history_max_age_ms: u64,
-    ) {
-        let settings = Settings { history_max_messages, history_max_age_ms, ..room_settings(plan) };
+    pub(crate) fn set_history_limits(&mut self, plan: &Plan, limits: HistoryLimits) {
+        let mut settings = room_settings(plan);
+        settings.history_max_messages = limits.max_messages;
+        settings.history_max_age_ms = limits.max_age_ms;
+        settings.bounds.history_bytes_per_shard = limits.max_bytes;
         self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
     }
 

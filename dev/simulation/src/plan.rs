@@ -5,6 +5,9 @@ use contract::{config::ConnectionLimits, duration::Span};
 
 use crate::{incidents::Incident, rng::Rng};
 
+/// A limit on bursts of commands that simulated clients reach.
+const LOW_COMMAND_BURST: u32 = 20;
+
 /// The kind of room that a run simulates. The kinds differ in how they store the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoomKind {
@@ -78,9 +81,13 @@ pub(crate) struct Plan {
     ///
     /// The room must not delete any message during the grace period that follows lowering a limit.
     pub(crate) has_misconfigured_retention: bool,
-    /// Whether the run deletes message history, by erasing messages and by changing the retention limits. The
-    /// grace period before a deletion is disabled in such a run.
+    /// Whether the run deletes message history, by changing the retention limits and possibly by erasing and
+    /// redacting messages. The grace period before a deletion is disabled in such a run.
     pub(crate) deletes_history: bool,
+    /// Whether clients redact messages.
+    pub(crate) has_redactions: bool,
+    /// Whether the first client floods a channel, so that it exceeds its share of history.
+    pub(crate) has_flood: bool,
     pub(crate) splits_history: bool,
     /// The scripted failure scenario to run before random fault injection starts, if any.
     pub(crate) incident: Option<Incident>,
@@ -159,6 +166,8 @@ pub(crate) struct Faults {
     pub(crate) change_tolerance: u64,
     /// Rate at which all messages of a user who has left the room are erased.
     pub(crate) erase_messages: u64,
+    /// Rate at which `maxAge`, `maxMessages` and `maxBytes` are changed.
+    pub(crate) change_history_limits: u64,
     /// Rate at which split history is switched on or off, either on one node or on all nodes.
     ///
     /// With split history, only the Raft voters of a shard store its messages.
@@ -246,7 +255,7 @@ impl Plan {
         };
         let defaults = ConnectionLimits::default();
         let limits = ConnectionLimits {
-            command_burst: if rng.one_in(6) { 20 } else { 1_000_000 },
+            command_burst: if rng.one_in(6) { LOW_COMMAND_BURST } else { 1_000_000 },
             max_waiting_output: if rng.one_in(5) { 4 * 1024 } else { defaults.max_waiting_output },
             max_waiting_input: if rng.one_in(5) { 1024 } else { defaults.max_waiting_input },
             ping_after: Span::from_secs(*rng.pick(&[5, 60])),
@@ -281,6 +290,8 @@ impl Plan {
             has_misconfigured_retention: room != RoomKind::LossyStore
                 && faults.full_disk + faults.full_store + faults.backup_or_restore == 0,
             deletes_history: false,
+            has_redactions: false,
+            has_flood: false,
             splits_history: false,
             incident,
             client_pause_step: None,
@@ -333,8 +344,15 @@ impl Plan {
         if room != RoomKind::LossyStore && plan.faults.backup_or_restore == 0 && rng.one_in(4) {
             plan.deletes_history = true;
             plan.has_misconfigured_retention = false;
-            plan.mixes_versions = false;
-            plan.faults.erase_messages = 8;
+            plan.mixes_versions &= rng.one_in(3);
+            plan.faults.change_history_limits = 4;
+            // Erasures and redactions cause rewrites of segments, which hide a missing purge of other text.
+            if !rng.one_in(3) {
+                plan.faults.erase_messages = 8;
+                plan.has_redactions = true;
+            }
+            let is_rate_limited = plan.limits.command_burst == LOW_COMMAND_BURST;
+            plan.has_flood = !is_rate_limited && rng.one_in(2);
         }
         plan
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use chat_state::{
-    channels::ChannelShard,
+    channels::{ChannelShard, history::Lane},
     command::{Command, DirectoryCommand, Target},
     directory::Directory,
     entry::{Entry, Proposal},
@@ -47,8 +47,8 @@ pub(crate) struct ReferenceReplica {
     /// The shard and position of each stored copy of a message, keyed by the message's first word.
     message_locations: BTreeMap<String, Vec<(ShardId, Position)>>,
     positions_by_message_id: BTreeMap<(ShardId, SessionId, u64), Position>,
-    /// Sequence number of the latest message in each channel.
-    last_message_numbers: BTreeMap<ChannelId, u64>,
+    /// Sequence number of the latest message in each lane of each channel.
+    last_message_numbers: BTreeMap<(ChannelId, Lane), u64>,
     forgotten: BTreeSet<(ShardId, UserId)>,
     /// The ID of every user that ever registered, by username. Simulated clients use a new username for each
     /// session.
@@ -189,7 +189,7 @@ impl ReferenceReplica {
             ShardId(n) => {
                 let channels = &mut self.channels[usize::from(n) - 1];
                 channels.begin(entry);
-                self.history.expire_messages(channels);
+                self.history.on_entry_started(channels);
             }
         }
         for proposal in &entry.proposals {
@@ -211,7 +211,7 @@ impl ReferenceReplica {
                     ensure!(!stale, Identity, "an outdated expiry ended a session: {:?}", proposal.command);
                     self.record_event(shard, &event)?;
                     if let Some(at) = usize::from(shard.0).checked_sub(1) {
-                        self.history.record(&self.channels[at], &proposal.command, &event);
+                        self.history.record(&self.channels[at], &proposal.command, &event)?;
                     }
                 }
                 Outcome::Refused(refusal) => self.check_rejection(shard, proposal, &refusal)?,
@@ -375,7 +375,9 @@ impl ReferenceReplica {
             );
         }
         if let (Target::Channel { channel, .. }, true) = (target, *number > 0) {
-            let last = self.last_message_numbers.insert(*channel, *number).unwrap_or(0);
+            let lane = Lane::of_number(*number);
+            let last = self.last_message_numbers.insert((*channel, lane), *number);
+            let last = last.unwrap_or(lane.first_number() - 1);
             ensure!(*number == last + 1, Replicas, "message {number} of {channel:?} follows message {last}");
         }
         Ok(())

@@ -180,8 +180,8 @@ struct ExpectedEvent {
     what: String,
     /// Whether it is acceptable for the client to miss this event without being told that events were lost.
     ///
-    /// This applies to erased messages. It also applies to events of a deleted channel that are too old to be
-    /// replayed to a resuming client.
+    /// This applies to erased and redacted messages. It also applies to events of a deleted channel that are
+    /// too old to be replayed to a resuming client.
     may_be_missing: bool,
 }
 
@@ -203,7 +203,9 @@ impl ExpectedEventCollector<'_> {
         let is_channel_gone = channel_of(&event.kind).is_some_and(|channel| shard.channel(channel).is_none());
         let cannot_be_replayed =
             self.session.capabilities.resume && is_channel_gone && at < shard.replay_buffer().oldest();
-        let may_be_missing = cannot_be_replayed || self.reference.history.is_erased(self.shard, event);
+        let history = &self.reference.history;
+        let may_be_missing =
+            cannot_be_replayed || history.is_erased(self.shard, event) || history.is_redacted(self.shard, at);
         self.expected.push(ExpectedEvent { position: at.0, what, may_be_missing });
     }
 

@@ -1,5 +1,7 @@
 //! Detects when a room has settled after the faults stop, and checks the invariants of the settled room.
 
+use chat_state::channels::history::Lane;
+
 use crate::{
     client::{Client, check_accounts},
     client_link::ClientLink,
@@ -96,7 +98,7 @@ impl World {
         for sim_worker in
             self.node_slots.iter().flat_map(|slot| &slot.node).flat_map(|node| &node.sim_workers)
         {
-            audit::check_all_channels(
+            audit::check_all_conversations(
                 sim_worker.worker.channels(),
                 &sim_worker.segments,
                 &self.reference.history,
@@ -119,6 +121,8 @@ impl World {
         if let LogBackend::Raft(cluster) = &self.backend {
             self.counts.history_transfers = cluster.histories_moved();
         }
+        let messages = self.reference.history.all_messages();
+        self.counts.burst_messages = messages.filter(|stored| stored.lane() == Lane::Burst).count() as u64;
         self.counts.entries = self.reference.shards().map(|shard| self.reference.last_index(shard).0).sum();
         Ok(())
     }

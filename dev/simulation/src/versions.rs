@@ -5,7 +5,7 @@
 
 use chat_session::Worker;
 use chat_state::{
-    channels::ChannelShard,
+    channels::{ChannelShard, history::SEGMENTS_SINCE},
     command::{ChannelCommand, Command, ModeChange},
     entry::Proposal,
     ids::FeatureLevel,
@@ -13,14 +13,15 @@ use chat_state::{
 
 use crate::{
     node::ExitCause,
+    plan::Plan,
     reference_replica::ReferenceReplica,
     rng::Rng,
     violation::{Violation, ensure},
 };
 
 /// The feature levels (log format versions) of the older releases that a simulated node may run.
-const OLDER_FEATURE_LEVELS: [FeatureLevel; 4] =
-    [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4)];
+const OLDER_FEATURE_LEVELS: [FeatureLevel; 5] =
+    [FeatureLevel(1), FeatureLevel(2), FeatureLevel(3), FeatureLevel(4), FeatureLevel(5)];
 
 /// The version of a node's binary, represented by the highest feature level (log format version) that it
 /// supports.
@@ -30,8 +31,13 @@ pub(crate) struct BinaryVersion {
 }
 
 impl BinaryVersion {
-    pub(crate) fn random_initial(rng: &mut Rng) -> Self {
-        Self { level: if rng.one_in(2) { *rng.pick(&OLDER_FEATURE_LEVELS) } else { FeatureLevel::SUPPORTED } }
+    /// Returns the version with which a node starts.
+    pub(crate) fn random_initial(plan: &Plan, rng: &mut Rng) -> Self {
+        if !plan.mixes_versions || rng.one_in(2) {
+            return Self::CURRENT;
+        }
+        // The reference model does not know how the levels without segments delete history.
+        Self { level: if plan.deletes_history { SEGMENTS_SINCE } else { *rng.pick(&OLDER_FEATURE_LEVELS) } }
     }
 
     /// Simulates an administrator who may upgrade a node while it is down. Randomly returns either `self` or

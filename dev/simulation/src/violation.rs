@@ -22,6 +22,9 @@ pub enum Checker {
     Identity,
     /// Checks that every request gets a response once the faults have stopped.
     Liveness,
+    /// Checks the history limits: a flood displaces at most its share of other users' messages, and a shard
+    /// stays within `maxBytes`.
+    Shares,
     /// Checks hints, the notifications that wake chat nodes when the log has new entries.
     ///
     /// A hint must wake every node that the sender knows to have a recipient of the entry. A node with unread
@@ -56,6 +59,7 @@ impl Checker {
             Self::Deduplication => "C5 deduplication",
             Self::Identity => "C6 identity",
             Self::Liveness => "C7 liveness",
+            Self::Shares => "shares",
             Self::Hints => "hints",
             Self::Progress => "progress",
             Self::Raft => "C9 Raft",

@@ -95,9 +95,7 @@ impl World {
         // Only half of the runs use hints, because not every kind of store supports them.
         let plan = Plan { uses_hints: seed / 16 % 2 == 1, ..Plan::generate(room, &mut env.rng) };
         env.trace_event(format_args!("{plan:?}"));
-        let clients = (0..plan.clients)
-            .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
-            .collect();
+        let clients = (0..plan.clients).map(|number| Client::new(number, &plan, &mut env.rng)).collect();
         let (backend, lineage) = match room {
             RoomKind::SingleNode => (LogBackend::Disk(Box::default()), LINEAGE),
             RoomKind::Replicated | RoomKind::SplitHistory => {
@@ -111,11 +109,7 @@ impl World {
             }
         };
         let node_slot = |slot: usize| NodeSlot {
-            version: if plan.mixes_versions {
-                BinaryVersion::random_initial(&mut env.rng)
-            } else {
-                BinaryVersion::CURRENT
-            },
+            version: BinaryVersion::random_initial(&plan, &mut env.rng),
             node: None,
             // Some nodes start later.
             boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.max_step_ms / 4) } else { 0 },

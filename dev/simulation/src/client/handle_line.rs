@@ -9,6 +9,7 @@ use chat_state::{
 use super::{
     Batch, Client, LastSeenEvent, PendingMessage, Phase, SeenEvent, describe_event, first_word,
     line::{Line, Msgid},
+    redaction::is_redaction_notice,
 };
 use crate::{
     env::Env,
@@ -65,6 +66,10 @@ impl Client {
             "401" | "403" | "404" | "442" => self.handle_rejection(line),
             // This is the reply to a `KICK` of an offline account. The log has no event for it.
             "NOTICE" if line.source_user() == Some(("ChanServ", "services")) => {}
+            "NOTICE" if is_redaction_notice(line) => {
+                self.record_position(line)?;
+                self.record_seen_tag(line);
+            }
             "PRIVMSG" | "NOTICE" if self.is_queued_direct_message(line) => {}
             "JOIN" | "PART" | "KICK" | "NICK" | "QUIT" | "TOPIC" | "MODE" | "PRIVMSG" | "NOTICE" | "AWAY"
             | "SETNAME" | "TAGMSG" | "INVITE" => return self.handle_event(line, reference),
@@ -87,12 +92,7 @@ impl Client {
         };
         self.check_source(nick, username, line, reference)?;
         self.record_position(line)?;
-        if let Some(Msgid { stream, position, .. }) = line.tag("chatroom.dev/seen").and_then(Msgid::parse) {
-            let last = self.last_seen.entry(stream).or_default();
-            if position > last.position {
-                *last = LastSeenEvent { position, command: String::new() };
-            }
-        }
+        self.record_seen_tag(line);
         let target = line.param(0);
         let command = &*line.command;
         let in_channel = target.trim_start_matches(['@', '+']).starts_with('#');
@@ -147,8 +147,12 @@ impl Client {
                         &describe_event(command, username, shown, first_word(line.last_param())),
                     )?;
                 }
-                if username == self.session().username {
+                let is_own = username == self.session().username;
+                if is_own {
                     self.handle_echo(line)?;
+                }
+                if is_own || in_channel {
+                    self.add_redaction_candidate(line);
                 }
                 if in_channel && let Some(msgid) = line.msgid() {
                     self.last_message_positions.insert(target.to_ascii_lowercase(), msgid.position);
@@ -239,6 +243,16 @@ impl Client {
         ensure!(is_new, Subscription, "the event is a duplicate or out of order: the stream was at {last:?}");
         self.last_seen.insert(stream, LastSeenEvent { position, command: line.command.clone() });
         Ok(())
+    }
+
+    /// Advances the latest position seen in another stream, if `line` has a `chatroom.dev/seen` tag.
+    fn record_seen_tag(&mut self, line: &Line) {
+        if let Some(Msgid { stream, position, .. }) = line.tag("chatroom.dev/seen").and_then(Msgid::parse) {
+            let last = self.last_seen.entry(stream).or_default();
+            if position > last.position {
+                *last = LastSeenEvent { position, command: String::new() };
+            }
+        }
     }
 
     /// Returns whether `line` is a direct message from the client to itself.
@@ -517,12 +531,14 @@ impl Client {
             return Ok(());
         };
         let shard = ShardId(shard);
-        let channel_of = |event: &chat_state::event::Event| match &event.kind {
-            EventKind::Message { target: Target::Channel { channel, .. }, number, .. } if *number > 0 => {
-                Some(*channel)
-            }
-            _ => None,
-        };
+        let channel_of =
+            |event: &chat_state::event::Event| match &event.kind {
+                // The client does not receive redactions in history.
+                EventKind::Message {
+                    target: Target::Channel { channel, .. }, number: 1.., message, ..
+                } if message.kind.is_text() => Some(*channel),
+                _ => None,
+            };
         let channel = reference.event(shard, Position(first)).and_then(|event| channel_of(event));
         let all =
             reference.events(shard).iter().filter(|event| channel.is_some() && channel_of(event) == channel);

@@ -6,6 +6,7 @@ mod handle_line;
 mod line;
 mod log_loss;
 mod random_commands;
+mod redaction;
 mod resume;
 mod session;
 mod view;
@@ -13,12 +14,13 @@ mod view;
 pub(crate) use random_commands::CHANNELS;
 use std::collections::BTreeMap;
 
+use self::redaction::RedactionCandidate;
 pub(crate) use self::{
     account::check_accounts,
     session::{Capabilities, ClientSession, SeenEvent, describe_event, first_word},
     view::View,
 };
-use crate::{env::Env, reference_replica::ReferenceReplica, rng::Rng, violation::Violation};
+use crate::{env::Env, plan::Plan, reference_replica::ReferenceReplica, rng::Rng, violation::Violation};
 
 /// Time after which an unacknowledged message is sent again with the same message ID.
 const RETRY_INTERVAL_MS: u64 = 3_000;
@@ -41,6 +43,10 @@ pub(crate) struct Client {
     pub(crate) sessions: Vec<ClientSession>,
     pub(crate) view: View,
     resume_window_ms: u64,
+    /// Whether the client sends most of its messages to one channel, many at a time.
+    floods: bool,
+    redacts: bool,
+    redaction_candidates: Vec<RedactionCandidate>,
     /// Whether the client has registered its account with the `REGISTER` command.
     has_account: bool,
     resume_token: Option<String>,
@@ -114,7 +120,7 @@ struct Batch {
 }
 
 impl Client {
-    pub(crate) fn new(number: usize, resume_window_ms: u64, rng: &mut Rng) -> Self {
+    pub(crate) fn new(number: usize, plan: &Plan, rng: &mut Rng) -> Self {
         let extras = u8::try_from(rng.below(64)).unwrap_or(0);
         let capabilities = match if number == 0 { 0 } else { rng.below(4) } {
             0 | 1 => Capabilities {
@@ -145,7 +151,10 @@ impl Client {
             phase: Phase::Offline,
             sessions: Vec::new(),
             view: View::default(),
-            resume_window_ms,
+            resume_window_ms: plan.resume_window_ms,
+            floods: plan.has_flood && number == 0,
+            redacts: plan.has_redactions,
+            redaction_candidates: Vec::new(),
             has_account: false,
             resume_token: None,
             previous_resume_token: None,
@@ -255,6 +264,7 @@ impl Client {
         self.reported_gaps.clear();
         self.last_message_positions.clear();
         self.pending_messages.clear();
+        self.redaction_candidates.clear();
         self.next_message_id = 1 + env.rng.below(3);
         self.resume_token = None;
         self.previous_resume_token = None;

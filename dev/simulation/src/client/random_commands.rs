@@ -24,6 +24,13 @@ impl Client {
         let channel_with_members =
             channel.clone().filter(|channel| self.view.channels[channel].members.is_some());
         match (env.rng.below(100), channel) {
+            (0..=9, _) if !self.redaction_candidates.is_empty() => self.redact_random_message(env),
+            (0..=54, Some(channel)) if self.floods => {
+                let flooded = self.view.channels.keys().next_back().cloned().unwrap_or(channel);
+                for _ in 0..env.rng.between(4, 12) {
+                    self.send_message(&flooded, env);
+                }
+            }
             (0..=54, Some(channel)) => {
                 for _ in 0..env.rng.between(1, 3) {
                     self.send_message(&channel, env);

@@ -8,13 +8,15 @@ use chat_log::{chunks::Chunks, disk::memory::MemoryDisk, snapshot::SnapshotStore
 use chat_state::{
     channels::{
         self, ChannelShard,
-        history::{Anchor, PageRange, Query, Record},
+        history::{Anchor, ConversationKey, PageRange, Query, Record},
     },
-    ids::{ChannelId, Index, ShardId},
+    ids::{Index, ShardId},
 };
 
 use super::{
-    MEMORY_LIMITS, NodeHistory, SEGMENT_OPTIONS, failing_reads::TIMEOUT_MESSAGE, model::HistoryModel,
+    MEMORY_LIMITS, NodeHistory, SEGMENT_OPTIONS,
+    failing_reads::TIMEOUT_MESSAGE,
+    model::{HistoryModel, real_history},
 };
 use crate::{
     rng::Rng,
@@ -40,59 +42,62 @@ impl From<Violation> for AuditError {
     }
 }
 
-/// Checks that the history of every channel is readable and complete. Call this only after the room has
+/// Checks that the history of every conversation is readable and complete. Call this only after the room has
 /// recovered from all faults.
-pub(crate) fn check_all_channels(
+pub(crate) fn check_all_conversations(
     shards: &[ChannelShard],
     store: &SegmentStore,
-    plain: &HistoryModel,
+    model: &HistoryModel,
 ) -> Result<(), Violation> {
-    let checked = shards.iter().try_for_each(|shard| {
-        shard.channels().try_for_each(|channel| {
-            read_and_check_channel(shard, channel.id, store, plain, shard.index()).map(drop)
-        })
-    });
+    let checked = shards.iter().try_for_each(|shard| check_shard(shard, store, model, shard.index()));
     checked.map_err(|failure| match failure {
         AuditError::Unreadable(error) => Violation::new(Checker::Reading, error.to_string()),
         AuditError::Violation(violation) => violation,
     })
 }
 
-/// Reads a channel's entire message history, checks it against the reference model, and returns it.
+/// Checks every conversation that the shard has ever had. The conversations that have ended must be empty.
+fn check_shard(
+    shard: &ChannelShard,
+    store: &SegmentStore,
+    model: &HistoryModel,
+    compacted_through: Index,
+) -> Result<(), AuditError> {
+    for key in model.conversations(shard.shard()) {
+        read_and_check_conversation(shard, key, store, model, compacted_through)?;
+    }
+    Ok(())
+}
+
+/// Reads the entire history of a conversation in `shard`, checks it against the reference model, and returns
+/// it.
 ///
 /// `compacted_through` is the last log index that compaction may have processed. Messages deleted at or
 /// before that index are allowed to be missing.
-fn read_and_check_channel(
+fn read_and_check_conversation(
     shard: &ChannelShard,
-    channel: ChannelId,
+    key: ConversationKey,
     store: &SegmentStore,
     model: &HistoryModel,
     compacted_through: Index,
 ) -> Result<Vec<Record>, AuditError> {
-    let read = store.execute_query(&Query::new(
-        [shard.history(channel)],
-        PageRange::Latest(None),
-        usize::MAX,
-        u32::MAX,
-    ))?;
+    let query = Query::new([real_history(shard, key)], PageRange::Latest(None), usize::MAX, u32::MAX);
+    let read = store.execute_query(&query)?;
     let mut shown = read.iter().map(|record| record.event.position).peekable();
-    let stored =
-        model.channel_messages(channel).iter().filter(|stored| stored.event.position <= shard.position());
-    for (position, gone_at) in stored.map(|stored| (stored.event.position, stored.deleted_at)) {
+    let messages = model.messages(shard.shard(), key);
+    for stored in messages.iter().filter(|stored| stored.record.at <= shard.position()) {
+        let position = stored.record.at;
+        let gone_at = stored.removal.map(|removal| removal.index);
         if shown.next_if_eq(&position).is_some() {
             // The replica may have applied only part of its last entry.
             let exists = gone_at.is_none_or(|at| at >= shard.index());
-            ensure!(
-                exists,
-                Reading,
-                "{channel:?} returns message {position}, which entry {gone_at:?} deleted"
-            );
+            ensure!(exists, Reading, "{key:?} returns message {position}, which entry {gone_at:?} deleted");
         } else {
             let is_gone = gone_at.is_some_and(|at| at <= compacted_through);
             ensure!(
                 is_gone,
                 Acknowledged,
-                "{channel:?} is missing message {position} at entry {}",
+                "{key:?} is missing message {position} at entry {}",
                 shard.index()
             );
         }
@@ -100,9 +105,15 @@ fn read_and_check_channel(
     ensure!(
         shown.peek().is_none(),
         Reading,
-        "{channel:?} returns the unexpected or misordered message {:?}",
+        "{key:?} returns the unexpected or misordered message {:?}",
         shown.peek()
     );
+    if let Some((one, other)) = key.participants().filter(|_| !read.is_empty()) {
+        for (person, peer) in [(one, other), (other, one)] {
+            let is_listed = shard.direct_conversations(person).any(|part| part.peer == peer);
+            ensure!(is_listed, Reading, "{key:?} is not among the direct conversations of {person:?}");
+        }
+    }
     Ok(read)
 }
 
@@ -137,8 +148,8 @@ fn random_page(records: &[Record], limit: usize, rng: &mut Rng) -> (PageRange, R
 }
 
 impl NodeHistory {
-    /// Checks the stored history of a random channel against the reference model. Also starts or verifies a
-    /// backup at random.
+    /// Checks the stored history of a random conversation against the reference model. Also searches the
+    /// conversation, and starts or verifies a backup, at random.
     ///
     /// `last_committed` is the index of the last committed log entry of `shard`.
     pub(crate) fn audit(
@@ -155,32 +166,40 @@ impl NodeHistory {
             }
             None => {}
         }
-        let channels: Vec<_> = shard.channels().map(|channel| channel.id).collect();
-        if channels.is_empty() {
+        // Prefer the channels that exist. Most other conversations are short or have ended.
+        let keys: Vec<_> = if rng.one_in(4) {
+            model.conversations(shard.shard()).collect()
+        } else {
+            shard.channels().map(|channel| ConversationKey::Channel(channel.id)).collect()
+        };
+        if keys.is_empty() {
             return Ok(());
         }
-        let (channel, catalog) = (*rng.pick(&channels), self.store.catalog(shard.shard()));
+        let (key, catalog) = (*rng.pick(&keys), self.store.catalog(shard.shard()));
         // A lagging replica may read segments written by a replica that is further ahead.
-        let all = read_and_check_channel(shard, channel, &self.store, model, last_committed)?;
+        let all = read_and_check_conversation(shard, key, &self.store, model, last_committed)?;
+        let may_read_from_newer_node = !catalog.cutoff.is_none() && shard.index() < last_committed;
+        if rng.one_in(4) && !may_read_from_newer_node && catalog == self.store.catalog(shard.shard()) {
+            self.check_search(shard, key, &all, model, rng)?;
+        }
         if all.is_empty() {
             return Ok(());
         }
         let limit = 1 + rng.index(12);
         let (page, part) = random_page(&all, limit, rng);
-        let query = Query::new([shard.history(channel)], page, limit, u32::MAX);
+        let query = Query::new([real_history(shard, key)], page, limit, u32::MAX);
         let read = match self.reads.with_read_failure(rng.below(6), || self.store.execute_query(&query)) {
             Err(HistoryError::Unavailable(reason)) if reason == TIMEOUT_MESSAGE => return Ok(()),
             read => read?,
         };
         // The second read may have come from another node that has deleted more messages.
         let has_catalog_changed = catalog != self.store.catalog(shard.shard());
-        let may_read_from_newer_node = !catalog.cutoff.is_none() && shard.index() < last_committed;
         if has_catalog_changed || may_read_from_newer_node {
             return Ok(());
         }
         let [read, expected] =
             [&read, &all[part]].map(|page| page.iter().map(|record| record.at).collect::<Vec<_>>());
-        ensure!(read == expected, Reading, "{page:?} of {channel:?} has {read:?} instead of {expected:?}");
+        ensure!(read == expected, Reading, "{page:?} of {key:?} has {read:?} instead of {expected:?}");
         Ok(())
     }
 
@@ -209,8 +228,6 @@ impl NodeHistory {
         ensure!(saved.is_ok(), Recovery, "a backup of shard {id} cannot be restored: {saved:?}");
         let store = SegmentStore::new(Arc::new(disk), id.0, MEMORY_LIMITS);
         store.reload(id)?;
-        shard.channels().try_for_each(|channel| {
-            read_and_check_channel(&shard, channel.id, &store, model, last_committed).map(drop)
-        })
+        check_shard(&shard, &store, model, last_committed)
     }
 }

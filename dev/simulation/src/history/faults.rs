@@ -8,6 +8,7 @@ use chat_log::log::Request;
 use chat_state::{
     channels::{ChannelShard, history::SEGMENTS_SINCE},
     command::{ChannelCommand, Command},
+    deletions::HistoryLimits,
     ids::{ShardId, UserId},
 };
 
@@ -72,11 +73,16 @@ impl World {
 
     /// Sets new random history retention limits on all nodes. The limits may be lower or higher than before.
     pub(crate) fn change_history_limits(&mut self) {
-        let max_messages = *self.env.rng.pick(&[5, 40, 10_000, 10_000]);
-        let max_age_ms = *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29]);
+        // A flood exceeds its share only if `maxMessages` is low.
+        let message_limits: &[u32] = if self.plan.has_flood { &[20, 60] } else { &[5, 40, 10_000, 10_000] };
+        let limits = HistoryLimits {
+            max_messages: *self.env.rng.pick(message_limits),
+            max_age_ms: *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29, 1 << 29]),
+            max_bytes: *self.env.rng.pick(&[6 << 10, 20 << 10, 64 << 20, 64 << 20]),
+        };
         if self.reference.lowest_feature_level() >= SEGMENTS_SINCE {
             let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
-            nodes.for_each(|node| node.set_history_limits(&self.plan, max_messages, max_age_ms));
+            nodes.for_each(|node| node.set_history_limits(&self.plan, limits));
         }
     }
 

@@ -3,15 +3,19 @@
 //!
 //! - `tick.rs` does the periodic work, and occasionally calls `audit.rs`.
 //! - `audit.rs` compares query results and backups with the reference model in `model.rs`.
+//! - `search.rs` checks the results of searches.
+//! - `shares.rs` checks that a flood does not displace other users' messages.
 //! - `faults.rs` erases messages and corrupts chunks.
 //! - `failing_reads.rs` injects read errors.
-//! - `purge.rs` checks at the end of a run that deleted text is no longer stored.
+//! - `purge.rs` checks at the end of a run that removed text is no longer stored.
 
 pub(crate) mod audit;
 mod failing_reads;
 mod faults;
 pub(crate) mod model;
 mod purge;
+mod search;
+mod shares;
 mod tick;
 
 use std::{sync::Arc, time::Duration};

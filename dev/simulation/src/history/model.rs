@@ -1,16 +1,32 @@
-//! A reference model that stores each channel's message history as a plain list. It deliberately reimplements
-//! the retention rules, so that it can check the real implementation.
+//! A reference model that stores each conversation's message history as a plain list. It deliberately
+//! reimplements the retention rules, so that it can check the real implementation.
+//!
+//! The model takes two decisions from the reference replica, and checks them against bounds: the lane of each
+//! message (`shares.rs`), and how many messages `maxBytes` removes, which depends on size estimates.
 
-use std::{collections::BTreeMap, sync::Arc};
-
-use chat_state::{
-    channels::ChannelShard,
-    command::{ChannelCommand, Command, Target},
-    event::{Event, EventKind},
-    ids::{ChannelId, Index, PersonId, Position, ShardId},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
 
-/// The expected message history of every channel.
+use chat_state::{
+    channels::{
+        ChannelShard,
+        history::{ConversationKey, ConversationPart, Lane, Record, SEGMENTS_SINCE},
+    },
+    command::{ChannelCommand, Command},
+    event::{Event, EventKind},
+    ids::{Index, PersonId, Position, ShardId},
+};
+
+use super::shares::{SHARE_PERCENT, ShareChecker};
+use crate::violation::{Violation, ensure};
+
+/// The fixed overhead that every message counts against `maxBytes`.
+const MIN_MESSAGE_BYTES: u64 = 160;
+
+/// The expected message history of every conversation. It omits the direct messages from below feature level
+/// 5, which are copied between shards.
 #[derive(Default)]
 pub(crate) struct HistoryModel {
     /// Whether the model deletes messages according to the retention limits.
@@ -18,18 +34,75 @@ pub(crate) struct HistoryModel {
     /// If `false`, the model expects that no message ever expires, even after clock jumps or configuration
     /// changes.
     pub(crate) applies_limits: bool,
-    channels: BTreeMap<ChannelId, Vec<StoredMessage>>,
-    expired_before_ms: BTreeMap<ShardId, u64>,
-    /// For each shard and author, the position of the latest event that erased the author's messages.
-    erased_at: BTreeMap<(ShardId, PersonId), Position>,
+    shards: BTreeMap<ShardId, ShardHistory>,
+}
+
+#[derive(Default)]
+struct ShardHistory {
+    /// The messages of each conversation in all its lanes, ordered by position.
+    conversations: BTreeMap<ConversationKey, Vec<StoredMessage>>,
+    expired_before_ms: u64,
+    /// For each author, the position of the latest event that erased the author's messages.
+    erased_at: BTreeMap<PersonId, Position>,
+    redacted: BTreeSet<Position>,
+    /// The guests who have left the room without signing in.
+    departed_guests: BTreeSet<PersonId>,
+    /// The size of the reference replica's history before the current event.
+    previous_bytes: u64,
+    shares: ShareChecker,
+}
+
+/// The reason why a message was removed from history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RemovalCause {
+    Expiry,
+    Erasure,
+    Redaction,
+    MaxMessages,
+    MaxBytes,
+    ChannelEnded,
+    GuestsLeft,
+}
+
+impl RemovalCause {
+    pub(crate) const COUNT: usize = Self::GuestsLeft as usize + 1;
 }
 
 pub(crate) struct StoredMessage {
-    pub(crate) event: Arc<Event>,
-    /// Index of the log entry that deleted the message, or `None` if the message still exists.
-    pub(crate) deleted_at: Option<Index>,
-    /// Whether the message has expired or was erased, so that its text must be removed from storage.
-    pub(crate) must_be_purged: bool,
+    pub(crate) record: Record,
+    /// The first removal of the message, or `None` if the message still exists.
+    pub(crate) removal: Option<Removal>,
+    /// Whether the message has expired, or was erased or redacted. Below feature level 6, only the text of
+    /// these messages must be removed from storage.
+    pub(crate) is_purged_at_every_level: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Removal {
+    /// Index of the log entry that removed the message.
+    pub(crate) index: Index,
+    pub(crate) cause: RemovalCause,
+}
+
+impl StoredMessage {
+    pub(crate) fn lane(&self) -> Lane {
+        Lane::of_number(self.record.number)
+    }
+
+    fn remove(&mut self, shard: &ChannelShard, cause: RemovalCause) {
+        self.removal.get_or_insert(Removal { index: shard.index(), cause });
+        self.is_purged_at_every_level |=
+            matches!(cause, RemovalCause::Expiry | RemovalCause::Erasure | RemovalCause::Redaction);
+    }
+}
+
+/// Returns the real history of a conversation that the model tracks.
+pub(super) fn real_history(shard: &ChannelShard, key: ConversationKey) -> ConversationPart<'_> {
+    match key {
+        ConversationKey::Channel(channel) => shard.history(channel),
+        ConversationKey::Between(one, other) => shard.history_between(one, other),
+        _ => unreachable!("the model has no conversation {key:?}"),
+    }
 }
 
 impl HistoryModel {
@@ -37,86 +110,203 @@ impl HistoryModel {
         Self { applies_limits, ..Self::default() }
     }
 
-    /// Returns all messages that were ever stored in the channel, including deleted messages.
-    pub(crate) fn channel_messages(&self, channel: ChannelId) -> &[StoredMessage] {
-        self.channels.get(&channel).map_or(&[], Vec::as_slice)
+    /// Returns all conversations that ever had a message in `shard`.
+    pub(crate) fn conversations(&self, shard: ShardId) -> impl Iterator<Item = ConversationKey> {
+        self.shards.get(&shard).into_iter().flat_map(|history| history.conversations.keys().copied())
+    }
+
+    /// Returns all messages that `shard` ever stored in a conversation, including removed messages.
+    pub(crate) fn messages(&self, shard: ShardId, key: ConversationKey) -> &[StoredMessage] {
+        self.shards.get(&shard).and_then(|history| history.conversations.get(&key)).map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn all_messages(&self) -> impl Iterator<Item = &StoredMessage> {
-        self.channels.values().flatten()
+        self.shards.values().flat_map(|history| history.conversations.values().flatten())
     }
 
     pub(crate) fn is_deleted(&self, shard: ShardId, position: Position) -> bool {
-        let mut all =
-            self.channels.iter().filter(|(channel, _)| channel.shard == shard).flat_map(|(_, all)| all);
-        all.any(|stored| stored.event.position == position && stored.deleted_at.is_some())
+        let Some(history) = self.shards.get(&shard) else { return false };
+        history.conversations.values().any(|messages| {
+            let found = messages.binary_search_by_key(&position, |stored| stored.record.at);
+            found.is_ok_and(|nth| messages[nth].removal.is_some())
+        })
     }
 
     /// Returns whether `event` is a channel message or direct message whose author's messages were later
     /// erased.
     pub(crate) fn is_erased(&self, shard: ShardId, event: &Event) -> bool {
-        event
-            .author()
-            .and_then(|author| self.erased_at.get(&(shard, author)))
-            .is_some_and(|at| event.position < *at)
+        self.shards.get(&shard).is_some_and(|history| is_erased(&history.erased_at, event))
     }
 
-    /// Deletes the messages that exceed the shard's retention limits. Called when the shard starts to apply a
-    /// log entry.
-    pub(crate) fn expire_messages(&mut self, shard: &ChannelShard) {
+    pub(crate) fn is_redacted(&self, shard: ShardId, position: Position) -> bool {
+        self.shards.get(&shard).is_some_and(|history| history.redacted.contains(&position))
+    }
+
+    /// Removes the messages that have expired. Must be called when `shard` starts to apply a log entry.
+    pub(crate) fn on_entry_started(&mut self, shard: &ChannelShard) {
+        let history = self.shards.entry(shard.shard()).or_default();
+        history.shares.advance_clock(shard.expiry_time_ms());
+        history.previous_bytes = shard.history_bytes();
         if self.applies_limits {
-            let before_ms = self.expired_before_ms.entry(shard.shard()).or_default();
-            *before_ms =
-                shard.expiry_time_ms().saturating_sub(shard.history_limits().max_age_ms).max(*before_ms);
-            self.mark_deleted_messages(shard);
+            history.advance_expiry(shard);
+            history.apply_exact_rules(shard);
         }
     }
 
-    pub(crate) fn record(&mut self, shard: &ChannelShard, command: &Command, event: &Arc<Event>) {
-        match (&event.kind, command) {
-            (EventKind::Message { target: Target::Channel { channel, .. }, number: 1.., .. }, _) => {
-                let stored =
-                    StoredMessage { event: Arc::clone(event), deleted_at: None, must_be_purged: false };
-                self.channels.entry(*channel).or_default().push(stored);
+    /// Updates the model after `shard` has applied `command`, which resulted in `event`.
+    pub(crate) fn record(
+        &mut self,
+        shard: &ChannelShard,
+        command: &Command,
+        event: &Arc<Event>,
+    ) -> Result<(), Violation> {
+        let history = self.shards.entry(shard.shard()).or_default();
+        let added_bytes = history.add_message(shard, event)?;
+        let mut is_shedding = false;
+        match command {
+            Command::Channel(ChannelCommand::Erase { users }) => {
+                history.erased_at.extend(users.iter().map(|user| (PersonId::Guest(*user), event.position)));
             }
-            (_, Command::Channel(ChannelCommand::Erase { users })) => {
-                self.erased_at.extend(
-                    users.iter().map(|user| ((shard.shard(), PersonId::Guest(*user)), event.position)),
-                );
+            Command::Channel(ChannelCommand::Redact { original, .. }) => {
+                let (_, stamp) = **original;
+                history.redacted.insert(stamp.at);
             }
+            Command::Channel(ChannelCommand::ForgetUser { user, .. }) => {
+                history.departed_guests.insert(PersonId::Guest(*user));
+                history.remove_ended_conversations(shard);
+            }
+            Command::Channel(ChannelCommand::ShedHistory { .. }) => is_shedding = true,
             // Lower limits may have taken effect.
-            (EventKind::DeletionsChanged, _) => self.expire_messages(shard),
+            _ if self.applies_limits && event.kind == EventKind::DeletionsChanged => {
+                history.advance_expiry(shard);
+            }
             _ => {}
         }
         if self.applies_limits {
-            self.mark_deleted_messages(shard);
+            history.apply_exact_rules(shard);
+            if is_shedding {
+                history.adopt_evictions(shard);
+            } else if shard.level() >= SEGMENTS_SINCE {
+                history.apply_max_bytes(shard, added_bytes)?;
+            }
         }
+        history.previous_bytes = shard.history_bytes();
+        Ok(())
     }
 
-    /// Marks the messages of channels that no longer exist as deleted. Must be called after `shard` has
-    /// applied a log entry.
+    /// Removes the messages of channels that no longer exist. Must be called after `shard` has applied a log
+    /// entry.
     pub(crate) fn on_entry_applied(&mut self, shard: &ChannelShard) {
-        let has_ended =
-            |channel: &ChannelId| channel.shard == shard.shard() && shard.channel(*channel).is_none();
-        for stored in
-            self.channels.iter_mut().filter(|(channel, _)| has_ended(channel)).flat_map(|(_, all)| all)
-        {
-            stored.deleted_at.get_or_insert(shard.index());
+        self.shards.entry(shard.shard()).or_default().remove_ended_conversations(shard);
+    }
+}
+
+fn is_erased(erased_at: &BTreeMap<PersonId, Position>, event: &Event) -> bool {
+    event.author().and_then(|author| erased_at.get(&author)).is_some_and(|at| event.position < *at)
+}
+
+impl ShardHistory {
+    /// Adds `event` to its conversation if it is a message that the model tracks. Returns the size that the
+    /// event adds to the history.
+    fn add_message(&mut self, shard: &ChannelShard, event: &Arc<Event>) -> Result<u64, Violation> {
+        let (EventKind::Message { target, message, number: number @ 1.., .. }, Some(sender)) =
+            (&event.kind, event.actor)
+        else {
+            return Ok(0);
+        };
+        let record =
+            Record { source: shard.shard(), at: event.position, number: *number, event: Arc::clone(event) };
+        let (key, bytes) = (ConversationKey::for_message(sender, target, message), record.bytes());
+        if key.channel().is_some() || shard.level() >= SEGMENTS_SINCE {
+            let messages = self.conversations.entry(key).or_default();
+            self.shares.check_lane(shard, key, messages, &record)?;
+            messages.push(StoredMessage { record, removal: None, is_purged_at_every_level: false });
+        }
+        Ok(bytes)
+    }
+
+    fn advance_expiry(&mut self, shard: &ChannelShard) {
+        let before_ms = shard.expiry_time_ms().saturating_sub(shard.history_limits().max_age_ms);
+        self.expired_before_ms = self.expired_before_ms.max(before_ms);
+    }
+
+    fn remove_ended_conversations(&mut self, shard: &ChannelShard) {
+        let has_left = |person| self.departed_guests.contains(person);
+        for (key, messages) in &mut self.conversations {
+            let cause = match key {
+                ConversationKey::Channel(id) if shard.channel(*id).is_none() => RemovalCause::ChannelEnded,
+                ConversationKey::Between(one, other) if has_left(one) && has_left(other) => {
+                    RemovalCause::GuestsLeft
+                }
+                _ => continue,
+            };
+            messages.iter_mut().for_each(|stored| stored.remove(shard, cause));
         }
     }
 
-    fn mark_deleted_messages(&mut self, shard: &ChannelShard) {
-        let (id, mut channels) = (shard.shard(), std::mem::take(&mut self.channels));
-        let before_ms = self.expired_before_ms.get(&id).copied().unwrap_or(0);
-        for (_, all) in channels.iter_mut().filter(|(channel, _)| channel.shard == id) {
-            let surplus = all.len().saturating_sub(shard.history_limits().max_messages as usize);
-            for (nth, stored) in all.iter_mut().enumerate().filter(|(_, stored)| !stored.must_be_purged) {
-                stored.must_be_purged = stored.event.time_ms < before_ms || self.is_erased(id, &stored.event);
-                if stored.must_be_purged || nth < surplus {
-                    stored.deleted_at.get_or_insert(shard.index());
+    /// Removes messages for every cause except `maxBytes`.
+    fn apply_exact_rules(&mut self, shard: &ChannelShard) {
+        self.remove_ended_conversations(shard);
+        let max_messages = shard.history_limits().max_messages;
+        for messages in self.conversations.values_mut() {
+            // Removed messages count against `maxMessages` too.
+            let mut counts_by_lane = [0; Lane::ALL.len()];
+            for stored in messages.iter_mut().rev() {
+                let count = &mut counts_by_lane[stored.lane() as usize];
+                *count += 1;
+                if stored.is_purged_at_every_level {
+                    continue;
+                }
+                if stored.record.event.time_ms < self.expired_before_ms {
+                    stored.remove(shard, RemovalCause::Expiry);
+                } else if is_erased(&self.erased_at, &stored.record.event) {
+                    stored.remove(shard, RemovalCause::Erasure);
+                } else if self.redacted.contains(&stored.record.at) {
+                    stored.remove(shard, RemovalCause::Redaction);
+                } else if *count > max_messages {
+                    stored.remove(shard, RemovalCause::MaxMessages);
                 }
             }
         }
-        self.channels = channels;
+    }
+
+    /// Removes the messages that `maxBytes` has evicted, if the current event made the history exceed that
+    /// limit. Checks that the history fits again, and that bursts were removed first.
+    fn apply_max_bytes(&mut self, shard: &ChannelShard, added_bytes: u64) -> Result<(), Violation> {
+        let (id, max_bytes) = (shard.shard(), shard.history_limits().max_bytes);
+        let bytes = shard.history_bytes();
+        ensure!(bytes <= max_bytes, Shares, "shard {id} has {bytes} bytes of history instead of {max_bytes}");
+        if self.previous_bytes + added_bytes <= max_bytes {
+            return Ok(());
+        }
+        let trimmed_lanes = self.adopt_evictions(shard);
+        let retained = self.conversations.values().flatten().filter(|stored| stored.removal.is_none());
+        let burst_count = retained.filter(|stored| stored.lane() == Lane::Burst).count() as u64;
+        let bursts_fit_in_reserve = burst_count * MIN_MESSAGE_BYTES <= max_bytes * SHARE_PERCENT / 100;
+        ensure!(
+            bursts_fit_in_reserve || trimmed_lanes.iter().all(|lane| *lane == Lane::Burst),
+            Shares,
+            "maxBytes trimmed the lanes {trimmed_lanes:?} of shard {id}, but retained {burst_count} messages of \
+             bursts"
+        );
+        Ok(())
+    }
+
+    /// Removes the oldest messages of each lane that `shard` no longer retains. Returns the kinds of lane that
+    /// lost a message.
+    fn adopt_evictions(&mut self, shard: &ChannelShard) -> BTreeSet<Lane> {
+        let mut trimmed_lanes = BTreeSet::new();
+        for (key, messages) in &mut self.conversations {
+            let real = real_history(shard, *key);
+            for lane in Lane::ALL {
+                let in_lane =
+                    messages.iter_mut().filter(|stored| stored.removal.is_none() && stored.lane() == lane);
+                for stored in in_lane.take_while(|stored| !real.retains(&stored.record.stamp())) {
+                    stored.remove(shard, RemovalCause::MaxBytes);
+                    trimmed_lanes.insert(lane);
+                }
+            }
+        }
+        trimmed_lanes
     }
 }

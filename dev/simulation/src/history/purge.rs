@@ -1,15 +1,15 @@
-//! Checks that erased and expired messages are physically removed from storage within a day, even if the room
+//! Checks that the text of removed messages is physically removed from storage within a day, even if the room
 //! is idle.
 
 use std::collections::BTreeSet;
 
 use chat_log::log::Request;
 use chat_state::{
-    channels::ChannelShard,
-    command::{Command, CommonCommand},
-    event::EventKind,
+    channels::{ChannelShard, history::Lane},
+    command::{Command, CommonCommand, Target},
 };
 
+use super::model::RemovalCause;
 use crate::{
     client::first_word,
     node::LogBackend,
@@ -47,22 +47,16 @@ fn message_ids_in(file: &[u8]) -> BTreeSet<Vec<u8>> {
 }
 
 impl World {
-    /// Checks that the text of erased and expired messages is eventually removed from storage.
+    /// Checks that the text of removed messages is eventually removed from storage.
     ///
     /// Single-node rooms are not checked. Removal depends on snapshots, which the simulation takes at random
     /// times in those rooms.
     pub(crate) fn check_purge(&mut self) -> Result<(), Violation> {
-        if self.plan.deletes_history {
+        if self.plan.faults.erase_messages > 0 {
             self.erase_first_authors();
             self.run_for(CATCH_UP_MS)?;
         }
-        let removed = self.reference.history.all_messages().filter(|stored| stored.must_be_purged);
-        let texts: Vec<String> = removed
-            .filter_map(|stored| match &stored.event.kind {
-                EventKind::Message { message, .. } => Some(first_word(&message.text).to_owned()),
-                _ => None,
-            })
-            .collect();
+        let texts = self.texts_to_purge();
         self.advance_clocks_to_log_time();
         let mut found = None;
         for _ in (0..MAX_PURGE_HOURS).take_while(|_| !texts.is_empty()) {
@@ -75,7 +69,7 @@ impl World {
             };
             found = files.into_iter().find_map(|(name, bytes)| {
                 let stored = message_ids_in(&bytes);
-                Some((texts.iter().find(|text| stored.contains(&text.as_bytes()[1..]))?, name))
+                Some((texts.iter().find(|(text, _)| stored.contains(&text.as_bytes()[1..]))?, name))
             });
             if found.is_none() {
                 break;
@@ -86,8 +80,36 @@ impl World {
             self.append_noop_entries();
             self.run_for(CATCH_UP_MS)?;
         }
-        ensure!(found.is_none(), Reading, "erased or expired text is still stored: {found:?}");
+        ensure!(found.is_none(), Reading, "removed text is still stored: {found:?}");
+        for (_, cause) in &texts {
+            self.counts.purged_messages[*cause as usize] += 1;
+        }
         Ok(())
+    }
+
+    /// Returns the first word of each removed message that the room must purge, and the cause of its removal.
+    ///
+    /// Returns nothing unless the run deletes history. Conversations end in nearly every run, and waiting for
+    /// their purge each time would make the simulation much slower.
+    fn texts_to_purge(&self) -> Vec<(String, RemovalCause)> {
+        let mut texts = Vec::new();
+        if !self.plan.deletes_history {
+            return texts;
+        }
+        let purges_every_cause = self.reference.lowest_feature_level() >= Lane::SINCE;
+        for stored in self.reference.history.all_messages() {
+            let (Some(removal), Some((target, message))) = (stored.removal, stored.record.message()) else {
+                continue;
+            };
+            // Another shard may retain a direct message that was resent, or sent in the legacy format.
+            let is_legacy_direct = matches!(target, Target::User { .. }) && message.attribution.is_none();
+            let may_have_copy = is_legacy_direct || self.reference.find_message(&message.text).len() > 1;
+            let must_be_purged = purges_every_cause || stored.is_purged_at_every_level;
+            if must_be_purged && message.kind.is_text() && !may_have_copy {
+                texts.push((first_word(&message.text).to_owned(), removal.cause));
+            }
+        }
+        texts
     }
 
     /// Advances all wall clocks to the latest timestamp in the log.

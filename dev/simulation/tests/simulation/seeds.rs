@@ -80,9 +80,10 @@ fn no_seed_violates_an_invariant() {
         all.chunks_damaged,
         all.history_transfers,
         all.hours_until_purged,
+        all.burst_messages,
     ];
     assert!(
-        counts.iter().all(|count| *count > 0),
+        counts.iter().chain(&all.purged_messages).all(|count| *count > 0),
         "the seeds do not cover all expected events, because some of these counts are 0: {all:?}"
     );
 }

@@ -206,6 +206,10 @@ impl Summary {
     }
 
     pub(super) fn redact(&mut self, number: u64) {
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::EarlierRedactionsDiscarded) {
+            self.redacted = None;
+        }
         let numbers = Arc::make_mut(self.redacted.get_or_insert_default());
         if let Err(at) = numbers.binary_search(&number) {
             numbers.insert(at, number);

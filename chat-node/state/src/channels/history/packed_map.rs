@@ -160,6 +160,10 @@ impl<'de> Deserialize<'de> for PackedMap {
             }
             pages.insert(first, page);
         }
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::PackedPageLost) {
+            pages.pop_last();
+        }
         Ok(Self { pages })
     }
 }

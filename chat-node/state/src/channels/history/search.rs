@@ -96,6 +96,10 @@ impl SearchScope<'_> {
     /// Returns whether `record`, which was read from an on-disk segment, is one of the messages to search.
     /// The caller must ensure that it belongs to the same conversation.
     pub fn contains_stored_record(&self, record: &Record) -> bool {
+        #[cfg(feature = "mutations")]
+        if crate::known_bugs::is_active(crate::known_bugs::InjectedBug::SearchReturnsRemoved) {
+            return self.scan.as_ref().is_some_and(|scan| scan.covers(record));
+        }
         self.scan.as_ref().is_some_and(|scan| scan.covers(record))
             && self.part.is_visible(record, &self.window)
     }

@@ -7,7 +7,7 @@ use chat_log::log::Request;
 use chat_session::{BackgroundJobs, DeletionRules, Now, Random, SessionConfig, SettingsRevision, Worker};
 use chat_state::{
     command::{Command, DirectoryCommand},
-    deletions::{self, HistoryLimits},
+    deletions,
     ids::{Incarnation, Index, MemberId, ShardId},
     replay_buffer::ReplayBudget,
     settings::{DeclaredChannel, Settings},
@@ -239,15 +239,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Simulates a configuration reload that sets the given history retention limits.
-    pub(crate) fn set_history_limits(&mut self, plan: &Plan, limits: HistoryLimits) {
-        let mut settings = room_settings(plan);
-        settings.history_max_messages = limits.max_messages;
-        settings.history_max_age_ms = limits.max_age_ms;
-        settings.bounds.history_bytes_per_shard = limits.max_bytes;
-        self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
-    }
-
+    /// Simulates a configuration reload that applies the settings of `plan`.
     pub(crate) fn restore_settings(&mut self, plan: &Plan) {
         self.background_jobs.set_settings(room_settings(plan), SettingsRevision::Automatic);
     }
@@ -576,7 +568,13 @@ fn is_background_job(request: &Request) -> bool {
 
 fn room_settings(plan: &Plan) -> Settings {
     let channels = vec![DeclaredChannel { name: "#Lounge".to_owned(), topic: "always here".to_owned() }];
-    Settings { channels, resume_window_ms: plan.resume_window_ms, ..Settings::default() }
+    let mut settings = Settings { channels, resume_window_ms: plan.resume_window_ms, ..Settings::default() };
+    if let Some(limits) = plan.history_limits {
+        settings.history_max_messages = limits.max_messages;
+        settings.history_max_age_ms = limits.max_age_ms;
+        settings.bounds.history_bytes_per_shard = limits.max_bytes;
+    }
+    settings
 }
 
 fn worker_config(plan: &Plan, worker: u16) -> SessionConfig {

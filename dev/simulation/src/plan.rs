@@ -1,6 +1,7 @@
 //! The parameters of a simulation run, which are derived from the seed before it starts: the room's
 //! configuration, the clients and the fault rates.
 
+use chat_state::deletions::HistoryLimits;
 use contract::{config::ConnectionLimits, duration::Span};
 
 use crate::{incidents::Incident, rng::Rng};
@@ -84,6 +85,9 @@ pub(crate) struct Plan {
     /// Whether the run deletes message history, by changing the retention limits and possibly by erasing and
     /// redacting messages. The grace period before a deletion is disabled in such a run.
     pub(crate) deletes_history: bool,
+    /// The history limits that the nodes are configured with, or `None` for the defaults. They change during a
+    /// run that deletes history.
+    pub(crate) history_limits: Option<HistoryLimits>,
     /// Whether clients redact messages.
     pub(crate) has_redactions: bool,
     /// Whether the first client floods a channel, so that it exceeds its share of history.
@@ -290,6 +294,7 @@ impl Plan {
             has_misconfigured_retention: room != RoomKind::LossyStore
                 && faults.full_disk + faults.full_store + faults.backup_or_restore == 0,
             deletes_history: false,
+            history_limits: None,
             has_redactions: false,
             has_flood: false,
             splits_history: false,
@@ -346,6 +351,8 @@ impl Plan {
             plan.has_misconfigured_retention = false;
             plan.mixes_versions &= rng.one_in(3);
             plan.faults.change_history_limits = 4;
+            // The busy period takes the place of some of the random steps.
+            plan.steps = plan.steps * 2 / 3;
             // Erasures and redactions cause rewrites of segments, which hide a missing purge of other text.
             if !rng.one_in(3) {
                 plan.faults.erase_messages = 8;

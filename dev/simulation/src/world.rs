@@ -138,6 +138,9 @@ impl World {
         if let Some(incident) = self.plan.incident {
             self.run_incident(incident)?;
         }
+        if self.plan.deletes_history {
+            self.run_busy_period()?;
+        }
         for step in 0..self.plan.steps {
             if self.plan.client_pause_step == Some(step) {
                 self.run_quiet_period()?;
@@ -152,6 +155,11 @@ impl World {
         self.heal();
         self.run_until(|world| world.is_settled())?;
         self.check_final_invariants()?;
+        if self.plan.deletes_history {
+            self.end_conversations()?;
+            // With a low `maxAge`, all text would expire before the purge is checked, whatever had removed it.
+            self.plan.history_limits = None;
+        }
         // Crash every node once more, losing all unflushed writes. Everything else must be recovered.
         for slot in 0..self.node_slots.len() {
             self.crash(slot, WriteLoss::All);
@@ -409,7 +417,7 @@ impl World {
     }
 
     /// Moves the pending output of the client with index `client_index` to its connection.
-    fn flush_client_output(&mut self, client_index: usize) {
+    pub(crate) fn flush_client_output(&mut self, client_index: usize) {
         let bytes = self.clients[client_index].take_output();
         if let Some(link) =
             self.links.values_mut().find(|link| link.client == client_index && !link.is_client_gone)

@@ -45,6 +45,8 @@ pub(crate) struct Client {
     resume_window_ms: u64,
     /// Whether the client sends most of its messages to one channel, many at a time.
     floods: bool,
+    /// Whether the first channel that the client joins is the channel with the flood.
+    joins_flooded_channel: bool,
     redacts: bool,
     redaction_candidates: Vec<RedactionCandidate>,
     /// Whether the client has registered its account with the `REGISTER` command.
@@ -153,6 +155,7 @@ impl Client {
             view: View::default(),
             resume_window_ms: plan.resume_window_ms,
             floods: plan.has_flood && number == 0,
+            joins_flooded_channel: plan.has_flood,
             redacts: plan.has_redactions,
             redaction_candidates: Vec::new(),
             has_account: false,

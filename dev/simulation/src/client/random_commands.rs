@@ -4,6 +4,7 @@ use super::{Client, PendingMessage, Phase, RETRY_INTERVAL_MS};
 use crate::env::Env;
 
 pub(crate) const CHANNELS: &[&str] = &["#a", "#Bee", "#c", "#lounge"];
+const FLOODED_CHANNEL: &str = "#lounge";
 /// Maximum number of unacknowledged messages per client.
 const MAX_PENDING_MESSAGES: usize = 24;
 /// Maximum length of an IRC line in bytes, excluding tags and the line ending.
@@ -24,11 +25,11 @@ impl Client {
         let channel_with_members =
             channel.clone().filter(|channel| self.view.channels[channel].members.is_some());
         match (env.rng.below(100), channel) {
+            (_, None) if self.joins_flooded_channel => self.send_line(&format!("JOIN {FLOODED_CHANNEL}")),
             (0..=9, _) if !self.redaction_candidates.is_empty() => self.redact_random_message(env),
-            (0..=54, Some(channel)) if self.floods => {
-                let flooded = self.view.channels.keys().next_back().cloned().unwrap_or(channel);
+            (0..=89, _) if self.floods && self.view.channels.contains_key(FLOODED_CHANNEL) => {
                 for _ in 0..env.rng.between(4, 12) {
-                    self.send_message(&flooded, env);
+                    self.send_message(FLOODED_CHANNEL, env);
                 }
             }
             (0..=54, Some(channel)) => {
@@ -186,7 +187,7 @@ impl Client {
         self.pending_messages.values().map(|pending| pending.sent_at_ms + RETRY_INTERVAL_MS).min()
     }
 
-    fn quit(&mut self) {
+    pub(crate) fn quit(&mut self) {
         self.send_line("QUIT :enough");
         self.session().has_ended = true;
     }

@@ -15,6 +15,11 @@ use chat_state::{
 use super::NodeHistory;
 use crate::{node::Node, violation::Violation, world::World};
 
+/// A `maxAge` that no run reaches, about six days.
+pub(super) const LONG_MAX_AGE_MS: u64 = 1 << 29;
+/// The values for `maxBytes` per shard. The low values hold about 25 and 80 messages.
+pub(super) const MAX_BYTES_CHOICES: [u64; 4] = [6 << 10, 20 << 10, 64 << 20, 64 << 20];
+
 impl World {
     /// Picks a random guest user who has left the room, and makes the node on host `slot` erase that user's
     /// messages from one shard. This simulates erasing an account's messages.
@@ -73,16 +78,22 @@ impl World {
 
     /// Sets new random history retention limits on all nodes. The limits may be lower or higher than before.
     pub(crate) fn change_history_limits(&mut self) {
-        // A flood exceeds its share only if `maxMessages` is low.
-        let message_limits: &[u32] = if self.plan.has_flood { &[20, 60] } else { &[5, 40, 10_000, 10_000] };
+        let rng = &mut self.env.rng;
         let limits = HistoryLimits {
-            max_messages: *self.env.rng.pick(message_limits),
-            max_age_ms: *self.env.rng.pick(&[2_000, 6_000, 1 << 29, 1 << 29, 1 << 29]),
-            max_bytes: *self.env.rng.pick(&[6 << 10, 20 << 10, 64 << 20, 64 << 20]),
+            max_messages: *rng.pick(&[5, 40, 10_000, 10_000]),
+            max_age_ms: *rng.pick(&[2_000, 6_000, LONG_MAX_AGE_MS, LONG_MAX_AGE_MS, LONG_MAX_AGE_MS]),
+            max_bytes: *rng.pick(&MAX_BYTES_CHOICES),
         };
         if self.reference.lowest_feature_level() >= SEGMENTS_SINCE {
-            let nodes = self.node_slots.iter_mut().flat_map(|slot| &mut slot.node);
-            nodes.for_each(|node| node.set_history_limits(&self.plan, limits));
+            self.set_history_limits(limits);
+        }
+    }
+
+    /// Configures `limits` on the running nodes, and on the nodes that start later.
+    pub(super) fn set_history_limits(&mut self, limits: HistoryLimits) {
+        self.plan.history_limits = Some(limits);
+        for node in self.node_slots.iter_mut().flat_map(|slot| &mut slot.node) {
+            node.restore_settings(&self.plan);
         }
     }
 

@@ -5,11 +5,13 @@
 //! - `audit.rs` compares query results and backups with the reference model in `model.rs`.
 //! - `search.rs` checks the results of searches.
 //! - `shares.rs` checks that a flood does not displace other users' messages.
+//! - `busy_period.rs` fills the history before the random faults, and ends conversations after them.
 //! - `faults.rs` erases messages and corrupts chunks.
 //! - `failing_reads.rs` injects read errors.
 //! - `purge.rs` checks at the end of a run that removed text is no longer stored.
 
 pub(crate) mod audit;
+mod busy_period;
 mod failing_reads;
 mod faults;
 pub(crate) mod model;

@@ -1,0 +1,49 @@
+//! Scripted phases of a run that deletes history. Under random faults, clients write too little to exceed a
+//! share of history, and conversations rarely end.
+
+use chat_state::{channels::history::SEGMENTS_SINCE, deletions::HistoryLimits};
+
+use super::faults::{LONG_MAX_AGE_MS, MAX_BYTES_CHOICES};
+use crate::{
+    violation::Violation,
+    world::{Activity, World},
+};
+
+const MAX_BUSY_PERIOD_MS: u64 = 5_000;
+/// Number of messages that end the busy period. It is more than twice the minimum share of a channel.
+const BUSY_PERIOD_MESSAGES: usize = 130;
+/// The `maxMessages` of the busy period. It exceeds the minimum share, so that a flood is never the only
+/// author of its channel.
+const BUSY_PERIOD_MAX_MESSAGES: u32 = 60;
+/// Time that the room gets to remove the users who have quit.
+const DEPARTURE_MS: u64 = 1_000;
+
+impl World {
+    /// Lowers the history limits, and lets the clients write without faults.
+    pub(crate) fn run_busy_period(&mut self) -> Result<(), Violation> {
+        self.run_until(|world| world.reference.lowest_feature_level() >= SEGMENTS_SINCE)?;
+        let max_bytes = *self.env.rng.pick(&MAX_BYTES_CHOICES);
+        self.set_history_limits(HistoryLimits {
+            max_age_ms: LONG_MAX_AGE_MS,
+            max_messages: BUSY_PERIOD_MAX_MESSAGES,
+            max_bytes,
+        });
+        self.activity = Activity::Clients;
+        self.run_until_or_timeout(MAX_BUSY_PERIOD_MS, |world| {
+            world.reference.history.all_messages().count() >= BUSY_PERIOD_MESSAGES
+        })?;
+        Ok(())
+    }
+
+    /// Makes most clients quit, which ends their channels and their direct conversations. All clients must be
+    /// connected.
+    pub(crate) fn end_conversations(&mut self) -> Result<(), Violation> {
+        for number in 0..self.clients.len() {
+            if !self.env.rng.one_in(4) {
+                self.clients[number].quit();
+                self.flush_client_output(number);
+            }
+        }
+        self.run_for(DEPARTURE_MS)
+    }
+}

@@ -124,7 +124,7 @@ impl Client {
         format!("m{}.{}.{}", self.number, self.sessions.len(), self.texts_generated)
     }
 
-    fn send_message(&mut self, target: &str, env: &mut Env) {
+    pub(crate) fn send_message(&mut self, target: &str, env: &mut Env) {
         if self.pending_messages.len() >= MAX_PENDING_MESSAGES {
             return;
         }

@@ -35,9 +35,15 @@ impl World {
         Ok(())
     }
 
-    /// Makes most clients quit, which ends their channels and their direct conversations. All clients must be
-    /// connected.
+    /// Makes each client send a direct message to the next client. Most clients then quit, which ends their
+    /// channels and their direct conversations. All clients must be connected.
     pub(crate) fn end_conversations(&mut self) -> Result<(), Violation> {
+        for number in 0..self.clients.len() {
+            let recipient = self.clients[(number + 1) % self.clients.len()].view.nick.clone();
+            self.clients[number].send_message(&recipient, &mut self.env);
+            self.flush_client_output(number);
+        }
+        self.run_until(|world| world.is_settled())?;
         for number in 0..self.clients.len() {
             if !self.env.rng.one_in(4) {
                 self.clients[number].quit();

@@ -256,7 +256,15 @@ impl Node {
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
-            (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_idle(store),
+            (NodeLog::Store(store_log), LogBackend::Store(store)) => {
+                // The entries that a lagging worker has just fetched reach its queue only in the next step.
+                let has_applied_all = |sim_worker: &SimWorker| {
+                    reference
+                        .shards()
+                        .all(|shard| sim_worker.applied_index(shard) >= reference.last_index(shard))
+                };
+                store_log.is_idle(store) && self.sim_workers.iter().all(has_applied_all)
+            }
             (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
                 raft_log.handle.is_idle() && cluster.has_applied_all(self.slot, reference)
             }

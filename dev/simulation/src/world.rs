@@ -157,8 +157,6 @@ impl World {
         self.check_final_invariants()?;
         if self.plan.deletes_history {
             self.end_conversations()?;
-            // With a low `maxAge`, all text would expire before the purge is checked, whatever had removed it.
-            self.plan.history_limits = None;
         }
         // Crash every node once more, losing all unflushed writes. Everything else must be recovered.
         for slot in 0..self.node_slots.len() {

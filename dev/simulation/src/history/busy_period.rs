@@ -1,7 +1,7 @@
 //! Scripted phases of a run that deletes history. Under random faults, clients write too little to exceed a
 //! share of history, and conversations rarely end.
 
-use chat_state::{channels::history::SEGMENTS_SINCE, deletions::HistoryLimits};
+use chat_state::{channels::history::SEGMENTS_SINCE, deletions::HistoryLimits, settings::Settings};
 
 use super::faults::{LONG_MAX_AGE_MS, MAX_BYTES_CHOICES};
 use crate::{
@@ -15,7 +15,7 @@ const BUSY_PERIOD_MESSAGES: usize = 130;
 /// The `maxMessages` of the busy period. It exceeds the minimum share, so that a flood is never the only
 /// author of its channel.
 const BUSY_PERIOD_MAX_MESSAGES: u32 = 60;
-/// Time that the room gets to remove the users who have quit.
+/// Time that the room gets to receive the `QUIT` commands.
 const DEPARTURE_MS: u64 = 1_000;
 
 impl World {
@@ -38,6 +38,8 @@ impl World {
     /// Makes each client send a direct message to the next client. Most clients then quit, which ends their
     /// channels and their direct conversations. All clients must be connected.
     pub(crate) fn end_conversations(&mut self) -> Result<(), Violation> {
+        // With a low `maxAge`, all text would expire before the purge is checked, whatever had removed it.
+        self.set_history_limits(HistoryLimits::from_settings(&Settings::default()));
         for number in 0..self.clients.len() {
             let recipient = self.clients[(number + 1) % self.clients.len()].view.nick.clone();
             self.clients[number].send_message(&recipient, &mut self.env);
@@ -50,6 +52,7 @@ impl World {
                 self.flush_client_output(number);
             }
         }
-        self.run_for(DEPARTURE_MS)
+        self.run_for(DEPARTURE_MS)?;
+        self.run_until(|world| world.reference.directory.closing().next().is_none())
     }
 }

@@ -239,17 +239,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Simulates a configuration reload that sets the given history retention limits.
-    pub(crate) fn set_history_limits(
-        &mut self,
-        plan: &Plan,
-        history_max_messages: u32,
-        history_max_age_ms: u64,
-    ) {
-        let settings = Settings { history_max_messages, history_max_age_ms, ..room_settings(plan) };
-        self.background_jobs.set_settings(settings, SettingsRevision::Automatic);
-    }
-
+    /// Simulates a configuration reload that applies the settings of `plan`.
     pub(crate) fn restore_settings(&mut self, plan: &Plan) {
         self.background_jobs.set_settings(room_settings(plan), SettingsRevision::Automatic);
     }
@@ -266,7 +256,15 @@ impl Node {
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
-            (NodeLog::Store(store_log), LogBackend::Store(store)) => store_log.is_idle(store),
+            (NodeLog::Store(store_log), LogBackend::Store(store)) => {
+                // The entries that a lagging worker has just fetched reach its queue only in the next step.
+                let has_applied_all = |sim_worker: &SimWorker| {
+                    reference
+                        .shards()
+                        .all(|shard| sim_worker.applied_index(shard) >= reference.last_index(shard))
+                };
+                store_log.is_idle(store) && self.sim_workers.iter().all(has_applied_all)
+            }
             (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
                 raft_log.handle.is_idle() && cluster.has_applied_all(self.slot, reference)
             }
@@ -578,7 +576,13 @@ fn is_background_job(request: &Request) -> bool {
 
 fn room_settings(plan: &Plan) -> Settings {
     let channels = vec![DeclaredChannel { name: "#Lounge".to_owned(), topic: "always here".to_owned() }];
-    Settings { channels, resume_window_ms: plan.resume_window_ms, ..Settings::default() }
+    let mut settings = Settings { channels, resume_window_ms: plan.resume_window_ms, ..Settings::default() };
+    if let Some(limits) = plan.history_limits {
+        settings.history_max_messages = limits.max_messages;
+        settings.history_max_age_ms = limits.max_age_ms;
+        settings.bounds.history_bytes_per_shard = limits.max_bytes;
+    }
+    settings
 }
 
 fn worker_config(plan: &Plan, worker: u16) -> SessionConfig {

@@ -95,9 +95,7 @@ impl World {
         // Only half of the runs use hints, because not every kind of store supports them.
         let plan = Plan { uses_hints: seed / 16 % 2 == 1, ..Plan::generate(room, &mut env.rng) };
         env.trace_event(format_args!("{plan:?}"));
-        let clients = (0..plan.clients)
-            .map(|number| Client::new(number, plan.resume_window_ms, &mut env.rng))
-            .collect();
+        let clients = (0..plan.clients).map(|number| Client::new(number, &plan, &mut env.rng)).collect();
         let (backend, lineage) = match room {
             RoomKind::SingleNode => (LogBackend::Disk(Box::default()), LINEAGE),
             RoomKind::Replicated | RoomKind::SplitHistory => {
@@ -111,11 +109,7 @@ impl World {
             }
         };
         let node_slot = |slot: usize| NodeSlot {
-            version: if plan.mixes_versions {
-                BinaryVersion::random_initial(&mut env.rng)
-            } else {
-                BinaryVersion::CURRENT
-            },
+            version: BinaryVersion::random_initial(&plan, &mut env.rng),
             node: None,
             // Some nodes start later.
             boots_at_ms: if slot > 0 { env.rng.below(plan.steps * plan.max_step_ms / 4) } else { 0 },
@@ -144,6 +138,9 @@ impl World {
         if let Some(incident) = self.plan.incident {
             self.run_incident(incident)?;
         }
+        if self.plan.deletes_history {
+            self.run_busy_period()?;
+        }
         for step in 0..self.plan.steps {
             if self.plan.client_pause_step == Some(step) {
                 self.run_quiet_period()?;
@@ -158,6 +155,9 @@ impl World {
         self.heal();
         self.run_until(|world| world.is_settled())?;
         self.check_final_invariants()?;
+        if self.plan.deletes_history {
+            self.end_conversations()?;
+        }
         // Crash every node once more, losing all unflushed writes. Everything else must be recovered.
         for slot in 0..self.node_slots.len() {
             self.crash(slot, WriteLoss::All);
@@ -415,7 +415,7 @@ impl World {
     }
 
     /// Moves the pending output of the client with index `client_index` to its connection.
-    fn flush_client_output(&mut self, client_index: usize) {
+    pub(crate) fn flush_client_output(&mut self, client_index: usize) {
         let bytes = self.clients[client_index].take_output();
         if let Some(link) =
             self.links.values_mut().find(|link| link.client == client_index && !link.is_client_gone)

@@ -37,7 +37,7 @@ pub(crate) struct Compaction {
     builder: SegmentBuilder,
     pub(crate) purpose: Purpose,
     /// Whether a purge is still looking for the first removed message. It writes nothing until it finds one.
-    is_checking: bool,
+    pub(crate) is_checking: bool,
 }
 
 /// A read cursor over one input segment of a compaction.

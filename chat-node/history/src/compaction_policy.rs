@@ -122,16 +122,16 @@ pub(crate) fn due_compactions(
         predates_deletion && exceeds_garbage_threshold(segment, URGENT_GARBAGE_THRESHOLD_DIVISOR, retention)
     });
 
-    // Second, purge deleted and expired text.
-    compactions.extend(rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options)));
-
-    // Third, merge adjacent segments.
+    // Second, merge adjacent segments. Merges must not wait behind purges, which can take hours in total.
     let sizes: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect();
     let max_bytes = max_segment_bytes(retention, options);
     compactions.extend(
         size_tiered_merges(&sizes, max_bytes, options.small_segment_bytes, recent_bytes / 2)
             .map(|segments| DueCompaction { segments, purpose: Purpose::Merge }),
     );
+
+    // Third, purge deleted and expired text.
+    compactions.extend(rewrites(Purpose::Purge, &|segment| needs_purge(segment, retention, options)));
 
     // Last, shrink segments that consist largely of removed messages.
     compactions.extend(rewrites(Purpose::Merge, &|segment| {

@@ -470,7 +470,10 @@ impl CatalogDraft {
         let shard = compaction.shard;
         let error = match result {
             Ok(segment) => {
-                store.clear_damage_marks(shard, &segment);
+                // A purge that found nothing to remove returns the existing chunks, which may be damaged.
+                if !compaction.is_checking {
+                    store.clear_damage_marks(shard, &segment);
+                }
                 self.catalog.replace_segments(segment);
                 return true;
             }

@@ -368,7 +368,8 @@ async fn write_to_store(
     Ok(())
 }
 
-/// Deletes the shards of `snapshots`, unless a node has started to use the store since it was inspected.
+/// Deletes the shards of `snapshots`, unless a node has started to use the store, or another restore has
+/// completed, since the store was inspected.
 async fn roll_back_store<S: RestoreTarget>(
     opened: &OpenedStore<S>,
     snapshots: &[&NewSnapshot],
@@ -376,11 +377,16 @@ async fn roll_back_store<S: RestoreTarget>(
     let store = &opened.store;
     let is_in_use = async {
         let directory = retry_while_unavailable(|| store.extents()).await?[0];
-        Ok::<_, StoreError>(directory.snapshot > RESTORED_INDEX || has_room_entries(store, directory).await?)
+        // A restore saves the snapshot of the directory shard last.
+        let lacked_directory = snapshots.iter().any(|snapshot| snapshot.meta.shard == ShardId::DIRECTORY);
+        let is_restored = lacked_directory && directory.snapshot == RESTORED_INDEX;
+        Ok::<_, StoreError>(
+            is_restored || directory.snapshot > RESTORED_INDEX || has_room_entries(store, directory).await?,
+        )
     };
     if run_with_reader(opened, is_in_use).await? {
         return Err(StoreError::Fatal(
-            "a chat node has started a room in the store during the restore".to_owned(),
+            "a chat node or another restore has created a room in the store during this restore".to_owned(),
         ));
     }
     // The reader has stopped by now. It would report the deleted entries as data loss.

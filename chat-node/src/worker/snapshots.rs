@@ -28,6 +28,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// or a chunk cannot be repaired.
 const FORCED_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(30);
 
+/// Upper bound on the pause after a compaction step. The pause is proportional to the step's duration, which
+/// may include a long wait for an unreachable store.
 const MAX_COMPACTION_PAUSE: Duration = Duration::from_secs(5);
 
 const INITIAL_VERIFICATION_DELAY: Duration = Duration::from_secs(5);
@@ -249,7 +251,6 @@ impl SnapshotThread {
     fn step_compaction(&mut self) -> Option<Instant> {
         let start = Instant::now();
         let has_run = self.log.is_snapshot_writer() && self.writer.step_compaction();
-        // A step that waited for an unreachable store has not used any resources.
         let pause = self.writer.compaction_pause(start.elapsed()).min(MAX_COMPACTION_PAUSE);
         has_run.then(|| Instant::now() + pause)
     }

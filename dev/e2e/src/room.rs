@@ -82,7 +82,8 @@ spec:{replicas}
     resources: {{requests: {{cpu: {CPU_REQUEST}}}, limits: {{memory: {memory_limit}}}}}
   chat:
     motd: Under test.
-    history: {{maxMessages: 50000}}
+    # The clients write from one address, and their checks expect a history without holes.
+    history: {{maxMessages: 50000, maxSharePercent: 100}}
     channels: [{{name: '#lounge', topic: '{topic}'}}]
   service: {{type: NodePort}}
 "

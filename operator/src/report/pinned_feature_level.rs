@@ -33,7 +33,9 @@ impl PinnedFeatureLevel {
         let ignores_period =
             level < GRACE_PERIOD && config.chat.deletion_grace_period != DEFAULT_GRACE_PERIOD;
         ignored_fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
-        let ignores_share = level < HISTORY_SHARES && config.chat.history.max_share_percent.is_some();
+        // A room without shares behaves as if the share were 100%.
+        let limits_share = config.chat.history.max_share_percent.is_some_and(|percent| percent < 100);
+        let ignores_share = level < HISTORY_SHARES && limits_share;
         ignored_fields.extend(ignores_share.then_some("spec.chat.history.maxSharePercent"));
         let required_level = match (ignores_share, ignores_period) {
             (true, _) => HISTORY_SHARES,

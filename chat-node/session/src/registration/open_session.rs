@@ -58,7 +58,8 @@ impl Worker {
         if self.connections.get_mut(id).sasl.take().is_some() {
             self.for_connection(id).send_numeric(numeric::ERR_SASLABORTED, &[]);
         }
-        let (connection, is_operator) = (self.connections.get(id), self.is_signed_in_for_operator(id));
+        let (connection, is_operator) =
+            (self.connections.get(id), self.has_signed_in_to_operator_account(id));
         let has_regular_slot = !connection.client_info.must_resume && !connection.is_in_operator_reserve;
         if !has_regular_slot && !is_operator {
             return self.reject_for_lack_of_capacity(id);
@@ -130,7 +131,7 @@ impl Worker {
         let known = directory
             .session_by_token(&presented_token)
             .and_then(|id| Some((directory.session(id)?.user, id)));
-        let is_operator = self.is_signed_in_for_operator(id)
+        let is_operator = self.has_signed_in_to_operator_account(id)
             || known.is_some_and(|(user, _)| self.is_or_may_become_server_operator(user));
         if self.connections.get(id).is_in_operator_reserve && !is_operator {
             return self.reject_for_lack_of_capacity(id);

@@ -25,7 +25,7 @@ impl Worker {
     }
 
     /// Returns whether a registering client has signed in to an account that may become a server operator.
-    pub(super) fn is_signed_in_for_operator(&self, id: ConnectionId) -> bool {
+    pub(super) fn has_signed_in_to_operator_account(&self, id: ConnectionId) -> bool {
         let Phase::Registering(registration) = &self.connections.get(id).phase else { return false };
         match &registration.signed_in {
             None => false,
@@ -41,7 +41,7 @@ impl Worker {
     }
 
     /// Returns whether `user` is a server operator, or is signed in to an account that may become one.
-    pub(super) fn is_or_may_become_server_operator(&self, user: UserId) -> bool {
+    pub(crate) fn is_or_may_become_server_operator(&self, user: UserId) -> bool {
         let account = self.replicas.directory().account_of(user);
         self.is_server_operator(user) || account.is_some_and(|account| self.may_be_server_operator(account))
     }

@@ -28,7 +28,7 @@ const LOG_BYTE_COST: usize = WORK_PER_COMMAND / BYTES_PER_COMMAND;
 /// Work units charged for each channel member who is sent a line.
 const RECIPIENT_COST: usize = 128;
 /// An address gets the rate limit of one connection for each this many connections that it may open.
-const CONNECTIONS_PER_SHARE: u32 = 8;
+const CONNECTIONS_PER_ALLOWANCE: u32 = 8;
 
 /// The work that each address has recently caused.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct Bucket {
 
 /// Converts a connection's allowance of `commands` into the work units that an address is allowed.
 fn address_allowance(commands: u32, limits: &ConnectionLimits) -> u64 {
-    let shares = limits.max_connections_per_address.div_ceil(CONNECTIONS_PER_SHARE);
+    let shares = limits.max_connections_per_address.div_ceil(CONNECTIONS_PER_ALLOWANCE);
     (u64::from(commands) * u64::from(shares)).saturating_mul(WORK_PER_COMMAND as u64)
 }
 
@@ -73,14 +73,14 @@ impl Worker {
     /// Returns whether the connection's next command must wait for the rate limit of its address. If so, the
     /// connection is queued for its turn.
     ///
-    /// Server operators and clients that are still registering never wait, so that an operator can stop a
-    /// flood that comes from their own address.
+    /// The accounts of server operators, and clients that are still registering, never wait. An operator can
+    /// therefore send `OPER` and stop a flood that comes from their own address.
     pub(crate) fn delay_for_address(&mut self, id: ConnectionId) -> bool {
         let connection = self.connections.get(id);
         let (Some(address), Some(identity)) = (connection.limited_address, connection.identity()) else {
             return false;
         };
-        if !self.is_address_over_limit(address) || self.is_server_operator(identity.user) {
+        if !self.is_address_over_limit(address) || self.is_or_may_become_server_operator(identity.user) {
             return false;
         }
         let bucket = self.address_budgets.buckets.entry(address).or_default();

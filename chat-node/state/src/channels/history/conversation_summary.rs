@@ -9,7 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{MessageStamp, Record};
+use super::{Lane, MessageStamp, Record};
 use crate::{
     event::EventKind,
     ids::{PersonId, Position, UserId},
@@ -21,7 +21,7 @@ use crate::{
 const RUN_SIZE_DIVISOR: u64 = 8;
 const MAX_RUNS: usize = 12;
 
-/// Size below which [`Summary::push_into_fewer_runs`] extends a run, whatever its share of the conversation.
+/// Size below which [`Summary::push_coalescing_small_runs`] extends a run, whatever its share of the conversation.
 const SMALL_RUN_BYTES: u64 = 2 << 10;
 /// Maximum range of positions that such a small run covers. A reader visits every segment in that range.
 const MAX_SMALL_RUN_POSITIONS: u64 = 16_384;
@@ -132,7 +132,7 @@ impl Summary {
     }
 
     /// Like [`Self::push`], but puts a short exchange into one run instead of a run per message.
-    pub(super) fn push_into_fewer_runs(&mut self, record: &Record) {
+    pub(super) fn push_coalescing_small_runs(&mut self, record: &Record) {
         let is_near = |run: &MessageRun| record.at.0.saturating_sub(run.first.0) < MAX_SMALL_RUN_POSITIONS;
         let min_run_bytes = if self.runs.back().is_some_and(is_near) { SMALL_RUN_BYTES } else { 0 };
         self.push_with_run_size(record, min_run_bytes.max(self.bytes() / RUN_SIZE_DIVISOR));
@@ -251,16 +251,17 @@ impl Summary {
             && self.runs.iter().all(|run| run.authors == bits)
     }
 
-    /// Validates a summary that was decoded from a snapshot taken at `position`. Arithmetic on a valid
+    /// Validates the summary of `lane`, which was decoded from a snapshot taken at `position`. Arithmetic on a valid
     /// summary cannot overflow.
-    pub(super) fn is_valid(&self, position: Position) -> bool {
+    pub(super) fn is_valid(&self, lane: Lane, position: Position) -> bool {
         const MAX: u64 = 1 << 52;
         let is_valid = |run: &MessageRun| {
             run.first <= run.last && run.last <= position && (1..MAX).contains(&run.count) && run.bytes < MAX
         };
         self.runs.len() <= MAX_RUNS
             && self.runs.iter().all(is_valid)
-            && (self.count()..MAX).contains(&self.last_number)
+            && (lane.first_number() - 1 + self.count()..MAX).contains(&self.last_number)
+            && Lane::of_number(self.last_number) == lane
     }
 }
 

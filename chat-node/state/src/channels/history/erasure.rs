@@ -50,7 +50,7 @@ impl ChannelShard {
         let mut channels = BTreeSet::new();
         let mut readers = BTreeSet::new();
         let History::Summarized(summaries) = &self.history else { return EventKind::Noted };
-        for (key, summary) in summaries.lanes_open_to(&owners) {
+        for (key, summary) in summaries.candidate_lanes_for_authors(&owners) {
             if let Some(channel) = key.channel() {
                 let has_any = owners.iter().any(|owner| summary.may_have_messages_of(*owner));
                 channels.extend(has_any.then_some(channel));

@@ -11,7 +11,7 @@ use super::{
     ConversationKey, Record,
     conversation_summary::Summary,
     summaries::Summaries,
-    writer_shares::{Capacity, Scope},
+    writer_shares::{Scope, ShareLimits},
 };
 use crate::{
     command::Message,
@@ -23,8 +23,12 @@ use crate::{
 /// in batches keeps the loop short when the limit was lowered a lot.
 const STEP_SIZE_DIVISOR: u64 = 64;
 
-/// Number of messages from which a conversation between two accounts has shares of its own. Most direct
-/// conversations stay shorter, and their leaky buckets would take more memory than their summaries.
+/// Percentage of `maxBytes` from which a shard counts as full when shares are calculated.
+const NEARLY_FULL_PERCENT: u64 = 95;
+
+/// Number of messages that a lane of a direct conversation must have before an account's messages count
+/// against its share of that conversation. Most direct conversations stay shorter, and their leaky buckets
+/// would take more memory than their summaries.
 const MIN_MESSAGES_FOR_SHARES: u64 = 8;
 
 /// The number of messages that each limit has removed from a replica. It is not part of the replicated state,
@@ -75,16 +79,17 @@ impl Summaries {
             return conversation;
         }
         let key = conversation.in_lane(if message.kind.is_text() { Lane::Main } else { Lane::Reactions });
-        // In a full shard, a conversation is trimmed as soon as it is the largest.
-        let is_nearly_full = self.bytes.saturating_add(self.burst_reserve_bytes(limits)) >= limits.max_bytes;
+        // A full shard trims its largest lane, so that lane's size is the effective byte limit of every
+        // conversation.
+        let is_nearly_full = self.bytes >= limits.max_bytes / 100 * NEARLY_FULL_PERCENT;
         let largest = is_nearly_full.then(|| self.largest()).flatten();
-        let capacity = Capacity {
+        let share_limits = ShareLimits {
             shard_bytes: limits.max_bytes,
-            conversation: self.shared_scope(key, author),
+            conversation_scope: self.shared_scope(key, author),
             conversation_bytes: largest.map_or(limits.max_bytes, |(bytes, _)| bytes),
             conversation_messages: limits.max_messages.into(),
         };
-        let is_burst = self.shares.count(message, bytes, capacity, now_ms);
+        let is_burst = self.shares.charge_message(message, bytes, share_limits, now_ms);
         #[cfg(feature = "mutations")]
         let is_burst =
             is_burst && !crate::known_bugs::is_active(crate::known_bugs::InjectedBug::BurstsIgnored);
@@ -98,7 +103,8 @@ impl Summaries {
             let has_other_authors = self.get(key).is_some_and(|summary| !summary.has_only_author(author));
             return has_other_authors.then_some(Scope::Channel(channel, key.lane()));
         }
-        // The recipient's replies may be in another shard, but count against the same `maxMessages`.
+        // A direct conversation is shared even if this shard has only one author's messages, because the
+        // replies may be in another shard.
         let (first, second) = key.participants()?;
         let is_short = || self.get(key).is_none_or(|summary| summary.count() < MIN_MESSAGES_FOR_SHARES);
         let is_exempt = author.guest().is_none() && is_short();
@@ -123,7 +129,7 @@ impl Summaries {
                 summary.owners = owners;
             }
             if is_packed {
-                summary.push_into_fewer_runs(record);
+                summary.push_coalescing_small_runs(record);
             } else {
                 summary.push(record);
             }
@@ -142,8 +148,8 @@ impl Summaries {
         self.enforce_size(limits, at);
     }
 
-    /// Returns the size up to which a shard retains bursts even at the expense of other messages, so that the
-    /// latest messages of an alert storm can be read in a full room.
+    /// Returns the total size up to which bursts are not removed ahead of other messages, so that the latest
+    /// messages of an alert storm can be read in a full room.
     pub(super) fn burst_reserve_bytes(&self, limits: HistoryLimits) -> u64 {
         self.shares.share.of(limits.max_bytes)
     }

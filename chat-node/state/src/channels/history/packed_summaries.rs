@@ -3,7 +3,10 @@
 //!
 //! A summary is decoded for each use (`packed_summary.rs`), and encoded again after each change.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use chat_entry::conversation::Lane;
 use serde::{Deserialize, Serialize};
@@ -31,6 +34,9 @@ pub(crate) struct PackedSummaries {
     /// Also holds the default nick of each participant: the nick in the participant's first message in this
     /// shard. It stays the same for as long as the participant has conversations here.
     participants: PackedMap,
+    /// The [redacted messages](Summary::redacted) of each lane that has any. A list can be long, so it is not
+    /// decoded and encoded with the rest of the summary.
+    redacted: BTreeMap<Key, Arc<VecDeque<u64>>>,
     #[serde(skip)]
     indexes: PageIndexes,
 }
@@ -132,7 +138,7 @@ impl PackedSummaries {
 
     /// Returns a copy that supports only [`Self::get`] and [`Self::iter`].
     pub(super) fn summaries_only(&self) -> Self {
-        Self { summaries: self.summaries.clone(), ..Self::default() }
+        Self { summaries: self.summaries.clone(), redacted: self.redacted.clone(), ..Self::default() }
     }
 
     /// Rebuilds the indexes after the summaries were decoded from a snapshot, and passes every summary to
@@ -151,13 +157,17 @@ impl PackedSummaries {
     /// Returns a lane's summary. An empty nick in it stands for the participant's default nick.
     pub(super) fn get(&self, key: ConversationKey) -> Option<Summary> {
         let (lane, key) = DirectLane::locate(key)?;
-        Some(lane.decode(self.summaries.get(key)?)?.into_summary())
+        self.decode(lane, key, self.summaries.get(key)?)
+    }
+
+    fn decode(&self, lane: DirectLane, key: Key, value: &[u8]) -> Option<Summary> {
+        Some(Summary { redacted: self.redacted.get(&key).cloned(), ..lane.decode(value)?.into_summary() })
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (ConversationKey, Summary)> {
         self.summaries.pages().flat_map(Page::entries).filter_map(|(key, value)| {
             let lane = from_key(key)?;
-            Some((lane.conversation_key(), lane.decode(value)?.into_summary()))
+            Some((lane.conversation_key(), self.decode(lane, key, value)?))
         })
     }
 
@@ -203,7 +213,7 @@ impl PackedSummaries {
     /// exists afterwards.
     pub(super) fn set(&mut self, key: ConversationKey, summary: &Summary) -> bool {
         let Some((lane, key)) = DirectLane::locate(key) else { return false };
-        let encoded = lane.encode(summary, |person, nick| self.is_or_becomes_default_nick(person, nick));
+        let encoded = lane.encode(summary, |person, nick| self.ensure_default_nick(person, nick));
         let existed = self.summaries.get(key).is_some();
         let change = self.summaries.set(key, encoded.as_deref());
         if let Some(page) = &change.removed {
@@ -212,6 +222,10 @@ impl PackedSummaries {
         change.added.iter().flatten().for_each(|page| self.indexes.update(page, BTreeSet::insert));
 
         let exists = encoded.is_some();
+        match summary.redacted.as_ref().filter(|_| exists) {
+            Some(numbers) => self.redacted.insert(key, Arc::clone(numbers)),
+            None => self.redacted.remove(&key),
+        };
         let reverse_key = to_key(lane.second, lane.first, lane.lane).filter(|reverse| *reverse != key);
         if let Some(reverse_key) = reverse_key.filter(|_| exists != existed) {
             self.participants.set(reverse_key, exists.then_some(&[][..]));
@@ -223,7 +237,9 @@ impl PackedSummaries {
         exists
     }
 
-    fn is_or_becomes_default_nick(&mut self, person: PersonId, nick: &str) -> bool {
+    /// Makes `nick` the default nick of `person`, unless there already is one. Returns whether `nick` is the
+    /// default nick afterwards.
+    fn ensure_default_nick(&mut self, person: PersonId, nick: &str) -> bool {
         if let Some(default) = self.default_nick(person) {
             return default == nick;
         }

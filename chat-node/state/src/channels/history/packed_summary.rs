@@ -31,8 +31,7 @@ const HAS_REMOVED: u64 = 1 << 4;
 /// The encoding includes the stamp of the latest message and all nicks. Without this flag, the latest message
 /// is the end of the last run, and the participants have their default nicks.
 const HAS_DETAILS: u64 = 1 << 5;
-const HAS_REDACTED: u64 = 1 << 6;
-const RUN_COUNT_UNIT: u64 = 1 << 7;
+const RUN_COUNT_UNIT: u64 = 1 << 6;
 
 /// The fields of a summary that the indexes need. They come first, so that they are cheap to decode.
 #[derive(Clone, Copy)]
@@ -66,7 +65,7 @@ pub(super) struct PackedMessage<'a> {
 
 /// A decoded summary whose nicks still refer to the encoded bytes.
 pub(super) struct Decoded<'a> {
-    /// The summary, without its latest messages.
+    /// The summary, without its latest messages and its redacted messages.
     summary: Summary,
     pub(super) newest: [Option<PackedMessage<'a>>; 2],
 }
@@ -94,7 +93,7 @@ impl DirectLane {
         if person == self.first { self.second } else { self.first }
     }
 
-    /// Encodes a summary. Returns `None` if the summary has no messages.
+    /// Encodes a summary, except its redacted messages. Returns `None` if the summary has no messages.
     ///
     /// `is_default_nick` tells whether a nick can be omitted, because it is the participant's default nick.
     pub(super) fn encode(
@@ -127,7 +126,6 @@ impl DirectLane {
             (HAS_TWO_AUTHORS, summary.newest.len() > 1),
             (HAS_REMOVED, removed != 0),
             (HAS_DETAILS, has_details),
-            (HAS_REDACTED, summary.redacted.is_some()),
         ];
         let flags: u64 = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
 
@@ -148,9 +146,6 @@ impl DirectLane {
         }
         if has_details {
             put(&mut bytes, &(distance(&latest.stamp, &end), nicks));
-        }
-        if let Some(redacted) = &summary.redacted {
-            put(&mut bytes, redacted);
         }
         Some(bytes)
     }
@@ -185,7 +180,6 @@ impl DirectLane {
         let removed: u64 = if has(HAS_REMOVED) { take(bytes)? } else { 0 };
         let (latest, nicks): (_, [[&str; 2]; 2]) =
             if has(HAS_DETAILS) { take(bytes)? } else { Default::default() };
-        let redacted = if has(HAS_REDACTED) { Some(take(bytes)?) } else { None };
 
         let last_number = (self.lane.first_number() - 1).wrapping_add(removed).wrapping_add(total_count);
         let message = |distance, author, [from_nick, to_nick]: [_; 2]| PackedMessage {
@@ -196,7 +190,7 @@ impl DirectLane {
         let owners = [(FIRST_IS_OWNER, self.first), (SECOND_IS_OWNER, self.second)].into_iter();
         let owners = owners.filter(|(flag, _)| has(*flag)).filter_map(|(_, owner)| owner.guest()).collect();
         Some(Decoded {
-            summary: Summary { last_number, owners, runs, newest: Vec::new(), redacted },
+            summary: Summary { last_number, owners, runs, newest: Vec::new(), redacted: None },
             newest: [
                 Some(message(latest, author, nicks[0])),
                 earlier.map(|earlier| message(earlier, peer, nicks[1])),

@@ -271,13 +271,13 @@ impl<S: Segments> Reader<'_, S> {
     ) -> Result<Vec<(SortKey, Record)>, S::Error> {
         let mut lanes: Vec<_> =
             lanes.iter().filter(|lane| self.events.includes_lane(lane.key.lane())).collect();
-        // Start with the lane that fills the latest page soonest. The other lanes are then read only within
-        // that page, so the latest messages need no old segments.
+        // Read the lane with the densest recent messages first. Its page limits the range to read in the other
+        // lanes, so the latest messages need no old segments.
         if direction == Backward {
             lanes.sort_by_key(|lane| Reverse(lane.estimate_start_of_latest(limit)));
         }
         let mut page: Vec<(SortKey, Record)> = Vec::new();
-        for (read_lanes, lane) in lanes.into_iter().enumerate() {
+        for (lane_index, lane) in lanes.into_iter().enumerate() {
             if let Some((_, last)) = page.last().filter(|_| page.len() == limit) {
                 match direction {
                     Forward => window.positions.end = last.at,
@@ -285,7 +285,7 @@ impl<S: Segments> Reader<'_, S> {
                 }
             }
             page.extend(self.read_part(lane, &window, direction, limit)?);
-            if read_lanes > 0 {
+            if lane_index > 0 {
                 match direction {
                     Forward => page.sort_by_key(|(_, record)| record.at),
                     Backward => page.sort_by_key(|(_, record)| Reverse(record.at)),

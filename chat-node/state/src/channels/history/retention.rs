@@ -25,7 +25,8 @@ pub(super) struct Tombstones {
     /// The authors whose messages were erased, each with the log position of the erasure. Only messages
     /// before that position are erased.
     ///
-    /// An entry is kept as long as the history contains messages older than its position.
+    /// An entry is kept as long as the history contains messages older than its position, or a packed
+    /// direct conversation of the author.
     pub(super) erased: Arc<BTreeMap<PersonId, Position>>,
 }
 

@@ -109,7 +109,7 @@ impl Summaries {
         restored.has_lanes = has_lanes;
         (restored.packed, restored.removals, restored.shares) = decode_extension(has_lanes, bytes)?;
         let are_packed_valid = restored.packed.rebuild_indexes(|lane, summary| {
-            let is_valid = summary.is_valid(position) && restored.bytes < MAX_TOTAL_BYTES;
+            let is_valid = summary.is_valid(lane, position) && restored.bytes < MAX_TOTAL_BYTES;
             if is_valid {
                 restored.bytes += summary.bytes();
                 restored.burst_bytes += if lane == Lane::Burst { summary.bytes() } else { 0 };
@@ -120,7 +120,11 @@ impl Summaries {
             return Err(INVALID);
         }
         for (key, summary) in std::mem::take(&mut restored.conversations) {
-            if !summary.is_valid(position) || restored.bytes >= MAX_TOTAL_BYTES {
+            let is_canonical = match key.in_lane(Lane::Main) {
+                ConversationKey::Between(one, other) if one > other => false,
+                conversation => conversation.in_lane(key.lane()) == key,
+            };
+            if !is_canonical || !summary.is_valid(key.lane(), position) || restored.bytes >= MAX_TOTAL_BYTES {
                 return Err(INVALID);
             }
             restored.update(key, |empty| *empty = Arc::unwrap_or_clone(summary));
@@ -178,9 +182,8 @@ impl Summaries {
         self.conversations.iter().map(|(key, summary)| (*key, Cow::Borrowed(&**summary)))
     }
 
-    /// Returns the lanes that may contain messages of `authors`, and some others. Unlike [`Self::iter`], it
-    /// does not decode the direct conversations of other users.
-    pub(super) fn lanes_open_to(
+    /// Returns all unpacked lanes, and the packed lanes in which one of `authors` participates.
+    pub(super) fn candidate_lanes_for_authors(
         &self,
         authors: &BTreeSet<PersonId>,
     ) -> impl Iterator<Item = (ConversationKey, Cow<'_, Summary>)> + use<'_> {
@@ -210,11 +213,12 @@ impl Summaries {
     ///
     /// Returns `false` if that author's messages were already erased.
     pub(super) fn may_have_messages_of(&self, person: PersonId) -> bool {
-        !self.tombstones.erased.contains_key(&person) && self.may_list_author(person)
+        !self.tombstones.erased.contains_key(&person) && self.may_have_messages_including_erased(person)
     }
 
-    fn may_list_author(&self, person: PersonId) -> bool {
-        self.lanes_open_to(&BTreeSet::from([person])).any(|(_, summary)| summary.may_have_messages_of(person))
+    fn may_have_messages_including_erased(&self, person: PersonId) -> bool {
+        self.candidate_lanes_for_authors(&BTreeSet::from([person]))
+            .any(|(_, summary)| summary.may_have_messages_of(person))
     }
 }
 
@@ -257,7 +261,7 @@ impl Summaries {
     pub(super) fn erase(&mut self, authors: &BTreeSet<PersonId>, at: Position) {
         if self.has_lanes {
             let mut erased = std::mem::take(&mut self.removals.erased);
-            for (_, summary) in self.lanes_open_to(authors) {
+            for (_, summary) in self.candidate_lanes_for_authors(authors) {
                 let runs = authors.iter().flat_map(|author| summary.runs_that_may_have(*author));
                 runs.for_each(|run| erased.record(run.first, run.last, at));
             }
@@ -266,14 +270,18 @@ impl Summaries {
             // Record the deletion even if no summary has a match, because segments may still contain the text.
             self.deleted_at = at;
         }
-        let with_messages: Vec<PersonId> =
-            authors.iter().copied().filter(|author| self.may_list_author(*author)).collect();
+        let with_messages: Vec<PersonId> = authors
+            .iter()
+            .copied()
+            .filter(|author| self.may_have_messages_including_erased(*author))
+            .collect();
         if with_messages.is_empty() {
             return;
         }
         let firsts = self.conversations.values().filter_map(|summary| summary.runs.front());
         let oldest = firsts.map(|run| run.first).min().unwrap_or(at);
         let marks = Arc::make_mut(&mut self.tombstones.erased);
+        // `oldest` covers only the unpacked lanes, so a tombstone also stays while its author has a packed lane.
         marks
             .retain(|author, erased_at| *erased_at > oldest || self.packed.keys_of(*author).next().is_some());
         #[cfg(feature = "mutations")]
@@ -283,7 +291,7 @@ impl Summaries {
         marks.extend(with_messages.into_iter().map(|person| (person, at)));
         let is_erased = |stamp: &MessageStamp| stamp.author.is_some_and(|author| authors.contains(&author));
         let found = self
-            .lanes_open_to(authors)
+            .candidate_lanes_for_authors(authors)
             .filter(|(_, summary)| summary.newest.iter().any(|last| is_erased(&last.stamp)));
         for key in found.map(|(key, _)| key).collect::<Vec<_>>() {
             self.update(key, |summary| summary.newest.retain(|last| !is_erased(&last.stamp)));

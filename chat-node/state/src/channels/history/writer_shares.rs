@@ -58,10 +58,10 @@ pub(super) enum Scope {
 
 /// The limits that a new message counts against.
 #[derive(Clone, Copy)]
-pub(super) struct Capacity {
+pub(super) struct ShareLimits {
     pub(super) shard_bytes: u64,
     /// The conversation's scope, or `None` if the message cannot displace other users' messages there.
-    pub(super) conversation: Option<Scope>,
+    pub(super) conversation_scope: Option<Scope>,
     pub(super) conversation_bytes: u64,
     pub(super) conversation_messages: u64,
 }
@@ -69,7 +69,13 @@ pub(super) struct Capacity {
 impl WriterShares {
     /// Counts a message of `bytes` against the shares of its account and address, and returns whether the
     /// message exceeds one of them.
-    pub(super) fn count(&mut self, message: &Message, bytes: u64, capacity: Capacity, now_ms: u64) -> bool {
+    pub(super) fn charge_message(
+        &mut self,
+        message: &Message,
+        bytes: u64,
+        limits: ShareLimits,
+        now_ms: u64,
+    ) -> bool {
         if self.share.is_unlimited() {
             return false;
         }
@@ -77,15 +83,15 @@ impl WriterShares {
         let cost_us = |amount: u64, limit: u64, min_share: u64| {
             amount.saturating_mul(WINDOW_US) / self.share.of(limit).max(min_share)
         };
-        let shard_cost_us = cost_us(bytes, capacity.shard_bytes, MIN_SHARD_BYTES);
-        let conversation_cost_us = cost_us(bytes, capacity.conversation_bytes, MIN_CONVERSATION_BYTES)
-            .max(cost_us(1, capacity.conversation_messages, MIN_CONVERSATION_MESSAGES));
+        let shard_cost_us = cost_us(bytes, limits.shard_bytes, MIN_SHARD_BYTES);
+        let conversation_cost_us = cost_us(bytes, limits.conversation_bytes, MIN_CONVERSATION_BYTES)
+            .max(cost_us(1, limits.conversation_messages, MIN_CONVERSATION_MESSAGES));
 
         let account = message.author().map(|author| Writer::Account(author.number));
         let mut is_burst = false;
         for writer in account.into_iter().chain([address_of(&message.prefix)]) {
             is_burst |= self.fill((writer, Scope::Shard), shard_cost_us, now_us);
-            if let Some(scope) = capacity.conversation {
+            if let Some(scope) = limits.conversation_scope {
                 is_burst |= self.fill((writer, scope), conversation_cost_us, now_us);
             }
         }
@@ -114,8 +120,8 @@ impl WriterShares {
     }
 }
 
-/// Returns the address in a `nick!user@host` prefix. A hidden host already identifies an IPv4 address or an
-/// IPv6 /64 network.
+/// Returns the writer for the host in a `nick!user@host` prefix. An IPv6 address is reduced to its /64 network.
+/// A hidden host is hashed as it is, because it is already derived from that network.
 fn address_of(prefix: &str) -> Writer {
     let host = prefix.rsplit_once('@').map_or(prefix, |(_, host)| host);
     let ipv6 = host.contains(':').then(|| host.parse().ok()).flatten();

@@ -107,6 +107,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         node_metrics::SHARD_POSITION,
         node_metrics::LOG_BYTES,
         node_metrics::HISTORY_DAMAGED_CHUNKS,
+        node_metrics::HISTORY_TRIMMED_MESSAGES,
         node_metrics::READ_ONLY,
         node_metrics::CERTIFICATE_NOT_AFTER_SECONDS,
     ];

@@ -232,9 +232,11 @@ fn the_uploads_of_an_interrupted_restore_do_not_count_as_used_space() {
     for suffix in ["head", "log", "kept", "snapshot:*"] {
         room.server.delete_keys(&format!("chatroom:*:{suffix}"));
     }
-    // Enlarge one upload, so that the reclaimed memory also covers the server's request buffers.
+    // Enlarge one segment, so that the reclaimed memory also covers the server's request buffers. The smallest
+    // uploads are catalogs. They have a different name in each attempt, and are left to expire.
     let uploads: Vec<String> = room.server.execute("KEYS", &["*:chunk:*"]);
-    let _: u64 = room.server.execute("SETRANGE", &[&uploads[0], "8000000", "x"]);
+    let segment = uploads.iter().max_by_key(|key| room.server.execute::<u64>("STRLEN", &[key]));
+    let _: u64 = room.server.execute("SETRANGE", &[segment.expect("an upload"), "8000000", "x"]);
     room.server.limit_to(backup.file_bytes / 2);
     backup.assert_restores(&mut room);
 }

@@ -49,7 +49,7 @@ mod token;
 mod types;
 mod worker;
 
-pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, SettingsRevision};
+pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, ManagedEntry, SettingsRevision};
 pub use close::{CloseCode, CloseReason};
 pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
+    hash::{DefaultHasher, Hash, Hasher},
     io::{self, Read},
     path::{Path, PathBuf},
     sync::mpsc,
@@ -14,7 +15,7 @@ use std::{
 };
 
 use chat_protocol::{Folded, name};
-use chat_session::{ManagedEntries, derive_password_keys, derive_salt};
+use chat_session::{ManagedEntries, ManagedEntry, derive_password_keys, derive_salt};
 use chat_state::{
     command::{Credentials, Fingerprint, PasswordKeys},
     directory::Directory,
@@ -43,7 +44,7 @@ const MAX_FILE_BYTES: usize = 4096;
 const CERTIFICATE_PREFIX: &str = "certificate:";
 
 /// The reason why an account file cannot be used.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Hash)]
 enum AccountFileError {
     /// The file is empty or contains only whitespace. It is treated as if it did not exist.
     Blank,
@@ -51,20 +52,25 @@ enum AccountFileError {
     Unreadable(String),
 }
 
-/// The parsed account files by file name, or an error message if the directory cannot be read.
-type AccountFiles<T> = Result<BTreeMap<String, Result<T, AccountFileError>>, String>;
+/// The contents of the accounts directory.
+struct AccountFiles {
+    /// One entry for each file that is not blank.
+    entries: ManagedEntries,
+    /// The files that cannot be used, by name.
+    errors: BTreeMap<String, AccountFileError>,
+}
 
-/// The result of one scan of the accounts directory. Holds `None` if no directory is configured.
-pub(crate) struct AccountsScan(Option<AccountFiles<Credentials>>);
+/// The result of one scan of the accounts directory.
+///
+/// Holds `None` if no directory is configured, and an error message if the directory cannot be read.
+pub(crate) struct AccountsScan(Option<Result<AccountFiles, String>>);
 
 impl AccountsScan {
-    /// Returns the credentials by account name, or `None` if the accounts directory could not be read.
+    /// Returns the configured accounts, or `None` if the accounts directory could not be read.
     pub(crate) fn entries(&self) -> Option<ManagedEntries> {
         // No directory is configured. An empty set locks the managed accounts of an earlier configuration.
-        let Some(files) = &self.0 else { return Some(ManagedEntries::new()) };
-        let present =
-            files.as_ref().ok()?.iter().filter(|(_, entry)| **entry != Err(AccountFileError::Blank));
-        Some(present.map(|(name, entry)| (name.clone(), entry.clone().ok())).collect())
+        let Some(files) = &self.0 else { return Some(ManagedEntries::default()) };
+        Some(files.as_ref().ok()?.entries.clone())
     }
 
     pub(crate) fn status(&self, room: &Directory) -> Option<ManagedAccountsStatus> {
@@ -83,21 +89,17 @@ impl AccountsScan {
         match self.0.as_ref()? {
             Err(error) => add(".", Some(format!("the directory cannot be read: {error}"))),
             Ok(files) => {
-                for (name, entry) in files {
+                for (name, error) in &files.errors {
+                    add(name, Some(error.message()));
+                }
+                for (name, _) in files.entries.usable() {
                     let is_too_long = name.len() > max_nick_length && !room.is_or_was_managed(name);
                     let too_long = || {
                         format!(
                             "its name has more than {max_nick_length} bytes: raise chat.limits.nickLength"
                         )
                     };
-                    add(
-                        name,
-                        entry
-                            .as_ref()
-                            .err()
-                            .map(AccountFileError::message)
-                            .or_else(|| is_too_long.then(too_long)),
-                    );
+                    add(name, is_too_long.then(too_long));
                 }
             }
         }
@@ -128,37 +130,35 @@ pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<m
             let _ = sender.send(AccountsScan(None));
             return;
         };
-        let mut applied = None;
+        // Only a checksum of the files is retained here, because the directory can hold 100,000 accounts.
+        let mut applied_checksum = None;
+        let read_checksum = || visit_account_files(&directory, |_, _| {});
         loop {
-            let found = read_account_files(&directory);
-            if applied.as_ref() != Some(&found) {
+            let mut checksum = read_checksum();
+            if applied_checksum.as_ref() != Some(&checksum) {
                 thread::sleep(DEBOUNCE_DELAY);
-                if read_account_files(&directory) != found {
+                if read_checksum() != checksum {
                     continue;
                 }
-                let hash = |(name, entry): (&String, &Result<Vec<CredentialLine>, AccountFileError>)| {
-                    let entry =
-                        entry.as_ref().map(|lines| build_credentials(lines, account_salt(&network, name)));
-                    (name.clone(), entry.map_err(AccountFileError::clone))
-                };
-                let hashed =
-                    found.as_ref().map(|files| files.iter().map(hash).collect()).map_err(String::clone);
-                if sender.send(AccountsScan(Some(hashed))).is_err() {
+                // Hashing many passwords takes minutes, so the result is applied even if a file changes in the
+                // meantime. The next poll detects that change.
+                let loaded = load_account_files(&directory, &network);
+                checksum = loaded.as_ref().map(|(_, checksum)| *checksum).map_err(String::clone);
+                let files = loaded.map(|(files, _)| files);
+                log_scan(&directory, &files);
+                if sender.send(AccountsScan(Some(files))).is_err() {
                     return;
                 }
-                log_scan(&directory, &found);
-                applied = Some(found);
             }
-            let files = applied.iter().flatten().map(BTreeMap::len).sum::<usize>();
-            thread::sleep(
-                MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_FILE * u32::try_from(files).unwrap_or(u32::MAX)),
-            );
+            let file_count = checksum.as_ref().map_or(0, |checksum| checksum.file_count);
+            applied_checksum = Some(checksum);
+            thread::sleep(MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_FILE * file_count));
         }
     })?;
     Ok(readings)
 }
 
-fn log_scan(directory: &Path, found: &AccountFiles<Vec<CredentialLine>>) {
+fn log_scan(directory: &Path, found: &Result<AccountFiles, String>) {
     let files = match found {
         Ok(files) => files,
         Err(error) => {
@@ -166,11 +166,10 @@ fn log_scan(directory: &Path, found: &AccountFiles<Vec<CredentialLine>>) {
             return tracing::warn!(%directory, error, "cannot read the managed accounts; keeping the previous ones");
         }
     };
-    let problems = files.iter().filter_map(|(entry, lines)| Some((entry, lines.as_ref().err()?.message())));
-    for (entry, problem) in problems.take(MAX_LISTED_PROBLEMS) {
-        tracing::warn!(entry, problem, "a managed account's file is unusable");
+    for (entry, error) in files.errors.iter().take(MAX_LISTED_PROBLEMS) {
+        tracing::warn!(entry, problem = error.message(), "a managed account's file is unusable");
     }
-    let accounts = files.values().filter(|lines| lines.is_ok()).count();
+    let accounts = files.entries.usable().count();
     tracing::info!(accounts, "loaded the managed accounts");
 }
 
@@ -206,33 +205,75 @@ fn build_credentials(lines: &[CredentialLine], salt: [u8; 16]) -> Credentials {
     credentials
 }
 
-/// Reads and parses all account files in `directory`. Skips dotfiles, which Kubernetes creates in mounted
-/// volumes.
-fn read_account_files(directory: &Path) -> AccountFiles<Vec<CredentialLine>> {
-    let mut files = BTreeMap::new();
-    let mut spellings: BTreeMap<Folded, Vec<String>> = BTreeMap::new();
+/// A checksum of the names and contents of all account files. It does not depend on the order of the files.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct DirectoryChecksum {
+    file_count: u32,
+    hash_sum: u64,
+}
+
+/// Calls `visit` with the name and the parsed lines of each account file in `directory`. Skips dotfiles, which
+/// Kubernetes creates in mounted volumes. Returns the checksum of the files.
+fn visit_account_files(
+    directory: &Path,
+    mut visit: impl FnMut(String, Result<Vec<CredentialLine>, AccountFileError>),
+) -> Result<DirectoryChecksum, String> {
+    let mut checksum = DirectoryChecksum::default();
     for entry in fs::read_dir(directory).map_err(|error| error.to_string())? {
         let entry = entry.map_err(|error| error.to_string())?;
         let account = entry.file_name().to_string_lossy().into_owned();
-        if !account.starts_with('.') {
-            spellings.entry(Folded::new(&account)).or_default().push(account.clone());
-            let lines = read_account_file(&account, &entry.path());
-            files.insert(account, lines);
+        if account.starts_with('.') {
+            continue;
         }
+        let bytes = read_account_file(&account, &entry.path());
+        let mut hasher = DefaultHasher::new();
+        (&account, &bytes).hash(&mut hasher);
+        checksum.hash_sum = checksum.hash_sum.wrapping_add(hasher.finish());
+        checksum.file_count += 1;
+        let lines = bytes.and_then(|bytes| match parse_account_file(&bytes) {
+            Ok(lines) if lines.is_empty() => Err(AccountFileError::Blank),
+            lines => lines.map_err(|problem| AccountFileError::Unreadable(problem.to_owned())),
+        });
+        visit(account, lines);
     }
-    for mut names in spellings.into_values().filter(|names| names.len() > 1) {
-        names.sort();
+    Ok(checksum)
+}
+
+/// Reads all account files in `directory`, and hashes their passwords.
+fn load_account_files(directory: &Path, network: &str) -> Result<(AccountFiles, DirectoryChecksum), String> {
+    let mut entries = Vec::new();
+    let mut errors = BTreeMap::new();
+    let checksum = visit_account_files(directory, |name, lines| {
+        let credentials = lines.map(|lines| build_credentials(&lines, account_salt(network, &name)));
+        if let Err(error) = &credentials {
+            errors.insert(name.clone(), error.clone());
+        }
+        entries.push(ManagedEntry { name: name.into(), credentials: credentials.ok() });
+    })?;
+    reject_conflicting_names(&mut entries, &mut errors);
+    entries.retain(|entry| errors.get(&*entry.name) != Some(&AccountFileError::Blank));
+    Ok((AccountFiles { entries: ManagedEntries::new(entries), errors }, checksum))
+}
+
+/// Marks accounts as unusable if their names differ only in case.
+fn reject_conflicting_names(entries: &mut [ManagedEntry], errors: &mut BTreeMap<String, AccountFileError>) {
+    entries.sort_by_cached_key(|entry| Folded::new(&entry.name));
+    let same_account = entries.chunk_by_mut(|a, b| Folded::new(&a.name) == Folded::new(&b.name));
+    for conflicting in same_account.filter(|entries| entries.len() > 1) {
+        let mut names: Vec<_> = conflicting.iter().map(|entry| &*entry.name).collect();
+        names.sort_unstable();
         let problem = format!(
             "{} are the same account, because names are case-insensitive: keep only one",
             names.join(" and ")
         );
-        files
-            .extend(names.into_iter().map(|name| (name, Err(AccountFileError::Unreadable(problem.clone())))));
+        for entry in conflicting {
+            entry.credentials = None;
+            errors.insert(entry.name.to_string(), AccountFileError::Unreadable(problem.clone()));
+        }
     }
-    Ok(files)
 }
 
-fn read_account_file(account: &str, file: &Path) -> Result<Vec<CredentialLine>, AccountFileError> {
+fn read_account_file(account: &str, file: &Path) -> Result<Vec<u8>, AccountFileError> {
     if !name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length)) {
         let problem = "its name is not a nick: each account needs an entry of its own, with a name such as ann, and \
                        the password as its content";
@@ -247,19 +288,15 @@ fn read_account_file(account: &str, file: &Path) -> Result<Vec<CredentialLine>, 
     let read_limit = 4 * MAX_FILE_BYTES as u64;
     let read = File::open(file).and_then(|file| file.take(read_limit).read_to_end(&mut bytes));
     read.map_err(|error| AccountFileError::Unreadable(format!("it cannot be read: {error}")))?;
-    match parse_account_file(&bytes) {
-        Ok(lines) if lines.is_empty() => Err(AccountFileError::Blank),
-        lines => lines.map_err(|problem| AccountFileError::Unreadable(problem.to_owned())),
-    }
+    Ok(bytes)
 }
 
 /// Parses the contents of an account file. Error messages never include the contents.
 fn parse_account_file(bytes: &[u8]) -> Result<Vec<CredentialLine>, &'static str> {
     let text = contract::text_encoding::decode(bytes).filter(|text| text.len() <= MAX_FILE_BYTES);
     let text = text.ok_or("it must be text of at most 4096 bytes")?;
-    let mut lines =
+    let lines =
         text.lines().filter(|line| !line.trim().is_empty()).map(parse_line).collect::<Result<Vec<_>, _>>()?;
-    lines.shrink_to_fit();
     let passwords = lines.iter().filter(|line| !matches!(line, CredentialLine::Certificate(_))).count();
     if passwords > 1 { Err("it has several lines with a password: keep one of them") } else { Ok(lines) }
 }
@@ -304,12 +341,13 @@ mod tests {
         fs::write(data.join("ann"), "correct-horse\n").expect("written");
         std::os::unix::fs::symlink("..2026_12_23", dir.path().join("..data")).expect("linked");
         std::os::unix::fs::symlink("..data/ann", dir.path().join("ann")).expect("linked");
-        let expected = BTreeMap::from([(
-            "ann".to_owned(),
-            Ok(vec![CredentialLine::Password("correct-horse".to_owned())]),
-        )]);
-        assert_eq!(read_account_files(dir.path()), Ok(expected));
-        assert!(read_account_files(&dir.path().join("missing")).is_err());
+        let mut found = Vec::new();
+        visit_account_files(dir.path(), |name, lines| found.push((name, lines))).expect("a directory");
+        assert_eq!(
+            found,
+            [("ann".to_owned(), Ok(vec![CredentialLine::Password("correct-horse".to_owned())]))]
+        );
+        assert!(visit_account_files(&dir.path().join("missing"), |_, _| {}).is_err());
     }
 
     #[test]
@@ -324,8 +362,10 @@ mod tests {
         let reading =
             watch(Some(dir.path().into()), "chat".into()).expect("a thread").recv().expect("a reading");
         let entries = reading.entries().expect("a directory");
-        let usable: Vec<_> = entries.iter().map(|(name, entry)| (name.as_str(), entry.is_some())).collect();
-        assert_eq!(usable, [("Dee", false), ("cy", false), ("dee", false), ("eve", true), ("fay", false)]);
+        // `None` means that the account has no entry.
+        let has_credentials = |name| entries.get(name).map(|entry| entry.credentials.is_some());
+        let found = ["ann", "bob", "cy", "dee", "eve", "fay"].map(has_credentials);
+        assert_eq!(found, [None, None, Some(false), Some(false), Some(true), Some(false)]);
         let status = reading.status(&Directory::new(chat_state::ids::Lineage(0))).expect("a status");
         assert_eq!((status.usable, status.unusable, status.is_locked_out), (1, 6, false));
     }

@@ -42,7 +42,10 @@ use chat_state::{
     settings::Settings,
 };
 
-pub use self::{deletions::DeletionRules, managed_accounts::ManagedEntries};
+pub use self::{
+    deletions::DeletionRules,
+    managed_accounts::{ManagedEntries, ManagedEntry},
+};
 use crate::{
     background_jobs::{
         channels::{drop_ended_incarnations, set_declared_modes, set_history_share},

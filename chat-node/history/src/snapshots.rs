@@ -41,6 +41,8 @@ pub struct SnapshotWriter {
     options: SegmentOptions,
     /// The latest saved snapshot of each shard.
     latest: BTreeMap<ShardId, SavedSnapshot>,
+    /// The size of each shard's most recently encoded state, in bytes.
+    last_state_sizes: BTreeMap<ShardId, usize>,
     drafts: BTreeMap<ShardId, CatalogDraft>,
     /// The compaction or repair that is running in the background, if any.
     running_compaction: Option<Compaction>,
@@ -94,11 +96,17 @@ impl SnapshotWriter {
         existing: impl Iterator<Item = &'a Snapshot>,
         options: SegmentOptions,
     ) -> Self {
-        let latest = existing.map(|snapshot| (snapshot.meta.shard, SavedSnapshot::from(snapshot))).collect();
+        let mut latest = BTreeMap::new();
+        let mut last_state_sizes = BTreeMap::new();
+        for snapshot in existing {
+            latest.insert(snapshot.meta.shard, SavedSnapshot::from(snapshot));
+            last_state_sizes.insert(snapshot.meta.shard, snapshot.state.len());
+        }
         Self {
             store,
             options,
             latest,
+            last_state_sizes,
             drafts: BTreeMap::new(),
             running_compaction: None,
             last_step_purpose: Purpose::Urgent,
@@ -110,6 +118,22 @@ impl SnapshotWriter {
     /// Returns `None` if a snapshot at the same or a later index exists. Otherwise, the caller must call
     /// [`Self::finish_save`] before preparing the shard's next snapshot.
     pub fn prepare(&mut self, pending: &PendingSnapshot) -> Result<Option<NewSnapshot>, HistoryError> {
+        let shard = pending.meta.shard;
+        // Reserve twice the previous size, because growing the buffer would copy it. Pages that are never
+        // written use no physical memory.
+        let state_capacity = 2 * self.last_state_sizes.get(&shard).copied().unwrap_or(0);
+        let prepared = self.prepare_with_capacity(pending, state_capacity)?;
+        if let Some(new) = &prepared {
+            self.last_state_sizes.insert(shard, new.state.len());
+        }
+        Ok(prepared)
+    }
+
+    fn prepare_with_capacity(
+        &mut self,
+        pending: &PendingSnapshot,
+        state_capacity: usize,
+    ) -> Result<Option<NewSnapshot>, HistoryError> {
         let meta = pending.meta;
         let shard = meta.shard;
         let latest = self.latest.get(&shard);
@@ -118,7 +142,10 @@ impl SnapshotWriter {
         }
         let channels = match &pending.state {
             PendingState::Directory(directory) => {
-                return Ok(Some(NewSnapshot::new(meta, directory.encode_state())));
+                return Ok(Some(NewSnapshot::new(
+                    meta,
+                    directory.encode_state_with_capacity(state_capacity),
+                )));
             }
             PendingState::Channels(channels) => channels,
         };
@@ -138,7 +165,8 @@ impl SnapshotWriter {
         let written = self.update_draft(shard, &mut draft, channels);
         draft.chunks.retain_only(&draft.catalog.files());
         let prepared = written.map(|()| {
-            let mut new = draft.catalog.build_snapshot(meta, channels.encode_state());
+            let mut new =
+                draft.catalog.build_snapshot(meta, channels.encode_state_with_capacity(state_capacity));
             #[cfg(feature = "mutations")]
             if chat_state::known_bugs::is_active(chat_state::known_bugs::InjectedBug::StaleCatalogSaved) {
                 draft.missing.extend(draft.catalog.files());

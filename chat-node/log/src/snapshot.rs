@@ -26,7 +26,7 @@ mod imports;
 
 pub use format::{
     START_BYTES as SNAPSHOT_START_BYTES, decode as decode_snapshot, decode_catalog_ref,
-    encode as encode_snapshot,
+    encode as encode_snapshot, encode_header as encode_snapshot_header,
 };
 
 /// Number of snapshots kept per shard.
@@ -376,7 +376,7 @@ impl SnapshotStore {
         let file = format::snapshot_name(shard, index);
         let bytes = self.disk.read(&file).map_err(|source| io_error("read", &file, source))?;
         let damaged = |what| SnapshotError::Damaged { file: file.clone(), what };
-        let snapshot = format::decode(&bytes).map_err(damaged)?;
+        let snapshot = format::decode(bytes).map_err(damaged)?;
         if snapshot.meta.shard != shard || snapshot.meta.index != index {
             return Err(damaged("its shard or index does not match its file name"));
         }

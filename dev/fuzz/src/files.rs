@@ -35,12 +35,12 @@ pub(crate) fn fuzz_snapshot_file(input: &[u8]) {
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&input[..16]), rest);
         repaired[16..20].copy_from_slice(&checksum.to_le_bytes());
     }
-    assert!(repaired == input || decode_snapshot(input).is_err(), "a wrong checksum was accepted");
-    let Ok(snapshot) = decode_snapshot(&repaired) else { return };
+    assert!(repaired == input || decode_snapshot(input.to_vec()).is_err(), "a wrong checksum was accepted");
+    let Ok(snapshot) = decode_snapshot(repaired) else { return };
     assert!(snapshot.meta.index.0 < u64::MAX, "no entry can follow the snapshot");
     let _ = LastIncluded::from_snapshot(&snapshot);
     let written = encode_snapshot(&snapshot.meta, &snapshot.chunks, &snapshot.log_metadata, &snapshot.state);
-    assert_eq!(decode_snapshot(&written), Ok(snapshot));
+    assert_eq!(decode_snapshot(written), Ok(snapshot));
 }
 
 /// Fuzzes the decoders for Raft votes and log entries, and checks that entries round-trip.

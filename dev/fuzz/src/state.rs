@@ -165,5 +165,5 @@ pub(crate) fn channel_state_seeds() -> Vec<Vec<u8>> {
 
 fn sample_states(shard: u16) -> impl Iterator<Item = Vec<u8>> {
     let files = samples::read_files("local", &format!("snapshot-{shard:05}"));
-    files.into_iter().map(|file| decode_snapshot(&file).expect("a valid snapshot").state)
+    files.into_iter().map(|file| decode_snapshot(file).expect("a valid snapshot").state)
 }

@@ -34,12 +34,7 @@ pub fn encode(meta: &SnapshotMeta, chunks: &[ChunkRef], log_metadata: &[u8], sta
 }
 
 /// Encodes the part of a snapshot file that precedes the state. The checksum in it also covers `state`.
-pub(super) fn encode_header(
-    meta: &SnapshotMeta,
-    chunks: &[ChunkRef],
-    log_metadata: &[u8],
-    state: &[u8],
-) -> Vec<u8> {
+pub fn encode_header(meta: &SnapshotMeta, chunks: &[ChunkRef], log_metadata: &[u8], state: &[u8]) -> Vec<u8> {
     let head = Header { meta: *meta, chunks: chunks.to_vec(), state_bytes: state.len() as u64 };
     let (version, head) = if log_metadata.is_empty() {
         (VERSION, postcard::to_allocvec(&head))
@@ -60,34 +55,37 @@ pub(super) fn encode_header(
 }
 
 /// Decodes and verifies a snapshot file produced by [`encode`]. The error describes the corruption.
-pub fn decode(bytes: &[u8]) -> Result<Snapshot, &'static str> {
+///
+/// The returned state reuses the allocation of `bytes`, so that a large snapshot is not held in memory twice.
+pub fn decode(mut bytes: Vec<u8>) -> Result<Snapshot, &'static str> {
     if bytes.len() < PREFIX_BYTES {
         return Err("it is truncated");
     }
     if &bytes[..8] != MAGIC {
         return Err("it does not start like a snapshot");
     }
-    if checksum(bytes) != u32_at(bytes, 16) {
+    if checksum(&bytes) != u32_at(&bytes, 16) {
         return Err("its checksum does not match");
     }
-    let head_bytes = u32_at(bytes, 12) as usize;
+    let head_bytes = u32_at(&bytes, 12) as usize;
     let head = bytes.get(PREFIX_BYTES..PREFIX_BYTES + head_bytes).ok_or("it is truncated")?;
     let unreadable = |_| "its header cannot be decoded";
-    let (head, log_metadata): (Header, Vec<u8>) = match u32_at(bytes, 8) {
+    let (head, log_metadata): (Header, Vec<u8>) = match u32_at(&bytes, 8) {
         VERSION => (postcard::from_bytes(head).map_err(unreadable)?, Vec::new()),
         VERSION_WITH_LOG_METADATA => postcard::from_bytes(head).map_err(unreadable)?,
         _ => {
             return Err("its format is unknown: a newer version of chat-node may have written it");
         }
     };
-    let state = &bytes[PREFIX_BYTES + head_bytes..];
+    bytes.drain(..PREFIX_BYTES + head_bytes);
+    let state = bytes;
     if head.state_bytes > MAX_STATE_BYTES || state.len() as u64 != head.state_bytes {
         return Err("its length is wrong");
     }
     if head.meta.index.0 > MAX_COUNTER {
         return Err("its index is out of range");
     }
-    Ok(Snapshot { meta: head.meta, state: state.to_vec(), chunks: head.chunks, log_metadata })
+    Ok(Snapshot { meta: head.meta, state, chunks: head.chunks, log_metadata })
 }
 
 /// Decodes the list of chunks from a snapshot's header, without verifying the checksum. Returns `None` if the

@@ -32,7 +32,7 @@ impl SnapshotStore {
         let file = format::import_name(shard);
         match self.disk.read(&file) {
             Ok(bytes) => {
-                Ok(format::decode(&bytes).map_err(|what| SnapshotError::Damaged { file, what })?.chunks)
+                Ok(format::decode(bytes).map_err(|what| SnapshotError::Damaged { file, what })?.chunks)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(source) => Err(io_error("read", &file, source)),

@@ -72,6 +72,11 @@ impl Snapshot {
 
     /// Encodes everything except the messages in history.
     pub fn encode_state(&self) -> Vec<u8> {
+        self.encode_state_with_capacity(0)
+    }
+
+    /// Like [`Self::encode_state`], but allocates the buffer with room for at least `capacity` bytes.
+    pub fn encode_state_with_capacity(&self, capacity: usize) -> Vec<u8> {
         let (mut in_history, mut index) = (HashSet::new(), Vec::new());
         if let History::Legacy(legacy) = &self.history {
             let own = legacy.records().filter(|record| record.source == self.state.common.shard);
@@ -92,7 +97,8 @@ impl Snapshot {
             })
             .collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events, index);
-        let mut bytes = encode(ContentType::Channels, &stored, self.replay_buffer.estimated_bytes());
+        let mut bytes =
+            encode(ContentType::Channels, &stored, capacity.max(self.replay_buffer.estimated_bytes()));
         if self.state.common.level >= Absences::SINCE {
             let added = (
                 &self.absences,

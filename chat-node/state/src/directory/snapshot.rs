@@ -48,9 +48,15 @@ impl Snapshot {
     }
 
     pub fn encode_state(&self) -> Vec<u8> {
+        self.encode_state_with_capacity(0)
+    }
+
+    /// Encodes the state into a buffer that is allocated with room for at least `capacity` bytes.
+    pub fn encode_state_with_capacity(&self, capacity: usize) -> Vec<u8> {
         let events: Vec<&Arc<Event>> = self.replay_buffer.after(Position(0)).collect();
         let stored = (&self.state, self.replay_buffer.oldest(), events);
-        let mut bytes = encode(ContentType::Directory, &stored, self.replay_buffer.estimated_bytes());
+        let mut bytes =
+            encode(ContentType::Directory, &stored, capacity.max(self.replay_buffer.estimated_bytes()));
         if self.state.common.level >= Tolerance::SINCE {
             encode_extension(
                 &mut bytes,

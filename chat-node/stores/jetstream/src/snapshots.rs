@@ -397,7 +397,7 @@ impl ShardSnapshots<'_> {
         let Some(bytes) = self.load_object(&active.object_name, 0..active.size_bytes).await? else {
             return Ok(Err("a part of it is missing"));
         };
-        let snapshot = match decode_snapshot(&bytes) {
+        let snapshot = match decode_snapshot(bytes) {
             Ok(snapshot) => snapshot,
             Err(what) => return Ok(Err(what)),
         };

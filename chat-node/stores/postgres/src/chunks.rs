@@ -70,7 +70,7 @@ impl ChunkStore for PostgresStore {
     async fn write_chunk(&self, shard: ShardId, chunk: NewChunk) -> Result<ChunkRef, ChunkError> {
         let connection = self.connections.main_connection().await.map_err(StoreError::from)?;
         let written = chunk.to_ref();
-        let uploaded = upload(&self.connections, &connection, shard, &written.name(), &chunk.bytes).await;
+        let uploaded = upload(&self.connections, &connection, shard, &written.name(), &chunk.bytes[..]).await;
         uploaded.map_err(|failure| self.connections.handle_failure(&failure))?;
         Ok(written)
     }

@@ -1,11 +1,13 @@
 //! Saves and loads shard snapshots and the history chunks that they refer to.
 
+use std::io::Read;
+
 use chat_entry::ids::{Index, ShardId};
 use chat_log::{
     shared::store::StoreError,
     snapshot::{
         ChunkRef, NewSnapshot, Snapshot, SnapshotError, chunks_needed_at_startup, decode_snapshot,
-        encode_snapshot,
+        encode_snapshot_header,
     },
 };
 use tokio_postgres::types::Type;
@@ -26,14 +28,16 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
     let mut chunks = new.kept_chunks.clone();
     for chunk in &new.new_chunks {
         let reference = chunk.to_ref();
-        let uploaded = upload(connections, &connection, shard, &reference.name(), &chunk.bytes).await;
+        let uploaded = upload(connections, &connection, shard, &reference.name(), &chunk.bytes[..]).await;
         uploaded.map_err(|failure| failed(&connections.handle_failure(&failure)))?;
         chunks.push(reference);
     }
     chunks.sort();
-    let bytes = encode_snapshot(&new.meta, &chunks, &new.log_metadata, &new.state);
-    let name = format!("snapshot-{}-{:08x}", new.meta.index, crc32c::crc32c(&bytes));
-    let uploaded = upload(connections, &connection, shard, &name, &bytes).await;
+    let header = encode_snapshot_header(&new.meta, &chunks, &new.log_metadata, &new.state);
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&header), &new.state);
+    let name = format!("snapshot-{}-{checksum:08x}", new.meta.index);
+    let uploaded =
+        upload(connections, &connection, shard, &name, header.as_slice().chain(&new.state[..])).await;
     uploaded.map_err(|failure| failed(&connections.handle_failure(&failure)))?;
     let names: Vec<String> = chunks.iter().map(ChunkRef::name).chain([name]).collect();
     activate(connections, &connection, new, &names).await.map_err(|error| match error {
@@ -45,19 +49,27 @@ pub(crate) async fn save(connections: &Connections, new: &NewSnapshot) -> Result
 
 /// Uploads a file to the `files` table in pieces. File names include a checksum, so an existing file with the
 /// same name has the same content and is kept.
+///
+/// `file` must read from memory, because a read error causes a panic.
 pub(crate) async fn upload(
     connections: &Connections,
     connection: &Connection,
     shard: ShardId,
     name: &str,
-    bytes: &[u8],
+    mut file: impl Read + Send,
 ) -> Result<(), QueryError> {
     let insert = connections.schema.sql(
         "INSERT INTO ROOM.files (shard, name, piece, content) VALUES ($1, $2, $3, $4) ON CONFLICT (shard, name, \
          piece) DO UPDATE SET uploaded = now()",
     );
     let shard = i32::from(shard.0);
-    for (piece, content) in (0i32..).zip(bytes.chunks(PIECE_BYTES)) {
+    let mut content = Vec::new();
+    for piece in 0i32.. {
+        content.clear();
+        let read = file.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut content);
+        if read.expect("the file is in memory") == 0 {
+            break;
+        }
         let values = [
             (&shard as _, Type::INT4),
             (&name as _, Type::TEXT),
@@ -178,7 +190,7 @@ async fn load_named(
     shard: ShardId,
     name: &str,
 ) -> Result<Result<SnapshotWithChunks, String>, QueryError> {
-    let snapshot = match decode_snapshot(&download(connections, connection, shard, name).await?) {
+    let snapshot = match decode_snapshot(download(connections, connection, shard, name).await?) {
         Ok(snapshot) => snapshot,
         Err(what) => return Ok(Err(what.to_owned())),
     };

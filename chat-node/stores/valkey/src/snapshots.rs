@@ -240,7 +240,7 @@ async fn load_key(
             }
         }
     }
-    let snapshot = match decode_snapshot(&bytes) {
+    let snapshot = match decode_snapshot(bytes) {
         Ok(snapshot) => snapshot,
         Err(what) => return Ok(Err(what.to_owned())),
     };

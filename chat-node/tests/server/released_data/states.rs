@@ -22,7 +22,7 @@ pub(super) fn compare_with_snapshots(data: &Path) -> usize {
         .expect("a data directory")
         .map(|file| file.expect("a file"))
         .filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"))
-        .map(|file| decode_snapshot(&fs::read(file.path()).expect("read")).expect("a snapshot"))
+        .map(|file| decode_snapshot(fs::read(file.path()).expect("read")).expect("a snapshot"))
         .map(|snapshot| ((snapshot.meta.shard, snapshot.meta.index), snapshot))
         .collect();
     let count = snapshots.len();

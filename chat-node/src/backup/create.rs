@@ -187,7 +187,8 @@ struct StoredBackup {
 
 /// Verifies, compresses and stores a backup. Nothing is stored unless the whole backup can be decoded.
 ///
-/// Returns `None` and stores nothing if `name` is wrong about whether the backup is incomplete.
+/// The name of a backup records whether the backup is incomplete. Stores nothing and returns `None` if `name`
+/// marks a complete backup as incomplete, or vice versa.
 fn verify_and_store(
     response: impl Read,
     folder: &dyn BackupStorage,

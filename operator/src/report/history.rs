@@ -61,8 +61,8 @@ pub(super) fn history_status(
 
 fn limit_reached(max_bytes: u64) -> ReasonAndMessage {
     let message = format!(
-        "a shard has used its share of the {} history size limit, so its largest conversations lose messages \
-         that maxAge and maxMessages would keep. Increase spec.chat.history.maxBytes, or lower maxAge or \
+        "a shard has filled its part of the {} history size limit, so it deletes messages that maxAge and \
+         maxMessages would keep. Increase spec.chat.history.maxBytes, or lower maxAge or \
          maxMessages",
         history_size::format_quantity(max_bytes)
     );

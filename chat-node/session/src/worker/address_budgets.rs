@@ -21,7 +21,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Work units that are equivalent to one command. They take a worker a millisecond or two.
+/// Work units per command. This much work takes a worker 1 to 2 ms. The manual calls it one unit of an address's
+/// budget.
 const WORK_PER_COMMAND: usize = 1 << 19;
 /// Work units charged for each byte that is written to the log.
 const LOG_BYTE_COST: usize = WORK_PER_COMMAND / BYTES_PER_COMMAND;

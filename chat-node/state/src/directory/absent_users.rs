@@ -13,7 +13,7 @@ use crate::{
 /// How long the user of an always-on account stays in the room while it has no session: 30 days.
 pub(super) const MAX_ABSENCE_MS: u64 = 30 * 86_400_000;
 
-/// The start of an absence that does not expire, which is that of a mailbox that waits for its owner.
+/// Sentinel start time for an absence that never expires. Used for mailboxes, which wait for their owner.
 pub(super) const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// The users that have no session.

@@ -94,8 +94,8 @@ pub struct Directory {
     tokens: BTreeMap<TokenHash, SessionId>,
     /// Index of the sessions that have no connection. Rebuilt when a snapshot is loaded.
     detached: DetachedSessions,
-    /// The users that are not mailboxes, of which there can be one for every account. Rebuilt when a snapshot
-    /// is loaded.
+    /// Index of all users except mailboxes. There can be one mailbox per account, so listing users must not
+    /// scan the mailboxes. Rebuilt when a snapshot is loaded.
     regular_users: BTreeSet<UserId>,
 }
 

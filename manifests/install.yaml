@@ -951,8 +951,8 @@ spec:
                       maxBytes:
                         description: |-
                           Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
-                          shard exceeds its share, the oldest messages of its largest conversations are deleted. Defaults to
-                          64Mi per shard.
+                          shard is full, it first deletes messages that were sent in excess of `maxSharePercent`, and then the
+                          oldest messages of its largest conversations. Defaults to 64Mi per shard.
                         pattern: ^[0-9]{1,15}(\.[0-9]{1,3})? ?([kKMGT]i?)?B?$
                         type: string
                       maxMessages:
@@ -2678,8 +2678,8 @@ spec:
                   `spec.hibernated`, and replaces Ready once it is true.
                   
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
-                  AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, DeletionPending,
-                  HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
+                  MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid,
+                  DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -98,8 +98,8 @@ pub struct HistorySettings<Duration = Span> {
     pub max_messages: u32,
 
     /// Maximum total size of the history, such as 1Gi. The limit is divided equally among the shards. When a
-    /// shard exceeds its share, the oldest messages of its largest conversations are deleted. Defaults to
-    /// 64Mi per shard.
+    /// shard is full, it first deletes messages that were sent in excess of `maxSharePercent`, and then the
+    /// oldest messages of its largest conversations. Defaults to 64Mi per shard.
     // Omitted when unset, because nodes of earlier versions reject the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(pattern(crate::history_size::PATTERN)))]

@@ -9,8 +9,8 @@
 //!   `sign_in_rules.rs` and `history_size.rs`. Valid ranges are in `setting_ranges.rs`.
 //! - Parsing the configuration: `text_encoding.rs`, `duration.rs` and `deny_unknown_fields.rs`. Error messages are in
 //!   `yaml.rs`.
-//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs` and
-//!   `damage.rs`.
+//! - A running node: `process.rs`, `status.rs`, `metrics.rs`, `feature_level.rs`, `deletion.rs`,
+//!   `damage.rs` and `memory_limit.rs`.
 //! - Split history: `split_history.rs`. Voter placement is in `even_placement.rs`.
 //! - Backups: `backup.rs`. Encryption keys are in `age_keys.rs`.
 
@@ -27,6 +27,7 @@ pub mod even_placement;
 pub mod feature_level;
 pub mod history_size;
 mod listeners;
+pub mod memory_limit;
 pub mod metrics;
 pub mod ports;
 pub mod process;

@@ -12,8 +12,10 @@ use socket2::SockRef;
 
 use crate::{
     client::{Client, tag},
-    node::{NO_RATE_LIMIT, Node, limits_yaml, node_command, temp_dir, wait_until},
+    cluster::{run_rescue_command, run_suggested_command},
+    node::{NO_RATE_LIMIT, Node, StartingNode, limits_yaml, node_command, temp_dir, wait_until},
     operator_reserve::{become_operator, operator_yaml, sign_in, wait_for_operator_account},
+    room::{Room, try_status},
     store::{RESUMABLE, read_resume_token, resume},
 };
 
@@ -148,4 +150,54 @@ fn a_node_restarts_under_a_much_lower_memory_limit() {
     newcomer.join("#lounge");
     newcomer.send("PRIVMSG #lounge :still here");
     newcomer.wait(":still here");
+}
+
+#[test]
+fn the_minimum_limit_suffices_for_a_restart_a_join_and_an_unsafe_recovery() {
+    const SHARDS: u16 = 4;
+    // Enough messages to fill the replay buffers, the Raft logs and the buffers for snapshots.
+    const MESSAGES: usize = 60_000;
+    let limit = memory_limit(contract::memory_limit::minimum_bytes(SHARDS, 1) >> 20);
+    let mut room = Room::new(3);
+    room.shards = SHARDS;
+    let channel = |shard| (0..).map(|n| format!("#c{n}")).find(|name| channel_shard(name, SHARDS).0 == shard);
+    let channels: Vec<_> = (1..=SHARDS).filter_map(channel).collect();
+    let assert_has_last_message = |node: &Node, nick: &str| {
+        let mut reader = Client::tcp(node).register(nick, "batch draft/chathistory");
+        reader.join(&channels[0]);
+        reader.send(&format!("CHATHISTORY LATEST {} * 1", channels[0]));
+        reader.wait(&format!("0{MESSAGES}."));
+    };
+    room.shared_config.chat.channels = channels
+        .iter()
+        .map(|name| serde_json::from_value(serde_json::json!({"name": name})).expect("a channel"))
+        .collect();
+    let start = |n| StartingNode::with_config(Command::new(limit.script_path()), &room.config(n));
+
+    let first = start(0);
+    room.bootstrap(0);
+    let first = first.wait_until_ready();
+    let mut writer = connect_speaker(&first);
+    channels.iter().for_each(|name| writer.join(name));
+    for n in 1..=MESSAGES {
+        writer.send(&format!("PRIVMSG {} :{n:0400}.", channels[n % channels.len()]));
+        if n % 100 == 0 {
+            (0..100).for_each(|_| drop(writer.wait(" PRIVMSG #c")));
+        }
+    }
+    first.kill();
+
+    let mut nodes = room.wait_until_ready((0..3).map(start).collect());
+    assert_has_last_message(&nodes[0], "restarted");
+    assert_has_last_message(&nodes[2], "joined");
+
+    nodes.drain(1..).for_each(Node::kill);
+    let admin = room.node_specs[0].admin;
+    wait_until("the node reports the loss of its peers", || {
+        try_status(admin).and_then(|status| status.cluster?.loss).is_some()
+    });
+    run_suggested_command(&run_rescue_command(&[&admin.to_string()]).1);
+    // The node exits to begin the recovery. It has no exit code if it was killed by a signal.
+    assert!(nodes[0].wait().code().is_some(), "the kernel killed the node");
+    assert_has_last_message(&start(0).wait_until_ready(), "recovered");
 }

@@ -22,6 +22,10 @@ pub const SCALING_LIMITED: &str = "ScalingLimited";
 
 /// Condition type that is set while the room could not accept all connected clients if one chat node failed.
 pub const FAILOVER_LIMITED: &str = "FailoverLimited";
+/// Condition type that is set while the chat nodes' memory limit is below the supported minimum.
+pub const MEMORY_LIMIT_LOW: &str = "MemoryLimitLow";
+/// The reason of the `MemoryLimitLow` condition.
+pub const BELOW_MINIMUM: &str = "BelowMinimum";
 /// Condition type that is set while a HorizontalPodAutoscaler and the operator both control the replica
 /// count.
 pub const AUTOSCALER_CONFLICT: &str = "AutoscalerConflict";

@@ -137,6 +137,7 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::STALLED,
                 condition_types::SCALING_LIMITED,
                 condition_types::FAILOVER_LIMITED,
+                condition_types::MEMORY_LIMIT_LOW,
                 condition_types::AUTOSCALER_CONFLICT,
                 condition_types::DELETION_PENDING,
                 condition_types::HISTORY_LIMITED,

@@ -21,6 +21,7 @@ mod guarantees;
 mod hibernation;
 mod history;
 mod managed_accounts;
+mod memory_limit;
 pub mod nodes;
 mod other_backups;
 mod pinned_feature_level;

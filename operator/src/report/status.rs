@@ -118,6 +118,7 @@ pub fn status(
             old_conditions,
         );
         room_conditions.extend(limited);
+        room_conditions.extend(super::memory_limit::memory_limit_low_condition(room));
     } else {
         room_conditions.extend(carry_over_spec_warnings(old_conditions));
     }
@@ -264,12 +265,16 @@ fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCond
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })
 }
 
-/// Returns the previous status's warnings about the spec (`SettingsIgnored` and `FailoverLimited`).
+/// Returns the previous status's warnings about the spec.
 ///
 /// These warnings still apply while the spec is invalid, because the chat nodes keep running with the last
 /// valid spec.
 fn carry_over_spec_warnings(old: &[Condition]) -> impl Iterator<Item = RoomCondition> {
-    let types = [condition_types::SETTINGS_IGNORED, condition_types::FAILOVER_LIMITED];
+    let types = [
+        condition_types::SETTINGS_IGNORED,
+        condition_types::FAILOVER_LIMITED,
+        condition_types::MEMORY_LIMIT_LOW,
+    ];
     types.into_iter().filter_map(move |type_| carry_over_warning(old, type_))
 }
 

@@ -315,3 +315,26 @@ proptest! {
         prop_assert_eq!(store.status.as_str(), "True");
     }
 }
+
+#[test]
+fn a_memory_limit_below_the_minimum_is_reported() {
+    let mut model = started(1);
+    for (limit, workers, minimum) in [
+        ("127Mi", 1, Some("128Mi")),
+        ("128Mi", 1, None),
+        ("128Mi", 2, Some("192Mi")),
+        ("1G", 2, None),
+        ("0", 2, None),
+    ] {
+        model.edit(|spec| {
+            spec.node.workers = workers;
+            spec.node.resources =
+                serde_json::from_value(serde_json::json!({"limits": {"memory": limit}})).unwrap();
+        });
+        model.settle();
+        let message =
+            find(&model.status().conditions, condition_types::MEMORY_LIMIT_LOW).map(|low| &low.message);
+        let suggested = message.and_then(|message| Some(message.split_once("at least ")?.1));
+        assert_eq!(suggested, minimum, "{limit} with {workers} workers");
+    }
+}

@@ -254,19 +254,20 @@ impl Node {
 
     /// Returns whether the node is ready, and neither its workers nor its log have pending work.
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
+        // The entries that a lagging worker has just fetched reach its queue only in the next step.
+        let has_applied_all = |sim_worker: &SimWorker| {
+            reference.shards().all(|shard| sim_worker.applied_index(shard) >= reference.last_index(shard))
+        };
+        let are_workers_current = || self.sim_workers.iter().all(has_applied_all);
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
             (NodeLog::Store(store_log), LogBackend::Store(store)) => {
-                // The entries that a lagging worker has just fetched reach its queue only in the next step.
-                let has_applied_all = |sim_worker: &SimWorker| {
-                    reference
-                        .shards()
-                        .all(|shard| sim_worker.applied_index(shard) >= reference.last_index(shard))
-                };
-                store_log.is_idle(store) && self.sim_workers.iter().all(has_applied_all)
+                store_log.is_idle(store) && are_workers_current()
             }
             (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
-                raft_log.handle.is_idle() && cluster.has_applied_all(self.slot, reference)
+                raft_log.handle.is_idle()
+                    && cluster.has_applied_all(self.slot, reference)
+                    && are_workers_current()
             }
             _ => true,
         };

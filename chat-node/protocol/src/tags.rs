@@ -40,6 +40,10 @@ impl<'a> Tags<'a> {
     /// Returns the unescaped value of the tag `key`. If the key occurs more than once, the last occurrence
     /// wins.
     pub fn get(&self, key: &str) -> Option<Cow<'a, str>> {
+        // Most lines have no tags.
+        if self.is_empty() {
+            return None;
+        }
         self.iter().rev().find(|tag| tag.key == key).map(|tag| unescape(tag.value))
     }
 
@@ -53,6 +57,9 @@ impl<'a> Tags<'a> {
     /// [`LineWriter::client_tags`](crate::LineWriter::client_tags). The result is empty if there are none.
     pub fn client_only_raw(&self) -> String {
         let mut kept = String::new();
+        if self.is_empty() {
+            return kept;
+        }
         for tag in self.client_only() {
             if !kept.is_empty() {
                 kept.push(';');

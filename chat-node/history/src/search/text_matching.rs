@@ -39,6 +39,11 @@ fn classify_char(char: char) -> CharClass {
     }
 }
 
+/// Returns whether a byte of normalized text is an ASCII character of the class [`CharClass::Letter`].
+fn is_ascii_word_byte(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit()
+}
+
 /// Returns whether search ignores `char`. This applies to optional diacritics and to invisible characters.
 fn is_ignored(char: char) -> bool {
     matches!(
@@ -106,8 +111,15 @@ fn skip_colour_arguments(text: &str, max_digits: usize, is_digit: fn(&u8) -> boo
 /// A term is usually a word. Scripts without spaces are split into overlapping pairs of characters (bigrams).
 pub(super) fn for_each_term(normalized: &str, mut emit: impl FnMut(&str)) {
     let (mut start, mut previous) = (0, CharClass::Separator);
-    for (at, char) in normalized.char_indices() {
-        let class = classify_char(char);
+    let mut next = 0;
+    while let Some(char) = normalized[next..].chars().next() {
+        let (at, class) = (next, classify_char(char));
+        next += char.len_utf8();
+        if class == CharClass::Letter {
+            // Fast path: skip the ASCII letters and digits that continue this word.
+            next +=
+                normalized.as_bytes()[next..].iter().take_while(|byte| is_ascii_word_byte(**byte)).count();
+        }
         match (previous, class) {
             (CharClass::Letter, CharClass::Letter) => continue,
             (CharClass::Unspaced, CharClass::Unspaced) => emit(&normalized[start..at + char.len_utf8()]),

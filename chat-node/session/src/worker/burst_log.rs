@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use chat_state::{
     channels::history::Lane,
     event::{Event, EventKind},
+    ids::UserId,
 };
 
 use crate::worker::Worker;
@@ -15,17 +16,23 @@ const REPEAT_AFTER_MS: u64 = 600_000;
 /// Maximum number of addresses that a worker logs within [`REPEAT_AFTER_MS`].
 const MAX_LOGGED_ADDRESSES: usize = 100;
 
-/// The monotonic time in milliseconds at which each address was last logged.
 #[derive(Debug, Default)]
-pub(crate) struct BurstLog(BTreeMap<String, u64>);
+pub(crate) struct BurstLog {
+    /// The monotonic time in milliseconds at which each address was last logged.
+    logged_at_ms: BTreeMap<String, u64>,
+    /// The sender of the latest message in a burst, and the monotonic time of that message. Further messages with
+    /// the same sender and time are skipped without looking up the address.
+    latest_message: Option<(UserId, u64)>,
+}
 
 impl BurstLog {
     /// Returns whether `address` may be logged now, and records that it was.
     fn admit(&mut self, address: &str, now_ms: u64) -> bool {
-        self.0.retain(|_, logged_ms| now_ms.saturating_sub(*logged_ms) < REPEAT_AFTER_MS);
-        let is_due = self.0.len() < MAX_LOGGED_ADDRESSES && !self.0.contains_key(address);
+        self.logged_at_ms.retain(|_, logged_ms| now_ms.saturating_sub(*logged_ms) < REPEAT_AFTER_MS);
+        let is_due =
+            self.logged_at_ms.len() < MAX_LOGGED_ADDRESSES && !self.logged_at_ms.contains_key(address);
         if is_due {
-            self.0.insert(address.to_owned(), now_ms);
+            self.logged_at_ms.insert(address.to_owned(), now_ms);
         }
         is_due
     }
@@ -36,6 +43,10 @@ impl Worker {
     pub(crate) fn log_burst(&mut self, event: &Event) {
         let EventKind::Message { name, message, number, .. } = &event.kind else { return };
         let Some(sender) = event.actor.filter(|_| Lane::of_number(*number) == Lane::Burst) else { return };
+        let sender_and_time = (sender, self.now.monotonic_ms);
+        if self.burst_log.latest_message.replace(sender_and_time) == Some(sender_and_time) {
+            return;
+        }
         let directory = self.replicas.directory();
         let Some(user) = directory.user(sender) else { return };
         let address = directory.address_of(sender, user);

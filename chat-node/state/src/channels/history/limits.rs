@@ -41,6 +41,17 @@ pub struct TrimmedMessages {
     pub from_bursts: u64,
 }
 
+impl TrimmedMessages {
+    fn add(&mut self, lane: Lane, limit: Limit, count: u64) {
+        let counter = match (lane, limit) {
+            (Lane::Burst, _) => &mut self.from_bursts,
+            (_, Limit::MaxMessages) => &mut self.by_max_messages,
+            (_, Limit::MaxBytes) => &mut self.by_max_bytes,
+        };
+        *counter += count;
+    }
+}
+
 impl std::iter::Sum for TrimmedMessages {
     fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
         counts.fold(Self::default(), |sum, next| Self {
@@ -123,8 +134,7 @@ impl Summaries {
         limits: HistoryLimits,
     ) {
         let is_packed = self.is_packed(key);
-        let mut count = 0;
-        self.update(key, |summary| {
+        let removed = self.update_and_remove_oldest(key, record.at, |summary| {
             if summary.owners.is_empty() {
                 summary.owners = owners;
             }
@@ -133,9 +143,9 @@ impl Summaries {
             } else {
                 summary.push(record);
             }
-            count = summary.count();
+            summary.count().saturating_sub(limits.max_messages.into())
         });
-        self.trim(key, count.saturating_sub(limits.max_messages.into()), Limit::MaxMessages, record.at);
+        self.trimmed.add(key.lane(), Limit::MaxMessages, removed);
         self.enforce_size(limits, record.at);
     }
 
@@ -171,10 +181,6 @@ impl Summaries {
 
     fn trim(&mut self, key: ConversationKey, count: u64, limit: Limit, at: Position) {
         self.remove_oldest(key, count, at);
-        *match (key.lane(), limit) {
-            (Lane::Burst, _) => &mut self.trimmed.from_bursts,
-            (_, Limit::MaxMessages) => &mut self.trimmed.by_max_messages,
-            (_, Limit::MaxBytes) => &mut self.trimmed.by_max_bytes,
-        } += count;
+        self.trimmed.add(key.lane(), limit, count);
     }
 }

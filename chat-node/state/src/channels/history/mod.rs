@@ -6,9 +6,9 @@
 //! - State: the metadata of one lane of a conversation (`conversation_summary.rs`), and of all lanes
 //!   (`summaries.rs`). Direct conversations are stored compactly in `packed_summaries.rs`, which uses
 //!   `packed_summary.rs` and `packed_map.rs`.
-//! - Removing messages: `limits.rs` with `writer_shares.rs`, `erasure.rs`, and early deletion when storage is
-//!   full (`shedding.rs`). `retention.rs` decides whether a stored message is still part of history, and
-//!   `removals.rs` records which segments may contain removed text.
+//! - Removing messages: `limits.rs` with `writer_shares.rs` and `size_index.rs`, `erasure.rs`, and early
+//!   deletion when storage is full (`shedding.rs`). `retention.rs` decides whether a stored message is still
+//!   part of history, and `removals.rs` records which segments may contain removed text.
 //! - Reading: `query.rs` reads a page from the parts of one conversation (`conversation_part.rs`), and `search.rs` covers
 //!   many conversations.
 //! - `legacy.rs`: the rules below feature level 5.
@@ -27,6 +27,7 @@ mod removals;
 mod retention;
 mod search;
 mod shedding;
+mod size_index;
 mod summaries;
 mod tail;
 mod writer_shares;

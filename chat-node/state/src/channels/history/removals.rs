@@ -31,6 +31,14 @@ impl LatestRemovals {
     /// Records that the event at position `at` removed messages between `first` and `last`, inclusive.
     pub(super) fn record(&mut self, first: Position, last: Position, at: Position) {
         let (first, last) = (first.0 / POSITIONS_PER_BUCKET, last.0 / POSITIONS_PER_BUCKET);
+        // A full conversation removes a message for each new one, so the interval usually exists already.
+        let mut intervals = self.0.range_mut(first..);
+        if let (Some((&start, latest)), Some((&end, _))) = (intervals.next(), intervals.next())
+            && (start, end) == (first, last + 1)
+        {
+            *latest = at;
+            return;
+        }
         let following = self.in_bucket(last + 1);
         self.0.entry(last + 1).or_insert(following);
         while let Some((&covered, _)) = self.0.range(..=last).next_back().filter(|(start, _)| **start > first)

@@ -6,7 +6,7 @@
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use chat_entry::conversation::Lane;
@@ -19,6 +19,7 @@ use super::{
     packed_summaries::PackedSummaries,
     removals::Removals,
     retention::{Redactions, Tombstones},
+    size_index::SizeIndex,
     writer_shares::WriterShares,
 };
 use crate::{
@@ -54,10 +55,10 @@ pub(crate) struct Summaries {
     /// Index of `conversations`, ordered by how soon their oldest messages expire.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
+    /// Index of `conversations` by size. It is built on first use, because every message changes it, and only a
+    /// shard that is nearly full reads it.
     #[serde(skip)]
-    by_size: BTreeSet<(u64, ConversationKey)>,
-    #[serde(skip)]
-    bursts_by_size: BTreeSet<(u64, ConversationKey)>,
+    by_size: OnceLock<SizeIndex>,
     #[serde(skip)]
     pub(super) bytes: u64,
     /// The part of `bytes` that is in burst lanes.
@@ -193,11 +194,21 @@ impl Summaries {
 
     /// Returns the size and the key of the largest lane.
     pub(super) fn largest(&self) -> Option<(u64, ConversationKey)> {
-        self.by_size.last().copied().max(self.packed.largest())
+        self.size_index().largest().max(self.packed.largest())
     }
 
     pub(super) fn largest_burst(&self) -> Option<(u64, ConversationKey)> {
-        self.bursts_by_size.last().copied().max(self.packed.largest_burst())
+        self.size_index().largest_burst().max(self.packed.largest_burst())
+    }
+
+    fn size_index(&self) -> &SizeIndex {
+        self.by_size.get_or_init(|| {
+            let mut index = SizeIndex::default();
+            for (key, summary) in self.conversations.iter().filter(|(_, summary)| !summary.runs.is_empty()) {
+                index.update(*key, None, Some(summary.bytes()));
+            }
+            index
+        })
     }
 
     /// Calls `count` for every lane, and returns the results that are not zero.
@@ -240,21 +251,38 @@ impl Summaries {
 
     /// Removes the oldest `count` messages of a lane, and records that their text must be purged.
     pub(super) fn remove_oldest(&mut self, key: ConversationKey, count: u64, at: Position) {
-        if count == 0 {
-            return;
+        if count > 0 {
+            self.update_and_remove_oldest(key, at, |_| count);
         }
-        let mut removals = std::mem::take(&mut self.removals);
+    }
+
+    /// Combines [`Self::update`] and [`Self::remove_oldest`], so that the indexes are updated only once.
+    ///
+    /// `change` returns the number of messages to remove. This method returns the same number.
+    pub(super) fn update_and_remove_oldest(
+        &mut self,
+        key: ConversationKey,
+        at: Position,
+        change: impl FnOnce(&mut Summary) -> u64,
+    ) -> u64 {
+        let mut evicted = std::mem::take(&mut self.removals.evicted);
         let records_removals = self.has_lanes;
         #[cfg(feature = "mutations")]
         let records_removals = records_removals
             && !crate::known_bugs::is_active(crate::known_bugs::InjectedBug::EvictedTextRetained);
+        let mut count = 0;
         self.update(key, |summary| {
+            count = change(summary);
+            if count == 0 {
+                return;
+            }
             if records_removals {
-                summary.oldest_runs(count).for_each(|run| removals.evicted.record(run.first, run.last, at));
+                summary.oldest_runs(count).for_each(|run| evicted.record(run.first, run.last, at));
             }
             summary.remove_oldest(count);
         });
-        self.removals = removals;
+        self.removals.evicted = evicted;
+        count
     }
 
     /// Marks all messages that `authors` wrote before position `at` as erased.
@@ -360,12 +388,8 @@ impl Summaries {
             expiry_before.map(|before| self.by_age.remove(&(before, key)));
             self.by_age.extend(expiry.map(|expiry| (expiry, key)));
         }
-        if (expiry.is_some(), bytes) != (expiry_before.is_some(), bytes_before) {
-            let burst_index = (key.lane() == Lane::Burst).then_some(&mut self.bursts_by_size);
-            for index in [&mut self.by_size].into_iter().chain(burst_index) {
-                index.remove(&(bytes_before, key));
-                index.extend(expiry.map(|_| (bytes, key)));
-            }
+        if let Some(index) = self.by_size.get_mut() {
+            index.update(key, expiry_before.map(|_| bytes_before), expiry.map(|_| bytes));
         }
         (bytes_before, bytes)
     }

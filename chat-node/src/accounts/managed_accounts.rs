@@ -52,6 +52,9 @@ enum AccountFileError {
     Unreadable(String),
 }
 
+/// The bytes of an account file, or the reason why it cannot be read.
+type FileContents = Result<Box<[u8]>, AccountFileError>;
+
 /// The contents of the accounts directory.
 struct AccountFiles {
     /// One entry for each file that is not blank.
@@ -124,38 +127,36 @@ impl AccountFileError {
 /// `network` is the IRC network name. It is part of the password salt, so that the same password has
 /// different hashes in different rooms.
 pub(crate) fn watch(directory: Option<PathBuf>, network: String) -> io::Result<mpsc::Receiver<AccountsScan>> {
-    let (sender, readings) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     thread::Builder::new().name("managed-accounts".into()).spawn(move || {
         let Some(directory) = directory else {
             let _ = sender.send(AccountsScan(None));
             return;
         };
-        // Only a checksum of the files is retained here, because the directory can hold 100,000 accounts.
+        // Detect changes by checksum, because a copy of up to 100,000 files would use too much memory.
         let mut applied_checksum = None;
-        let read_checksum = || visit_account_files(&directory, |_, _| {});
         loop {
-            let mut checksum = read_checksum();
-            if applied_checksum.as_ref() != Some(&checksum) {
+            let polled_checksum = visit_account_files(&directory, |_, _| {});
+            if applied_checksum.as_ref() != Some(&polled_checksum) {
                 thread::sleep(DEBOUNCE_DELAY);
-                if read_checksum() != checksum {
+                // Hashing many passwords can take minutes, so read all files first.
+                let mut contents = Vec::new();
+                let checksum = visit_account_files(&directory, |name, bytes| contents.push((name, bytes)));
+                if checksum != polled_checksum {
                     continue;
                 }
-                // Hashing many passwords takes minutes, so the result is applied even if a file changes in the
-                // meantime. The next poll detects that change.
-                let loaded = load_account_files(&directory, &network);
-                checksum = loaded.as_ref().map(|(_, checksum)| *checksum).map_err(String::clone);
-                let files = loaded.map(|(files, _)| files);
+                let files = checksum.map(|_| build_accounts(contents, &network));
                 log_scan(&directory, &files);
                 if sender.send(AccountsScan(Some(files))).is_err() {
                     return;
                 }
             }
-            let file_count = checksum.as_ref().map_or(0, |checksum| checksum.file_count);
-            applied_checksum = Some(checksum);
+            let file_count = polled_checksum.as_ref().map_or(0, |checksum| checksum.file_count);
+            applied_checksum = Some(polled_checksum);
             thread::sleep(MIN_POLL_INTERVAL.max(POLL_INTERVAL_PER_FILE * file_count));
         }
     })?;
-    Ok(readings)
+    Ok(receiver)
 }
 
 fn log_scan(directory: &Path, found: &Result<AccountFiles, String>) {
@@ -206,17 +207,17 @@ fn build_credentials(lines: &[CredentialLine], salt: [u8; 16]) -> Credentials {
 }
 
 /// A checksum of the names and contents of all account files. It does not depend on the order of the files.
-#[derive(Clone, Copy, Default, PartialEq)]
+#[derive(Default, PartialEq)]
 struct DirectoryChecksum {
     file_count: u32,
     hash_sum: u64,
 }
 
-/// Calls `visit` with the name and the parsed lines of each account file in `directory`. Skips dotfiles, which
+/// Calls `visit` with the name and the contents of each account file in `directory`. Skips dotfiles, which
 /// Kubernetes creates in mounted volumes. Returns the checksum of the files.
 fn visit_account_files(
     directory: &Path,
-    mut visit: impl FnMut(String, Result<Vec<CredentialLine>, AccountFileError>),
+    mut visit: impl FnMut(String, FileContents),
 ) -> Result<DirectoryChecksum, String> {
     let mut checksum = DirectoryChecksum::default();
     for entry in fs::read_dir(directory).map_err(|error| error.to_string())? {
@@ -230,29 +231,29 @@ fn visit_account_files(
         (&account, &bytes).hash(&mut hasher);
         checksum.hash_sum = checksum.hash_sum.wrapping_add(hasher.finish());
         checksum.file_count += 1;
-        let lines = bytes.and_then(|bytes| match parse_account_file(&bytes) {
-            Ok(lines) if lines.is_empty() => Err(AccountFileError::Blank),
-            lines => lines.map_err(|problem| AccountFileError::Unreadable(problem.to_owned())),
-        });
-        visit(account, lines);
+        visit(account, bytes);
     }
     Ok(checksum)
 }
 
-/// Reads all account files in `directory`, and hashes their passwords.
-fn load_account_files(directory: &Path, network: &str) -> Result<(AccountFiles, DirectoryChecksum), String> {
-    let mut entries = Vec::new();
+/// Parses the contents of all account files, and hashes their passwords.
+fn build_accounts(contents: Vec<(String, FileContents)>, network: &str) -> AccountFiles {
+    let mut entries = Vec::with_capacity(contents.len());
     let mut errors = BTreeMap::new();
-    let checksum = visit_account_files(directory, |name, lines| {
-        let credentials = lines.map(|lines| build_credentials(&lines, account_salt(network, &name)));
+    for (name, bytes) in contents {
+        let credentials = bytes.and_then(|bytes| match parse_account_file(&bytes) {
+            Ok(lines) if lines.is_empty() => Err(AccountFileError::Blank),
+            Ok(lines) => Ok(build_credentials(&lines, account_salt(network, &name))),
+            Err(problem) => Err(AccountFileError::Unreadable(problem.to_owned())),
+        });
         if let Err(error) = &credentials {
             errors.insert(name.clone(), error.clone());
         }
         entries.push(ManagedEntry { name: name.into(), credentials: credentials.ok() });
-    })?;
+    }
     reject_conflicting_names(&mut entries, &mut errors);
     entries.retain(|entry| errors.get(&*entry.name) != Some(&AccountFileError::Blank));
-    Ok((AccountFiles { entries: ManagedEntries::new(entries), errors }, checksum))
+    AccountFiles { entries: ManagedEntries::new(entries), errors }
 }
 
 /// Marks accounts as unusable if their names differ only in case.
@@ -273,7 +274,7 @@ fn reject_conflicting_names(entries: &mut [ManagedEntry], errors: &mut BTreeMap<
     }
 }
 
-fn read_account_file(account: &str, file: &Path) -> Result<Vec<u8>, AccountFileError> {
+fn read_account_file(account: &str, file: &Path) -> FileContents {
     if !name::is_valid_nick(account, usize::from(ChatLimits::MAX.nick_length)) {
         let problem = "its name is not a nick: each account needs an entry of its own, with a name such as ann, and \
                        the password as its content";
@@ -288,7 +289,7 @@ fn read_account_file(account: &str, file: &Path) -> Result<Vec<u8>, AccountFileE
     let read_limit = 4 * MAX_FILE_BYTES as u64;
     let read = File::open(file).and_then(|file| file.take(read_limit).read_to_end(&mut bytes));
     read.map_err(|error| AccountFileError::Unreadable(format!("it cannot be read: {error}")))?;
-    Ok(bytes)
+    Ok(bytes.into())
 }
 
 /// Parses the contents of an account file. Error messages never include the contents.
@@ -342,11 +343,8 @@ mod tests {
         std::os::unix::fs::symlink("..2026_12_23", dir.path().join("..data")).expect("linked");
         std::os::unix::fs::symlink("..data/ann", dir.path().join("ann")).expect("linked");
         let mut found = Vec::new();
-        visit_account_files(dir.path(), |name, lines| found.push((name, lines))).expect("a directory");
-        assert_eq!(
-            found,
-            [("ann".to_owned(), Ok(vec![CredentialLine::Password("correct-horse".to_owned())]))]
-        );
+        visit_account_files(dir.path(), |name, bytes| found.push((name, bytes))).expect("a directory");
+        assert_eq!(found, [("ann".to_owned(), Ok(b"correct-horse\n".as_slice().into()))]);
         assert!(visit_account_files(&dir.path().join("missing"), |_, _| {}).is_err());
     }
 

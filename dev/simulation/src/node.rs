@@ -254,20 +254,20 @@ impl Node {
 
     /// Returns whether the node is ready, and neither its workers nor its log have pending work.
     pub(crate) fn is_idle(&self, backend: &LogBackend, reference: &ReferenceReplica) -> bool {
-        // The entries that a lagging worker has just fetched reach its queue only in the next step.
+        // A worker can lag behind the log: entries that it fetches reach its queue only in the next step.
         let has_applied_all = |sim_worker: &SimWorker| {
             reference.shards().all(|shard| sim_worker.applied_index(shard) >= reference.last_index(shard))
         };
-        let are_workers_current = || self.sim_workers.iter().all(has_applied_all);
+        let have_workers_caught_up = || self.sim_workers.iter().all(has_applied_all);
         let is_log_idle = match (&self.log, backend) {
             (NodeLog::Local(log), _) => log.is_idle(),
             (NodeLog::Store(store_log), LogBackend::Store(store)) => {
-                store_log.is_idle(store) && are_workers_current()
+                store_log.is_idle(store) && have_workers_caught_up()
             }
             (NodeLog::Raft(raft_log), LogBackend::Raft(cluster)) => {
                 raft_log.handle.is_idle()
                     && cluster.has_applied_all(self.slot, reference)
-                    && are_workers_current()
+                    && have_workers_caught_up()
             }
             _ => true,
         };

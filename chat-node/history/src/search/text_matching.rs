@@ -111,14 +111,15 @@ fn skip_colour_arguments(text: &str, max_digits: usize, is_digit: fn(&u8) -> boo
 /// A term is usually a word. Scripts without spaces are split into overlapping pairs of characters (bigrams).
 pub(super) fn for_each_term(normalized: &str, mut emit: impl FnMut(&str)) {
     let (mut start, mut previous) = (0, CharClass::Separator);
-    let mut next = 0;
-    while let Some(char) = normalized[next..].chars().next() {
-        let (at, class) = (next, classify_char(char));
-        next += char.len_utf8();
+    let mut next_offset = 0;
+    while let Some(char) = normalized[next_offset..].chars().next() {
+        let at = next_offset;
+        let class = classify_char(char);
+        next_offset += char.len_utf8();
         if class == CharClass::Letter {
             // Fast path: skip the ASCII letters and digits that continue this word.
-            next +=
-                normalized.as_bytes()[next..].iter().take_while(|byte| is_ascii_word_byte(**byte)).count();
+            let rest = &normalized.as_bytes()[next_offset..];
+            next_offset += rest.iter().take_while(|byte| is_ascii_word_byte(**byte)).count();
         }
         match (previous, class) {
             (CharClass::Letter, CharClass::Letter) => continue,
@@ -220,6 +221,13 @@ mod tests {
             );
         });
         is_found
+    }
+
+    #[test]
+    fn the_stored_terms_are_words_and_bigrams() {
+        let mut terms = Vec::new();
+        for_each_term("abc1 a-b мирabc abмир v2版本号x9", |term| terms.push(term.to_owned()));
+        assert_eq!(terms, ["abc1", "a", "b", "мирabc", "abмир", "v2", "版本", "本号", "号", "x9"]);
     }
 
     #[test]

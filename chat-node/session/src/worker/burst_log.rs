@@ -20,9 +20,9 @@ const MAX_LOGGED_ADDRESSES: usize = 100;
 pub(crate) struct BurstLog {
     /// The monotonic time in milliseconds at which each address was last logged.
     logged_at_ms: BTreeMap<String, u64>,
-    /// The sender of the latest message in a burst, and the monotonic time of that message. Further messages with
-    /// the same sender and time are skipped without looking up the address.
-    latest_message: Option<(UserId, u64)>,
+    /// The sender and the worker's monotonic time at the last check. Avoids repeating the address lookup within
+    /// one millisecond.
+    last_checked: Option<(UserId, u64)>,
 }
 
 impl BurstLog {
@@ -44,7 +44,7 @@ impl Worker {
         let EventKind::Message { name, message, number, .. } = &event.kind else { return };
         let Some(sender) = event.actor.filter(|_| Lane::of_number(*number) == Lane::Burst) else { return };
         let sender_and_time = (sender, self.now.monotonic_ms);
-        if self.burst_log.latest_message.replace(sender_and_time) == Some(sender_and_time) {
+        if self.burst_log.last_checked.replace(sender_and_time) == Some(sender_and_time) {
             return;
         }
         let directory = self.replicas.directory();

@@ -216,6 +216,27 @@ fn large_messages_do_not_replace_a_small_channel_in_a_full_shard() {
 }
 
 #[test]
+fn a_full_shard_removes_the_same_messages_after_a_restart() {
+    let final_state = |restarts: bool| {
+        let mut team = Team::new(10_000, MIB);
+        let [ann, _] = team.with_ann_and_bob();
+        let channels: Vec<_> = (0..7).map(|n| team.room.join(ann.client, &format!("#c{n}"))).collect();
+        for n in 0..1_000 {
+            // The pauses let some messages stay within the writer's share.
+            team.room.now_ms += if n % 50 == 0 { 3 * HOUR_MS } else { 1_000 };
+            team.say_with_tags(ann, channels[n * n % channels.len()], "text", n * 37 % 4_000);
+            if restarts && n % 100 == 0 {
+                team.room.shards[0] = StoredMessages::default().restart(team.room.one());
+            }
+        }
+        let trimmed = team.room.one().trimmed_messages();
+        assert!(trimmed.by_max_bytes > 0 && trimmed.from_bursts > 0, "{trimmed:?}");
+        team.room.one().encode_state()
+    };
+    assert!(final_state(true) == final_state(false), "the states differ");
+}
+
+#[test]
 fn a_flood_of_direct_messages_does_not_remove_the_conversation_of_two_accounts() {
     let mut team = Team::new(500, 64 * MIB);
     let [ann, bob] = team.with_ann_and_bob();

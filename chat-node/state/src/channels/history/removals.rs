@@ -31,10 +31,11 @@ impl LatestRemovals {
     /// Records that the event at position `at` removed messages between `first` and `last`, inclusive.
     pub(super) fn record(&mut self, first: Position, last: Position, at: Position) {
         let (first, last) = (first.0 / POSITIONS_PER_BUCKET, last.0 / POSITIONS_PER_BUCKET);
-        // A full conversation removes a message for each new one, so the interval usually exists already.
+        // Fast path: an interval with exactly these bounds exists. This is common, because a full lane evicts one
+        // message for each new message.
         let mut intervals = self.0.range_mut(first..);
-        if let (Some((&start, latest)), Some((&end, _))) = (intervals.next(), intervals.next())
-            && (start, end) == (first, last + 1)
+        if let (Some((&start, latest)), Some((&next_start, _))) = (intervals.next(), intervals.next())
+            && (start, next_start) == (first, last + 1)
         {
             *latest = at;
             return;

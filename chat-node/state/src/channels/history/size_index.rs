@@ -1,4 +1,4 @@
-//! Orders the unpacked lanes of a shard by size, so that a full shard finds the lane to trim.
+//! An index of a shard's unpacked lanes by size. A full shard uses it to find the largest lane.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +17,17 @@ impl SizeIndex {
         if old_bytes == new_bytes {
             return;
         }
-        let burst_lanes = (key.lane() == Lane::Burst).then_some(&mut self.burst_lanes);
-        for lanes in [&mut self.all_lanes].into_iter().chain(burst_lanes) {
+        let replace_entry = |lanes: &mut BTreeSet<(u64, ConversationKey)>| {
             if let Some(bytes) = old_bytes {
                 lanes.remove(&(bytes, key));
             }
             if let Some(bytes) = new_bytes {
                 lanes.insert((bytes, key));
             }
+        };
+        replace_entry(&mut self.all_lanes);
+        if key.lane() == Lane::Burst {
+            replace_entry(&mut self.burst_lanes);
         }
     }
 

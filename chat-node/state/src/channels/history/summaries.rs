@@ -55,10 +55,10 @@ pub(crate) struct Summaries {
     /// Index of `conversations`, ordered by how soon their oldest messages expire.
     #[serde(skip)]
     by_age: BTreeSet<(u64, ConversationKey)>,
-    /// Index of `conversations` by size. It is built on first use, because every message changes it, and only a
-    /// shard that is nearly full reads it.
+    /// Index of `conversations` by size, built on first use. Only a nearly full shard reads the index, so other
+    /// shards avoid updating it for every message.
     #[serde(skip)]
-    by_size: OnceLock<SizeIndex>,
+    size_index: OnceLock<SizeIndex>,
     #[serde(skip)]
     pub(super) bytes: u64,
     /// The part of `bytes` that is in burst lanes.
@@ -202,7 +202,7 @@ impl Summaries {
     }
 
     fn size_index(&self) -> &SizeIndex {
-        self.by_size.get_or_init(|| {
+        self.size_index.get_or_init(|| {
             let mut index = SizeIndex::default();
             for (key, summary) in self.conversations.iter().filter(|(_, summary)| !summary.runs.is_empty()) {
                 index.update(*key, None, Some(summary.bytes()));
@@ -256,9 +256,8 @@ impl Summaries {
         }
     }
 
-    /// Combines [`Self::update`] and [`Self::remove_oldest`], so that the indexes are updated only once.
-    ///
-    /// `change` returns the number of messages to remove. This method returns the same number.
+    /// Applies `change` to a lane's summary, and then removes as many of the oldest messages as `change` returns.
+    /// Updates the indexes only once. Returns the requested count.
     pub(super) fn update_and_remove_oldest(
         &mut self,
         key: ConversationKey,
@@ -388,8 +387,9 @@ impl Summaries {
             expiry_before.map(|before| self.by_age.remove(&(before, key)));
             self.by_age.extend(expiry.map(|expiry| (expiry, key)));
         }
-        if let Some(index) = self.by_size.get_mut() {
-            index.update(key, expiry_before.map(|_| bytes_before), expiry.map(|_| bytes));
+        if let Some(index) = self.size_index.get_mut() {
+            let (had_messages, has_messages) = (expiry_before.is_some(), expiry.is_some());
+            index.update(key, had_messages.then_some(bytes_before), has_messages.then_some(bytes));
         }
         (bytes_before, bytes)
     }

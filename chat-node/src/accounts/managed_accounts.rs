@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use chat_protocol::{Folded, name};
+use chat_protocol::{Folded, casemap, name};
 use chat_session::{ManagedEntries, ManagedEntry, derive_password_keys, derive_salt};
 use chat_state::{
     command::{Credentials, Fingerprint, PasswordKeys},
@@ -259,7 +259,7 @@ fn build_accounts(contents: Vec<(String, FileContents)>, network: &str) -> Accou
 /// Marks accounts as unusable if their names differ only in case.
 fn reject_conflicting_names(entries: &mut [ManagedEntry], errors: &mut BTreeMap<String, AccountFileError>) {
     entries.sort_by_cached_key(|entry| Folded::new(&entry.name));
-    let same_account = entries.chunk_by_mut(|a, b| Folded::new(&a.name) == Folded::new(&b.name));
+    let same_account = entries.chunk_by_mut(|a, b| casemap::eq_ignore_case(&a.name, &b.name));
     for conflicting in same_account.filter(|entries| entries.len() > 1) {
         let mut names: Vec<_> = conflicting.iter().map(|entry| &*entry.name).collect();
         names.sort_unstable();
@@ -343,8 +343,10 @@ mod tests {
         std::os::unix::fs::symlink("..2026_12_23", dir.path().join("..data")).expect("linked");
         std::os::unix::fs::symlink("..data/ann", dir.path().join("ann")).expect("linked");
         let mut found = Vec::new();
-        visit_account_files(dir.path(), |name, bytes| found.push((name, bytes))).expect("a directory");
-        assert_eq!(found, [("ann".to_owned(), Ok(b"correct-horse\n".as_slice().into()))]);
+        let parse = |bytes: FileContents| parse_account_file(&bytes.expect("a readable file"));
+        visit_account_files(dir.path(), |name, bytes| found.push((name, parse(bytes)))).expect("a directory");
+        let password = CredentialLine::Password("correct-horse".to_owned());
+        assert_eq!(found, [("ann".to_owned(), Ok(vec![password]))]);
         assert!(visit_account_files(&dir.path().join("missing"), |_, _| {}).is_err());
     }
 

@@ -19,6 +19,7 @@ use crate::{
     deletion::{DEFAULT_GRACE_PERIOD, DeletionId},
     deny_unknown_fields,
     duration::Span,
+    hooks::Hook,
     sign_in_rules::SignInRule,
 };
 
@@ -56,6 +57,9 @@ pub struct NodeConfig {
     #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
     pub hide_addresses: bool,
     pub chat: ChatSettings,
+    /// Incoming webhooks, at most 100. They are served on the web listeners. Requires feature level 6.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<Hook>,
     /// Highest feature level (version of the log format) that this node allows the room to use. Set it to
     /// keep a rollback to an older release possible. If omitted, the room moves to the highest level that all
     /// nodes support. The level never decreases.
@@ -93,6 +97,7 @@ impl NodeConfig {
             contact: default.contact,
             hide_addresses: default.hide_addresses,
             chat: default.chat,
+            hooks: default.hooks,
             resume_window: default.resume_window,
             telemetry: Telemetry { level: default.telemetry.level, format: self.telemetry.format },
             ..self.clone()
@@ -417,6 +422,11 @@ pub struct ChatSettings {
     /// Permanent channels, which exist even when they have no members.
     #[serde(deserialize_with = "deny_unknown_fields::deny_unknown_in_each")]
     pub channels: Vec<DeclaredChannel>,
+    /// Whether a channel that a signed-in user creates from any client is kept, with its history, after its
+    /// last member leaves. Set the same value on every node. Requires feature level 6.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(!skip_serializing_if))]
+    pub keep_channels: bool,
     #[serde(deserialize_with = "deny_unknown_fields::deny_unknown")]
     pub history: HistorySettings,
     #[serde(deserialize_with = "deny_unknown_fields::deny_unknown")]
@@ -515,6 +525,7 @@ impl Default for NodeConfig {
             contact: None,
             hide_addresses: true,
             chat: ChatSettings::default(),
+            hooks: Vec::new(),
             feature_level: None,
             resume_window: Span::from_secs(300),
             drain_deadline: Span::from_secs(30),
@@ -538,6 +549,7 @@ impl Default for ChatSettings {
         Self {
             motd: "Welcome.".into(),
             channels: Vec::new(),
+            keep_channels: false,
             history: HistorySettings::default(),
             limits: ChatLimits::default(),
             deletion_grace_period: DEFAULT_GRACE_PERIOD,
@@ -571,7 +583,17 @@ mod tests {
     #[test]
     fn optional_keys_are_not_written() {
         let text = serde_yaml::to_string(&NodeConfig::default()).unwrap();
-        for key in ["ircs", "webs", "control", "peer", "trustedProxies", "featureLevel", "accounts"] {
+        for key in [
+            "ircs",
+            "webs",
+            "control",
+            "peer",
+            "trustedProxies",
+            "featureLevel",
+            "accounts",
+            "hooks",
+            "keepChannels",
+        ] {
             assert!(
                 !text.contains(key),
                 "a room's configuration must not change with the program's version: {text}"

@@ -29,3 +29,13 @@ pub const GRACE_PERIOD: u16 = 5;
 /// First feature level (log format version) that limits the share of history that one account or address may
 /// fill.
 pub const HISTORY_SHARES: u16 = 6;
+
+/// First feature level (log format version) that supports incoming webhooks.
+pub const HOOKS: u16 = 6;
+
+/// First feature level (log format version) that supports kept channels, which outlive their founder's account.
+pub const KEPT_CHANNELS: u16 = 6;
+
+/// First feature level (log format version) that supports the channel mode `H`, which restricts `@here` and
+/// `@channel`.
+pub const RESTRICTED_BROADCASTS: u16 = 6;

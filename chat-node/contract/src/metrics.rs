@@ -50,3 +50,6 @@ pub const READ_ONLY: &str = "chat_read_only";
 /// Gauge of the expiry time of the certificate in use, in Unix seconds. Labeled by `listener` (`ircs`, `webs`
 /// or `control`).
 pub const CERTIFICATE_NOT_AFTER_SECONDS: &str = "chat_certificate_not_after_seconds";
+/// Counter of requests to incoming webhooks, labeled by `hook` (its name, or empty if the token is unknown) and
+/// `result`.
+pub const HOOK_REQUESTS: &str = "chat_hook_requests";

@@ -7,7 +7,7 @@ use crate::{
         MAX_TOLERATED_FAILURES, MAX_WORKERS,
     },
     duration::{MAX_SECONDS, Span},
-    feature_level,
+    feature_level, hooks,
 };
 
 /// The key, minimum and maximum of each numeric setting.
@@ -39,6 +39,8 @@ const NUMBER_RANGES: &[(&str, u64, u64)] = &[
     ("chat.limits.listEntries", 1, ChatLimits::MAX.list_entries as u64),
     ("chat.history.maxMessages", 0, MAX_HISTORY_MESSAGES as u64),
     ("chat.history.maxSharePercent", 1, 100),
+    ("hooks[].messagesPerMinute", 1, hooks::MAX_MESSAGES_PER_MINUTE as u64),
+    ("hooks[].burst", 1, hooks::MAX_BURST as u64),
 ];
 
 /// The key, minimum and maximum of each duration setting, in seconds.
@@ -54,7 +56,7 @@ const DURATION_RANGES: &[(&str, u64, u64)] = &[
 ];
 
 /// Returns the minimum and maximum of a numeric setting such as `limits.commandBurst`, or `None` if `key` has
-/// no range.
+/// no range. The key may contain a list index, as in `hooks[2].burst`.
 pub fn number_range(key: &str) -> Option<(u64, u64)> {
     find(NUMBER_RANGES, key)
 }
@@ -65,5 +67,9 @@ pub fn duration_range(key: &str) -> Option<(Span, Span)> {
 }
 
 fn find(ranges: &[(&str, u64, u64)], key: &str) -> Option<(u64, u64)> {
+    let key = match (key.split_once('['), key.split_once(']')) {
+        (Some((list, _)), Some((_, field))) => format!("{list}[]{field}"),
+        _ => key.to_owned(),
+    };
     ranges.iter().find(|(of, ..)| *of == key).map(|(_, low, high)| (*low, *high))
 }

@@ -6,6 +6,7 @@ use crate::{
     damage::DamagedChunk,
     deletion::PendingDeletions,
     history_size::HistorySize,
+    hooks::HookProblem,
     split_history::{StoredHistory, format_shards},
 };
 
@@ -206,6 +207,9 @@ pub struct NodeStatus {
     /// has not been read yet, or if the node does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed_accounts: Option<Box<ManagedAccountsStatus>>,
+    /// The hooks that have no usable token on this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hook_problems: Vec<HookProblem>,
     pub shards: Vec<ShardStatus>,
     /// Number of clients that the draining node has yet to move to other nodes.
     pub draining_remaining: u32,

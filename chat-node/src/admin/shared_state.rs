@@ -189,6 +189,7 @@ impl SharedState {
             damaged_history: damaged_history::list(&self.segments),
             pending_deletions: state_summary.warnings.pending_deletions.clone().map(Box::new),
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
+            hook_problems: Vec::new(),
             shards: state_summary
                 .shards
                 .iter()

@@ -35,8 +35,15 @@ pub(crate) fn split_options(log: &RaftLog) -> SplitOptions {
 /// If the configuration has no revision, the settings get revision 0, which tells the state machine to assign
 /// the next revision.
 pub(crate) fn room_settings(config: &NodeConfig) -> Settings {
-    let ChatSettings { motd, channels, history, limits, deletion_grace_period: _, delete_now: _ } =
-        &config.chat;
+    let ChatSettings {
+        motd,
+        channels,
+        keep_channels: _,
+        history,
+        limits,
+        deletion_grace_period: _,
+        delete_now: _,
+    } = &config.chat;
     let HistorySettings { max_age, max_messages, max_bytes, max_share_percent: _ } = history;
     let contract::config::ChatLimits {
         nick_length,

@@ -136,6 +136,7 @@ impl StartupAdmin {
             damaged_history: Vec::new(),
             pending_deletions: None,
             managed_accounts: None,
+            hook_problems: Vec::new(),
             shards: Vec::new(),
             draining_remaining: 0,
             config_revision: Some(0),

@@ -198,6 +198,7 @@ fn status(id: &str) -> NodeStatus {
         damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,
+        hook_problems: Vec::new(),
         shards: vec![ShardStatus { shard: 0, index: 1, position: 2, snapshot_index: 3 }],
         draining_remaining: 7,
         config_revision: None,

@@ -324,6 +324,11 @@ pub fn backup_secret(room: &str, uid: &str) -> String {
     format!("{room}-backup-{}", short_uid(uid))
 }
 
+/// Returns the default name of the user-provided Secret with the tokens of the room's hooks.
+pub fn default_hooks_secret(room: &str) -> String {
+    format!("{room}-hooks")
+}
+
 pub fn restore_job(room: &str) -> String {
     format!("{room}-restore")
 }

@@ -1,13 +1,14 @@
 //! Second stage of a reconcile: converts the spec and the observed state into a typed [`Room`], or into
 //! errors that the user must fix. Performs no I/O.
 //!
-//! `listeners.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each validate a part of the
-//! spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes of a different
-//! version, and `restarts.rs` decides whether a change restarts the nodes.
+//! `listeners.rs`, `chat.rs`, `hooks.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs` each validate a
+//! part of the spec. `node_config.rs` builds the nodes' configuration, `version_skew.rs` handles nodes of a
+//! different version, and `restarts.rs` decides whether a change restarts the nodes.
 
 mod autoscaling;
 mod backup;
 mod chat;
+mod hooks;
 mod listeners;
 mod node_config;
 mod pod_template;
@@ -112,6 +113,8 @@ pub struct Room {
     pub certificates: ClientCertificates,
     /// Name of the Secret with the administrator-managed accounts. Only the nodes read it, not the operator.
     pub accounts_secret: Option<String>,
+    /// Name of the Secret with the hooks' tokens, which may not exist. Only the nodes read it.
+    pub hooks_secret: String,
     pub identity_provider: Option<api::IdentityProvider>,
     pub service: api::Service,
     pub network_policy: api::NetworkPolicy,
@@ -420,6 +423,7 @@ pub fn validate(
             ..chat_room.controller_owner_ref(&()).expect("an object that was read has a name and a uid")
         },
         identity: identity.to_owned(),
+        hooks_secret: chat.hooks_secret(&name),
         name,
         namespace,
         generation,

@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use contract::{
     config::{self, ChatLimits, DeclaredChannel, HistorySettings},
+    hooks::MAX_HOOKS,
     sign_in_rules::SignInRule,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{CaSource, DurationText, SecretSource};
+use super::{CaSource, DurationText, Hook, SecretSource};
+use crate::names;
 
 /// Settings of the chat service, the same on every node.
 ///
-/// Nodes reload changes without a restart. The exceptions are `accounts.secretName` and the provider, client
-/// and `usernameClaim` in `accounts.oidc`, which trigger a rollout.
+/// Nodes reload changes without a restart. The exceptions are `hooksSecretName`, `accounts.secretName`, and the
+/// provider, client and `usernameClaim` in `accounts.oidc`, which trigger a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Chat {
@@ -36,6 +38,26 @@ pub struct Chat {
     #[schemars(length(max = 1000))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub channels: Vec<DeclaredChannel>,
+
+    /// Whether a channel that a signed-in user creates from any client is kept, with its history, after its
+    /// last member leaves. In the web client, the user chooses. Defaults to false. Requires feature level 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_channels: Option<bool>,
+
+    /// Incoming webhooks, through which Alertmanager, Grafana or scripts post messages in Slack's format.
+    /// Senders post to `/hooks/TOKEN` on a web port. Requires feature level 6.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = MAX_HOOKS))]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub hooks: Vec<Hook>,
+
+    /// Name of the Secret with the hooks' tokens. Defaults to the room's name followed by `-hooks`.
+    ///
+    /// Each key is the name of a hook, and its value is a token of 16 to 256 characters. Changes to the Secret
+    /// take effect within about a minute. The HooksInvalid condition lists the hooks without a usable token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub hooks_secret_name: Option<String>,
 
     /// Settings for user accounts and sign-in.
     pub accounts: Accounts,
@@ -180,12 +202,22 @@ pub enum Registration {
     Closed,
 }
 
+impl Chat {
+    /// Returns the name of the Secret with the hooks' tokens for the room named `room`.
+    pub fn hooks_secret(&self, room: &str) -> String {
+        self.hooks_secret_name.clone().unwrap_or_else(|| names::default_hooks_secret(room))
+    }
+}
+
 impl Default for Chat {
     fn default() -> Self {
         Self {
             motd: config::ChatSettings::default().motd,
             contact: None,
             channels: Vec::new(),
+            keep_channels: None,
+            hooks: Vec::new(),
+            hooks_secret_name: None,
             accounts: Accounts::default(),
             hide_addresses: true,
             history: HistorySettings::default(),

@@ -6,10 +6,10 @@
 //! it.
 //!
 //! `spec.rs` defines the top level of the spec, with one file per section: `mode.rs`, `node.rs` with
-//! `resources.rs`, `network.rs`, `chat.rs`, `autoscaling.rs`, `backup.rs` and `pod_template.rs`. `status.rs`
-//! and `data.rs` define the status, and `experiment.rs` defines ChatExperiment. `validation_rules.rs`
-//! contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and `crd_revision.rs` the detection
-//! of outdated CRDs.
+//! `resources.rs`, `network.rs`, `chat.rs` with `hook.rs`, `autoscaling.rs`, `backup.rs` and
+//! `pod_template.rs`. `status.rs` and `data.rs` define the status, and `experiment.rs` defines ChatExperiment.
+//! `validation_rules.rs` contains the cross-field rules, `crd.rs` the columns of `kubectl get`, and
+//! `crd_revision.rs` the detection of outdated CRDs.
 
 mod autoscaling;
 mod backup;
@@ -19,6 +19,7 @@ mod crd_revision;
 mod data;
 mod experiment;
 mod experiment_arm;
+mod hook;
 mod mode;
 mod network;
 mod node;
@@ -49,6 +50,7 @@ pub use experiment_arm::{
     Arm, ExternalPolicy, Hindsight, Hpa, HpaBehavior, HpaMetricType, HpaPolicy, HpaPolicyType, HpaRules,
     HpaSelectPolicy, HpaTolerance, NodeStartupTime,
 };
+pub use hook::Hook;
 pub use mode::{
     CaSource, FaultTolerance, JetStreamStore, KeyRef, ManagedStore, Mode, PostgresStore, Retain,
     SecretSource, Stateful, Stateless, Storage, Store, ValkeyStore,

@@ -142,7 +142,7 @@ pub struct ChatRoomStatus {
     /// `spec.hibernated`, and replaces Ready once it is true.
     ///
     /// These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
-    /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid,
+    /// MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
     /// DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -68,6 +68,9 @@ pub const WEB_TLS_DIRECTORY: &str = "/etc/chat-webs";
 /// Mount path of the Secret that contains the user accounts defined by the room's administrators.
 pub const ACCOUNTS_DIRECTORY: &str = "/etc/chat-accounts";
 
+/// Mount path of the Secret that contains the tokens of the room's hooks, with one file per hook.
+pub const HOOK_TOKENS_DIRECTORY: &str = "/etc/chat-hooks";
+
 /// Path of the CA bundle used to verify the identity provider's certificate.
 pub const IDENTITY_PROVIDER_CA_FILE: &str = "/etc/chat-identity-provider-ca/ca.crt";
 

@@ -14,9 +14,9 @@ use k8s_openapi::{
 };
 
 use super::{
-    ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, IDENTITY_PROVIDER_CA_FILE,
-    IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE, STORE_URL_FILE,
-    WEB_TLS_DIRECTORY, env, metadata, pod_overrides, security, store, volumes,
+    ACCOUNTS_DIRECTORY, CLIENT_SECRET_FILE, CONTROL_TLS_DIRECTORY, HOOK_TOKENS_DIRECTORY,
+    IDENTITY_PROVIDER_CA_FILE, IRC_TLS_DIRECTORY, PEER_TLS_DIRECTORY, STORE_CA_FILE, STORE_CREDENTIALS_FILE,
+    STORE_URL_FILE, WEB_TLS_DIRECTORY, env, metadata, pod_overrides, security, store, volumes,
 };
 use crate::{
     api::{CaSource, KeyRef},
@@ -46,12 +46,13 @@ const WEBS_VOLUME: &str = "webs";
 const ACCOUNTS_VOLUME: &str = "managed-accounts";
 const CLIENT_SECRET_VOLUME: &str = "identity-provider-secret";
 const IDENTITY_PROVIDER_CA_VOLUME: &str = "identity-provider-ca";
-/// Names of the volumes that mount user-provided Secrets.
+const HOOK_TOKENS_VOLUME: &str = "chat-hook-tokens";
+/// Names of the volumes that mount user-provided Secrets without which a pod cannot start.
 pub const USER_SECRET_VOLUMES: [&str; 5] =
     [IRCS_VOLUME, WEBS_VOLUME, ACCOUNTS_VOLUME, CLIENT_SECRET_VOLUME, STORE_CREDENTIALS_VOLUME];
 
 /// Names of all volumes that the operator may add to the pods of the chat nodes and the managed store.
-pub const RESERVED_VOLUME_NAMES: [&str; 13] = [
+pub const RESERVED_VOLUME_NAMES: [&str; 14] = [
     CONFIG_VOLUME,
     STORE_URL_VOLUME,
     STORE_CA_VOLUME,
@@ -63,6 +64,7 @@ pub const RESERVED_VOLUME_NAMES: [&str; 13] = [
     ACCOUNTS_VOLUME,
     CLIENT_SECRET_VOLUME,
     IDENTITY_PROVIDER_CA_VOLUME,
+    HOOK_TOKENS_VOLUME,
     names::DATA_VOLUME,
     store::AUTH_VOLUME,
 ];
@@ -97,7 +99,8 @@ pub(super) fn template(room: &Room) -> PodTemplateSpec {
 }
 
 fn base_template(room: &Room) -> PodTemplateSpec {
-    let mounted = [log_volumes(room), certificate_volumes(room), account_volumes(room)];
+    let mounted =
+        [log_volumes(room), certificate_volumes(room), account_volumes(room), vec![hook_tokens_volume(room)]];
     let (sources, mounts) = split_volumes(mounted.into_iter().flatten());
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -283,6 +286,14 @@ fn account_volumes(room: &Room) -> Vec<MountedVolume> {
         .map(|from| ca_bundle_file(from, IDENTITY_PROVIDER_CA_VOLUME, IDENTITY_PROVIDER_CA_FILE));
     let managed = room.accounts_secret.as_deref().map(volume);
     [managed, client_secret, ca_bundle].into_iter().flatten().collect()
+}
+
+/// Returns the volume and mount with the tokens of the room's hooks.
+///
+/// A room without hooks has the volume too, so that adding the first hook does not restart the pods.
+fn hook_tokens_volume(room: &Room) -> MountedVolume {
+    let volume = volumes::optional_secret(HOOK_TOKENS_VOLUME, &room.hooks_secret);
+    MountedVolume::read_only(volume, HOOK_TOKENS_DIRECTORY)
 }
 
 /// Splits a path into directory and file name.

@@ -34,6 +34,13 @@ pub(super) fn secret(volume: &str, secret: &str) -> Volume {
     secret_items(volume, secret, None)
 }
 
+/// Returns a volume that exposes every key of a Secret as a file, and is empty while the Secret does not exist.
+pub(super) fn optional_secret(volume: &str, secret: &str) -> Volume {
+    let mut volume = secret_items(volume, secret, None);
+    volume.secret.get_or_insert_default().optional = Some(true);
+    volume
+}
+
 fn secret_items(volume: &str, secret: &str, items: Option<Vec<KeyToPath>>) -> Volume {
     Volume {
         name: volume.into(),

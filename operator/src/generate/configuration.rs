@@ -21,8 +21,8 @@ Kubernetes](standalone.md); in a cluster, the operator generates it from the Cha
   `10.0.0.0/8`.
 - A running node reloads the keys marked *reload* within two seconds. If the file is invalid, or a key marked *restart*
   has changed, the node logs a warning and applies no change at all until it restarts.
-- For a key that names a file, *restart* refers to the path. Certificates, URLs and accounts are reloaded when the file
-  changes.
+- For a key that names a file, *restart* refers to the path. Certificates, URLs, accounts and tokens are reloaded when
+  the file changes.
 ";
 
 const TABLE_HEAD: &str =

@@ -382,6 +382,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         damaged_history,
         pending_deletions,
         managed_accounts,
+        hook_problems,
         shards: _,
         draining_remaining: _,
         cluster,
@@ -394,7 +395,7 @@ fn significant_fields(status: &NodeStatus) -> impl PartialEq + use<'_> {
         is_overrun,
         (settings_revision, config_revision, feature_level, data_id),
         (durability, durability_caveat),
-        damaged_history,
+        (damaged_history, hook_problems),
         (pending_deletions, managed_accounts, history.map(contract::history_size::HistorySize::rounded)),
         cluster.clone().map(|mut cluster| {
             cluster.history.iter_mut().for_each(|history| history.round_sizes());

@@ -46,6 +46,8 @@ pub const HISTORY_DAMAGED: &str = "HistoryDamaged";
 /// Condition type that is set while the Secret with the room's user accounts has invalid entries or no usable
 /// account.
 pub const ACCOUNTS_INVALID: &str = "AccountsInvalid";
+/// Condition type that is set while an incoming webhook has no usable token.
+pub const HOOKS_INVALID: &str = "HooksInvalid";
 /// Condition type that is set after the room has lost its data. Also used as a reason for `Stalled`.
 ///
 /// The condition is removed when the data is recovered or an administrator accepts the loss.
@@ -145,6 +147,7 @@ pub const LIMIT_DOES_NOT_FIT: &str = "LimitDoesNotFit";
 pub const DAMAGED_CHUNKS: &str = "DamagedChunks";
 pub const INVALID_ENTRIES: &str = "InvalidEntries";
 pub const NO_USABLE_ACCOUNT: &str = "NoUsableAccount";
+pub const NO_USABLE_TOKEN: &str = "NoUsableToken";
 pub const PAUSED: &str = "Paused";
 pub const COMPLETE: &str = "Complete";
 pub const CLAIM_DELETED: &str = "ClaimDeleted";

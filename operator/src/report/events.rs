@@ -143,6 +143,7 @@ fn condition_events(old: Option<&ChatRoomStatus>, new: &ChatRoomStatus) -> Vec<E
                 condition_types::HISTORY_LIMITED,
                 condition_types::HISTORY_DAMAGED,
                 condition_types::ACCOUNTS_INVALID,
+                condition_types::HOOKS_INVALID,
                 condition_types::SETTINGS_IGNORED,
                 condition_types::SIGN_IN_UNRESTRICTED,
                 condition_types::VOLUME_DELETED,

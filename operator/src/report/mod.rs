@@ -20,6 +20,7 @@ pub mod fallback_status;
 mod guarantees;
 mod hibernation;
 mod history;
+mod hooks;
 mod managed_accounts;
 mod memory_limit;
 pub mod nodes;

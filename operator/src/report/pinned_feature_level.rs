@@ -4,7 +4,7 @@
 use contract::{
     config::NodeConfig,
     deletion::DEFAULT_GRACE_PERIOD,
-    feature_level::{ACCOUNTS, GRACE_PERIOD, HISTORY_SHARES},
+    feature_level::{ACCOUNTS, GRACE_PERIOD, HISTORY_SHARES, HOOKS, KEPT_CHANNELS, RESTRICTED_BROADCASTS},
 };
 
 use super::condition_types::{self, ConditionStatus, RoomCondition};
@@ -28,26 +28,13 @@ impl PinnedFeatureLevel {
     /// level, because the level never decreases.
     pub(super) fn detect(config: &NodeConfig, current_level: Option<u16>) -> Option<Self> {
         let level = config.feature_level?.max(current_level.unwrap_or_default());
-        let mut ignored_fields =
-            if level < ACCOUNTS { fields_requiring_accounts(config) } else { Vec::new() };
-        let ignores_period =
-            level < GRACE_PERIOD && config.chat.deletion_grace_period != DEFAULT_GRACE_PERIOD;
-        ignored_fields.extend(ignores_period.then_some("spec.chat.deletionGracePeriod"));
-        // A room without shares behaves as if the share were 100%.
-        let limits_share = config.chat.history.max_share_percent.is_some_and(|percent| percent < 100);
-        let ignores_share = level < HISTORY_SHARES && limits_share;
-        ignored_fields.extend(ignores_share.then_some("spec.chat.history.maxSharePercent"));
-        let required_level = match (ignores_share, ignores_period) {
-            (true, _) => HISTORY_SHARES,
-            (false, true) => GRACE_PERIOD,
-            (false, false) => ACCOUNTS,
-        };
-        let accounts_required = level < ACCOUNTS && config.accounts.required;
-        (!ignored_fields.is_empty()).then_some(Self {
+        let ignored = configured_fields(config).filter(|(_, required_level)| level < *required_level);
+        let (ignored_fields, required_levels): (Vec<_>, Vec<_>) = ignored.unzip();
+        Some(Self {
             level,
             ignored_fields,
-            required_level,
-            accounts_required,
+            required_level: required_levels.into_iter().max()?,
+            accounts_required: level < ACCOUNTS && config.accounts.required,
         })
     }
 
@@ -91,20 +78,27 @@ fn raise_level_advice(level: u16) -> String {
     format!("Set spec.node.featureLevel to {level} (the nodes cannot be downgraded afterwards)")
 }
 
-/// Returns the paths of the configured spec fields that require support for user accounts.
-fn fields_requiring_accounts(config: &NodeConfig) -> Vec<&'static str> {
-    let accounts = &config.accounts;
-    let channels = &config.chat.channels;
+/// Returns the configured spec fields that need a minimum feature level, each with that level.
+fn configured_fields(config: &NodeConfig) -> impl Iterator<Item = (&'static str, u16)> {
+    let NodeConfig { accounts, chat, hooks, .. } = config;
+    let channels = || chat.channels.iter();
+    // A room without shares behaves as if the share were 100%.
+    let limits_share = chat.history.max_share_percent.is_some_and(|percent| percent < 100);
+    let restricts_broadcasts = channels().any(|channel| channel.modes.contains('H'));
     [
-        ("spec.chat.accounts.secretName", accounts.directory.is_some()),
-        ("spec.chat.accounts.oidc", accounts.oidc.is_some()),
-        ("spec.chat.accounts.operators", !accounts.operators.is_empty()),
-        ("spec.chat.channels[].operators", channels.iter().any(|channel| !channel.operators.is_empty())),
-        ("spec.chat.channels[].modes", channels.iter().any(|channel| !channel.modes.is_empty())),
-        ("spec.chat.channels[].key", channels.iter().any(|channel| channel.key.is_some())),
-        ("spec.chat.channels[].flood", channels.iter().any(|channel| channel.flood.is_some())),
+        ("spec.chat.accounts.secretName", ACCOUNTS, accounts.directory.is_some()),
+        ("spec.chat.accounts.oidc", ACCOUNTS, accounts.oidc.is_some()),
+        ("spec.chat.accounts.operators", ACCOUNTS, !accounts.operators.is_empty()),
+        ("spec.chat.channels[].operators", ACCOUNTS, channels().any(|channel| !channel.operators.is_empty())),
+        ("spec.chat.channels[].modes", ACCOUNTS, channels().any(|channel| !channel.modes.is_empty())),
+        ("spec.chat.channels[].key", ACCOUNTS, channels().any(|channel| channel.key.is_some())),
+        ("spec.chat.channels[].flood", ACCOUNTS, channels().any(|channel| channel.flood.is_some())),
+        ("spec.chat.deletionGracePeriod", GRACE_PERIOD, chat.deletion_grace_period != DEFAULT_GRACE_PERIOD),
+        ("spec.chat.history.maxSharePercent", HISTORY_SHARES, limits_share),
+        ("spec.chat.hooks", HOOKS, !hooks.is_empty()),
+        ("spec.chat.keepChannels", KEPT_CHANNELS, chat.keep_channels),
+        ("the mode H in spec.chat.channels[].modes", RESTRICTED_BROADCASTS, restricts_broadcasts),
     ]
     .into_iter()
-    .filter_map(|(field, is_set)| is_set.then_some(field))
-    .collect()
+    .filter_map(|(field, level, is_set)| is_set.then_some((field, level)))
 }

@@ -100,6 +100,7 @@ pub fn status(
     let serving_level = feature_level.filter(|_| nodes.serving + nodes.unknown > 0);
     room_conditions.extend(sign_in::unrestricted_condition(result, observed, serving_level));
     room_conditions.extend(accounts_invalid_condition(chat_room, observed, account_problems, old_conditions));
+    room_conditions.extend(super::hooks::hooks_invalid_condition(chat_room, observed, old_conditions));
     let (pending_deletions, deletion_pending) = deletions::pending_deletions_status(chat_room, observed);
     room_conditions.extend(deletion_pending);
     let (history, history_limited) = super::history::history_status(chat_room, valid, view, observed);
@@ -259,7 +260,7 @@ fn reset_ready_on_restart(old: &[Condition], readiness: &Readiness, is_hibernati
 
 /// Copies a warning condition from the previous status, if it was present. Used when the warning cannot be
 /// re-evaluated at the moment.
-fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
+pub(super) fn carry_over_warning(old: &[Condition], type_: &'static str) -> Option<RoomCondition> {
     let old = condition_types::find(old, type_)?;
     let detail = ReasonAndMessage::new(&old.reason, old.message.clone());
     Some(RoomCondition { type_, status: ConditionStatus::True, detail })

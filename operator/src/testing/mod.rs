@@ -93,6 +93,7 @@ pub(crate) fn serving_node() -> NodeStatus {
         damaged_history: Vec::new(),
         pending_deletions: None,
         managed_accounts: None,
+        hook_problems: Vec::new(),
         shards: Vec::new(),
         draining_remaining: 0,
         config_revision: None,

@@ -21,6 +21,9 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
         motd,
         contact: _,
         channels,
+        keep_channels,
+        hooks: _,
+        hooks_secret_name: _,
         accounts: _,
         hide_addresses: _,
         history,
@@ -59,6 +62,7 @@ pub(super) fn chat_settings(chat: &api::Chat, errors: &mut ValidationErrors) -> 
     ChatSettings {
         motd,
         channels: channels.clone(),
+        keep_channels: keep_channels.unwrap_or(false),
         history: config::HistorySettings {
             max_age: errors.parse_bounded_duration(
                 "spec.chat.history.maxAge",

@@ -8,6 +8,7 @@ use contract::{
 use super::{
     Defaults, MAX_DRAIN_DURATION, Stateful, ValidationErrors,
     chat::{accounts_config, chat_settings, check_sign_in_rules},
+    hooks::hooks_config,
     listeners::node_listeners,
 };
 use crate::{
@@ -44,6 +45,7 @@ pub(super) fn node_config(
         contact: chat.contact.clone(),
         hide_addresses: chat.hide_addresses,
         chat: chat_settings(chat, errors),
+        hooks: hooks_config(spec, errors),
         feature_level: node.feature_level.or(defaults.feature_level),
         resume_window: errors.parse_bounded_duration(
             "spec.node.resumeWindow",

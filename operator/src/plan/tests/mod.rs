@@ -5,6 +5,7 @@ mod data_loss;
 mod deletions;
 mod hibernation;
 mod history;
+mod hooks;
 mod node_tls;
 mod restart;
 mod retention;

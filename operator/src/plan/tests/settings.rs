@@ -42,6 +42,10 @@ fn reloadable_settings_restart_no_node() {
     let before = uids(&model);
     for (path, value) in [
         ("chat.channels", json!([{"name": "#lounge"}, {"name": "##news", "topic": "New"}])),
+        ("chat.hooks", json!([{"name": "ci", "channel": "#lounge"}])),
+        ("chat.hooks", json!([{"name": "ci", "channel": "#lounge", "messagesPerMinute": 5}])),
+        ("chat.hooks", json!([])),
+        ("chat.keepChannels", json!(true)),
         ("chat.motd", json!("Hello")),
         ("chat.accounts.registration", json!("Closed")),
         ("chat.contact", json!("help@example.org")),

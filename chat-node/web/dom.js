@@ -29,6 +29,9 @@ const ICONS = {
   delete: 'M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13',
   ignore: 'M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18M5.7 5.7l12.6 12.6',
   devices: 'M13 17H3V5h16v3M6 20h7M16 11h5v9h-5z',
+  download: 'M12 4v11M7 10l5 5 5-5M5 20h14',
+  link: 'M9.5 14.5l5-5M11 7l1.5-1.5a4.2 4.2 0 0 1 6 6L17 13M13 17l-1.5 1.5a4.2 4.2 0 0 1-6-6L7 11',
+  bot: 'M5 9h14v10H5zM12 9V5M9.5 13v1.5M14.5 13v1.5M2 13v2M22 13v2',
   leave: 'M14 4h5v16h-5M4 12h11M11 8l4 4-4 4',
 };
 

@@ -1,8 +1,10 @@
 // The chat client: handles the user's actions and the events of the connection. Owns the state and the
 // connection, and lends them to the modules that send something; does not use the DOM.
 
+import { AccountActions } from './account-actions.js';
 import { AccountChannels } from './account-channels.js';
-import { joinLines } from './channel-keys.js';
+import { ChannelLifetimes } from './channel-lifetimes.js';
+import { ChannelRefresh } from './channel-refresh.js';
 import { Connection } from './connection.js';
 import { SERVER, keyOf } from './conversations.js';
 import { parseText } from './commands.js';
@@ -31,6 +33,10 @@ import { NOT_ANSWERED, NO_PASSWORDS, explainError, isRegisteredNick } from './er
 const REPLACED = 4501;
 const SIGNED_OUT = 4502;
 const MAX_WHO_MEMBERS = 300;
+/** The WHOX fields to request: channel, host, nick, flags and account. */
+const WHO_FIELDS = '%chnfa';
+/** Results of a query that also have to be applied to the state. */
+const IDENTITY_CHANGES = new Set(['NICK', '900']);
 
 /** The address of a member, or its nick if others here have the same address. */
 function banMask(members, nick) {
@@ -48,6 +54,7 @@ export class ChatClient {
   #sender;
   #reads;
   #channels;
+  #refresh;
   #requests = new LabeledRequests();
   #missed = new MissedConversations();
   #reloaded = false;
@@ -58,8 +65,8 @@ export class ChatClient {
   /**
    * `environment` has what `Connection` needs except `emit`, and these callbacks: `stateChanged()`,
    * after every change of `state`; `showLogin({ field, text })`, with the form field and text of an
-   * error or empty strings; and `showChannels()`, `showSettings()` and `showSearch(query)`, to open
-   * these dialogs.
+   * error or empty strings; and `showChannels()`, `showSettings()`, `showSearch(query)`,
+   * `showAccountForm(form)` and `offerTemporary(channel, reason)`, to open these dialogs.
    */
   constructor(environment, store) {
     this.#environment = environment;
@@ -75,6 +82,7 @@ export class ChatClient {
       request: (message, key, context) =>
         this.#connection.request(context ? this.#withLabel(message, context) : message, key),
       ask: (message, answer) => this.#ask(message, answer),
+      query: (message, results) => this.#query(message, results),
       note: (kind, text) => this.#addNote(kind, text),
       store,
       now: environment.now,
@@ -84,6 +92,9 @@ export class ChatClient {
     const redactions = new Redactions(session);
     this.#sender = new Sender(session, redactions);
     this.#reads = new ReadSync(session);
+    this.#refresh = new ChannelRefresh(session);
+    this.account = new AccountActions(session);
+    this.lifetimes = new ChannelLifetimes(session);
     this.history = new HistoryLoader(session, this.#reads);
     this.messages = new MessageActions(session, this.#sender, redactions);
     this.preferences = new PreferenceKeeper(session);
@@ -94,17 +105,20 @@ export class ChatClient {
   /**
    * Starts a new session with the values of the login form, or a token of the identity provider. With
    * `stays`, the next tab continues it. `suggested` channels are joined only if the server lists none for the user.
+   * With `createsAccount`, the nick is registered with the password first.
    */
-  startSession({ nick, channels, password, token, stays = false, suggested = false }) {
+  startSession({ nick, channels, password, token, stays = false, suggested = false, createsAccount = false }) {
     const { record } = this.#store;
+    const isSameName = [record.nick, record.account].some((name) => name && fold(name) === fold(nick));
     // Somebody else does not get the conversations and unsent messages of the last user.
-    if (record.nick !== '' && !(token ? record.signedIn : fold(nick) === fold(record.nick))) this.#forgetUser();
+    if (record.nick !== '' && !(token ? record.signedIn : isSameName)) this.#forgetUser();
     this.#reloaded = false;
     this.#store.setStaying(stays);
     this.#store.update({ signedIn: false, signInToken: '', signedInAt: this.#environment.now() });
     this.#channels.ask(suggested ? [] : channels);
+    this.lifetimes.noteRequested(channels);
     this.#dispatch({ type: 'joinsPending', channels });
-    this.#connection.start({ nick, password, token, alternate: Boolean(token) });
+    this.#connection.start({ nick, password, token, createsAccount, alternate: Boolean(token) });
   }
 
   /**
@@ -117,6 +131,7 @@ export class ChatClient {
     this.#reloaded = true;
     this.#dispatch({ type: 'restored', ...record, outbox: this.#sender.entries });
     this.#channels.ask(invitedTo);
+    this.lifetimes.noteRequested(invitedTo);
     this.#dispatch({ type: 'joinsPending', channels: invitedTo });
     this.#connection.start({ nick: record.nick, password: '', alternate: true });
   }
@@ -207,15 +222,15 @@ export class ChatClient {
     else this.#showError(`You are no longer in ${name}. Join it to read this message.`);
   }
 
-  /** Joins channels. If one of them is joined already, opens it. */
-  join(channels, keys = []) {
+  /** Joins channels. If one of them is joined already, opens it. Without `keep`, new channels are temporary. */
+  join(channels, keys = [], { keep = true } = {}) {
     const joined = channels.find((name) => this.state.buffers.get(keyOf(name))?.joined);
     if (joined) this.select(keyOf(joined));
     const wanted = channels.filter((name) => !this.state.buffers.get(keyOf(name))?.joined);
     keys
       .slice(0, channels.length)
       .forEach((secret, at) => this.#dispatch({ type: 'keyGiven', channel: channels[at], secret }));
-    return joinLines(this.state, wanted).every((line) => this.#sendCommand(line, this.state.active));
+    return this.lifetimes.joinLines(wanted, keep).every((line) => this.#sendCommand(line, this.state.active));
   }
 
   /** Closes a conversation, and leaves it if it is a channel. */
@@ -234,6 +249,11 @@ export class ChatClient {
   /** Invites somebody to the open channel. `answer` gets the refusal, or null. */
   invite(nick, answer) {
     this.#ask({ command: 'INVITE', params: [nick, this.state.buffers.get(this.state.active).name] }, answer);
+  }
+
+  /** Changes a mode of the open channel. `answer` gets the refusal, or null. */
+  changeMode(change, answer) {
+    this.#ask({ command: 'MODE', params: [this.state.buffers.get(this.state.active).name, change] }, answer);
   }
 
   /** The half-written messages, for a reload. */
@@ -326,6 +346,8 @@ export class ChatClient {
       case 'settings':
         this.#environment.showSettings();
         return true;
+      case 'account':
+        return this.#showAccountForm(action.form);
       case 'preference':
         this.preferences.run(action);
         return true;
@@ -341,6 +363,15 @@ export class ChatClient {
       default:
         return this.#showError(action.text);
     }
+  }
+
+  #showAccountForm(form) {
+    if (!this.takesPasswords) return this.#showError(NO_PASSWORDS);
+    if (form === 'password' && !this.hasAccount) return this.#showError('A guest has no password. Type /login to sign in.');
+    if (form !== 'password' && this.hasAccount)
+      return this.#showError(`You are signed in as ${this.state.account}. To use another account, leave the chat first.`);
+    this.#environment.showAccountForm(form);
+    return true;
   }
 
   #openTarget(name) {
@@ -368,6 +399,12 @@ export class ChatClient {
   #ask(message, answer) {
     if (this.#connection.online) this.#connection.send(this.#withLabel(message, { answer }));
     else answer(NOT_ANSWERED);
+  }
+
+  #query(message, results) {
+    return new Promise((resolve) => {
+      if (!this.#connection.send(this.#withLabel(message, { results, resolve }))) resolve(null);
+    });
   }
 
   #withLabel(message, context) {
@@ -438,7 +475,7 @@ export class ChatClient {
     this.#loseSession();
     this.#reloaded = false;
     const unsent = this.#sender.entries.map(({ target }) => keyOf(target));
-    this.#dispatch({ type: 'leftElsewhere', keys: this.#channels.finishList(this.state), unsent });
+    this.#dispatch({ type: 'leftElsewhere', keys: this.#channels.finishList(this.state), unsent, now: this.#environment.now() });
     this.#join(this.#store.record.channels);
     for (const [key, buffer] of this.state.buffers) {
       if (buffer.kind === 'direct') this.history.loadLatest(key);
@@ -463,7 +500,7 @@ export class ChatClient {
 
   #join(channels) {
     this.#channels.noteSent(channels);
-    for (const line of joinLines(this.state, channels)) this.#connection.send(line);
+    for (const line of this.lifetimes.automaticJoinLines(channels)) this.#connection.send(line);
   }
 
   #findMissedConversations() {
@@ -545,6 +582,12 @@ export class ChatClient {
     }
     if (this.#missed.isUnread(message)) this.history.loadMissed(message.params[0]);
     const error = explainError(message);
+    if (request.silent && error) return;
+    if (request.resolve && (error || request.results.includes(message.command))) {
+      this.#requests.take(label).resolve(message);
+      if (!IDENTITY_CHANGES.has(message.command)) return;
+    }
+    if (error?.code === 'CANNOT_KEEP') return this.#offerTemporary(error.subject, message.params.at(-1));
     if (request.answer) {
       this.#requests.take(label).answer(error);
       if (error) return;
@@ -558,28 +601,41 @@ export class ChatClient {
     if (error && this.#sender.takeError(message, ownId, error)) return;
     if (error && this.#channels.noteError(error)) this.#dispatch({ type: 'joinCancelled', key: keyOf(error.subject) });
     const before = this.state.buffers.get(keyOf(message.params[0] ?? ''));
-    this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay });
+    // Compared before the line is applied, because a NICK line has the previous nick as its source.
+    const self = fold(parseSource(message.source).nick) === fold(this.state.nick);
+    this.#dispatch({ type: 'line', message, now, ownId, origin: request.origin ?? '', replay, silent: request.silent });
     this.#sender.noteLine(message, ownId);
     this.#reads.noteLine(message);
     // Opens a channel that the user joined here. One that was joined again automatically, or on another
     // device, is opened only if no other conversation is open.
     const isWanted = !replay && !before?.pendingJoin && (request.origin !== undefined || !this.hasAccount);
     const opens = !before?.joined && (isWanted || this.state.active === SERVER);
-    this.#followUp(message, opens);
+    this.#followUp(message, { self, opens });
+  }
+
+  /** Handles the server's refusal to create a kept channel. Nothing was created. */
+  #offerTemporary(channel, reason) {
+    const key = keyOf(channel);
+    this.lifetimes.noteAnswered(key);
+    this.#dispatch({ type: 'joinCancelled', key });
+    this.#environment.offerTemporary(channel, reason);
   }
 
   /** Follows up on a line: loads a joined channel, or saves changes of the own nick and of 005. */
-  #followUp({ command, params, source }, opens) {
-    const self = fold(parseSource(source).nick) === fold(this.state.nick);
+  #followUp({ command, params, source }, { self, opens }) {
     if (command === 'JOIN' && self) {
       const key = keyOf(params[0]);
       this.#channels.noteJoined(key);
+      this.lifetimes.noteAnswered(key);
       if (opens) this.#dispatch({ type: 'selected', key });
       this.history.loadLatest(key);
+    } else if (command === 'KICK') {
+      // The removed member may have been offline.
+      this.#refresh.schedule();
     } else if (command === '366') {
       const buffer = this.state.buffers.get(keyOf(params[1] ?? ''));
       if (buffer?.joined && buffer.members.size <= MAX_WHO_MEMBERS)
-        this.#connection.request({ command: 'WHO', params: [buffer.name] }, keyOf(buffer.name));
+        this.#connection.request({ command: 'WHO', params: [buffer.name, WHO_FIELDS] }, keyOf(buffer.name));
     } else if (command === 'NICK' && self) {
       this.#saveNick();
     } else if (command === 'NICK' && this.state.buffers.has(keyOf(params[0]))) {
@@ -611,6 +667,7 @@ export class ChatClient {
     this.#saveConversations();
     if (next.nick !== '') this.#store.updateSoon(remembered(next));
     this.#reads.noteState();
+    this.#refresh.noteState();
     this.#environment.stateChanged();
   }
 

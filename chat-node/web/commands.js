@@ -13,7 +13,9 @@ export const COMMANDS = {
   me: { syntax: '/me does something', help: 'Say what you are doing.' },
   notice: { syntax: '/notice target text', help: 'Send a notice.' },
   nick: { syntax: '/nick newname', help: 'Change your nick.' },
-  register: { syntax: '/register password', help: 'Register your nick, so that nobody else can have it.' },
+  register: { syntax: '/register', help: 'Open the form that creates an account for your nick.', opensForm: true },
+  login: { syntax: '/login', help: 'Open the form for signing in to your account.', opensForm: true },
+  password: { syntax: '/password', help: 'Open the form that changes your password.', opensForm: true },
   topic: { syntax: '/topic [text]', help: 'Show or set the topic.' },
   away: { syntax: '/away [reason]', help: 'Mark yourself as away; without a reason, as back.' },
   names: { syntax: '/names [#channel]', help: 'Show who is in a channel.' },
@@ -35,11 +37,23 @@ export const COMMANDS = {
   help: { syntax: '/help [command]', help: 'Show this help.' },
 };
 /** Commands of other clients that take a password. */
-const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv|identify|login|oper|pass)\s/i;
+const SIGN_IN_ELSEWHERE = /^\s*\/(ns|nickserv|oper)\s/i;
 const WITH_RECIPIENT = new Set(['msg', 'query', 'notice']);
 export const PASSWORD_IN_TEXT =
-  'Nothing was sent: a line looks like a command with a password. Run it alone. To send it as text, put it between lines of ```.';
-const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois', n: 'names', exit: 'quit' };
+  'Nothing was sent: a line looks like a command with a password. To sign in, type only /login. To send it as text, put it between lines of ```.';
+const ALIASES = {
+  j: 'join',
+  leave: 'part',
+  raw: 'quote',
+  q: 'query',
+  w: 'whois',
+  n: 'names',
+  exit: 'quit',
+  identify: 'login',
+  signin: 'login',
+  pass: 'login',
+  passwd: 'password',
+};
 
 /**
  * Returns the action for one line of input. `conversation` is the open one: `{ target, kind }`.
@@ -49,6 +63,7 @@ const ALIASES = { j: 'join', leave: 'part', raw: 'quote', q: 'query', w: 'whois'
  * - `{ do: 'open', target }`: open a direct conversation
  * - `{ do: 'join', channels, keys }`, `{ do: 'part', target, reason }`, `{ do: 'names', target }`
  * - `{ do: 'preference', list, name, isOn }`, `{ do: 'search', query }`, `{ do: 'settings' }`
+ * - `{ do: 'account', form, mayHavePassword }`: open the form `register`, `login` or `password`
  * - `{ do: 'list' }`, `{ do: 'close' }`, `{ do: 'quit', reason }`
  * - `{ do: 'info', lines }`, `{ do: 'error', text }`: show a text
  */
@@ -63,6 +78,9 @@ export function parseInput(input, conversation, support) {
   }
   const [, typed, rest] = /^\/(\S*)\s*(.*)$/s.exec(line);
   const name = commandName(typed);
+  if (SIGN_IN_ELSEWHERE.test(line)) {
+    return { ...errorAction(`There is no command /${typed}. To sign in, type only /login.`), mayHavePassword: true };
+  }
   if (!Object.hasOwn(PARSERS, name)) {
     return errorAction(
       `There is no command /${typed}. Type /help for a list. To send text that starts with “/”, type “//”.`,
@@ -96,8 +114,7 @@ export function tidyText(input) {
 
 /** Whether a line outside of blocks of code looks like a command with a password. */
 export function hasPasswordLine(text, support) {
-  const signsIn = (line) =>
-    SIGN_IN_ELSEWHERE.test(line) || hasPassword(parseInput(line, { target: '', kind: 'server' }, support));
+  const signsIn = (line) => hasPassword(parseInput(line, { target: '', kind: 'server' }, support));
   const prose = splitCode(text).map((piece) => (piece.kind === 'block' ? '' : piece.text));
   return prose.join('').split('\n').some(signsIn);
 }
@@ -145,9 +162,12 @@ const PARSERS = {
     return rest === '' || rest.includes(' ') ? usageError('nick') : sendAction('NICK', rest);
   },
   register({ rest }) {
+    if (rest === '') return accountAction('register', rest);
     // Other networks want an email address after the password.
-    return rest === '' || /\s\S+@\S+$/.test(rest) ? usageError('register') : sendAction('REGISTER', '*', '*', rest);
+    return /\s\S+@\S+$/.test(rest) ? accountAction('register', rest) : sendAction('REGISTER', '*', '*', rest);
   },
+  login: ({ rest }) => accountAction('login', rest),
+  password: ({ rest }) => accountAction('password', rest),
   topic({ rest, conversation, support }) {
     const [target, text] = splitChannel(rest, conversation, support);
     if (target === '') return usageError('topic');
@@ -230,6 +250,10 @@ function messageAction(target, kind, text, conversation) {
 
 function preferenceAction(command, list, name, isOn) {
   return /^[^\s,]+$/.test(name) ? { do: 'preference', list, name, isOn } : usageError(command);
+}
+
+function accountAction(form, rest) {
+  return { do: 'account', form, mayHavePassword: rest !== '' };
 }
 
 function sendAction(command, ...params) {

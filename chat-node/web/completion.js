@@ -5,16 +5,18 @@ import { COMMANDS } from './commands.js';
 
 /**
  * The completions of the word before the caret, best first, as `[{ text, caret }]` for the whole
- * field. `nicks` are in the order in which they are offered; `channels` are names.
+ * field. `nicks` are in the order in which they are offered; `channels` are names. `broadcasts` are offered
+ * after the nicks, and only after an at sign.
  */
-export function completions(text, caret, { nicks, channels }) {
+export function completions(text, caret, { nicks, channels, broadcasts = [] }) {
   const start = text.slice(0, caret).search(/\S+$/);
   if (start < 0) return [];
   const part = text.slice(start, caret);
   const after = text.slice(caret);
-  const words = candidates(part, start === 0, nicks, channels);
+  const words = candidates(part, start === 0, part.startsWith('@') ? [...nicks, ...broadcasts] : nicks, channels);
   return words.map((word) => {
-    const before = text.slice(0, start) + word + (after.startsWith(' ') ? '' : ' ');
+    const opensForm = word.startsWith('/') && COMMANDS[word.slice(1)].opensForm;
+    const before = text.slice(0, start) + word + (opensForm || after.startsWith(' ') ? '' : ' ');
     return { text: before + after, caret: before.length };
   });
 }

@@ -80,8 +80,8 @@ export class Connection {
   }
 
   /**
-   * Connects as `{ nick, password, token, alternate }`. With `alternate`, a similar nick is used if the
-   * nick is taken; this is always so for reconnects.
+   * Connects as `{ nick, password, token, createsAccount, alternate }`. With `alternate`, a similar nick is used
+   * if the nick is taken; this is always so for reconnects.
    */
   start(identity) {
     this.#identity = identity;
@@ -158,9 +158,13 @@ export class Connection {
       this.#stop(`The browser cannot open a connection: ${error.message}`);
       return;
     }
+    const { signInToken } = this.#store;
+    // Without a token, the nick selects the account. Under another nick, the user would return as a guest.
+    const needsAccountNick = record.signedIn && record.account && signInToken === '';
+    const nick = needsAccountNick ? record.account : this.#identity.nick;
     const link = {
       socket,
-      handshake: new Handshake({ ...this.#identity, signInToken: this.#store.signInToken }, resume),
+      handshake: new Handshake({ ...this.#identity, nick, signInToken }, resume),
       batches: new Batches(),
       queue: [],
       requests: [],
@@ -249,7 +253,7 @@ export class Connection {
         this.#status('resuming');
         return;
       case 'registered':
-        this.#identity = { ...this.#identity, nick: event.nick, alternate: true };
+        this.#identity = { ...this.#identity, nick: event.nick, createsAccount: false, alternate: true };
         this.#goOnline(link);
         this.#environment.emit(event);
         return;

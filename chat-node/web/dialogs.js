@@ -1,5 +1,7 @@
 // The dialogs: switcher between conversations, list of channels, topic, and moderation of a person.
 
+import { offlineMembers } from './channel-info.js';
+import { canCreateKept } from './channel-lifetimes.js';
 import { h, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
 import { conversationOrder } from './state.js';
@@ -68,6 +70,8 @@ export class Dialogs {
 
   openChannelList() {
     byId('browse-query').value = '';
+    byId('browse-temporary').checked = false;
+    byId('browse-lifetime').hidden = !canCreateKept(this.#chat.state);
     byId('browse').showModal();
     byId('browse-query').focus();
     this.#chat.listChannels();
@@ -132,7 +136,8 @@ export class Dialogs {
       unread: state.buffers.get(key).unread,
       moreUnread: state.buffers.get(key).moreUnread,
     }));
-    const people = [...(state.buffers.get(state.active)?.members.values() ?? [])]
+    const buffer = state.buffers.get(state.active);
+    const people = [...buffer.members.values(), ...offlineMembers(buffer).map((nick) => ({ nick }))]
       .filter(({ nick }) => nick !== state.nick && !state.buffers.has(fold(nick)))
       .map(({ nick }) => ({ nick, name: nick, note: 'direct message' }));
     const matches = [...open, ...people]
@@ -204,6 +209,8 @@ export class Dialogs {
         .split(/[\s,]+/)
         .filter(Boolean)
         .map((each) => (isChannel(each, support) ? each : `#${each}`)),
+      [],
+      { keep: !byId('browse-temporary').checked },
     );
     byId('say').focus();
   }

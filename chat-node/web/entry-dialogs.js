@@ -1,22 +1,37 @@
-// Dialogs for inviting a user to a channel and for entering a channel key.
+// Dialogs for inviting users to a channel, entering a channel key, and creating a temporary channel when no
+// more channels can be kept.
 
+import { offlineMembers } from './channel-info.js';
 import { h, setText } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
 import { fold } from './irc.js';
 
-/** @import { Answer, State } from './types.js' */
+/** @import { ChatClient } from './chat-client.js' */
+/** @import { Refusal, State } from './types.js' */
 
 const MAX_SUGGESTIONS = 200;
+/** Maximum number of users to invite at once. The connection's rate limit sends this many in about ten seconds. */
+const MAX_INVITEES = 50;
+const NAME_SEPARATORS = /[\s,;:@，、]+/;
 
 export class EntryDialogs {
   #chat;
   #channel = '';
+  /** @type {string[]} The channels that the server has refused to create as kept channels. */
+  #unkept = [];
+  /** @type {string[]} The users to suggest for an invitation. */
+  #suggestions = [];
 
-  /** @param {{ state: State, invite(nick: string, answer: Answer): void, join(channels: string[], keys: string[]): void }} chat */
+  /** @param {ChatClient} chat */
   constructor(chat) {
     this.#chat = chat;
     byId('open-invite').addEventListener('click', () => this.#openInvite());
     onSubmit('invite-form', () => this.#invite());
+    byId('invite-nick').addEventListener('input', () => this.#drawSuggestions());
+    onSubmit('limit-form', () => {
+      dialogById('limit-dialog').close();
+      chat.join(this.#unkept, [], { keep: false });
+    });
     onSubmit('key-form', () => {
       dialogById('key-dialog').close();
       chat.join([this.#channel], [fieldById('key-text').value]);
@@ -32,30 +47,73 @@ export class EntryDialogs {
     byId('key-text').focus();
   }
 
+  /**
+   * @param {string} channel
+   * @param {string} reason The server's explanation of why the channel cannot be kept.
+   */
+  offerTemporary(channel, reason) {
+    const dialog = dialogById('limit-dialog');
+    this.#unkept = dialog.open ? [...this.#unkept, channel] : [channel];
+    const isOne = this.#unkept.length === 1;
+    setText(byId('limit-title'), `${this.#unkept.join(', ')} ${isOne ? 'was' : 'were'} not created`);
+    setText(byId('limit-reason'), reason);
+    setText(byId('limit-confirm'), isOne ? 'Create a temporary channel' : 'Create temporary channels');
+    if (!dialog.open) dialog.showModal();
+  }
+
   #openInvite() {
-    const { buffers, active } = this.#chat.state;
+    const { buffers, active } = /** @type {State} */ (this.#chat.state);
     const here = buffers.get(active);
-    const known = [...buffers.values()].flatMap(({ kind, name, members }) =>
-      kind === 'direct' ? [name] : [...members.values()].map(({ nick }) => nick),
-    );
-    const others = [...new Set(known)].filter((nick) => !here?.members.has(fold(nick))).slice(0, MAX_SUGGESTIONS);
-    byId('invite-people').replaceChildren(...others.sort().map((value) => h('option', { value })));
+    const known = [...buffers.values()].flatMap((buffer) => {
+      const present = [...buffer.members.values()].map(({ nick }) => nick);
+      return buffer.kind === 'direct' ? [buffer.name] : [...present, ...offlineMembers(buffer)];
+    });
+    this.#suggestions = [...new Set(known)].filter((nick) => !here?.members.has(fold(nick))).sort();
     setText(byId('invite-title'), `Invite to ${here?.name}`);
     fieldById('invite-nick').value = '';
+    this.#drawSuggestions();
     showInviteStatus('', false);
     dialogById('invite-dialog').showModal();
     byId('invite-nick').focus();
   }
 
-  #invite() {
-    const field = fieldById('invite-nick');
-    const nick = field.value.trim().replace(/^@/, '');
-    if (!/^[^\s,:]+$/.test(nick)) return showInviteStatus('Type one nick.', true);
-    this.#chat.invite(nick, (refusal) => {
-      if (!refusal) field.value = '';
-      showInviteStatus(refusal?.text ?? `${nick} is invited.`, refusal !== null);
-    });
+  /** Suggests completions of the last name. An option replaces the whole field, so it repeats the earlier names. */
+  #drawSuggestions() {
+    const { value } = fieldById('invite-nick');
+    const typed = value.split(NAME_SEPARATORS).at(-1) ?? '';
+    const earlier = value.slice(0, value.length - typed.length);
+    const chosen = new Set(readNames(earlier).map(fold));
+    const matches = this.#suggestions.filter((nick) => fold(nick).includes(fold(typed)) && !chosen.has(fold(nick)));
+    const options = matches.slice(0, MAX_SUGGESTIONS).map((nick) => h('option', { value: earlier + nick }));
+    byId('invite-people').replaceChildren(...options);
   }
+
+  /** Invites all users in the field. The names of those who could not be invited stay there. */
+  async #invite() {
+    const field = fieldById('invite-nick');
+    const submitted = field.value;
+    const names = readNames(submitted);
+    if (names.length === 0) return showInviteStatus('Type one or more names.', true);
+    if (names.length > MAX_INVITEES) return showInviteStatus(`Invite at most ${MAX_INVITEES} people at a time.`, true);
+    showInviteStatus('Inviting…', false);
+    /** @type {(Refusal | null)[]} */
+    const refusals = await Promise.all(names.map((name) => new Promise((resolve) => this.#chat.invite(name, resolve))));
+    const invited = names.filter((_, index) => !refusals[index]);
+    const problems = new Set(refusals.flatMap((refusal) => refusal?.text ?? []));
+    if (field.value === submitted) field.value = names.filter((_, index) => refusals[index]).join(', ');
+    const success = `${new Intl.ListFormat('en-GB').format(invited)} ${invited.length === 1 ? 'is' : 'are'} invited.`;
+    showInviteStatus(invited.length > 0 ? success : '', false);
+    byId('invite-note').append(...[...problems].map((text) => h('span', { class: 'problem' }, text)));
+  }
+}
+
+/**
+ * Splits a list such as `@ann, ben cy` into names, without duplicates.
+ * @param {string} text
+ */
+function readNames(text) {
+  const names = text.split(NAME_SEPARATORS).filter((name) => name !== '');
+  return [...new Map(names.map((name) => [fold(name), name])).values()];
 }
 
 /**

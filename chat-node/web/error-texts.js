@@ -1,7 +1,7 @@
 // Texts for the errors that a server sends (numerics and standard replies) and for changes of
 // modes. Each error text says what is wrong and what the user can do. No state, no I/O.
 
-const GET_ACCOUNT = 'Sign in, or register your nick with /register.';
+const GET_ACCOUNT = 'Sign in with /login, or create an account with /register.';
 
 /**
  * Errors by numeric. `text` is called with the line's parameters after the nick; `subject` is the
@@ -33,7 +33,7 @@ const NUMERICS = {
   433: {
     text: (params) =>
       isRegisteredNick(params.at(-1))
-        ? `The nick ${params[0]} is registered. Enter its password, or choose another.`
+        ? `The nick ${params[0]} is registered. Sign in with its password, or choose another.`
         : `The nick ${params[0]} is taken. Choose another.`,
   },
   436: { text: ([name]) => `The nick ${name} is taken. Choose another.` },
@@ -147,7 +147,7 @@ function explainStandardReply(params) {
   const [command = '', code = '', ...context] = params;
   const description = context.length > 0 ? context.at(-1) : '';
   const subject = context.slice(0, -1).find((word) => /^[#&@+~%]/.test(word)) ?? '';
-  const name = command === '*' ? '' : `${command}: `;
+  const name = command === '*' || command === 'REGISTER' ? '' : `${command}: `;
   const known =
     SETTINGS.has(command) && TEMPORARY.has(code)
       ? 'The server cannot store changes at the moment. Try again later.'
@@ -159,6 +159,7 @@ function explainStandardReply(params) {
 /** Channel modes by letter: what it means when the mode is set, and when it is removed. */
 const CHANNEL_MODES = {
   C: ['blocks CTCP', 'allows CTCP'],
+  H: ['only people with a rank may use @here and @channel', 'everybody may use @here and @channel'],
   M: ['only people with an account or a rank may write', 'guests may write'],
   R: ['only registered users may join', 'everybody may join, registered or not'],
   i: ['invite-only', 'no longer invite-only'],

@@ -19,12 +19,14 @@ const CAPABILITIES = [
   'setname',
   'invite-notify',
   'cap-notify',
+  'draft/account-registration',
   'draft/chathistory',
   'draft/event-playback',
   'draft/message-redaction',
   'draft/multiline',
   'draft/read-marker',
   'soju.im/search',
+  'chatroom.dev/channel-info',
   'chatroom.dev/channels',
   'chatroom.dev/id',
   'chatroom.dev/preferences',
@@ -55,7 +57,8 @@ export class Handshake {
   /**
    * - `identity`: `{ nick, password, token, signInToken, alternate }`. With `alternate`, `nick_` is tried if
    *   the nick is taken. With a `token` of an identity provider, the nick is that of the account. The
-   *   `signInToken` is one that the server has given this browser.
+   *   `signInToken` is one that the server has given this browser. With `createsAccount`, the nick is
+   *   registered with the password first.
    * - `resume`: `{ tokens, positions }`, or null for a new session. The tokens are tried in order
    *   until the server accepts one. `positions` are the last received msgids, one for each stream.
    */
@@ -116,6 +119,7 @@ export class Handshake {
       case '900':
         if (!this.#identity.signInToken) this.#nick = params[2] ?? this.#nick;
         return noStep();
+      case 'REGISTER':
       case '903':
         this.#signedIn = true;
         return { send: this.#register(), event: null };
@@ -174,7 +178,13 @@ export class Handshake {
 
   #register() {
     this.#tokens = [];
-    const { token, signInToken } = this.#identity;
+    const { token, signInToken, password, createsAccount } = this.#identity;
+    if (createsAccount && !this.#signedIn) {
+      return [
+        { command: 'NICK', params: [this.#nick] },
+        { command: 'REGISTER', params: ['*', '*', password] },
+      ];
+    }
     if ((token || signInToken) && !this.#signedIn) {
       this.#stage = 'signIn';
       return [{ command: 'AUTHENTICATE', params: [signInToken ? 'CHATROOM-TOKEN' : 'OAUTHBEARER'] }];
@@ -183,7 +193,7 @@ export class Handshake {
     const name = this.#identity.nick || this.#nick;
     const lines = [{ command: 'NICK', params: [this.#nick] }];
     lines.push({ command: 'USER', params: [userName(name), '0', '*', name] });
-    if (this.#identity.password) lines.unshift({ command: 'PASS', params: [this.#identity.password] });
+    if (password && !createsAccount) lines.unshift({ command: 'PASS', params: [password] });
     return lines;
   }
 
@@ -191,14 +201,12 @@ export class Handshake {
   #authenticate(challenge) {
     const { token, signInToken } = this.#identity;
     const message = challenge === '+' ? signInToken || `n,,\x01auth=Bearer ${token}\x01\x01` : '\x01';
-    const text = btoa(message);
-    const chunks = text.match(new RegExp(`.{1,${SASL_CHUNK}}`, 'g'));
-    if (text.length % SASL_CHUNK === 0) chunks.push('+');
-    return chunks.map((chunk) => ({ command: 'AUTHENTICATE', params: [chunk] }));
+    return saslResponse(message);
   }
 
   #handleFail([command, code], text) {
-    if (code === 'ACCOUNT_REQUIRED') return { send: [], event: { type: 'registrationRejected', code, text } };
+    if (code === 'ACCOUNT_REQUIRED' || command === 'REGISTER')
+      return { send: [], event: { type: 'registrationRejected', code, text } };
     if (command !== 'RESUME' || this.#stage !== 'resume') return noStep();
     if (code === 'TRY_AGAIN') return { send: [], event: { type: 'tryLater', text } };
     if (code === 'INVALID_TOKEN' && this.#tokens.length > 1) {
@@ -222,6 +230,14 @@ export class Handshake {
     this.#nick = `${this.#nick}_`;
     return { send: [{ command: 'NICK', params: [this.#nick] }], event: null };
   }
+}
+
+/** The AUTHENTICATE lines that carry a SASL response. */
+export function saslResponse(message) {
+  const text = btoa(String.fromCharCode(...new TextEncoder().encode(message)));
+  const chunks = text.match(new RegExp(`.{1,${SASL_CHUNK}}`, 'g'));
+  if (text.length % SASL_CHUNK === 0) chunks.push('+');
+  return chunks.map((chunk) => ({ command: 'AUTHENTICATE', params: [chunk] }));
 }
 
 function noStep() {

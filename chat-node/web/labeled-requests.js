@@ -11,6 +11,7 @@ const JOIN_BYTES = 380;
 /**
  * Pending requests by label, each with its context: `{ origin }`, the conversation where a command
  * was entered, `{ history: { key, mode, gap } }`, or `{ answer }`, a function that takes the response.
+ * `{ results, resolve }` belongs to `Session.query`. With `{ silent }`, the response adds no row to a conversation.
  */
 export class LabeledRequests {
   #pending = new Map();
@@ -45,7 +46,10 @@ export class LabeledRequests {
   clear() {
     const lost = [...this.#pending.values()];
     this.#pending.clear();
-    for (const { answer } of lost) answer?.(NOT_ANSWERED);
+    for (const { answer, resolve } of lost) {
+      answer?.(NOT_ANSWERED);
+      resolve?.(null);
+    }
   }
 }
 

@@ -3,6 +3,7 @@
 
 import { fold, isChannel, parseSource, readModes, readSupport, statusTarget } from './irc.js';
 import { newMember, readName, statusPrefix, sortMembers, withRank, withoutMember } from './members.js';
+import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo } from './channel-info.js';
 import { withChannelKey } from './channel-keys.js';
 import { plainText } from './formatting.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
@@ -24,16 +25,15 @@ const IGNORED = new Set([
   'ACK',
   'MUTE',
   'SILENCE',
-  'ACCOUNT',
   'CHGHOST',
   'SETNAME',
   'PONG',
 ]);
 
 /**
- * Applies `{ message, now, ownId, origin, replay }` to the state. `ownId` is the id of the own
+ * Applies `{ message, now, ownId, origin, replay, silent }` to the state. `ownId` is the id of the own
  * message that the line refers to, or 0; `origin` is the conversation where the user entered the
- * command that it answers, or empty.
+ * command that it answers, or empty; `silent` marks the response to a background request.
  */
 export function applyLine(state, event) {
   const { message } = event;
@@ -67,15 +67,23 @@ const REDUCERS = {
   NOTICE: reduceMessage,
   TAGMSG: reduceMessage,
   REDACT: reduceRedaction,
+  CHANNELINFO: reduceChannelInfo,
+  ABSENT: reduceAbsent,
+
+  ACCOUNT(state, { from, params: [account] }) {
+    const signIn = (member) => ({ ...member, account: readAccount(account) });
+    return [...state.buffers.keys()].reduce((next, key) => withMember(next, key, from.nick, signIn), state);
+  },
 
   JOIN(state, context) {
     const {
-      params: [name],
+      params: [name, account],
       from,
       self,
       message,
     } = context;
     const key = keyOf(name);
+    const member = newMember(from.nick, '', from.host, readAccount(account));
     let next = self ? ensureBuffer(state, name) : state;
     next = withBuffer(next, key, (buffer) => ({
       ...buffer,
@@ -83,7 +91,7 @@ const REDUCERS = {
       joined: buffer.joined || self,
       pendingJoin: buffer.pendingJoin && !self,
       countsFrom: buffer.countsFrom ?? (self ? context.time - 1 : null),
-      members: new Map(self ? [] : buffer.members).set(fold(from.nick), newMember(from.nick, '', from.host)),
+      members: new Map(self ? [] : buffer.members).set(fold(from.nick), member),
     }));
     return addItem(next, key, { key: eventKey(message), kind: 'join', who: from.nick, time: context.time });
   },
@@ -180,8 +188,10 @@ const REDUCERS = {
     const key = keyOf(target);
     const secret = changes.findLast(({ mode }) => mode === 'k');
     const keyed = secret ? withChannelKey(state, target, secret.add ? secret.param : '') : state;
+    const restriction = changes.findLast(({ mode }) => mode === RESTRICT_BROADCASTS_MODE);
     const next = withBuffer(keyed, key, (buffer) => ({
       ...buffer,
+      restrictsBroadcasts: restriction?.add ?? buffer.restrictsBroadcasts,
       members: changes.reduce((members, change) => withRank(members, change), buffer.members),
     }));
     const text = `${from.nick} ${changes.map(explainMode).join(', ')}`;
@@ -224,8 +234,12 @@ const REDUCERS = {
     return addItem(next, key, { kind: 'event', text: `${nick} is away: ${plainText(reason)}`, time });
   },
 
-  324: (state, context) =>
-    addText(state, context, `Modes of ${context.params[1]}: ${context.params.slice(2).join(' ')}`),
+  324(state, context) {
+    const [, name, ...modes] = context.params;
+    const restrictsBroadcasts = modes[0]?.includes(RESTRICT_BROADCASTS_MODE);
+    const next = withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, restrictsBroadcasts }));
+    return context.silent ? next : addText(next, context, `Modes of ${name}: ${modes.join(' ')}`);
+  },
   331: (state, { params: [, name] }) =>
     withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, topic: '', topicBy: '' })),
   332: (state, { params: [, name, topic] }) => withBuffer(state, keyOf(name), (buffer) => ({ ...buffer, topic })),
@@ -245,13 +259,21 @@ const REDUCERS = {
     return withMember(state, keyOf(channel), nick, (member) => ({ ...member, host, away: flags.startsWith('G') }));
   },
 
+  354(state, context) {
+    // The fields of a WHOX response depend on the request, so one that the user typed is shown as text.
+    if (context.origin) return addText(state, context);
+    const [, channel = '', host, nick = '', flags = '', account] = context.params;
+    const details = { host, away: flags.startsWith('G'), account: readAccount(account) };
+    return withMember(state, keyOf(channel), nick, (member) => ({ ...member, ...details }));
+  },
+
   353(state, { params: [, , name, list = ''] }) {
     return withBuffer(state, keyOf(name), (buffer) => {
       const incoming = new Map(buffer.incoming ?? []);
       for (const entry of list.split(' ').filter(Boolean)) {
         const member = readName(entry, state.support);
         const known = buffer.members.get(fold(member.nick));
-        incoming.set(fold(member.nick), { ...member, host: known?.host ?? '', away: known?.away ?? false });
+        incoming.set(fold(member.nick), { ...(known ?? member), nick: member.nick, modes: member.modes });
       }
       return { ...buffer, incoming };
     });
@@ -312,6 +334,11 @@ const REDUCERS = {
     });
   },
 };
+
+/** Reads an account parameter. For a guest, JOIN and ACCOUNT have `*`, and WHOX has `0`. */
+function readAccount(param = '*') {
+  return param === '*' || param === '0' ? '' : param;
+}
 
 function removeMember(state, key, nick, { message, time }, item) {
   const leavingKey = fold(nick);

@@ -1,6 +1,8 @@
 // The page's entry point: creates the client and the views, and handles the login form. No other
 // module has side effects when it is loaded.
 
+import { AccountDialog } from './account-dialog.js';
+import { ChannelView } from './channel-view.js';
 import { ChatClient } from './chat-client.js';
 import { Composer } from './composer.js';
 import { Dialogs } from './dialogs.js';
@@ -79,6 +81,8 @@ const chat = new ChatClient(
     showChannels: () => dialogs.openChannelList(),
     showSettings: () => settings.open(),
     showSearch: (query) => search.open(query),
+    showAccountForm: (form) => account.open(form),
+    offerTemporary: (channel, reason) => entry.offerTemporary(channel, reason),
   },
   store,
 );
@@ -105,6 +109,11 @@ const notifications = new Notifications(findStorage('localStorage'), (key) => {
 const settings = new SettingsDialog(chat, notifications);
 const search = new SearchDialog(chat);
 const entry = new EntryDialogs(chat);
+const account = new AccountDialog(chat, (nick, password) => {
+  byId('nick').value = nick;
+  startSession({ nick, password, createsAccount: true });
+});
+const channelView = new ChannelView(chat, () => account.open('login'));
 const actions = {
   select: (key) => navigate(() => chat.select(key)),
   close: (key) => navigate(() => chat.close(key)),
@@ -141,7 +150,8 @@ function scheduleRender() {
     notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
-    for (const part of [view, composer, log, tools, menu, dialogs, settings, search]) part.render(state);
+    for (const part of [view, channelView, composer, log, tools, menu, dialogs, settings, search, account])
+      part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);
   requestAnimationFrame(render);
@@ -191,7 +201,7 @@ function showLogin({ field, text }) {
   byId('door-error').textContent = text;
   document.title = 'Chat';
   const saved = preferences();
-  if (byId('nick').value === '') byId('nick').value = store.record.nick || saved.nick;
+  if (byId('nick').value === '') byId('nick').value = store.record.account || store.record.nick || saved.nick;
   if (byId('channels').value === '') {
     byId('channels').value = channelsOfAddress().join(', ') || saved.channels || proposedChannels;
     areChannelsSuggested = channelsOfAddress().length === 0;
@@ -218,7 +228,8 @@ function prepareLogin({ channels, identityProvider, accountRequired, hasTls, ref
     return;
   }
   byId('provider-button').hidden = !identityProvider;
-  byId('provider-button').textContent = `Sign in with ${identityProvider}`;
+  byId('door-register').hidden = accountRequired;
+  for (const id of ['provider-button', 'account-provider']) byId(id).textContent = `Sign in with ${identityProvider}`;
   if (identityProvider && accountRequired) {
     // What most people need comes first.
     byId('enter-button').before(byId('provider-button'));
@@ -298,6 +309,12 @@ byId('provider-button').addEventListener('click', async () => {
   const form = { channels: byId('channels').value, suggested: areChannelsSuggested, stays: byId('stay').checked };
   const problem = await signIn.begin(findStorage('sessionStorage'), form);
   if (problem) showLogin({ field: '', text: problem });
+});
+
+byId('account-provider').addEventListener('click', async () => {
+  const { channels, staysAs } = store.record;
+  const form = { channels: channels.join(', '), suggested: false, stays: staysAs !== '' };
+  account.showError((await signIn.begin(findStorage('sessionStorage'), form)) ?? '');
 });
 
 function leave() {

@@ -4,10 +4,10 @@ import { fold, memberRanks, parseSource } from './irc.js';
 
 /**
  * A member of a channel; `modes` are the letters of its ranks there, such as `o` for operators. `host`
- * is empty until the server has told it.
+ * and `account` are empty until the server has reported them.
  */
-export function newMember(nick, modes, host = '') {
-  return { nick, modes, host, away: false };
+export function newMember(nick, modes, host = '', account = '') {
+  return { nick, modes, host, account, away: false };
 }
 
 export function withoutMember(members, key) {

@@ -4,14 +4,16 @@ import { h, tint } from './dom.js';
 import { byId } from './elements.js';
 import { fold } from './irc.js';
 
+/** @import { Candidate } from './mention-candidates.js' */
+
 const MAX_OPTIONS = 6;
 
 export class MentionList {
   #field;
   #replace;
   #list = byId('mentions');
-  /** @type {string[]} */
-  #nicks = [];
+  /** @type {Candidate[]} */
+  #options = [];
   #selected = 0;
 
   /**
@@ -27,17 +29,17 @@ export class MentionList {
     this.#list.addEventListener('mousedown', (event) => event.preventDefault());
   }
 
-  /** @param {() => string[]} candidates Returns the nicks to suggest, best candidate first. */
+  /** @param {() => Candidate[]} candidates Returns the names to suggest, best candidate first. */
   update(candidates) {
     const typed = this.#typedPrefix();
-    const matching = typed === undefined ? [] : candidates().filter((nick) => fold(nick).startsWith(fold(typed)));
-    this.#nicks = matching.slice(0, MAX_OPTIONS);
+    const matching = typed === undefined ? [] : candidates().filter(({ name }) => fold(name).startsWith(fold(typed)));
+    this.#options = matching.slice(0, MAX_OPTIONS);
     this.#selected = 0;
     this.#draw();
   }
 
   close() {
-    this.#nicks = [];
+    this.#options = [];
     this.#draw();
   }
 
@@ -46,13 +48,13 @@ export class MentionList {
    * @param {KeyboardEvent} event
    */
   handleKey({ key, shiftKey }) {
-    const count = this.#nicks.length;
+    const count = this.#options.length;
     if (count === 0 || shiftKey) return false;
     if (key === 'ArrowUp' || key === 'ArrowDown') {
       this.#selected = (this.#selected + (key === 'ArrowUp' ? count - 1 : 1)) % count;
       this.#draw();
     } else if (key === 'Enter' || key === 'Tab') {
-      this.#choose(this.#nicks[this.#selected]);
+      this.#choose(this.#options[this.#selected].name);
     } else {
       if (['Escape', 'ArrowLeft', 'ArrowRight', 'Home', 'End'].includes(key)) this.close();
       return key === 'Escape';
@@ -74,7 +76,7 @@ export class MentionList {
   }
 
   #draw() {
-    const options = this.#nicks.map((nick, at) =>
+    const options = this.#options.map(({ name, note, isBroadcast }, at) =>
       h(
         'li',
         {
@@ -82,9 +84,10 @@ export class MentionList {
           role: 'option',
           class: 'option',
           'aria-selected': String(at === this.#selected),
-          onclick: () => this.#choose(nick),
+          onclick: () => this.#choose(name),
         },
-        h('span', { class: `option-name ${tint(nick)}` }, nick),
+        h('span', { class: `option-name ${isBroadcast ? '' : tint(name)}` }, isBroadcast ? `@${name}` : name),
+        note === '' ? null : h('span', { class: 'option-note' }, note),
       ),
     );
     this.#list.replaceChildren(...options);

@@ -29,6 +29,7 @@ export function remembered({ account, isOperator, multiline, preferences, buffer
     preferences,
     readTimes: conversations.map(([key, buffer]) => /** @type {const} */ ([key, readTime(buffer)])),
     invitations: directs.map(([key, buffer]) => /** @type {const} */ ([key, invitationsIn(buffer)])),
+    channelInfo: conversations.flatMap(([key, { info }]) => (info ? [/** @type {const} */ ([key, info])] : [])),
     channelKeys: [...channelKeys].filter(([key]) => buffers.has(key)),
   };
 }
@@ -41,9 +42,11 @@ export function remembered({ account, isOperator, multiline, preferences, buffer
 export function withRemembered(state, { account = '', isOperator = false, multiline = null, ...record }) {
   const times = new Map(record.readTimes);
   const invitations = new Map(record.invitations);
+  const channelInfo = new Map(record.channelInfo);
   const buffers = [...state.buffers].map(([key, buffer]) => {
     const items = (invitations.get(key) ?? []).map((item, at) => ({ ...item, key: `invitation:${at}`, live: false }));
-    return /** @type {const} */ ([key, recount({ ...buffer, items, readUpTo: times.get(key) ?? null }, false)]);
+    const restored = { ...buffer, items, info: channelInfo.get(key), readUpTo: times.get(key) ?? null };
+    return /** @type {const} */ ([key, recount(restored, false)]);
   });
   return {
     ...state,

@@ -10,8 +10,9 @@ export function isService(target) {
   return SERVICE.test(target);
 }
 
-/** Whether an action of `parseInput` may send a password. */
+/** Whether an action of `parseInput` comes from input that may contain a password. */
 export function hasPassword(action) {
+  if (action.mayHavePassword) return true;
   if (action.do === 'message') return NICKSERV.test(action.target) && !WITHOUT_PASSWORD.test(action.text);
   if (action.do !== 'send') return false;
   const { command, params } = action.message;

@@ -150,11 +150,16 @@ function withPendingJoins(state, channels) {
 }
 
 /** Closes channels that will not be joined, but for those with `unsent` messages. Another channel opens instead. */
-function withoutChannels(state, { keys, unsent }) {
+function withoutChannels(state, { keys, unsent, now }) {
   const next = keys.reduce(withoutPendingJoin, state);
   const closed = keys.filter((key) => !unsent.includes(key));
   const first = conversationOrder(next).find((key) => next.buffers.get(key).pendingJoin) ?? SERVER;
-  return closed.reduce(close, closed.includes(next.active) ? select(next, first) : next);
+  const remaining = closed.reduce(close, closed.includes(next.active) ? select(next, first) : next);
+  const temporary = closed.map((key) => state.buffers.get(key)).filter(({ info }) => info?.lifetime === 'temporary');
+  return temporary.reduce((noted, { name }) => {
+    const text = `The temporary channel ${name} was deleted while you were away, or you are no longer a member.`;
+    return addItem(noted, noted.active, { kind: 'info', text, time: now });
+  }, remaining);
 }
 
 /** Restores the conversations and messages that were saved before a reload. */

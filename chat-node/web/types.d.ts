@@ -82,13 +82,30 @@ export interface Shown extends Item {
   reactions?: Reaction[];
 }
 
+export interface ChannelInfo {
+  /** `declared`, `kept`, `registered` or `temporary`. */
+  lifetime: string;
+  maxAgeSeconds: number;
+  maxMessages: number;
+  /** The creation time, which distinguishes the channel from an earlier one of the same name. */
+  created: string;
+}
+
 export interface Buffer {
   id: symbol;
   name: string;
   kind: 'server' | 'channel' | 'direct';
   joined: boolean;
   pendingJoin: boolean;
-  members: Map<string, { nick: string; modes: string }>;
+  members: Map<string, { nick: string; modes: string; account: string }>;
+  /** Undefined until the server has described the channel. */
+  info?: ChannelInfo;
+  /** The accounts that the server last listed as offline members. */
+  absent?: string[];
+  /** The offline members received so far, while a response is incomplete. */
+  incomingAbsent?: string[];
+  /** Whether only members with a rank can notify with `@here` and `@channel`. */
+  restrictsBroadcasts?: boolean;
   items: Item[];
   loading: string;
   reloading: boolean;
@@ -192,6 +209,11 @@ export interface Session {
   request(message: Message, key: string, context?: object): void;
   /** Sends a request. Calls `answer` once: with the response's first line or batch, or with an error on disconnect. */
   ask(message: Message, answer: Answer): void;
+  /**
+   * Sends a request. Resolves to the first line of the response that is an error or has one of the commands in
+   * `results`, or to null on disconnect. The caller has to present that line to the user.
+   */
+  query(message: Message, results: string[]): Promise<Line | null>;
   /** Adds a row of the kind `info` or `error` to the open conversation. */
   note(kind: string, text: string): void;
   store: { record: Record<string, any>; update(changes: object): void };

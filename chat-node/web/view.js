@@ -1,5 +1,6 @@
 // Draws everything around the message log: conversations, title, people, connection status.
 
+import { offlineMembers } from './channel-info.js';
 import { h, screenReaderText, icon, reconcile, setText, tint } from './dom.js';
 import { plainText } from './formatting.js';
 import { memberRanks } from './irc.js';
@@ -56,7 +57,8 @@ export class View {
       this.#drawTitle(state, buffer);
     }
     const before = last?.buffers.get(last.active);
-    if (buffer.members !== before?.members || buffer.kind !== before?.kind || state.support !== last?.support) {
+    const havePeopleChanged = ['members', 'absent', 'info', 'kind'].some((field) => buffer[field] !== before?.[field]);
+    if (havePeopleChanged || state.support !== last?.support) {
       this.#drawPeople(state, buffer);
     }
     if (state.support !== last?.support) setText(byId('network'), networkName(state));
@@ -164,6 +166,7 @@ export class View {
     const unread = heard.some((known) => known.unread > 0);
     const mark = mentions > 0 ? `(${mentions}) ` : unread ? '• ' : '';
     document.title = `${mark}${server ? '' : `${buffer.name} – `}${networkName(state)}`;
+    drawMenuBadge(mentions, unread);
   }
 
   #drawPeople(state, buffer) {
@@ -183,6 +186,9 @@ export class View {
     }
     const rest = members.length - MAX_PEOPLE_SHOWN;
     if (rest > 0) wanted.push({ key: 'rest', stamp: String(rest), title: `and ${rest} more` });
+    const offline = offlineMembers(buffer);
+    if (offline.length > 0) wanted.push({ key: 'offline', stamp: offline.length, title: `Offline · ${offline.length}` });
+    for (const nick of offline) wanted.push({ key: `offline ${nick}`, stamp: '', member: { nick, modes: '', offline: true } });
     reconcile(byId('people-list'), this.#people, wanted, (entry) =>
       entry.title ? h('h3', {}, entry.title) : this.#buildPerson(entry.member, state),
     );
@@ -204,16 +210,17 @@ export class View {
       'button',
       {
         type: 'button',
-        class: `person${member.away ? ' away' : ''}`,
+        class: `person${member.away ? ' away' : ''}${member.offline ? ' offline' : ''}`,
         'data-nick': member.nick,
         title: self ? 'This is you' : `Write to ${member.nick}`,
         disabled: self,
-        onclick: () => this.#actions.choosePerson(member.nick),
+        onclick: () => (member.offline ? this.#actions.openDirect(member.nick) : this.#actions.choosePerson(member.nick)),
       },
       h('span', { class: 'person-sign', 'aria-hidden': 'true' }, prefix),
       h('span', { class: `person-nick ${tint(member.nick)}` }, member.nick),
       self ? h('span', { class: 'person-note' }, 'you') : null,
       member.away ? h('span', { class: 'person-note' }, 'away') : null,
+      member.offline ? screenReaderText(', offline') : null,
       rank,
     );
   }
@@ -241,6 +248,14 @@ export class View {
     action.hidden = status.phase !== 'waiting' && status.phase !== 'stopped';
     setText(action, status.phase === 'stopped' ? 'Connect again' : 'Try now');
   }
+}
+
+/** Marks the menu button of a phone: with the number of items for the user, or with a dot for other unread ones. */
+function drawMenuBadge(mentions, hasUnread) {
+  byId('menu-badge').hidden = mentions === 0 && !hasUnread;
+  setText(byId('menu-badge'), mentions > 0 ? unreadLabel({ unread: mentions }) : '');
+  const summary = mentions > 0 ? `, ${mentions} for you` : hasUnread ? ', unread messages' : '';
+  byId('open-sidebar').setAttribute('aria-label', `Conversations${summary}`);
 }
 
 /** Makes `tab` look like `changed`, and keeps its buttons and its label. */

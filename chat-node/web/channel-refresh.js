@@ -11,8 +11,7 @@ export class ChannelRefresh {
   #session;
   /** @type {Buffer | undefined} The open channel in the previous state, if it was joined and the client online. */
   #previous;
-  /** @type {unknown} */
-  #timer = null;
+  #isScheduled = false;
 
   /** @param {Session} session */
   constructor(session) {
@@ -37,9 +36,10 @@ export class ChannelRefresh {
 
   /** Schedules a request for the offline members of the open channel. */
   schedule() {
-    if (this.#previous?.info?.lifetime === 'temporary') return;
-    this.#timer ??= this.#session.setTimeout(() => {
-      this.#timer = null;
+    if (this.#isScheduled || this.#previous?.info?.lifetime === 'temporary') return;
+    this.#isScheduled = true;
+    this.#session.setTimeout(() => {
+      this.#isScheduled = false;
       this.#request('CHANNELINFO');
     }, REFRESH_DELAY_MS);
   }

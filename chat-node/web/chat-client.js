@@ -8,6 +8,7 @@ import { ChannelRefresh } from './channel-refresh.js';
 import { Connection } from './connection.js';
 import { SERVER, keyOf } from './conversations.js';
 import { parseText } from './commands.js';
+import { directName, pendingAccountName } from './direct-names.js';
 import { erasedTarget } from './erasure.js';
 import { HistoryLoader } from './history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
@@ -211,14 +212,14 @@ export class ChatClient {
   }
 
   openDirect(nick) {
-    this.#dispatch({ type: 'opened', name: nick });
-    this.history.loadOpened(keyOf(nick));
+    this.#dispatch({ type: 'opened', name: directName(this.state, nick) });
+    this.history.loadOpened(this.state.active);
   }
 
   /** Opens a conversation at one of its messages. */
   showMessage(name, msgid) {
     this.#openTarget(name);
-    if (this.state.active === keyOf(name)) this.history.jumpTo(msgid);
+    if (this.state.active === keyOf(directName(this.state, name))) this.history.jumpTo(msgid);
     else this.#showError(`You are no longer in ${name}. Join it to read this message.`);
   }
 
@@ -315,7 +316,8 @@ export class ChatClient {
   #runAction(action, about) {
     switch (action.do) {
       case 'message': {
-        const { target, kind, text } = action;
+        const { kind, text } = action;
+        const target = directName(this.state, action.target);
         const isReply = about && keyOf(target) === this.state.active;
         if (action.open) this.#openTarget(target);
         if (isService(target))
@@ -563,6 +565,15 @@ export class ChatClient {
     if (answer) answer(null, batch);
     else if (batch.kind === 'history') this.history.takePage(batch, history);
     this.#sender.noteHistory();
+    if (!answer && batch.kind === 'history') this.#nameAfterAccount(history?.key ?? keyOf(batch.target));
+  }
+
+  #nameAfterAccount(key) {
+    const account = pendingAccountName(this.state.buffers.get(key));
+    if (account === '') return;
+    this.#dispatch({ type: 'accountIdentified', key, account });
+    this.preferences.followRename(key, account);
+    this.history.loadLatest(keyOf(account));
   }
 
   #handleLine({ message, label, replay }) {
@@ -629,6 +640,8 @@ export class ChatClient {
       this.lifetimes.noteAnswered(key);
       if (opens) this.#dispatch({ type: 'selected', key });
       this.history.loadLatest(key);
+    } else if (command === 'PRIVMSG' && !isChannel(params[0], this.state.support)) {
+      this.#nameAfterAccount(keyOf(self ? params[0] : parseSource(source).nick));
     } else if (command === 'KICK') {
       // The removed member may have been offline.
       this.#refresh.schedule();

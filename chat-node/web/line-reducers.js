@@ -5,6 +5,7 @@ import { fold, isChannel, parseSource, readModes, readSupport, statusTarget } fr
 import { newMember, readName, statusPrefix, sortMembers, withRank, withoutMember } from './members.js';
 import { RESTRICT_BROADCASTS_MODE, reduceAbsent, reduceChannelInfo } from './channel-info.js';
 import { withChannelKey } from './channel-keys.js';
+import { accountOf, directName, renameDirect } from './direct-names.js';
 import { plainText } from './formatting.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
 import { reduceMessage, reduceRedaction } from './message-reducers.js';
@@ -157,7 +158,8 @@ const REDUCERS = {
       }
       next = addItem(next, key, { key: eventKey(message), kind: 'nick', who: from.nick, now, time });
     }
-    return renameDirect(next, before, now);
+    const isNamedAfterAccount = fold(message.tags.account ?? accountOf(state, from.nick)) === before;
+    return isNamedAfterAccount ? next : renameDirect(next, before, now);
   },
 
   TOPIC(state, context) {
@@ -352,23 +354,13 @@ function removeMember(state, key, nick, { message, time }, item) {
   return addItem(next, key, { ...item, key: eventKey(message), time });
 }
 
-function renameDirect(state, before, now) {
-  const buffer = state.buffers.get(before);
-  const after = keyOf(now);
-  if (!buffer || buffer.kind !== 'direct' || (after !== before && state.buffers.has(after))) return state;
-  const buffers = new Map(state.buffers);
-  buffers.delete(before);
-  buffers.set(after, { ...buffer, name: now });
-  return { ...state, buffers, active: state.active === before ? after : state.active };
-}
-
 function setAway(state, nick, away, reason) {
   const key = fold(nick);
   let next = fold(state.nick) === key ? { ...state, away } : state;
   for (const at of state.buffers.keys()) {
     next = withMember(next, at, nick, (member) => (member.away === away ? member : { ...member, away }));
   }
-  return withBuffer(next, key, (buffer) =>
+  return withBuffer(next, keyOf(directName(state, nick)), (buffer) =>
     buffer.kind === 'direct' && buffer.away !== reason ? { ...buffer, away: reason } : buffer,
   );
 }

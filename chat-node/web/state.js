@@ -5,6 +5,7 @@ import { defaultSupport, isChannel } from './irc.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, newBuffer, withBuffer } from './conversations.js';
 import { withListedChannels, withoutPendingJoin } from './account-channels.js';
 import { withChannelKey } from './channel-keys.js';
+import { renameDirect } from './direct-names.js';
 import { withoutErased, withoutOutdated } from './erasure.js';
 import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './excerpt.js';
 import { applyLine } from './line-reducers.js';
@@ -122,6 +123,8 @@ export function reduce(state, event) {
         ...buffer,
         readUpTo: buffer.readUpTo ?? 0,
       }));
+    case 'accountIdentified':
+      return withAccountName(state, event);
     case 'selected':
       return select(state, event.key);
     case 'closed':
@@ -227,6 +230,12 @@ function withOutcome(state, { id, target, outcome, reason = '', msgid = '' }) {
     const change = { state: outcome, reason, ...(msgid === '' ? {} : { msgid }) };
     return { ...buffer, items: replaceItem(buffer.items, `out:${id}`, change) };
   });
+}
+
+/** Renames a direct conversation after its peer's account, or closes it if it duplicates the one of that name. */
+function withAccountName(state, { key, account }) {
+  if (!state.buffers.has(keyOf(account))) return renameDirect(state, key, account);
+  return close(state.active === key ? select(state, keyOf(account)) : state, key);
 }
 
 function select(state, key) {

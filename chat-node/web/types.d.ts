@@ -20,6 +20,7 @@ export interface Line extends Message {
 
 /** A batch of history, search results or preferences. `tags` are the tags of its opening line. */
 export interface Batch {
+  target: string;
   messages: Line[];
   tags: Record<string, string>;
 }
@@ -42,6 +43,10 @@ export interface Item {
   source?: string;
   account?: string;
   self?: boolean;
+  /** Whether the author is a hook or a bot. */
+  bot?: boolean;
+  /** For a redaction: whether its sender deleted another user's message. */
+  moderated?: boolean;
   /** The STATUSMSG prefix, such as `@`, if the message was sent to one channel rank. */
   to?: string;
   mention?: boolean;
@@ -135,6 +140,8 @@ export interface Preferences {
 /** Older messages of the open conversation that are not contiguous with the items in its buffer. */
 export interface Excerpt {
   items: Item[];
+  /** The corrections, reactions and redactions that history has after the excerpt. */
+  laterChanges: Item[];
   loading: boolean;
   hasOlder: boolean;
   hasNewer: boolean;

@@ -182,7 +182,7 @@ export class View {
         const name = RANK_NAMES[ranks[rank]?.mode] ?? 'People';
         wanted.push({ key: `rank ${rank}`, stamp: `${name} ${count}`, title: `${name} · ${count}` });
       }
-      wanted.push({ key: `nick ${member.nick}`, stamp: `${member.modes} ${member.away}`, member });
+      wanted.push({ key: `nick ${member.nick}`, stamp: `${member.modes} ${member.away} ${tint(member.nick)}`, member });
     }
     const rest = members.length - MAX_PEOPLE_SHOWN;
     if (rest > 0) wanted.push({ key: 'rest', stamp: String(rest), title: `and ${rest} more` });

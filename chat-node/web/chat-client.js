@@ -65,8 +65,9 @@ export class ChatClient {
 
   /**
    * `environment` has what `Connection` needs except `emit`, and these callbacks: `stateChanged()`,
-   * after every change of `state`; `showLogin({ field, text })`, with the form field and text of an
-   * error or empty strings; and `showChannels()`, `showSettings()`, `showSearch(query)`,
+   * after every change of `state`; `showLogin({ field, text, account })`, with the form field and text of an
+   * error or empty strings, and the account if its sign-in has ended;
+   * and `showChannels()`, `showSettings()`, `showSearch(query)`,
    * `showAccountForm(form)` and `offerTemporary(channel, reason)`, to open these dialogs.
    */
   constructor(environment, store) {
@@ -466,8 +467,9 @@ export class ChatClient {
     const { field, text, isEverywhere } = explainSignOut(reason);
     // Deleting the browser's copy would sign out the tab in which the password was changed.
     if (!isEverywhere) this.#store.update({ staysAs: '' });
+    const { account } = this.state;
     this.endSession();
-    this.#environment.showLogin({ field, text });
+    this.#environment.showLogin({ field, text, account });
   }
 
   /** Continues in a new session: joins the channels and sends the messages written meanwhile. */
@@ -550,7 +552,7 @@ export class ChatClient {
   #showLoginError({ type, code, nick, text }) {
     if (code === 'SIGNED_OUT') {
       this.#store.update({ signInToken: '', signedInAt: this.#environment.now() });
-      this.#environment.showLogin({ field: 'password', text });
+      this.#environment.showLogin({ field: 'password', text, account: this.state.account });
       return;
     }
     const error = explainError({ command: code, params: ['*', nick ?? '', text] });
@@ -571,7 +573,9 @@ export class ChatClient {
   #nameAfterAccount(key) {
     const account = pendingAccountName(this.state.buffers.get(key));
     if (account === '') return;
+    const { jump } = this.state;
     this.#dispatch({ type: 'accountIdentified', key, account });
+    if (jump && !this.state.jump) this.history.jumpTo(jump.msgid);
     this.preferences.followRename(key, account);
     this.history.loadLatest(keyOf(account));
   }

@@ -189,7 +189,7 @@ function showChat() {
 }
 
 /** Shows the login form, with an error for one of its fields if there is one. */
-function showLogin({ field, text }) {
+function showLogin({ field, text, account }) {
   drawers.close();
   dialogs.closeAll();
   clearIfForgotten();
@@ -201,6 +201,7 @@ function showLogin({ field, text }) {
   byId('door-error').textContent = text;
   document.title = 'Chat';
   const saved = preferences();
+  if (account) byId('nick').value = account;
   if (byId('nick').value === '') byId('nick').value = store.record.account || store.record.nick || saved.nick;
   if (byId('channels').value === '') {
     byId('channels').value = channelsOfAddress().join(', ') || saved.channels || proposedChannels;

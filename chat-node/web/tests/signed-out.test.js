@@ -14,7 +14,7 @@ function signedOut(reason) {
 
 test('after a change of the password, the login form says so and the tab forgets its user', () => {
   const page = signedOut('Your password has changed: sign in again');
-  assert.deepEqual(page.logins, [{ field: 'password', text: 'Your password has changed: sign in again.' }]);
+  assert.deepEqual(page.logins, [{ account: 'ann', field: 'password', text: 'Your password has changed: sign in again.' }]);
   assert.equal(page.store.knowsUser, false);
   assert.equal(page.server.sockets.length, 1);
 });

@@ -28,3 +28,16 @@ export async function submitPassword(person, password) {
   await person.page.until('the tab has a token', () => JSON.parse(sessionStorage['chatroom.session']).signInToken !== '');
   await person.online();
 }
+
+/** Fills in and submits the open account dialog. Omitted fields are left unchanged. */
+export async function submitAccountForm({ page }, fields) {
+  for (const [field, value] of Object.entries(fields)) await page.write(`#account-${field}`, value);
+  await page.click('#account-submit');
+}
+
+/** Registers the nick of a guest with the form. */
+export async function register(person, password = PASSWORD) {
+  await person.say('/register');
+  await submitAccountForm(person, { password, repeat: password });
+  await person.isTold(`Your nick ${person.nick} is registered`);
+}

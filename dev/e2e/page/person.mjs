@@ -47,7 +47,7 @@ export class Person {
       `${this.nick} is in ${channel}`,
       (nick, name) =>
         document.getElementById('talk-name').textContent === name &&
-        [...document.querySelectorAll('.person')].some((person) => person.dataset.nick === nick),
+        [...document.querySelectorAll('.person:not(.offline)')].some((person) => person.dataset.nick === nick),
       this.nick,
       channel,
     );
@@ -153,7 +153,7 @@ export class Person {
   /** The nicks in the list of people, each with its prefix (`@` for operators). */
   people() {
     return this.page.ask(() =>
-      [...document.querySelectorAll('.person')]
+      [...document.querySelectorAll('.person:not(.offline)')]
         .map((person) => person.querySelector('.person-sign').textContent + person.dataset.nick)
         .sort(),
     );
@@ -162,7 +162,7 @@ export class Person {
   hasPeople(count) {
     return this.page.until(
       `${this.nick} sees ${count} people`,
-      (wanted) => document.querySelectorAll('.person').length === wanted,
+      (wanted) => document.querySelectorAll('.person:not(.offline)').length === wanted,
       count,
     );
   }

@@ -1,5 +1,7 @@
 // People register their nick on the page, and sign in again with its password.
 
+import { register } from '../account.mjs';
+
 export const name = 'accounts';
 export const title = 'a registered nick needs its password, on the page too';
 
@@ -7,10 +9,7 @@ const CHANNEL = '#accounts';
 
 export async function play(world) {
   const anna = await world.joined('annika', CHANNEL);
-  await anna.enter('/register short');
-  await anna.isTold('A password must have 8 to 300 bytes');
-  await anna.say('/register correct-horse');
-  await anna.isTold('Your nick annika is registered');
+  await register(anna);
   await world.picture(anna, 'registered');
   const bob = await world.guest('bob', CHANNEL);
   bob.send(`PRIVMSG ${CHANNEL} :read on the first device`);
@@ -21,7 +20,7 @@ export async function play(world) {
   const other = await world.person('annika');
   await other.visit(world.node.address);
   await other.fillDoor(CHANNEL);
-  await doorSays(other, 'The nick annika is registered. Enter its password, or choose another.');
+  await doorSays(other, 'The nick annika is registered. Sign in with its password, or choose another.');
   await world.picture(other, 'password-needed');
   await other.page.write('#password', 'wrong-horse');
   await other.fillDoor(CHANNEL);

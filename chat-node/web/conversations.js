@@ -2,6 +2,7 @@
 // server's own messages. Pure functions.
 
 import { fold, isChannel } from './irc.js';
+import { defaultLevel } from './notification-rule.js';
 import { append, trim } from './timeline.js';
 import { markRead } from './unread.js';
 
@@ -19,6 +20,7 @@ export const SERVER = '*';
  * - `reloading`: after an erasure, until the history is back.
  * - `end`: why no older history can be loaded: `reached` its beginning, or `none` available. Empty
  *   if there may be more.
+ * - `level`: the notification level with which `mentions`, the unread messages for the user, were counted.
  * - `readUpTo`: the time up to which the user has read it on any device, or null if unknown.
  * - `toldUpTo`: the server's read marker, or 0.
  * - `countsFrom`: stands in for an unknown `readUpTo`: the time before the user's join, or before the first message.
@@ -43,6 +45,7 @@ export function newBuffer(name, kind) {
     loading: '',
     reloading: false,
     end: kind === 'server' ? 'none' : '',
+    level: defaultLevel(kind),
     unread: 0,
     mentions: 0,
     moreUnread: false,
@@ -59,8 +62,11 @@ export function keyOf(name) {
   return fold(name);
 }
 
+/** Returns whether the user sees a conversation's new messages as they arrive, so that they count as read. */
 export function isInView(state, key) {
-  return key === state.active && state.visible;
+  if (key !== state.active || !state.visible || state.excerpt) return false;
+  // While unread history is loading, it is the log that scrolls back, to the “New” divider.
+  return !state.isScrolledBack || (state.buffers.get(key).catchingUp && state.buffers.get(key).marker !== null);
 }
 
 /** Returns the state with one conversation changed; the same state if there is none of this key. */

@@ -2,8 +2,9 @@
 // Pure functions.
 
 import { matchingMasks } from './authors.js';
-import { mentions } from './formatting.js';
-import { byteLength, fold, isChannel, parseSource, statusTarget } from './irc.js';
+import { byteLength, isChannel, parseSource, statusTarget } from './irc.js';
+import { findMentions } from './mentions.js';
+import { isOwnMessage } from './notification-rule.js';
 
 /** @import { Item, Line, OutboxEntry, Outgoing, State } from './types.js' */
 
@@ -14,6 +15,8 @@ const REPLACES_TAG = '+chatroom.dev/replaces';
  */
 const WRITTEN_TAG = '+chatroom.dev/written';
 const INVITE_TAG = '+chatroom.dev/invite';
+/** Tag that the server adds to a message whose author may not notify with `@here` and `@channel`. */
+const NO_BROADCAST_TAG = '+chatroom.dev/no-broadcast';
 const MAX_VERSIONS = 20;
 /** Maximum size of a reaction. The server does not store longer ones, so they would disappear on reload. */
 export const MAX_REACTION_BYTES = 128;
@@ -32,7 +35,7 @@ export function lineItem(state, line, now) {
   const { tags, source } = line;
   const from = parseSource(source).nick;
   const account = tags.account ?? '';
-  const self = account && state.account ? fold(account) === fold(state.account) : fold(from) === fold(state.nick);
+  const self = isOwnMessage({ nick: from, account }, state);
   const time = Date.parse(tags.time ?? '');
   const item = {
     key: tags.msgid ?? '',
@@ -44,6 +47,7 @@ export function lineItem(state, line, now) {
     account,
     self,
     ignored: !self && matchingMasks(state.preferences.silenced, { source, account }).length > 0,
+    ...('bot' in tags && { bot: true }),
     ...(self && { state: 'acknowledged' }),
   };
   return { ...item, ...contentOf(state, line, item) };
@@ -92,9 +96,9 @@ export function isReaction(kind) {
  * @param {Item} item
  * @returns {Partial<Item>}
  */
-function contentOf(state, { tags, command, params: [target = '', text = ''] }, { self, from }) {
+function contentOf(state, { tags, command, params: [target = '', text = ''] }, { self, from, time }) {
   const about = tags['+reply'] ?? tags['+draft/reply'] ?? '';
-  if (command === 'REDACT') return { kind: 'redaction', about: text };
+  if (command === 'REDACT') return { kind: 'redaction', about: text, moderated: 'chatroom.dev/moderated' in tags };
   if (command === 'INVITE')
     return { kind: 'invite', channel: text, text: `${from} invites you to ${text}.`, key: '', msgid: '' };
   if (command === 'TAGMSG') {
@@ -111,11 +115,17 @@ function contentOf(state, { tags, command, params: [target = '', text = ''] }, {
     if (self) return { kind: 'invite', text: `You invited ${target} to ${channel}.` };
     return { kind: 'invite', channel, text: `${from} invites you to ${channel}.` };
   }
+  const body = isAction ? text.slice(ACTION.length, text.endsWith(CTCP) ? -1 : undefined) : text;
   return {
     kind: isAction ? 'action' : command === 'NOTICE' ? 'notice' : 'message',
-    text: isAction ? text.slice(ACTION.length, text.endsWith(CTCP) ? -1 : undefined) : text,
+    text: body,
     to: to.prefix,
-    mention: !self && mentions(text, state.nick),
+    addressing: {
+      time,
+      mentions: findMentions(body, [state.nick, state.account]),
+      canBroadcast: isChannel(to.target, state.support) && !(NO_BROADCAST_TAG in tags),
+      isRecipientActive: false,
+    },
     about,
     ...(tags[REPLACES_TAG] && {
       replaces: tags[REPLACES_TAG].split(',').slice(0, MAX_VERSIONS),

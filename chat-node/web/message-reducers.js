@@ -2,13 +2,14 @@
 
 import { isSameAuthor } from './authors.js';
 import { SERVER, addItem, ensureBuffer, isInView, keyOf, withBuffer } from './conversations.js';
+import { directName } from './direct-names.js';
 import { plainText } from './formatting.js';
 import { fold, isChannel, statusTarget } from './irc.js';
 import { lineItem } from './message-items.js';
 import { withoutHits } from './search.js';
 import { isMessage, withoutRedacted } from './shown-items.js';
 import { withTyping } from './typing.js';
-import { isCounted, isForUser, recount } from './unread.js';
+import { classifyArrival, recount } from './unread.js';
 
 /** @import { Buffer, Item, Line, State } from './types.js' */
 /** @typedef {{ message: Line, now: number, ownId: number, replay?: boolean }} Context */
@@ -20,7 +21,7 @@ import { isCounted, isForUser, recount } from './unread.js';
  * @returns {State}
  */
 export function reduceMessage(state, { message, now, ownId, replay }) {
-  const item = { ...lineItem(state, message, now), live: true };
+  const item = liveItem(state, message, now);
   const name = conversationName(state, message, item);
   const typing = message.command === 'TAGMSG' ? message.tags['+typing'] : 'done';
   const value = replay || item.self || item.ignored ? 'done' : typing;
@@ -32,10 +33,21 @@ export function reduceMessage(state, { message, now, ownId, replay }) {
   const buffer = next.buffers.get(key);
   if (!buffer) return next;
   if (ownId > 0 && item.self) return withEcho(next, key, item, ownId);
-  // Another device may have marked the message as read before it arrived here.
-  const counts = isCounted(item) && item.time > buffer.toldUpTo;
-  next = addItem(next, key, item, { counts, mention: counts && isForUser(buffer, item) });
-  return item.replaces ? withUnreadRecounted(next, key) : next;
+  const { isUnread, isForUser } = classifyArrival(buffer, item);
+  next = addItem(next, key, item, { counts: isUnread, mention: isForUser });
+  return isMessage(item) && (item.replaces || item.about) ? withUnreadRecounted(next, key) : next;
+}
+
+/**
+ * Converts a line that was delivered to the session, and not loaded from history.
+ * @param {State} state
+ * @param {Line} line
+ * @param {number} now
+ * @returns {Item}
+ */
+function liveItem(state, line, now) {
+  const item = { ...lineItem(state, line, now), live: true };
+  return item.addressing ? { ...item, addressing: { ...item.addressing, isRecipientActive: !state.away } } : item;
 }
 
 /**
@@ -66,15 +78,16 @@ export function reduceRedaction(state, { message, now }) {
 }
 
 /**
- * Returns the name of the conversation that a line belongs to: the channel, or the other user's nick.
+ * Returns the name of the conversation that a line belongs to: the channel, or the other user.
  * @param {State} state
  * @param {Line} line
  * @param {Item} item
  * @returns {string}
  */
-function conversationName({ support, nick }, { params: [first = ''] }, { self, from = '' }) {
-  const { target } = statusTarget(first, support);
-  return isChannel(target, support) || (self && fold(target) !== fold(nick)) ? target : from;
+function conversationName(state, { params: [first = ''] }, { self, from = '', account = '' }) {
+  const { target } = statusTarget(first, state.support);
+  if (isChannel(target, state.support)) return target;
+  return self && fold(target) !== fold(state.nick) ? directName(state, target) : directName(state, from, account);
 }
 
 /**

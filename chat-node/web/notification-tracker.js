@@ -1,24 +1,33 @@
-// Decides which messages trigger a notification: unread mentions, direct messages and invitations. No DOM.
+// Opens, updates and closes notifications as messages become unread, are corrected, and are read. No DOM.
 
-import { isMuted } from './preferences.js';
-import { isForUser, unreadItems } from './unread.js';
+import { lastMessageTime } from './read-markers.js';
+import { unreadMessages } from './unread.js';
 
 /** @import { Buffer, Shown, State } from './types.js' */
+/** @typedef {{ update(item: Shown): void, close(): void }} NotificationHandle */
 /**
- * Shows a notification, and returns a function that closes it.
- * @typedef {(key: () => string | undefined, buffer: Buffer, item: Shown) => () => void} Show
+ * Shows a notification. `key` returns the conversation's current key, which changes with the other user's nick.
+ * @typedef {(key: () => string | undefined, buffer: Buffer, item: Shown) => NotificationHandle | null} Show
+ */
+/**
+ * @typedef {object} Tracked
+ * @property {Buffer} buffer The conversation at the previous update.
+ * @property {number} handledUpTo Messages up to this time open no further notification.
+ * @property {{ item: Shown, handle: NotificationHandle } | null} open
  */
 
 /** Tracks at most one notification per conversation, for the latest message that qualifies. */
 export class NotificationTracker {
   #show;
+  /** @type {Map<symbol, Tracked>} By buffer ID. */
+  #conversations = new Map();
+  /** @type {State | null} */
+  #state = null;
   /**
-   * The latest notification of each conversation, by buffer ID.
-   * @type {Map<symbol, { key: string, time: number, close: (() => void) | null }>}
+   * The latest server time that the page knew when it last lost its connection. Later messages notify even if they
+   * are loaded from history, as they are after the computer has slept.
    */
-  #last = new Map();
-  /** @type {State['buffers']} */
-  #buffers = new Map();
+  #disconnectedAt = Infinity;
 
   /** @param {Show} show */
   constructor(show) {
@@ -27,38 +36,65 @@ export class NotificationTracker {
 
   /** @param {State} state */
   update(state) {
-    this.#buffers = state.buffers;
+    const previous = this.#state ?? state;
+    this.#state = state;
+    const isOnline = state.status.phase === 'online';
+    if (state.nick === '') this.#disconnectedAt = Infinity;
+    else if (previous.status.phase === 'online' && !isOnline) this.#disconnectedAt = latestServerTime(previous);
+
     const ids = new Set([...state.buffers.values()].map(({ id }) => id));
-    for (const [id, notification] of this.#last) {
+    for (const [id, { open }] of this.#conversations) {
       if (ids.has(id)) continue;
-      notification.close?.();
-      this.#last.delete(id);
+      open?.handle.close();
+      this.#conversations.delete(id);
     }
-    for (const [key, buffer] of state.buffers) this.#updateConversation(state, key, buffer);
+    const hasIgnoreListChanged = String(state.preferences.silenced) !== String(previous.preferences.silenced);
+    for (const buffer of state.buffers.values()) {
+      const tracked = this.#conversations.get(buffer.id) ?? { buffer, handledUpTo: 0, open: null };
+      this.#conversations.set(buffer.id, tracked);
+      // A changed preference opens no notification for messages that arrived before the change.
+      if (hasIgnoreListChanged || buffer.level !== tracked.buffer.level) {
+        tracked.handledUpTo = Math.max(tracked.handledUpTo, lastMessageTime(tracked.buffer));
+      }
+      tracked.buffer = buffer;
+      this.#updateConversation(tracked, isOnline);
+    }
   }
 
   /**
-   * @param {State} state
-   * @param {string} key
-   * @param {Buffer} buffer
+   * @param {Tracked} tracked
+   * @param {boolean} isOnline
    */
-  #updateConversation(state, key, buffer) {
-    const { id } = buffer;
-    // A correction triggers no notification, and closes the notification that shows the earlier text.
-    const shouldNotify = (/** @type {Shown} */ item) => item.live && !item.replaces && isForUser(buffer, item);
-    const unread = buffer.mentions > 0 ? unreadItems(buffer).filter(shouldNotify) : [];
-    const last = this.#last.get(id);
-    if (last?.close && (isMuted(state, key) || !unread.some((item) => item.key === last.key))) {
-      last.close();
-      last.close = null;
+  #updateConversation(tracked, isOnline) {
+    const { buffer, open } = tracked;
+    const notifying = buffer.mentions > 0 ? unreadMessages(buffer).filter(({ notifies }) => notifies) : [];
+    if (open) {
+      const item = notifying.find((message) => message.item.key === open.item.key)?.item;
+      if (!item) open.handle.close();
+      else if (item.text !== open.item.text) open.handle.update(item);
+      tracked.open = item ? { ...open, item } : null;
     }
-    const item = unread.at(-1);
     // Wait until the client is online: the rest of a replay may show that the message was deleted, or read on
     // another device.
-    if (!item || state.status.phase !== 'online' || (last && item.time <= last.time)) return;
-    last?.close?.();
-    const currentKey = () => [...this.#buffers].find(([, each]) => each.id === id)?.[0];
-    const close = isMuted(state, key) ? null : this.#show(currentKey, buffer, item);
-    this.#last.set(id, { key: item.key, time: item.time, close });
+    if (!isOnline) return;
+    const latest = notifying
+      .filter(({ item, time }) => time > tracked.handledUpTo && (item.live || time > this.#disconnectedAt))
+      .sort((a, b) => a.time - b.time)
+      .at(-1);
+    if (!latest) return;
+    tracked.open?.handle.close();
+    const currentKey = () => [...(this.#state?.buffers ?? [])].find(([, { id }]) => id === buffer.id)?.[0];
+    const handle = this.#show(currentKey, buffer, latest.item);
+    tracked.open = handle && { item: latest.item, handle };
+    tracked.handledUpTo = latest.time;
   }
+}
+
+/**
+ * Returns the time of the latest message or own join. The browser's clock may differ from the server's.
+ * @param {State} state
+ */
+function latestServerTime({ buffers }) {
+  const conversations = [...buffers.values()].filter(({ kind }) => kind !== 'server');
+  return Math.max(0, ...conversations.flatMap((buffer) => [lastMessageTime(buffer), buffer.countsFrom ?? 0]));
 }

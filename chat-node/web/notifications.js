@@ -3,6 +3,7 @@
 import { NotificationTracker } from './notification-tracker.js';
 import { singleLinePreview } from './message-parts.js';
 
+/** @import { NotificationHandle } from './notification-tracker.js' */
 /** @import { Buffer, Shown, State } from './types.js' */
 
 /** Storage key for the opt-out from notifications. The setting applies to every user of this browser. */
@@ -12,15 +13,14 @@ export class Notifications {
   #storage;
   #open;
   #tracker = new NotificationTracker((key, buffer, item) => this.#show(key, buffer, item));
+  /** @type {WeakSet<Notification>} Closed notifications, which a correction must not reopen. */
+  #closed = new WeakSet();
   #isTurnedOff = false;
-  /**
-   * Whether notifications cannot be created. Android exposes the API, but only service workers may use it.
-   */
-  #isUnsupported = /Android/.test(navigator.userAgent);
+  #isUnsupported = !canCreateNotifications();
 
   /**
    * @param {Storage | null} device
-   * @param {(key: string) => void} open Opens a conversation.
+   * @param {(key: string, msgid?: string) => void} open Opens the conversation of a message.
    */
   constructor(device, open) {
     this.#storage = device;
@@ -30,7 +30,7 @@ export class Notifications {
   /** @returns {'unsupported' | 'insecure' | 'denied' | 'unasked' | 'off' | 'on'} */
   get status() {
     if (!isSecureContext) return 'insecure';
-    if (!('Notification' in window) || this.#isUnsupported) return 'unsupported';
+    if (this.#isUnsupported) return 'unsupported';
     if (Notification.permission === 'denied') return 'denied';
     if (this.#isTurnedOff || this.#storage?.getItem(DISABLED_STORAGE_KEY)) return 'off';
     return Notification.permission === 'granted' ? 'on' : 'unasked';
@@ -60,23 +60,55 @@ export class Notifications {
    * @param {() => string | undefined} key
    * @param {Buffer} buffer
    * @param {Shown} item
+   * @returns {NotificationHandle | null}
    */
-  #show(key, { kind, name }, { from = '', text = '', msgid, time, kind: what }) {
-    if (this.status !== 'on') return () => {};
-    const body = singleLinePreview(what === 'action' ? `${from} ${text}` : text);
+  #show(key, buffer, item) {
+    let current = this.#create(key, buffer, item);
+    if (!current) return null;
+    return {
+      update: (corrected) => {
+        if (current && !this.#closed.has(current)) current = this.#create(key, buffer, corrected) ?? current;
+      },
+      close: () => current?.close(),
+    };
+  }
+
+  /**
+   * @param {() => string | undefined} key
+   * @param {Buffer} buffer
+   * @param {Shown} item
+   */
+  #create(key, { kind, name }, { from = '', text = '', msgid, versions, time, kind: itemKind }) {
+    if (this.status !== 'on') return null;
+    const body = singleLinePreview(itemKind === 'action' ? `${from} ${text}` : text, from);
+    // A notification silently replaces one with the same tag: that of another tab, or of an earlier version.
+    const tag = versions?.[0] || msgid || `${from} ${time}`;
+    const title = kind === 'channel' ? `${from} in ${name}` : from;
     try {
-      // The tag deduplicates the notification across tabs of the same account.
-      const options = { body, tag: msgid || `${from} ${time}`, icon: 'icon.svg' };
-      const notification = new Notification(kind === 'channel' ? `${from} in ${name}` : from, options);
+      const notification = new Notification(title, { body, tag, icon: 'icon.svg' });
+      notification.addEventListener('close', () => this.#closed.add(notification));
       notification.addEventListener('click', () => {
         window.focus();
-        this.#open(key() ?? '');
+        this.#open(key() ?? '', msgid);
         notification.close();
       });
-      return () => notification.close();
+      return notification;
     } catch {
       this.#isUnsupported = true;
-      return () => {};
+      return null;
     }
+  }
+}
+
+/**
+ * Returns whether a page can create notifications. Chrome for Android has the API, but its constructor always throws.
+ * The constructor is tried only while the page has no permission, so that nothing is shown.
+ */
+function canCreateNotifications() {
+  try {
+    if (isSecureContext && Notification.permission === 'default') new Notification('').close();
+    return true;
+  } catch {
+    return false;
   }
 }

@@ -1,22 +1,26 @@
-// Manages muted conversations, ignored users, and who may send direct messages. The server stores these
+// Manages notification levels, ignored users, and who may send direct messages. The server stores these
 // preferences (chatroom.dev/preferences) and sends the full set after each change. If the server does not
 // support that, the browser stores the muted and ignored lists.
 
 import { matchingMasks, maskDisplayName } from './authors.js';
 import { isInView, keyOf } from './conversations.js';
-import { fold } from './irc.js';
+import { fold, isChannel } from './irc.js';
+import { defaultLevel } from './notification-rule.js';
 import { withoutHits } from './search.js';
 import { recount } from './unread.js';
 
+/** @import { Level } from './notification-rule.js' */
 /** @import { Batch, Item, Message, Preferences, Session, State } from './types.js' */
 /** @typedef {(problem: string) => void} Done Receives an error message, or an empty string on success. */
 
 const UNSUPPORTED_MESSAGE = 'This server cannot keep guests from writing to you. Ask its administrator to upgrade it.';
 const MAX_LOCAL_ENTRIES = 200;
 
+export const LEVEL_LABELS = { all: 'all messages', mentions: 'mentions', none: 'muted' };
+
 /** @returns {Preferences} */
 export function noPreferences() {
-  return { registeredOnly: false, accepted: [], silenced: [], muted: [], isLocal: false };
+  return { registeredOnly: false, accepted: [], silenced: [], muted: [], levels: [], isLocal: false };
 }
 
 /**
@@ -25,6 +29,25 @@ export function noPreferences() {
  */
 export function isMuted({ preferences }, key) {
   return preferences.muted.includes(key);
+}
+
+/**
+ * Returns the notification level of a conversation, which need not be open.
+ * @param {State} state
+ * @param {string} key
+ * @returns {Level}
+ */
+export function levelOf(state, key) {
+  if (isMuted(state, key)) return 'none';
+  return state.preferences.levels?.find((entry) => entry.key === key)?.level ?? defaultLevelOf(state, key);
+}
+
+/**
+ * @param {State} state
+ * @param {string} name
+ */
+function defaultLevelOf({ buffers, support }, name) {
+  return defaultLevel(buffers.get(keyOf(name))?.kind ?? (isChannel(name, support) ? 'channel' : 'direct'));
 }
 
 /**
@@ -73,6 +96,9 @@ export class PreferenceKeeper {
       accepted: values('ACCEPT'),
       silenced: values('SILENCE'),
       muted: values('MUTE').map(keyOf),
+      levels: messages
+        .filter(({ params: [name, , level] }) => name === 'NOTIFY' && (level === 'all' || level === 'mentions'))
+        .map(({ params: [, target, level] }) => ({ key: keyOf(target), level })),
       isLocal: false,
     };
     dispatch({ type: 'preferences', preferences });
@@ -93,6 +119,7 @@ export class PreferenceKeeper {
       ...(earlier.registeredOnly ? [{ command: 'MODE', params: [state().nick, '+R'] }] : []),
       ...earlier.silenced.map((mask) => listCommand('SILENCE', mask, true)),
       ...earlier.muted.map((key) => listCommand('MUTE', key, true)),
+      ...(earlier.levels ?? []).map(({ key, level }) => ({ command: 'NOTIFY', params: [key, level] })),
     ];
     for (const line of lines) request(line, '', { answer() {} });
   }
@@ -108,13 +135,39 @@ export class PreferenceKeeper {
   }
 
   /**
-   * Keeps a direct conversation muted when the other user changes nick.
+   * Returns whether a conversation can have this level. Below feature level 6, a room can only mute and unmute.
+   * @param {string} name
+   * @param {Level} level
+   */
+  supportsLevel(name, level) {
+    return this.#hasLevels || level === 'none' || level === defaultLevelOf(this.#session.state(), name);
+  }
+
+  /**
+   * @param {string} name The name of the conversation.
+   * @param {Level | 'default'} level A level that the conversation supports.
+   * @param {Done} done
+   */
+  setLevel(name, level, done) {
+    if (!this.#hasLevels) return this.mute(name, level === 'none', done);
+    // The default level is not stored, so it does not count against the server's limit.
+    const isDefault = level === defaultLevelOf(this.#session.state(), name);
+    this.#sendChange({ command: 'NOTIFY', params: [name, isDefault ? 'default' : level] }, done);
+  }
+
+  get #hasLevels() {
+    return this.isKeptByServer && 'chatroom.dev/NOTIFY' in this.#session.state().support;
+  }
+
+  /**
+   * Retains the level of a direct conversation when the other user changes nick.
    * @param {string} before
    * @param {string} after
    */
   followRename(before, after) {
-    if (!isMuted(this.#session.state(), keyOf(before)) || keyOf(before) === keyOf(after)) return;
-    this.mute(after, true, (problem) => problem === '' && this.mute(before, false, () => {}));
+    const level = levelOf(this.#session.state(), keyOf(before));
+    if (level === defaultLevel('direct') || keyOf(before) === keyOf(after)) return;
+    this.setLevel(after, level, (problem) => problem === '' && this.setLevel(before, 'default', () => {}));
   }
 
   /**

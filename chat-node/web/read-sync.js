@@ -1,6 +1,6 @@
 // Sends read markers to the server, so that the account's other devices know what has been read.
 
-import { keyOf } from './conversations.js';
+import { isInView, keyOf } from './conversations.js';
 import { isService } from './services.js';
 import { readTime } from './unread.js';
 
@@ -38,9 +38,10 @@ export class ReadSync {
 
   /** Schedules a marker update if the user has read further. Must be called after every state change. */
   noteState() {
-    const { active, visible, buffers } = this.#session.state();
-    const buffer = buffers.get(active);
-    if (!buffer || !visible || buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
+    const state = this.#session.state();
+    const buffer = state.buffers.get(state.active);
+    if (!buffer || !isInView(state, state.active)) return;
+    if (buffer.kind === 'server' || !this.isKept || isService(buffer.name)) return;
     if (this.#isAhead(buffer, buffer.readUpTo)) this.#schedule(this.#dirty, buffer);
   }
 

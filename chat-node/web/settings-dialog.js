@@ -1,8 +1,9 @@
-// The settings dialog: notifications, who may send direct messages, ignored users and muted conversations.
+// The settings dialog: notifications, who may send direct messages, ignored users and notification levels.
 
 import { maskDisplayName } from './authors.js';
 import { h, reconcile, setText } from './dom.js';
 import { byId, dialogById, fieldById, onSubmit } from './elements.js';
+import { LEVEL_LABELS, levelOf } from './preferences.js';
 
 /** @import { Notifications } from './notifications.js' */
 /** @import { Done, PreferenceKeeper } from './preferences.js' */
@@ -67,7 +68,7 @@ export class SettingsDialog {
     byId('notify-offer').hidden = status !== 'unasked';
     if (!this.#dialog.open) return;
     const { preferences, state } = this.#chat;
-    const { registeredOnly, accepted, silenced, muted } = state.preferences;
+    const { registeredOnly, accepted, silenced, muted, levels = [] } = state.preferences;
     fieldById('notify').checked = status === 'on';
     fieldById('notify').disabled = !['on', 'off', 'unasked'].includes(status);
     setText(byId('notify-hint'), NOTIFICATION_HINTS[status]);
@@ -78,7 +79,13 @@ export class SettingsDialog {
     const done = (problem) => this.#showError(problem);
     this.#drawList('accept', accepted, 'Remove', (nick) => preferences.accept(nick, false, done));
     this.#drawList('ignore', silenced, 'Stop ignoring', (mask) => preferences.unignore(mask, done));
-    this.#drawList('mute', muted, 'Unmute', (name) => preferences.mute(name, false, done));
+    this.#drawList(
+      'level',
+      [...muted, ...levels.map(({ key }) => key)].sort(),
+      'Reset',
+      (key) => preferences.setLevel(key, 'default', done),
+      (key) => `: ${LEVEL_LABELS[levelOf(state, key)]}`,
+    );
   }
 
   /** @param {boolean} isOn */
@@ -108,8 +115,9 @@ export class SettingsDialog {
    * @param {string[]} entries
    * @param {string} verb
    * @param {(entry: string) => void} remove
+   * @param {(entry: string) => string} suffix Returns the text after an entry's name.
    */
-  #drawList(list, entries, verb, remove) {
+  #drawList(list, entries, verb, remove, suffix = () => '') {
     const element = byId(`${list}-list`);
     const hadFocus = element.contains(document.activeElement);
     const known = this.#drawn.get(list) ?? new Map();
@@ -122,12 +130,12 @@ export class SettingsDialog {
         { type: 'button', class: 'small', 'aria-label': label, onclick: () => remove(key) },
         verb,
       );
-      return h('li', {}, h('bdi', {}, maskDisplayName(key)), button);
+      return h('li', {}, h('span', {}, h('bdi', {}, maskDisplayName(key)), suffix(key)), button);
     };
     reconcile(
       element,
       known,
-      entries.map((key) => ({ key, stamp: '' })),
+      entries.map((key) => ({ key, stamp: suffix(key) })),
       build,
     );
     if (hadFocus && !element.contains(document.activeElement)) this.#dialog.querySelector('button')?.focus();

@@ -1,10 +1,12 @@
-// Computes a conversation's unread counts and the position of its “New” divider from its read time. Pure
-// functions.
+// Applies the notification rule to a conversation's items: computes the unread counts, the highlights and the
+// position of the “New” divider. Pure functions.
 
+import { canBeUnread, classify, highlights } from './notification-rule.js';
 import { lastMessageTime } from './read-markers.js';
-import { isMessage, shownItems } from './shown-items.js';
+import { shownItems } from './shown-items.js';
 
-/** @import { Buffer, Item } from './types.js' */
+/** @import { MessageFacts, Version } from './notification-rule.js' */
+/** @import { Buffer, Item, Shown } from './types.js' */
 
 /**
  * Maximum unread count. Loading history back to the read marker stops beyond this count, or at
@@ -23,23 +25,59 @@ export function readTime({ readUpTo, countsFrom }) {
 
 /** @param {Item} item */
 export function isCounted(item) {
-  return (isMessage(item) || Boolean(item.channel)) && !item.self && !item.ignored;
+  return canBeUnread(factsOf(item));
+}
+
+/** @param {Shown} item */
+export function isHighlighted(item) {
+  return highlights(factsOf(item));
 }
 
 /**
- * @param {Pick<Buffer, 'kind'>} buffer
+ * Classifies an item that has just arrived. Replies and corrections depend on other items, and need a `recount`.
+ * @param {Buffer} buffer
  * @param {Item} item
  */
-export function isForUser({ kind }, item) {
-  return Boolean(item.mention || item.channel) || (kind === 'direct' && item.kind !== 'notice');
+export function classifyArrival({ kind, level, toldUpTo }, item) {
+  // Another device may have marked the message as read before it arrived here.
+  return classify(factsOf(item), { kind, level, readUpTo: toldUpTo });
 }
 
 /**
+ * Returns the unread messages, each with the rule's verdict.
  * @param {Buffer} buffer
- * @param {number | null} since
+ * @param {number | null} readUpTo
  */
-export function unreadItems(buffer, since = readTime(buffer)) {
-  return since === null ? [] : shownItems(buffer.items).filter((item) => isCounted(item) && item.time > since);
+export function unreadMessages(buffer, readUpTo = readTime(buffer)) {
+  if (readUpTo === null) return [];
+  const { kind, level, items } = buffer;
+  const candidates = shownItems(items).filter((item) => (item.addressing?.time ?? item.time) > readUpTo);
+  const replacedIds = new Set(candidates.flatMap((item) => item.versions ?? []));
+  const replaced = new Map(items.filter(({ msgid = '' }) => replacedIds.has(msgid)).map((item) => [item.msgid, item]));
+  return candidates
+    .map((item) => {
+      const earlierVersions = item.versions?.flatMap((msgid) => replaced.get(msgid)?.addressing ?? []);
+      return { item, ...classify(factsOf(item, earlierVersions), { kind, level, readUpTo }) };
+    })
+    .filter(({ isUnread }) => isUnread);
+}
+
+/**
+ * Converts an item to the input of the notification rule.
+ * @param {Shown} item
+ * @param {Version[]} earlierVersions
+ * @returns {MessageFacts}
+ */
+function factsOf(item, earlierVersions = []) {
+  const { kind, channel, isAccepted, time, self, ignored, quote, repliesToUser, addressing } = item;
+  return {
+    kind: channel && !isAccepted ? 'invitation' : kind,
+    time,
+    isOwn: Boolean(self),
+    isIgnored: Boolean(ignored),
+    repliesToRecipient: Boolean(repliesToUser || (quote?.status === 'shown' && quote.isOwn)),
+    versions: addressing ? [...earlierVersions, addressing] : [],
+  };
 }
 
 /**
@@ -58,11 +96,11 @@ export function unreadLabel({ unread, moreUnread }) {
  */
 export function recount(buffer, isShown) {
   if (isShown) return markRead(buffer);
-  const unread = unreadItems(buffer);
+  const unread = unreadMessages(buffer);
   return {
     ...buffer,
     unread: unread.length,
-    mentions: unread.filter((item) => isForUser(buffer, item)).length,
+    mentions: unread.filter(({ isForUser }) => isForUser).length,
     moreUnread: buffer.moreUnread && mayHaveUnloadedUnread(buffer, readTime(buffer)),
   };
 }
@@ -82,7 +120,7 @@ export function markRead(buffer) {
  * @param {Buffer} buffer
  */
 export function markOpened(buffer) {
-  return markRead({ ...buffer, marker: buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : null });
+  return markRead({ ...buffer, marker: buffer.unread > 0 || buffer.catchingUp ? readTime(buffer) : buffer.marker });
 }
 
 /**
@@ -111,11 +149,12 @@ export function withReadMarker(buffer, time, isShown) {
 export function afterHistory(buffer, isShown) {
   if (isShown && !buffer.catchingUp) return markRead(buffer);
   const since = (isShown ? buffer.marker : null) ?? readTime(buffer);
-  const unread = unreadItems(buffer, since).length;
+  const unread = unreadMessages(buffer, since).length;
   const hasMore = mayHaveUnloadedUnread(buffer, since);
   const catchingUp =
     hasMore && unread <= MAX_UNREAD && latestContiguousHistory(buffer).lines.length < MAX_CATCH_UP_LINES;
-  const marker = isShown && (catchingUp || unread > 0) ? since : null;
+  const shownMarker = catchingUp || unread > 0 ? since : null;
+  const marker = isShown ? shownMarker : buffer.marker;
   return recount({ ...buffer, catchingUp, marker, moreUnread: hasMore && !catchingUp }, isShown);
 }
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { NotificationTracker } from '../notification-tracker.js';
 import { unreadLabel } from '../unread.js';
 import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
 import { FakePage } from './fake-page.js';
@@ -16,17 +15,6 @@ function nextMorning(history) {
   page.deliver(`:s MARKREAD #c timestamp=${timeOf(1)}`);
   page.requests = page.serveHistory(history);
   return page;
-}
-
-/** Returns a function that updates the notifications and returns the texts of those that are open. */
-function watchNotifications(page) {
-  const open = new Set();
-  const tracker = new NotificationTracker((key, buffer, { text }) => (open.add(text), () => open.delete(text)));
-  return (...lines) => {
-    page.deliver(...lines);
-    tracker.update(page.chat.state);
-    return [...open];
-  };
 }
 
 test('history is paged back to the read marker, also through pages without a message, and no further', () => {
@@ -57,7 +45,7 @@ test('a page that slept finds what it missed, although a new message comes befor
 test('a correction is as read as its first version; reactions, typing and deletions are not unread', () => {
   const page = nextMorning([...many(1, 1), corrected(3, 'bob', 'ann: corrected at night', 2), redacted(4, 'bob', 2)]);
   assert.deepEqual(page.counts(), [1, 1]);
-  page.deliver(corrected(5, 'bob', 'ann: read before', 1));
+  page.deliver(corrected(5, 'bob', 'read before', 1));
   assert.deepEqual(page.counts(), [1, 1]);
   page.deliver(redacted(6, 'bob', 1), reacted(7, 'eve', 5), line(8, 'eve', 'TAGMSG #c', '+typing=active'));
   assert.deepEqual(page.counts(), [1, 1]);
@@ -105,27 +93,4 @@ test('an invitation that came while the page was open survives a reload, until i
   const reloaded = new FakePage(page.device);
   reloaded.chat.resumeSession();
   assert.deepEqual([reloaded.texts('bob'), reloaded.buffer('bob').mentions], [['bob invites you to #e.'], 1]);
-});
-
-test('a call is for a new message to the user, and ends when that is corrected or read elsewhere', () => {
-  const page = nextMorning([said(2, 'bob', 'ann: history')]);
-  const after = watchNotifications(page);
-  page.prefer('SILENCE ~a:eve', 'MUTE dan');
-  assert.deepEqual(
-    after(
-      said(3, 'bob', 'for all'),
-      said(4, 'ann', 'ann: own'),
-      said(5, 'eve', 'ann: ignored'),
-      line(6, 'dan', 'PRIVMSG ann :muted'),
-    ),
-    [],
-  );
-  assert.deepEqual(after(said(7, 'bob', 'ann: one')), ['ann: one']);
-  assert.deepEqual(after(said(8, 'bob', 'ann: two')), ['ann: two']);
-  assert.deepEqual(after(corrected(9, 'bob', 'ann: 2', 8)), []);
-  assert.deepEqual(after(said(10, 'bob', 'ann: three')), ['ann: three']);
-  assert.deepEqual(after(`:s MARKREAD #c timestamp=${timeOf(11)}`), []);
-  assert.deepEqual(after(said(11, 'bob', 'ann: read before it came')), []);
-  page.prefer();
-  assert.deepEqual(after(), [], 'what was muted or ignored does not call later');
 });

@@ -1,0 +1,91 @@
+// Finds out whether unread replies refer to the user's own messages, if those messages are not loaded.
+
+import { SERVER, isInView, withBuffer } from './conversations.js';
+import { lineItem } from './message-items.js';
+import { findMessage, shownItems } from './shown-items.js';
+import { recount, unreadMessages } from './unread.js';
+
+/** @import { Answer, Buffer, Session, State } from './types.js' */
+
+const RETRY_DELAY_MS = 5_000;
+/** The msgid in a reply is untrusted input from its author. */
+const VALID_MSGID = /^[\w.-]{1,64}$/;
+
+/**
+ * Records in all replies to a message whether the user wrote that message.
+ * @param {State} state
+ * @param {{ key: string, msgid: string, isOwn: boolean }} result
+ * @returns {State}
+ */
+export function withReplyTarget(state, { key, msgid, isOwn }) {
+  return withBuffer(state, key, (/** @type {Buffer} */ buffer) => {
+    const items = buffer.items.map((item) => (item.about === msgid ? { ...item, repliesToUser: isOwn } : item));
+    return recount({ ...buffer, items }, isInView(state, key));
+  });
+}
+
+/** Requests one message at a time from history, starting with the target of the newest reply. */
+export class ReplyLookup {
+  #session;
+  #isBusy = false;
+  /** @type {WeakSet<Buffer>} The conversation states that need no lookup. */
+  #checked = new WeakSet();
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /** Starts the next lookup if one is needed. Must be called after every state change. */
+  noteState() {
+    const { buffers, caps } = this.#session.state();
+    if (this.#isBusy || !this.#session.isOnline()) return;
+    if (!caps.has('draft/chathistory') || !caps.has('labeled-response')) return;
+    for (const [key, buffer] of buffers) {
+      if (this.#checked.has(buffer)) continue;
+      const msgid = findUnknownTarget(buffer);
+      if (msgid) return this.#request(key, buffer.name, msgid);
+      this.#checked.add(buffer);
+    }
+  }
+
+  /**
+   * @param {string} key
+   * @param {string} name
+   * @param {string} msgid
+   */
+  #request(key, name, msgid) {
+    const { state, dispatch, request, now, setTimeout } = this.#session;
+    const proceed = () => {
+      this.#isBusy = false;
+      this.noteState();
+    };
+    /** @type {Answer} */
+    const answer = (refusal, batch) => {
+      if (refusal?.temporary) {
+        setTimeout(proceed, RETRY_DELAY_MS);
+        return;
+      }
+      const items = (batch?.messages ?? []).map((line) => lineItem(state(), line, now()));
+      dispatch({ type: 'replyTargetFound', key, msgid, isOwn: Boolean(findMessage(shownItems(items), msgid)?.self) });
+      proceed();
+    };
+    this.#isBusy = true;
+    // Closing a conversation cancels its requests without a response, so this request belongs to no conversation.
+    request({ command: 'CHATHISTORY', params: ['AROUND', name, `msgid=${msgid}`, '1'] }, SERVER, { answer });
+  }
+}
+
+/**
+ * Returns the msgid of a message whose author decides whether an unread reply is for the user.
+ * @param {Buffer} buffer
+ */
+function findUnknownTarget(buffer) {
+  if (buffer.kind === 'server' || buffer.catchingUp || buffer.unread === buffer.mentions) return undefined;
+  if (!buffer.items.some(({ about }) => about)) return undefined;
+  const reply = unreadMessages(buffer).findLast(({ item, isForUser }) => {
+    const isUnknown = item.quote?.status === 'unknown' && item.repliesToUser === undefined;
+    return isUnknown && !isForUser && VALID_MSGID.test(item.about ?? '');
+  });
+  return reply?.item.about;
+}

@@ -1,0 +1,126 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { FakeChannel, corrected, line, redacted, said, timeOf } from './fake-channel.js';
+import { watchNotifications } from './fake-notifications.js';
+
+const HISTORY = Array.from({ length: 300 }, (_, index) => said(index + 1, 'bob', 'text'));
+
+function inBackground(options) {
+  const page = new FakeChannel(options);
+  page.chat.setVisible(false);
+  return { page, after: watchNotifications(page) };
+}
+
+test('a notification shows the latest mention, follows its correction, and closes when it is read elsewhere', () => {
+  const { after } = inBackground();
+  assert.deepEqual(after(said(1, 'bob', 'ann: one'), said(2, 'bob', 'ann: two')), ['ann: two']);
+  assert.deepEqual(after(corrected(3, 'bob', 'ann: 2', 2), redacted(4, 'bob', 2)), ['ann: 2']);
+  assert.equal(after.count, 2, 'the correction does not notify again');
+  assert.deepEqual(after(`:s MARKREAD #c timestamp=${timeOf(5)}`), []);
+  assert.deepEqual(after(said(5, 'bob', 'ann: read before it came')), []);
+});
+
+test('a mention that is added to an older message notifies after a newer mention', () => {
+  const { after } = inBackground();
+  after(said(1, 'bob', 'one'), said(2, 'bob', 'ann: two'));
+  assert.deepEqual(after(corrected(3, 'bob', 'ann: one', 1)), ['ann: one']);
+});
+
+test('changed preferences recount earlier messages, but do not notify of them', () => {
+  const { page, after } = inBackground();
+  page.prefer('SILENCE ~a:eve', 'MUTE dan');
+  after(said(1, 'bob', 'for all'), said(2, 'eve', 'ann: ignored'), line(3, 'dan', 'PRIVMSG ann :muted'));
+  page.prefer();
+  assert.deepEqual([after(), page.counts()], [[], [2, 1]]);
+  after(said(4, 'bob', 'for all'));
+  page.prefer('NOTIFY #C all');
+  assert.deepEqual([after(), page.counts()], [[], [3, 3]]);
+  assert.deepEqual(after(said(5, 'bob', 'next')), ['next']);
+});
+
+test('history notifies only of what an open page has missed, and not of @here', () => {
+  const { page, after } = inBackground({ history: null });
+  const history = [said(1, 'bob', 'ann: before'), said(2, 'bob', '@channel asleep'), said(3, 'bob', '@here asleep')];
+  page.serveHistory(history.slice(0, 1));
+  assert.deepEqual([after(), page.counts()], [[], [1, 1]]);
+  page.reconnect();
+  after();
+  page.welcome();
+  page.deliver(':ann!u@h JOIN #c');
+  page.serveHistory(history);
+  assert.deepEqual([after(), page.counts()], [['@channel asleep'], [3, 2]]);
+});
+
+for (const [place, leave, comeBack] of [
+  ['at an old search result', (chat) => chat.showMessage('#c', '0.0-50'), (chat) => chat.history.leaveExcerpt()],
+  ['scrolled back', (chat) => chat.setScrolledBack(true), (chat) => chat.setScrolledBack(false)],
+]) {
+  test(`a mention stays unread while the log is ${place}`, () => {
+    const page = new FakeChannel({ history: null });
+    page.deliver(`:s MARKREAD #c timestamp=${timeOf(300)}`);
+    page.serveHistory(HISTORY);
+    const after = watchNotifications(page);
+    leave(page.chat);
+    page.serveHistory(HISTORY);
+    after(said(301, 'bob', 'ann: look'));
+    page.chat.setVisible(false);
+    page.chat.setVisible(true);
+    assert.deepEqual([after(), page.counts(), page.sent('MARKREAD')], [['ann: look'], [1, 1], []]);
+    comeBack(page.chat);
+    assert.deepEqual([after(), page.counts()], [[], [0, 0]]);
+    assert.deepEqual(page.sent('MARKREAD')[0].params, ['#c', `timestamp=${timeOf(301)}`]);
+  });
+}
+
+test('opening a conversation at an old message leaves its new messages unread', () => {
+  const page = new FakeChannel();
+  page.chat.select('*');
+  page.deliver(said(301, 'bob', 'ann: look'));
+  page.chat.showMessage('#c', '0.0-50');
+  assert.deepEqual(page.counts(), [1, 1]);
+});
+
+test('a reply to an earlier version of an own message notifies', () => {
+  const { after } = inBackground();
+  after(said(1, 'ann', 'one'), corrected(2, 'ann', 'two', 1), redacted(3, 'ann', 1));
+  assert.deepEqual(after(said(4, 'bob', 'yes', '+reply=0.0-1')), ['yes']);
+});
+
+for (const [target, response, expected] of [
+  ['an own message', [said(1, 'ann', 'question')], ['yes']],
+  ['an own corrected message', [corrected(2, 'ann', 'question', 1), redacted(3, 'ann', 1)], ['yes']],
+  ['another user’s message', [said(1, 'eve', 'question')], []],
+  ['a deleted message', [said(2, 'ann', 'its neighbour')], []],
+]) {
+  test(`a reply to ${target} that is not loaded is looked up once`, () => {
+    const { page, after } = inBackground();
+    after(said(500, 'bob', 'yes', '+reply=0.0-1'), said(501, 'bob', 'invalid', '+reply=a\\sb'));
+    const [request] = page.sent('CHATHISTORY');
+    assert.deepEqual(request.params.slice(0, 3), ['AROUND', '#c', 'msgid=0.0-1']);
+    page.answer(request, 'chathistory #c', response);
+    assert.deepEqual([after(), page.counts(), page.sent('CHATHISTORY')], [expected, [2, expected.length], []]);
+  });
+}
+
+test('an invitation that is delivered and stored counts once, until its channel is joined', () => {
+  const { page, after } = inBackground();
+  after(line(1, 'bob', 'INVITE ann #d'));
+  page.chat.history.loadLatest('bob');
+  page.serveHistory([line(2, 'bob', 'NOTICE ann :I have invited you', '+chatroom.dev/invite=#d')]);
+  assert.deepEqual([after(), page.counts('bob')], [['bob invites you to #d.'], [1, 1]]);
+  assert.deepEqual([after(':ann!u@h JOIN #d'), page.counts('bob')], [[], [0, 0]]);
+});
+
+test('levels are set with NOTIFY, or with MUTE in a room that has no levels', () => {
+  const page = new FakeChannel();
+  const { preferences } = page.chat;
+  const setSupportedLevels = () => {
+    const supported = ['all', 'mentions', 'none'].filter((level) => preferences.supportsLevel('#c', level));
+    for (const level of supported) preferences.setLevel('#c', level, () => {});
+    return page.written().map(({ command, params }) => [command, ...params].join(' '));
+  };
+  assert.deepEqual(setSupportedLevels(), ['MUTE -#c', 'MUTE +#c']);
+  page.deliver(':s 005 ann chatroom.dev/NOTIFY :are supported');
+  assert.deepEqual(setSupportedLevels(), ['NOTIFY #c all', 'NOTIFY #c default', 'NOTIFY #c none']);
+});

@@ -7,6 +7,14 @@ import { fold } from './irc.js';
 const ACCOUNT_MASK_PREFIX = '~a:';
 
 /**
+ * Returns whether a nick belongs to an incoming webhook. A user's nick cannot contain a slash.
+ * @param {string} nick
+ */
+export function isHook(nick) {
+  return nick.endsWith('/hook');
+}
+
+/**
  * Returns whether two items have the same author. A guest may have registered after writing `earlier`, but an
  * item written by an account never matches a guest. Guests must also have the same nick, because users who
  * share an address can choose any username.

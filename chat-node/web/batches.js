@@ -11,6 +11,7 @@ const COLLECTED = new Map([
   ['soju.im/search', 'search'],
   ['chatroom.dev/preferences', 'preferences'],
 ]);
+const CONTEXT_TAG = 'draft/chathistory-context';
 const RESUME = 'chatroom.dev/resume';
 
 export class Batches {
@@ -56,6 +57,10 @@ export class Batches {
     }
     if (COLLECTED.has(batch?.type)) {
       const { type, params, messages, opening, label } = batch;
+      // The server moves reactions directly after their message. Paging and merging need chronological order.
+      if (messages.some(({ tags }) => CONTEXT_TAG in tags)) {
+        messages.sort((a, b) => Date.parse(a.tags.time) - Date.parse(b.tags.time));
+      }
       return { kind: COLLECTED.get(type), target: params[0] ?? '', messages, tags: opening.tags, label };
     }
     return batch?.type === RESUME ? { kind: 'replayEnd' } : null;

@@ -9,9 +9,10 @@ import { Drafts } from './drafts.js';
 import { isComposing } from './elements.js';
 import { EnterKey } from './enter-key.js';
 import { visibleItems } from './excerpt.js';
+import { withoutTerminalEscapes } from './formatting.js';
 import { MentionList } from './mention-list.js';
 import { isService } from './services.js';
-import { findMessage, redactedIds } from './shown-items.js';
+import { findMessage, redactedIds, shownItems } from './shown-items.js';
 
 const MAX_STORED_DRAFT = 20_000;
 const MAX_INPUT_HISTORY = 50;
@@ -29,11 +30,11 @@ export class Composer {
   #drafts = null;
   /** The msgid that each draft replies to. */
   #replies = null;
-  /** The message whose text is in the field instead of the draft. */
-  #corrected = null;
-  /** The msgid and the half-written correction that the user has left in other conversations, by their ids. */
-  #leftCorrections = new Map();
-  #activeId = null;
+  /**
+   * The unfinished correction of each conversation, as `{ message, text }`. It is in the field instead of the draft.
+   * `message` has what is needed to send the correction, because the message may not be loaded after a reload.
+   */
+  #corrections = new Drafts();
   #recallsFirst = false;
   #activeKey = null;
   #inputHistory = [];
@@ -58,6 +59,7 @@ export class Composer {
     document.addEventListener('keydown', (event) => this.#enter.note(event));
     this.#field.addEventListener('keydown', (event) => this.#handleKey(event));
     this.#field.addEventListener('input', () => {
+      this.#removeTerminalEscapes();
       this.#completion = null;
       this.#historyIndex = -1;
       this.#noteChange();
@@ -68,27 +70,28 @@ export class Composer {
 
   render(state) {
     const buffer = state.buffers.get(state.active);
+    if (!this.#drafts) this.#corrections = new Drafts(this.#chat.drafts?.corrections);
     this.#drafts ??= new Drafts(this.#chat.drafts?.texts);
     this.#replies ??= new Drafts(this.#chat.drafts?.replies);
     const renames = this.#drafts.followRenames(state.buffers);
     this.#replies.followRenames(state.buffers);
+    this.#corrections.followRenames(state.buffers);
     this.#activeKey = renames.get(this.#activeKey) ?? this.#activeKey;
     if (renames.size > 0) this.#saveDrafts();
     // With its account, the user may have erased all that ↑ would recall.
-    if (this.#hadAccount && !this.#chat.hasAccount) this.#inputHistory = [];
+    const hasLostAccount = this.#hadAccount && !this.#chat.hasAccount;
+    if (hasLostAccount) this.#inputHistory = [];
     this.#hadAccount = this.#chat.hasAccount;
     if (state.active !== this.#activeKey) {
-      if (this.#corrected) this.#leftCorrections.set(this.#activeId, [this.#corrected.msgid, this.#field.value]);
-      const [msgid, correction] = this.#leftCorrections.get(buffer.id) ?? [];
-      this.#leftCorrections.delete(buffer.id);
       this.#activeKey = state.active;
-      this.#activeId = buffer.id;
-      this.#corrected = (msgid && findMessage(visibleItems(state), msgid)) ?? null;
       this.#completion = null;
       this.#historyIndex = -1;
       this.#recallsFirst = false;
       this.#mentions.close();
-      this.#replaceText(this.#corrected ? correction : this.#drafts.get(state.active));
+      this.#replaceText(this.#corrections.get(state.active).text ?? this.#drafts.get(state.active));
+    }
+    for (const [key, { message }] of this.#corrections.entries()) {
+      if (hasLostAccount || isDeleted(state, key, message.msgid)) this.#cancelCorrection(key);
     }
     this.#drawSubject();
     this.#notes.drawTyping(buffer);
@@ -112,7 +115,8 @@ export class Composer {
   }
 
   correct(item) {
-    this.#corrected = item;
+    const { kind, msgid, versions, about, time } = item;
+    this.#corrections.set(this.#activeKey, { message: { kind, msgid, versions, about, time }, text: item.text });
     this.#replaceText(item.text);
     this.#drawSubject();
     this.focus();
@@ -121,33 +125,46 @@ export class Composer {
   clear() {
     this.#drafts = null;
     this.#replies = null;
-    this.#corrected = null;
-    this.#leftCorrections.clear();
+    this.#corrections.clear();
     this.#inputHistory = [];
     this.#activeKey = null;
     this.#field.value = '';
     this.#notes.drawSubject('');
   }
 
-  /** Shows what is corrected or replied to, and ends that if the message was deleted. */
+  /** The message that is being corrected in the open conversation, in its latest known version. */
+  get #corrected() {
+    const { message } = this.#corrections.get(this.#activeKey);
+    return message && (findMessage(visibleItems(this.#chat.state), message.msgid) ?? message);
+  }
+
+  /** Shows what is corrected or replied to, and ends a reply if its message was deleted. */
   #drawSubject() {
     const { state } = this.#chat;
-    const msgid = this.#corrected?.msgid ?? this.#replies.get(this.#activeKey);
-    const item = msgid ? findMessage(visibleItems(state), msgid) : undefined;
-    // A reply may be to a message that is not loaded.
-    if (msgid && !item && (this.#corrected || redactedIds(state.buffers.get(state.active).items).has(msgid))) {
-      this.#cancelSubject();
-    } else {
-      this.#corrected &&= item;
-      this.#notes.drawSubject(this.#corrected ? 'correction' : msgid ? 'reply' : '', item);
-    }
+    const msgid = this.#replies.get(this.#activeKey);
+    if (this.#corrected) this.#notes.drawSubject('correction', this.#corrected);
+    else if (!msgid) this.#notes.drawSubject('');
+    else if (isDeleted(state, state.active, msgid)) this.#cancelSubject();
+    else this.#notes.drawSubject('reply', findMessage(visibleItems(state), msgid));
   }
 
   #cancelSubject() {
     if (!this.#corrected) this.#replies.delete(this.#activeKey);
-    this.#corrected = null;
-    this.#replaceText(this.#drafts.get(this.#activeKey));
+    this.#cancelCorrection(this.#activeKey);
     this.#drawSubject();
+  }
+
+  #cancelCorrection(key) {
+    this.#corrections.delete(key);
+    if (key === this.#activeKey) this.#replaceText(this.#drafts.get(key));
+    else this.#saveDrafts();
+  }
+
+  /** Removes colour codes from pasted terminal output, and keeps the caret after the pasted text. */
+  #removeTerminalEscapes() {
+    const { value, selectionEnd } = this.#field;
+    const text = withoutTerminalEscapes(value);
+    if (text !== value) this.#replaceText(text, withoutTerminalEscapes(value.slice(0, selectionEnd)).length);
   }
 
   #submit() {
@@ -261,8 +278,10 @@ export class Composer {
     this.#field.style.height = `${Math.min(this.#field.scrollHeight + 2, MAX_HEIGHT_PX)}px`;
     const action = this.#chat.parse(value);
     this.#notes.drawHint(action?.do === 'message' ? action : null, this.#chat.state);
-    if (this.#corrected || !this.#drafts) return;
-    this.#drafts.set(this.#activeKey, value);
+    if (!this.#drafts) return;
+    const correction = this.#corrections.get(this.#activeKey);
+    if (correction) this.#corrections.set(this.#activeKey, { ...correction, text: value });
+    else this.#drafts.set(this.#activeKey, this.#chat.isSecret(value) ? '' : value);
     this.#saveDrafts();
   }
 
@@ -274,6 +293,16 @@ export class Composer {
       text.length <= MAX_STORED_DRAFT &&
       !/^\s*\/\w+(\s|$)/.test(text) &&
       !hasPasswordLine(text, support);
-    this.#chat.drafts = { texts: this.#drafts.entries().filter(isStorable), replies: this.#replies.entries() };
+    this.#chat.drafts = {
+      texts: this.#drafts.entries().filter(isStorable),
+      replies: this.#replies.entries(),
+      corrections: this.#corrections.entries().filter(([key, { text }]) => isStorable([key, text])),
+    };
   }
+}
+
+/** Returns whether a message is known to be deleted, as opposed to corrected or not loaded. */
+function isDeleted({ buffers }, key, msgid) {
+  const items = buffers.get(key)?.items ?? [];
+  return redactedIds(items).has(msgid) && !findMessage(shownItems(items), msgid);
 }

@@ -1,4 +1,4 @@
-// Copies a message's original text to the clipboard. By default, a browser would drop the hidden backticks
+// Copies a message's original text to the clipboard. By default, a browser would drop the hidden markup
 // and add line breaks around code blocks.
 
 /** @param {HTMLElement} rows */
@@ -51,13 +51,22 @@ function selectedText(body, selected) {
   if (body.contains(selected.startContainer)) range.setStart(selected.startContainer, selected.startOffset);
   if (body.contains(selected.endContainer)) range.setEnd(selected.endContainer, selected.endOffset);
   const isWithinCode = [...body.querySelectorAll('code')].some((code) => code.contains(range.commonAncestorContainer));
-  // Hidden backticks at either end cannot be selected.
-  return !isWithinCode && visibleText(range) === everything ? (body.textContent ?? '') : range.toString();
+  // Hidden markup at either end cannot be selected.
+  if (!isWithinCode && visibleText(range) === everything) range.selectNodeContents(body);
+  return textWithout(range, '.link-target');
 }
 
 /** @param {Range} range */
 function visibleText(range) {
+  return textWithout(range, '[hidden], .link-target');
+}
+
+/**
+ * @param {Range} range
+ * @param {string} selector Selects the elements to omit.
+ */
+function textWithout(range, selector) {
   const copy = range.cloneContents();
-  for (const marks of copy.querySelectorAll('.backticks')) marks.remove();
-  return copy.textContent;
+  for (const element of copy.querySelectorAll(selector)) element.remove();
+  return copy.textContent ?? '';
 }

@@ -1,5 +1,7 @@
 // Creates and updates elements. Text becomes text nodes and is never parsed as markup.
 
+import { nickColours } from './nick-colours.js';
+
 const SVG = 'http://www.w3.org/2000/svg';
 
 /** SVG paths on a 24-unit grid, drawn for this page. */
@@ -70,11 +72,9 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** The CSS class for the colour of a nick; always the same for the same nick. */
+/** The CSS class for the colour of a nick. */
 export function tint(nick) {
-  let sum = 7;
-  for (const character of nick.toLowerCase()) sum = (sum * 31 + character.codePointAt(0)) % 9973;
-  return `tint-${sum % 10}`;
+  return `tint-${nickColours.colourOf(nick)}`;
 }
 
 /**

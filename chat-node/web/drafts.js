@@ -4,13 +4,14 @@
 
 const MAX_STORED_DRAFTS = 50;
 
+/** @template [Draft=string] */
 export class Drafts {
-  /** @type {Map<string, string>} Draft texts by conversation key. Closing a conversation keeps its draft. */
+  /** @type {Map<string, Draft>} Drafts by conversation key. Closing a conversation keeps its draft. */
   #texts = new Map();
   /** @type {State['buffers']} */
   #buffers = new Map();
 
-  /** @param {[string, string][]} entries Drafts to restore, as returned by `entries()`. */
+  /** @param {[string, Draft][]} entries Drafts to restore, as returned by `entries()`. */
   constructor(entries = []) {
     for (const [key, text] of entries) this.set(key, text);
   }
@@ -27,7 +28,7 @@ export class Drafts {
 
   /**
    * @param {string} key
-   * @param {string} text
+   * @param {Draft | ''} text
    */
   set(key, text) {
     this.#texts.delete(key);

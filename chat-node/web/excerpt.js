@@ -4,16 +4,16 @@
 
 import { withBuffer } from './conversations.js';
 import { lineItem } from './message-items.js';
-import { shownItems, withoutRedacted } from './shown-items.js';
+import { isChange, shownItems, withoutRedacted } from './shown-items.js';
 import { mergeHistory } from './timeline.js';
 
-/** @import { Buffer, Item, Line, Shown, State } from './types.js' */
+/** @import { Buffer, Excerpt, Item, Line, Shown, State } from './types.js' */
 
 /**
- * Caches an excerpt's items combined with the corrections, reactions and redactions from the live buffer.
- * @type {WeakMap<Item[], { present: Item[], items: Item[] }>}
+ * Caches the displayed items of an excerpt, which also depend on the conversation's latest items.
+ * @type {WeakMap<Excerpt, { present: Item[], shown: Shown[] }>}
  */
-const combinedItemsCache = new WeakMap();
+const shownExcerptCache = new WeakMap();
 
 /**
  * Returns the items to display in the message log: the excerpt if there is one, otherwise the active
@@ -24,16 +24,29 @@ const combinedItemsCache = new WeakMap();
 export function visibleItems({ buffers, active, excerpt }) {
   const present = buffers.get(active)?.items ?? [];
   if (!excerpt || excerpt.items.length === 0) return shownItems(present);
-  let cached = combinedItemsCache.get(excerpt.items);
+  let cached = shownExcerptCache.get(excerpt);
   if (cached?.present !== present) {
-    // Recent events can correct, delete or react to the old messages in the excerpt.
-    const ids = new Set(excerpt.items.map(({ msgid }) => msgid));
-    const affectsExcerpt = (/** @type {Item} */ item) =>
-      item.kind === 'reaction' || item.kind === 'redaction' || item.replaces?.some((msgid) => ids.has(msgid));
-    cached = { present, items: [...excerpt.items, ...present.filter(affectsExcerpt)] };
-    combinedItemsCache.set(excerpt.items, cached);
+    cached = { present, shown: applyChanges(excerpt, present) };
+    shownExcerptCache.set(excerpt, cached);
   }
-  return shownItems(cached.items);
+  return cached.shown;
+}
+
+/**
+ * Applies later corrections, reactions and redactions to the messages of an excerpt.
+ * @param {Excerpt} excerpt
+ * @param {Item[]} present
+ */
+function applyChanges({ items, laterChanges }, present) {
+  const ownIds = new Set(items.map(({ msgid }) => msgid));
+  const versionIds = new Set([...items, ...laterChanges].flatMap(({ msgid, replaces = [] }) => [msgid, ...replaces]));
+  const affectsExcerpt = (/** @type {Item} */ item) =>
+    item.replaces?.some((msgid) => versionIds.has(msgid)) ?? isChange(item);
+  /** @type {Item[]} */
+  const changes = mergeHistory(present.filter(affectsExcerpt), laterChanges);
+  const combined = withoutRedacted([...items, ...changes.filter(({ msgid }) => !ownIds.has(msgid))]);
+  // A later text that only claims to be a correction is an ordinary message outside the excerpt.
+  return shownItems(combined).filter(({ msgid, versions }) => versions || ownIds.has(msgid));
 }
 
 /**
@@ -41,17 +54,18 @@ export function visibleItems({ buffers, active, excerpt }) {
  * @returns {State}
  */
 export function withExcerptRequest(state) {
-  return { ...state, excerpt: { items: [], hasOlder: true, hasNewer: true, ...state.excerpt, loading: true } };
+  const excerpt = state.excerpt ?? { items: [], laterChanges: [], hasOlder: true, hasNewer: true };
+  return { ...state, excerpt: { ...excerpt, loading: true } };
 }
 
 /**
  * Merges a page of history into the excerpt. Once the excerpt overlaps the conversation's loaded items, it is
  * merged into them and closed.
  * @param {State} state
- * @param {{ direction: string, messages: Line[], now: number }} page
+ * @param {{ direction: string, messages: Line[], changes?: Item[], now: number }} page
  * @returns {State}
  */
-export function withExcerptPage(state, { direction, messages, now }) {
+export function withExcerptPage(state, { direction, messages, changes = [], now }) {
   const { excerpt, active } = state;
   const present = state.buffers.get(active)?.items;
   if (!excerpt || !present) return state;
@@ -66,7 +80,9 @@ export function withExcerptPage(state, { direction, messages, now }) {
   const isEnd = merged === excerpt.items;
   const hasOlder = excerpt.hasOlder && !(isEnd && direction === 'BEFORE');
   const hasNewer = excerpt.hasNewer && !(isEnd && direction === 'AFTER');
-  return { ...state, excerpt: { items, loading: false, hasOlder, hasNewer } };
+  const sortedChanges = [...changes].sort((a, b) => a.time - b.time);
+  const laterChanges = mergeHistory(excerpt.laterChanges, sortedChanges);
+  return { ...state, excerpt: { items, laterChanges, loading: false, hasOlder, hasNewer } };
 }
 
 /**

@@ -1,5 +1,5 @@
 // Parses the formatting characters and links of a message's text. The result is data;
-// `rows-view.js` creates the elements.
+// `message-body.js` creates the elements.
 
 const STYLES = { '\x02': 'bold', '\x1d': 'italic', '\x1f': 'underline', '\x1e': 'strike', '\x11': 'mono' };
 const RESET = '\x0f';
@@ -8,6 +8,8 @@ const HEX_COLOUR = /^\x04(?:[0-9a-fA-F]{6}(?:,[0-9a-fA-F]{6})?)?/;
 const REVERSE = '\x16';
 // Other control characters are removed: they are invisible.
 const CONTROL = /[\x00-\x08\x0b-\x1f\x7f]/;
+// Escape sequences of terminals (ECMA-48): control sequences, operating system commands, and all others.
+const TERMINAL_ESCAPE = /(?:\x1b\[|\x9b)[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]/g;
 const LINK = /\bhttps?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
 
 /**
@@ -15,6 +17,17 @@ const LINK = /\bhttps?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
  * light or the dark theme.
  */
 export function readFormatting(text) {
+  return readStyles(text).flatMap(splitLinks);
+}
+
+/** Removes the colour codes and other escape sequences of terminal output. */
+export function withoutTerminalEscapes(text) {
+  return text.replace(TERMINAL_ESCAPE, '');
+}
+
+/** Like `readFormatting`, but does not detect links. */
+export function readStyles(source) {
+  const text = withoutTerminalEscapes(source);
   const spans = [];
   let styles = new Set();
   let run = '';
@@ -43,26 +56,32 @@ export function readFormatting(text) {
     }
   }
   close();
-  return spans.flatMap(splitLinks);
+  return spans;
 }
 
 /** The text without formatting characters. */
 export function plainText(text) {
-  return readFormatting(text)
+  return readStyles(text)
     .map((piece) => piece.text)
     .join('');
+}
+
+/** Returns the offsets and the target of each URL in the text, as `{ from, to, href }`. */
+export function findLinks(text) {
+  return [...text.matchAll(LINK)].flatMap((match) => {
+    const url = withoutTrailingPunctuation(match[0]);
+    const href = safeHref(url);
+    return href === null ? [] : [{ from: match.index, to: match.index + url.length, href }];
+  });
 }
 
 function splitLinks(span) {
   const pieces = [];
   let from = 0;
-  for (const match of span.text.matchAll(LINK)) {
-    const shown = withoutTrailingPunctuation(match[0]);
-    const href = safeHref(shown);
-    if (href === null) continue;
-    if (match.index > from) pieces.push({ ...span, text: span.text.slice(from, match.index) });
-    pieces.push({ ...span, text: shown, href });
-    from = match.index + shown.length;
+  for (const link of findLinks(span.text)) {
+    if (link.from > from) pieces.push({ ...span, text: span.text.slice(from, link.from) });
+    pieces.push({ ...span, text: span.text.slice(link.from, link.to), href: link.href });
+    from = link.to;
   }
   if (from < span.text.length) pieces.push({ ...span, text: span.text.slice(from) });
   return pieces;
@@ -73,14 +92,11 @@ function splitLinks(span) {
  * link. A bracket that was opened within the link stays.
  */
 function withoutTrailingPunctuation(url) {
-  let end = url.length;
-  for (;;) {
+  const unmatched = { ')': count(url, ')') - count(url, '('), ']': count(url, ']') - count(url, '[') };
+  for (let end = url.length; ; end -= 1) {
     const last = url[end - 1];
-    const body = url.slice(0, end);
-    if (/[.,;:!?*_~]/.test(last)) end -= 1;
-    else if (last === ')' && count(body, '(') < count(body, ')')) end -= 1;
-    else if (last === ']' && count(body, '[') < count(body, ']')) end -= 1;
-    else return body;
+    if (unmatched[last] > 0) unmatched[last] -= 1;
+    else if (!/[.,;:!?*_~]/.test(last)) return url.slice(0, end);
   }
 }
 
@@ -88,7 +104,8 @@ function count(text, character) {
   return text.split(character).length - 1;
 }
 
-function safeHref(url) {
+/** Returns the normalized URL, or null unless it is a valid HTTP or HTTPS URL. */
+export function safeHref(url) {
   try {
     const parsed = new URL(url);
     return parsed.protocol === 'http:' || parsed.protocol === 'https:' ? parsed.href : null;

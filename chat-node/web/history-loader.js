@@ -5,16 +5,21 @@ import { keyOf } from './conversations.js';
 import { visibleItems } from './excerpt.js';
 import { isChannel } from './irc.js';
 import { historyLine } from './labeled-requests.js';
+import { loadLaterChanges } from './later-changes.js';
+import { isMsgid } from './message-links.js';
 import { findMessage } from './shown-items.js';
 import { MAX_LOADED_ITEMS } from './timeline.js';
 import { latestContiguousHistory } from './unread.js';
 
 /** @import { ReadSync } from './read-sync.js' */
-/** @import { Line, Refusal, Session } from './types.js' */
+/** @import { Item, Line, Refusal, Session, Shown } from './types.js' */
 /** @typedef {{ key: string, mode: string, gap: string, outdated?: boolean }} Request */
 
 const CATCH_UP_LINES = 200;
-const EXCERPT_LINES = '50';
+const EXCERPT_LINES = 50;
+const MESSAGE_GONE = 'That message is not available. It was deleted, or is no longer stored.';
+const HISTORY_UNREADABLE =
+  'That message is not available. It is no longer stored, or the server cannot read its history at the moment.';
 
 export class HistoryLoader {
   #session;
@@ -107,19 +112,18 @@ export class HistoryLoader {
    * @param {string} msgid
    */
   jumpTo(msgid) {
-    const { state, dispatch, note } = this.#session;
-    const isShown = () => findMessage(visibleItems(state()), msgid) !== undefined;
-    if (!isShown()) this.leaveExcerpt();
-    dispatch({ type: 'jumped', msgid });
-    // The msgid of a quote is untrusted input from the author of the reply.
-    const isLoadable = /^[\w.-]{1,64}$/.test(msgid);
-    const check = () => {
-      if (isShown()) return;
-      this.leaveExcerpt();
-      note('info', 'That message is not available. It was deleted, or is no longer stored.');
+    const showInContext = () => {
+      const message = this.#findVisible(msgid);
+      if (!message?.versions || this.#isContextLoaded(message)) return this.#finishJump(msgid);
+      // A corrected message belongs where its first version was. In a direct conversation, the server can locate a
+      // deleted message only by its time.
+      const [first] = message.versions;
+      const selector = message.written ? `timestamp=${new Date(message.time).toISOString()}` : `msgid=${first}`;
+      this.#openExcerpt(first, selector, () => this.#finishJump(msgid));
     };
-    if (isShown() || !isLoadable) check();
-    else this.#requestExcerpt('AROUND', msgid, check);
+    // The msgid of a quote is untrusted input from the author of the reply.
+    if (this.#findVisible(msgid) || !isMsgid(msgid)) showInContext();
+    else this.#openExcerpt(msgid, `msgid=${msgid}`, showInContext);
   }
 
   /** @param {'BEFORE' | 'AFTER'} direction */
@@ -128,33 +132,83 @@ export class HistoryLoader {
     if (!excerpt || excerpt.loading || excerpt.items.length >= MAX_LOADED_ITEMS || !this.#session.isOnline()) return;
     const edge =
       direction === 'BEFORE' ? excerpt.hasOlder && excerpt.items[0] : excerpt.hasNewer && excerpt.items.at(-1);
-    if (edge && edge.msgid) this.#requestExcerpt(direction, edge.msgid);
+    if (!edge || !edge.msgid) return;
+    const adjacent = direction === 'BEFORE' ? excerpt.items.slice(0, EXCERPT_LINES) : excerpt.items.slice(-EXCERPT_LINES);
+    const adjacentIds = adjacent.map(({ msgid = '' }) => msgid);
+    this.#requestExcerpt(direction, `msgid=${edge.msgid}`, adjacentIds);
   }
 
   leaveExcerpt() {
     this.#session.dispatch({ type: 'excerptLeft' });
   }
 
+  /** @param {string} msgid */
+  #findVisible(msgid) {
+    return findMessage(visibleItems(this.#session.state()), msgid);
+  }
+
   /**
-   * @param {string} direction
+   * Returns whether the loaded history reaches back to the first version of a corrected message.
+   * @param {Shown} message
+   */
+  #isContextLoaded({ time, versions }) {
+    const { excerpt, buffers, active } = this.#session.state();
+    const buffer = buffers.get(active);
+    if (!excerpt && buffer?.end === 'reached') return true;
+    const oldest = (excerpt ?? buffer)?.items.find(({ msgid }) => msgid);
+    return oldest !== undefined && (oldest.time < time || oldest.msgid === versions?.[0]);
+  }
+
+  /** @param {string} msgid */
+  #finishJump(msgid) {
+    if (this.#findVisible(msgid)) return this.#session.dispatch({ type: 'jumped', msgid });
+    this.leaveExcerpt();
+    this.#session.note('info', MESSAGE_GONE);
+  }
+
+  /**
+   * Replaces the excerpt with the history around a message.
    * @param {string} msgid
+   * @param {string} selector The message's position, as a parameter of CHATHISTORY.
+   * @param {() => void} loaded
+   */
+  #openExcerpt(msgid, selector, loaded) {
+    this.leaveExcerpt();
+    this.#session.dispatch({ type: 'jumped', msgid });
+    this.#requestExcerpt('AROUND', selector, [msgid], loaded);
+  }
+
+  /**
+   * Adds a page to the excerpt, together with the later changes to its messages.
+   * @param {string} direction
+   * @param {string} selector
+   * @param {string[]} adjacentIds Extends the lookup of changes to these msgids. The first version of a corrected
+   *   message is deleted, so it may lie just outside the page.
    * @param {() => void} [loaded]
    */
-  #requestExcerpt(direction, msgid, loaded) {
+  #requestExcerpt(direction, selector, adjacentIds, loaded) {
     const { state, dispatch, ask, note, now } = this.#session;
     dispatch({ type: 'excerptRequested' });
-    const { buffers, active, jump } = state();
-    const params = [direction, buffers.get(active)?.name ?? '', `msgid=${msgid}`, EXCERPT_LINES];
-    ask({ command: 'CHATHISTORY', params }, (/** @type {Refusal | null} */ refusal, batch) => {
-      // Ignore the response if the user has navigated away, or messages were erased in the meantime.
-      if (state().jump !== jump || !state().excerpt) return;
-      if (refusal?.temporary) {
-        this.leaveExcerpt();
-        note('error', refusal.text);
-        return;
-      }
-      dispatch({ type: 'excerptLoaded', direction, messages: batch?.messages ?? [], now: now() });
-      loaded?.();
+    const { buffers, active, jump, caps } = state();
+    const target = buffers.get(active)?.name ?? '';
+    // Ignore the responses if the user has navigated away, or messages were erased in the meantime.
+    const isCancelled = () => state().jump !== jump || !state().excerpt;
+    ask({ command: 'CHATHISTORY', params: [direction, target, selector, String(EXCERPT_LINES)] }, (error, batch) => {
+      if (isCancelled()) return;
+      const messages = batch?.messages ?? [];
+      /** @type {(refusal: Refusal | null, changes: Item[]) => void} */
+      const finish = (refusal, changes) => {
+        if (refusal && (refusal.temporary || direction === 'AROUND')) {
+          this.leaveExcerpt();
+          note('error', refusal.temporary ? refusal.text : HISTORY_UNREADABLE);
+          return;
+        }
+        dispatch({ type: 'excerptLoaded', direction, messages, changes, now: now() });
+        loaded?.();
+      };
+      if (messages.length === 0 || !caps.has('soju.im/search')) return finish(error, []);
+      const msgids = [...adjacentIds, ...messages.map(({ tags }) => tags.msgid)];
+      loadLaterChanges(this.#session, { target, msgids, since: messages[0].tags.time, isCancelled }, finish);
     });
   }
 

@@ -4,6 +4,7 @@ import { hasPasswordLine, PASSWORD_IN_TEXT, tidyText } from './commands.js';
 import { byteLength, fold } from './irc.js';
 import { hasRank } from './members.js';
 import { MAX_REACTION_BYTES } from './message-items.js';
+import { findOwnReaction } from './reactions.js';
 import { isMessage, shownItems } from './shown-items.js';
 
 /** @import { Redactions } from './redactions.js' */
@@ -60,8 +61,9 @@ export class MessageActions {
    */
   toggleReaction(item, text) {
     if (!this.allowed(item).answer) return;
-    const kind = hasReacted(item, text) ? 'unreact' : 'react';
-    this.#sender.send({ target: this.#buffer.name, kind, text, about: item.msgid });
+    const own = findOwnReaction(item, text);
+    const kind = own ? 'unreact' : 'react';
+    this.#sender.send({ target: this.#buffer.name, kind, text: own?.text ?? text, about: item.msgid });
   }
 
   /**
@@ -73,7 +75,7 @@ export class MessageActions {
     const text = input.replace(/[\s\p{Cc}]+/gu, ' ').trim();
     if (byteLength(text) > MAX_REACTION_BYTES) {
       this.#session.note('error', `This reaction is too long: the limit is ${MAX_REACTION_BYTES} bytes. Shorten it.`);
-    } else if (text !== '' && !hasReacted(item, text)) {
+    } else if (text !== '' && !findOwnReaction(item, text)) {
       this.toggleReaction(item, text);
     }
   }
@@ -119,12 +121,4 @@ export class MessageActions {
     const { buffers, active } = this.#session.state();
     return /** @type {Buffer} */ (buffers.get(active));
   }
-}
-
-/**
- * @param {Shown} item
- * @param {string} text
- */
-function hasReacted({ reactions = [] }, text) {
-  return reactions.some((each) => each.text === text && each.isOwn);
 }

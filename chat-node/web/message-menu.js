@@ -1,11 +1,14 @@
 // The context menu of a message, including the reaction picker and the dialog that confirms a deletion.
 
+import { SERVER } from './conversations.js';
 import { copyText } from './copying.js';
 import { h, icon, setText } from './dom.js';
 import { byId, dialogById, fieldById, isComposing, onSubmit } from './elements.js';
 import { visibleItems } from './excerpt.js';
 import { plainText } from './formatting.js';
+import { formatMessageLink } from './message-links.js';
 import { singleLinePreview, reactionLabel } from './message-parts.js';
+import { findOwnReaction } from './reactions.js';
 
 /** @import { MessageActions } from './message-actions.js' */
 /** @import { PreferenceKeeper } from './preferences.js' */
@@ -72,7 +75,7 @@ export class MessageMenu {
     if (!this.#menu.open && !this.#deleteDialog.open) return;
     const item = this.find(this.#key);
     if (!item) for (const dialog of [this.#menu, this.#deleteDialog]) dialog.close();
-    if (this.#deleteDialog.open) setText(byId('delete-quote'), singleLinePreview(item?.text ?? ''));
+    if (this.#deleteDialog.open) setText(byId('delete-quote'), singleLinePreview(item?.text ?? '', item?.from));
   }
 
   /**
@@ -108,7 +111,7 @@ export class MessageMenu {
   confirmDeletion(item) {
     this.#key = item.key;
     setText(byId('delete-title'), item.self ? 'Delete your message?' : `Delete this message of ${item.from}?`);
-    setText(byId('delete-quote'), singleLinePreview(item.text ?? ''));
+    setText(byId('delete-quote'), singleLinePreview(item.text ?? '', item.from));
     fieldById('delete-reason').value = '';
     byId('delete-why').hidden = Boolean(item.self);
     this.#deleteDialog.showModal();
@@ -116,11 +119,11 @@ export class MessageMenu {
   }
 
   /**
-   * @param {Shown} item
+   * @param {Shown} message
    * @param {string} text
    */
-  #reactionButton({ reactions = [] }, text) {
-    const isOwn = reactions.some((each) => each.text === text && each.isOwn);
+  #reactionButton(message, text) {
+    const isOwn = findOwnReaction(message, text) !== undefined;
     const onclick = () => this.#runAction((item) => this.#chat.messages.toggleReaction(item, text));
     return h('button', { type: 'button', 'data-reaction': text, 'aria-pressed': String(isOwn), onclick }, text);
   }
@@ -128,12 +131,14 @@ export class MessageMenu {
   /** @param {Shown} item */
   #actionButtons(item) {
     const allowed = this.#chat.messages.allowed(item);
+    const isStored = Boolean(item.msgid) && !item.to && this.#chat.state.active !== SERVER;
     const canIgnore = !item.self && Boolean(item.msgid) && Boolean(item.source?.includes('!'));
     /** @type {[boolean, string, string, (item: Shown) => void][]} */
     const choices = [
       [allowed.answer, 'reply', 'Reply', (chosen) => this.#composer.reply(chosen)],
       [allowed.correct, 'edit', 'Edit', (chosen) => this.#composer.correct(chosen)],
       [true, 'copy', 'Copy text', ({ text }) => copyText(plainText(text))],
+      [isStored, 'link', 'Copy link', (chosen) => copyText(formatMessageLink(location.href, this.#chat.state, chosen))],
       [canIgnore, 'ignore', `Ignore ${item.from}`, (chosen) => this.#ignore(chosen)],
       [allowed.delete, 'delete', 'Delete…', (chosen) => this.confirmDeletion(chosen)],
     ];

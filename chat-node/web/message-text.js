@@ -1,11 +1,13 @@
 // Splits message text into plain text, code and channel names. Concatenating the pieces yields the original
 // text. Pure functions.
 
+import { isHook } from './authors.js';
+
 /**
  * Matches a fenced code block. A single word after the opening fence is a language name; anything longer is
- * code.
+ * code. An unclosed block matches with an empty closing fence, so that the rest of the text is scanned only once.
  */
-const CODE_BLOCK = /(?<=^|\n)( {0,3}```(?:[\w+#.-]{0,20} *\n|(?=[^`\n]+\n)))([^]*?)(\n? {0,3}``` *(?:\n|$))/g;
+const CODE_BLOCK = /(?<=^|\n)( {0,3}```(?:[\w+#.-]{0,20} *\n|(?=[^`\n]+\n)))([^]*?)(\n? {0,3}``` *(?:\n|$)|$)/g;
 const INLINE_CODE = /(?<!`)(`{1,3})([^`\n]+)(\1)(?!`)/g;
 /** Matches a channel name. At least one letter is required, so that references such as “#12” do not match. */
 const CHANNEL_NAME = /(?<=^|[\s(])#[\p{N}_-]*\p{L}(?:[\p{L}\p{M}\p{N}_.-]*[\p{L}\p{M}\p{N}])?/gu;
@@ -31,7 +33,9 @@ export function splitCode(text) {
         { kind, text: code },
         { kind: 'mark', text: close },
       ]);
-  return split(text, CODE_BLOCK, marked('block')).flatMap((piece) =>
+  /** @type {(match: string[]) => Piece[]} */
+  const blockPieces = (match) => (match[3] === '' ? [{ kind: 'text', text: match[0] }] : marked('block')(match));
+  return split(text, CODE_BLOCK, blockPieces).flatMap((piece) =>
     piece.kind === 'text' ? split(piece.text, INLINE_CODE, marked('code')) : [piece],
   );
 }
@@ -46,10 +50,12 @@ export function splitChannels(text) {
 
 /**
  * Returns whether a message is long enough to be shown collapsed.
- * @param {string} text
+ * @param {{ text?: string, from?: string }} message
  */
-export function isLong(text) {
-  return text.length > FOLD_ABOVE_CHARACTERS || text.split('\n').length > FOLD_ABOVE_LINES;
+export function isLong({ text = '', from = '' }) {
+  // The URLs of hooks and labeled links are displayed shortened.
+  const shortenedUrl = isHook(from) ? /(https?:\/\/\S{40})\S+/g : /(\]\(https?:\/\/[^\s)]{40})[^\s)]+/g;
+  return text.replace(shortenedUrl, '$1').length > FOLD_ABOVE_CHARACTERS || text.split('\n').length > FOLD_ABOVE_LINES;
 }
 
 /**

@@ -2,9 +2,9 @@
 
 import { fold } from './irc.js';
 
-/** @import { Item, Reaction } from './types.js' */
+/** @import { Item, Reaction, Shown } from './types.js' */
 /**
- * The reactions to one message, by reaction text and then by user.
+ * The reactions to one message, by normalized text and then by user.
  * @typedef {Map<string, Map<string, Item>>} ReactionsByText
  */
 
@@ -22,7 +22,7 @@ export function collectReactions(items, byId) {
   for (const reaction of items) {
     const message = reaction.kind === 'reaction' && !reaction.ignored && byId.get(reaction.about);
     if (!message) continue;
-    const text = reaction.text ?? '';
+    const text = normalizeReaction(reaction.text ?? '');
     const byText = byMessage.get(message) ?? new Map();
     const byUser = byText.get(text) ?? new Map();
     const names = identitiesOf(reaction);
@@ -31,6 +31,33 @@ export function collectReactions(items, byId) {
     byMessage.set(message, byText.set(text, byUser));
   }
   return new Map([...byMessage].map(([message, byText]) => [message, summarize(byText)]));
+}
+
+/**
+ * Returns the user's own reaction to a message that looks like `text`, if there is one.
+ * @param {Shown} message
+ * @param {string} text
+ */
+export function findOwnReaction({ reactions = [] }, text) {
+  return reactions.find((each) => each.isOwn && normalizeReaction(each.text) === normalizeReaction(text));
+}
+
+/**
+ * Removes the differences between keyboards: variation selectors, Unicode composition and surrounding spaces.
+ * @param {string} text
+ */
+function normalizeReaction(text) {
+  return text.replace(/\ufe0e|\ufe0f/g, '').normalize().trim();
+}
+
+/**
+ * Chooses among the spellings of a reaction. The user's own spelling comes first, because other clients expect it
+ * when the reaction is removed. Otherwise the longest is chosen, which has the emoji variation selector.
+ * @param {Map<string, Item>} byUser
+ */
+function chooseSpelling(byUser) {
+  const spellings = [...byUser.values()].map(({ text = '' }) => text);
+  return byUser.get(SELF)?.text ?? spellings.reduce((longest, text) => (text.length > longest.length ? text : longest));
 }
 
 /**
@@ -52,7 +79,7 @@ function summarize(byText) {
   /** @type {Map<string, number>} */
   const counts = new Map();
   const all = [];
-  for (const [text, byUser] of byText) {
+  for (const byUser of byText.values()) {
     if (byUser.size === 0) continue;
     let rank = Infinity;
     for (const user of byUser.keys()) {
@@ -60,7 +87,7 @@ function summarize(byText) {
       counts.set(user, count + 1);
       rank = Math.min(rank, user === SELF ? -1 : count);
     }
-    all.push({ text, byUser, rank });
+    all.push({ text: chooseSpelling(byUser), byUser, rank });
   }
   const kept = new Set([...all].sort((a, b) => a.rank - b.rank).slice(0, MAX_REACTIONS));
   return all

@@ -1,7 +1,9 @@
 // Creates the elements of a row in the message log: message, event, day, divider or gap.
 
+import { isHook } from './authors.js';
 import { h, screenReaderText, icon, tint } from './dom.js';
-import { bodyNodes, foldButton, quoteButton, reactionButtons, textNodes } from './message-parts.js';
+import { bodyElement, textNodes } from './message-body.js';
+import { foldButton, quoteButton, reactionButtons } from './message-parts.js';
 import { isLong } from './message-text.js';
 
 const clock = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
@@ -95,18 +97,17 @@ function buildMessage({ item, head }, actions) {
     item.self && 'self',
     item.mention && 'mention',
     item.kind === 'notice' && 'notice',
+    isHook(item.from) && 'hook',
   ];
   return h(
     'article',
     { class: classes.filter(Boolean).join(' '), 'data-state': item.state, tabindex: -1 },
-    head
-      ? h('span', { class: `avatar ${tint(item.from)}`, 'aria-hidden': 'true' }, initial(item.from))
-      : timeOf(item.time),
+    head ? avatar(item) : timeOf(item.time),
     h(
       'div',
       { class: 'said' },
       head
-        ? h('header', { class: 'byline' }, nickButton(item, actions), messageLabel(item), timeOf(item.time))
+        ? h('header', { class: 'byline' }, ...author(item, actions), messageLabel(item), timeOf(item.time))
         : screenReaderText(`${item.from}: `),
       ...content(item, actions),
     ),
@@ -123,14 +124,14 @@ function buildAction({ item }, actions) {
       tabindex: -1,
     },
     timeOf(item.time),
-    h('div', { class: 'said' }, ...content(item, actions, nickButton(item, actions), ' ')),
+    h('div', { class: 'said' }, ...content(item, actions, ...author(item, actions), ' ')),
     receipt(item),
   );
 }
 
 function content(item, actions, ...lead) {
-  const body = h('span', { class: 'body' }, ...bodyNodes(item.text, actions));
-  const text = h('p', { class: `text${isLong(item.text) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
+  const body = bodyElement(item, actions.join);
+  const text = h('div', { class: `text${isLong(item) ? ' long' : ''}`, dir: 'auto' }, ...lead, body);
   return [
     quoteButton(item, actions),
     h('div', { class: 'words' }, text, item.versions ? h('span', { class: 'edited' }, '(edited)') : null),
@@ -156,8 +157,16 @@ function buildEvent({ item, time }) {
   return h('div', { class: 'row event' }, timeOf(time), h('p', {}, lead, h('bdi', {}, ...textNodes(words))));
 }
 
+function avatar({ from, bot }) {
+  return h('span', { class: `avatar ${tint(from)}`, 'aria-hidden': 'true' }, bot ? icon('bot') : initial(from));
+}
+
+function author(item, actions) {
+  return [nickButton(item, actions), item.bot ? h('span', { class: 'bot-label' }, 'bot') : null];
+}
+
 function nickButton(item, actions) {
-  if (item.self) return h('span', { class: `nick ${tint(item.from)}`, dir: 'ltr' }, item.from);
+  if (item.self || isHook(item.from)) return h('span', { class: `nick ${tint(item.from)}`, dir: 'ltr' }, item.from);
   const title = `Write to ${item.from}`;
   return h(
     'button',

@@ -19,6 +19,14 @@ export function isMessage({ kind }) {
 }
 
 /**
+ * Returns whether an item is a correction, reaction or redaction.
+ * @param {Item} item
+ */
+export function isChange({ kind, replaces }) {
+  return kind === 'reaction' || kind === 'redaction' || replaces !== undefined;
+}
+
+/**
  * @param {Item[]} items
  * @returns {Shown[]}
  */
@@ -111,7 +119,7 @@ function placeCorrections(items, indexes) {
 /**
  * Maps the msgid of each replaced message to its latest correction. The server does not validate corrections,
  * so one is accepted only if its author wrote the replaced message or, if that message is not loaded, deleted
- * it.
+ * it as its author rather than as a moderator.
  * @param {Item[]} items
  * @param {Map<string, number>} indexes
  */
@@ -126,7 +134,7 @@ function findLatestCorrections(items, indexes) {
         index !== undefined && (index >= at || !MESSAGE_KINDS.has(items[index].was ?? items[index].kind));
       if (isInvalidTarget) continue;
       const proof = index === undefined ? redactions.get(msgid) : items[index];
-      if (proof && isSameAuthor(proof, item)) successors.set(msgid, item);
+      if (proof && !proof.moderated && isSameAuthor(proof, item)) successors.set(msgid, item);
     }
   });
   return successors;

@@ -162,6 +162,7 @@ function continuesGroup(before, item) {
     before.kind === 'message' &&
     !item.quote &&
     before.from === item.from &&
+    before.bot === item.bot &&
     before.to === item.to &&
     item.time - before.time < GROUP_MS
   );

@@ -154,3 +154,70 @@ test('a typed reaction is tidied, is never taken back by typing it again, and mu
   );
   assert.match(page.errors.join(), /reaction is too long/);
 });
+
+test('a moderator who deletes a message does not inherit its place, reactions and replies after a reload', () => {
+  const history = [
+    said(2, 'ann', 'reply', '+reply=0.0-1'),
+    reacted(3, 'ann', 1),
+    corrected(4, 'bob', 'forged', 1),
+    line(5, 'bob', 'REDACT #c 0.0-1', 'chatroom.dev/moderated'),
+  ];
+  const { shown, shownTexts } = new FakeChannel({ history });
+  assert.deepEqual([shownTexts, shown[0].quote.status, reactionsOf(shown[1])], [['reply', 'forged'], 'deleted', []]);
+});
+
+test('reactions that look the same share a button, and are removed in the spelling in which they were added', () => {
+  for (const [own, other] of [
+    ['👍', '👍\ufe0f'],
+    ['❤\ufe0f', '❤'],
+    ['caf\u00e9', 'cafe\u0301'],
+  ]) {
+    const history = [said(1, 'bob', 'hi'), reacted(2, 'bob', 1, `react=${other}`), reacted(3, 'ann', 1, `react=${own}`)];
+    const page = new FakeChannel({ history });
+    assert.deepEqual(reactionsOf(page.shown[0]), [`${own} bob,ann`]);
+    page.chat.messages.toggleReaction(page.shown[0], other);
+    assert.equal(page.sent('TAGMSG')[0].tags['+draft/unreact'], own);
+    page.deliver(reacted(4, 'bob', 1, `unreact=${own}`));
+    assert.deepEqual(reactionsOf(page.shown[0]), []);
+  }
+});
+
+test('a jump to any version of an old message shows its current text and reactions at its original place', () => {
+  const filler = (first) => Array.from({ length: 90 }, (_, n) => said(first + n, 'eve', `m${first + n}`));
+  const changes = [
+    ...filler(1),
+    ...filler(101),
+    reacted(195, 'eve', 100),
+    corrected(196, 'eve', 'forged', 100),
+    redacted(198, 'bob', 100),
+    reacted(199, 'ann', 197),
+    ...filler(201),
+    said(295, 'bob', 'third', `+chatroom.dev/replaces=0.0-100,0.0-197;+chatroom.dev/written=${timeOf(100)}`),
+    redacted(296, 'bob', 197),
+    reacted(297, 'bob', 295),
+  ];
+  for (const history of [changes, [...changes, ...filler(301)]]) {
+    for (const version of ['0.0-100', '0.0-197', '0.0-295']) {
+      const page = new FakeChannel({ history: null });
+      page.deliver(`:s MARKREAD #c timestamp=${timeOf(400)}`);
+      page.serveHistory(history);
+      page.chat.history.jumpTo(version);
+      page.serveHistory(history);
+      const at = page.shownTexts.indexOf('third (edited)');
+      assert.deepEqual(page.shownTexts.slice(at - 1, at + 2), ['m90', 'third (edited)', 'm101'], version);
+      assert.deepEqual(reactionsOf(page.shown[at]), ['👍 eve,ann,bob']);
+      assert.ok(!page.shownTexts.includes('forged'));
+      page.deliver(redacted(400, 'bob', 295));
+      assert.equal(page.shownTexts[at], 'm101');
+    }
+  }
+});
+
+test('a reaction that history moves next to its message is put back in chronological order', () => {
+  const page = new FakeChannel({ history: null });
+  const moved = reacted(3, 'eve', 1, 'react=👍;draft/chathistory-context');
+  const request = page.sent('CHATHISTORY').find(({ params }) => params[0] === 'LATEST');
+  page.answer(request, 'chathistory #c', [said(1, 'bob', 'a'), moved, said(2, 'bob', 'b')]);
+  const msgids = page.buffer('#c').items.flatMap(({ msgid }) => msgid || []);
+  assert.deepEqual(msgids, ['0.0-1', '0.0-2', '0.0-3']);
+});

@@ -25,6 +25,31 @@ export const corrected = (number, who, text, ...earlier) =>
 export const reacted = (number, who, which, tag = 'react=👍') =>
   line(number, who, 'TAGMSG #c', `+reply=0.0-${which};+draft/${tag}`);
 
+const positionOf = (msgid) => Number(msgid.split('-')[1]);
+
+/** Returns the response to a CHATHISTORY request. */
+function findPage(lines, [verb, , selector, limit]) {
+  if (selector === '*') return lines.slice(-limit);
+  const [type, value] = selector.split('=');
+  const anchor = type === 'msgid' ? timeOf(positionOf(value)) : value;
+  const times = lines.map((each) => parseLine(each).tags.time);
+  const at = times.filter((time) => time < anchor || (time === anchor && verb === 'AFTER')).length;
+  const from = { AFTER: at, AROUND: at - limit / 2 }[verb] ?? at - limit;
+  return lines.slice(Math.max(from, 0), from + Number(limit));
+}
+
+/** Returns the response to a search with `chatroom.dev/refers-to`. */
+function findChanges(lines, [query]) {
+  const [, references, after] = /refers-to=([^;]+);after=([^;]+)/.exec(query);
+  const ranges = references.split(',').map((range) => range.split('..').map(positionOf));
+  const isInRange = (position) => ranges.some(([first, last = first]) => first <= position && position <= last);
+  return lines.filter((each) => {
+    const { tags, command, params } = parseLine(each);
+    const targets = { REDACT: params[1], TAGMSG: tags['+reply'], PRIVMSG: tags['+chatroom.dev/replaces'] }[command];
+    return tags.time >= after && targets?.split(',').map(positionOf).some(isInRange);
+  });
+}
+
 export class FakeChannel extends FakePage {
   /** Joins `#c` at time 0 and serves `history`. If `history` is null, the history request stays pending. */
   constructor({ caps = NEWER_CAPS, history = [], device } = {}) {
@@ -43,18 +68,16 @@ export class FakeChannel extends FakePage {
   }
 
   /**
-   * Serves CHATHISTORY requests from `lines` until the page stops sending them. Returns the number of
-   * requests.
+   * Serves requests for history and for later changes from `lines` until the page stops sending them. Returns the
+   * number of requests.
    */
   serveHistory(lines) {
+    const takeRequests = () => this.written().filter(({ command }) => ['CHATHISTORY', 'SEARCH'].includes(command));
     let count = 0;
-    for (let requests = this.sent('CHATHISTORY'); requests.length > 0; requests = this.sent('CHATHISTORY')) {
+    for (let requests = takeRequests(); requests.length > 0; requests = takeRequests()) {
       for (const request of requests.filter(({ params }) => params[0] !== 'TARGETS')) {
-        const [verb, target, reference, limit] = request.params;
-        const at = reference === '*' ? lines.length : lines.findIndex((each) => each.startsWith(`@${reference};`));
-        const from = { AFTER: at + 1, AROUND: at - limit / 2 }[verb] ?? at - limit;
-        const page = at < 0 ? [] : lines.slice(Math.max(from, 0), from + Number(limit));
-        this.answer(request, `chathistory ${target}`, page);
+        if (request.command === 'SEARCH') this.answer(request, 'soju.im/search', findChanges(lines, request.params));
+        else this.answer(request, `chathistory ${request.params[1]}`, findPage(lines, request.params));
         count += 1;
         if (count > 100) throw new Error('the page does not stop asking for history');
       }

@@ -52,3 +52,8 @@ test('a mention is the nick as a whole word, in upper or lower case', () => {
   assert.equal(mentions('anything', ''), false);
   assert.equal(mentions('\x02an\x02na', 'anna'), true);
 });
+
+test('escape sequences of terminals are removed', () => {
+  assert.equal(plainText('\x1b[1;31mERROR\x1b(B\x1b[m \x1b[38:5:1m\x1b[2Kdisk [31m'), 'ERROR disk [31m');
+  assert.equal(plainText('\x1b]8;;https://a.example\x1b\\name\x1b]8;;\x07'), 'name');
+});

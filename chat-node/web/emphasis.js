@@ -1,0 +1,74 @@
+// Finds bold and italic text in a line, using a delimiter stack as CommonMark does. The rules for delimiters are
+// stricter, so that `snake_case`, `__init__`, `*.log` and `2*3*4` stay as they are. Pure functions.
+
+/** Stands for a character of code or of a URL. Messages cannot contain this character. */
+export const MASK = '\0';
+/** Limits nesting, so that styling the results takes linear time. */
+const MAX_OPEN_DELIMITERS = 4;
+const BOLD_ITALIC_WIDTH = 3;
+const CONTEXT_CHARACTERS = 3;
+/** Scripts in which a word may directly follow another word. */
+const UNSPACED = String.raw`\p{scx=Han}\p{scx=Hiragana}\p{scx=Katakana}\p{sc=Hangul}\p{sc=Thai}`;
+const BEFORE_SINGLE_OPENER = /(?:^|[\s\p{Ps}\p{Pi}–—，。：、])[*_]*$/u;
+const AFTER_SINGLE_OPENER = /^(?:\*\*|_(?=\p{L}))?[^\s*_.,;:/\\=?|{)\]-]/u;
+const BEFORE_SINGLE_CLOSER = /[^\s/\\=([_-]$/u;
+const AFTER_SINGLE_CLOSER = /^(?![./_-][\p{L}\p{N}]|\/)(?:$|[\s\p{P}])/u;
+const BEFORE_DOUBLE_OPENER = new RegExp(String.raw`(?:^|[^\p{L}\p{N}/\\)\]]|[${UNSPACED}])$`, 'u');
+const AFTER_DOUBLE_CLOSER = new RegExp(String.raw`^(?:$|[^\p{L}\p{N}/]|[${UNSPACED}])`, 'u');
+
+/**
+ * Returns the offsets of each emphasized text. `width` is the number of delimiter characters on each side: 1 for
+ * italics, 2 for bold, and 3 for both.
+ * @param {string} line
+ * @returns {{ from: number, to: number, width: number }[]}
+ */
+export function findEmphasis(line) {
+  const found = [];
+  /** @type {{ character: string, start: number, width: number }[]} */
+  const openers = [];
+  for (const { 0: run, index } of line.matchAll(/\*+|_+/g)) {
+    if (run.length > BOLD_ITALIC_WIDTH) continue;
+    const end = index + run.length;
+    const before = line.slice(Math.max(0, index - CONTEXT_CHARACTERS), index);
+    const after = line.slice(end, end + CONTEXT_CHARACTERS);
+    let to = index;
+    while (to < end && canClose(run, before, after)) {
+      const depth = openers.findLastIndex(
+        ({ character, width }) =>
+          character === run[0] && (width === run.length || Math.max(width, run.length) === BOLD_ITALIC_WIDTH),
+      );
+      if (depth < 0) break;
+      const [opener] = openers.splice(depth);
+      const from = opener.start + opener.width;
+      const width = Math.min(opener.width, end - to);
+      const isIdentifier = run.startsWith('__') && /^[\w.]+$/.test(line.slice(from, to));
+      if (!isIdentifier) found.push({ from, to, width });
+      if (width < opener.width) openers.push({ ...opener, width: opener.width - width });
+      to += width;
+    }
+    if (to === index && canOpen(run, before, after)) openers.push({ character: run[0], start: index, width: run.length });
+    if (openers.length > MAX_OPEN_DELIMITERS) openers.shift();
+  }
+  return found;
+}
+
+/**
+ * @param {string} run A run of delimiter characters.
+ * @param {string} before
+ * @param {string} after
+ */
+function canOpen(run, before, after) {
+  if (run.length === 1) return BEFORE_SINGLE_OPENER.test(before) && AFTER_SINGLE_OPENER.test(after);
+  const isQuotedLiteral = /["']$/.test(before) && /^["']/.test(after);
+  return BEFORE_DOUBLE_OPENER.test(before) && /^[^\s,;)]/.test(after) && !isQuotedLiteral;
+}
+
+/**
+ * @param {string} run A run of delimiter characters.
+ * @param {string} before
+ * @param {string} after
+ */
+function canClose(run, before, after) {
+  if (run.length === 1) return BEFORE_SINGLE_CLOSER.test(before) && AFTER_SINGLE_CLOSER.test(after);
+  return /[^\s/(=]$/.test(before) && AFTER_DOUBLE_CLOSER.test(after);
+}

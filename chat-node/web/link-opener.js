@@ -1,0 +1,112 @@
+// Opens a link to a message: finds or joins its conversation, and jumps to the message.
+
+import { joinLines } from './channel-keys.js';
+import { keyOf } from './conversations.js';
+import { fold } from './irc.js';
+import { parseMessageLink, peerAccount } from './message-links.js';
+
+/** @import { Batch, Message, Refusal, Session } from './types.js' */
+/**
+ * @typedef {object} Chat
+ * @property {(key: string) => void} select
+ * @property {(nick: string) => void} openDirect
+ * @property {{ jumpTo(msgid: string): void }} history
+ */
+
+const ERR_NOSUCHCHANNEL = '403';
+
+export class LinkOpener {
+  #session;
+  #chat;
+  /** @type {{ key: string, msgid: string } | null} The jump to make once the conversation has been loaded. */
+  #pendingJump = null;
+
+  /**
+   * @param {Session} session
+   * @param {Chat} chat
+   */
+  constructor(session, chat) {
+    this.#session = session;
+    this.#chat = chat;
+  }
+
+  /**
+   * Opens a link, or tells the user why it cannot be opened.
+   * @param {string} query The query of the link's URL.
+   */
+  async open(query) {
+    const link = parseMessageLink(query);
+    if (!link) return this.#showProblem('The link is incomplete. Ask its sender to copy it again.');
+    const problem = await (link.channel ? this.#openChannel(link.channel) : this.#openDirect(link.participants));
+    if (problem) return this.#showProblem(problem);
+    this.#pendingJump = { key: this.#session.state().active, msgid: link.msgid };
+    this.jumpIfLoaded();
+  }
+
+  /** Makes the pending jump if its conversation is ready. Must be called after the state has changed. */
+  jumpIfLoaded() {
+    if (!this.#pendingJump || !this.#session.isOnline()) return;
+    const { key, msgid } = this.#pendingJump;
+    const { buffers, active } = this.#session.state();
+    if (key === active && buffers.get(key)?.loading === 'latest') return;
+    this.#pendingJump = null;
+    if (key === active) this.#chat.history.jumpTo(msgid);
+  }
+
+  /**
+   * @param {string} name
+   * @returns {Promise<string | undefined>} The problem, if there is one.
+   */
+  async #openChannel(name) {
+    const { state } = this.#session;
+    const isJoined = () => state().buffers.get(keyOf(name))?.joined;
+    // JOIN would create a missing channel, so TOPIC checks that the channel exists. Its response also follows the
+    // responses to the automatic joins of a new session.
+    const lookup = await this.#ask({ command: 'TOPIC', params: [name] });
+    if (!isJoined()) {
+      if (lookup.refusal?.temporary) return lookup.refusal.text;
+      if (lookup.refusal?.code === ERR_NOSUCHCHANNEL) {
+        return `${name} no longer exists, or is secret. If it is secret, join it and open the link again.`;
+      }
+      const { refusal } = await this.#ask(joinLines(state(), [name])[0]);
+      if (refusal) return refusal.text;
+    }
+    this.#chat.select(keyOf(name));
+  }
+
+  /**
+   * @param {string[]} participants
+   * @returns {Promise<string | undefined>} The problem, if there is one.
+   */
+  async #openDirect(participants = []) {
+    const { account, nick, buffers } = this.#session.state();
+    const names = participants.map(fold);
+    const ownIndex = names.indexOf(fold(names.includes(fold(account)) ? account : nick));
+    if (ownIndex < 0) {
+      return `Only ${participants.join(' and ')} can read it. If you are one of them, sign in and open the link again.`;
+    }
+    const peer = participants[1 - ownIndex];
+    const { refusal, batch } = await this.#ask({ command: 'CHATHISTORY', params: ['LATEST', peer, '*', '1'] });
+    if (refusal && refusal.code !== 'INVALID_TARGET') return refusal.text;
+    if (!batch?.messages.length) return `You have no stored conversation with ${peer}.`;
+    const existing = [...buffers.values()].find(
+      ({ kind, items }) => kind === 'direct' && fold(peerAccount(items)) === fold(peer),
+    );
+    this.#chat.openDirect(existing?.name ?? batch.target);
+  }
+
+  /**
+   * @param {Message} message
+   * @returns {Promise<{ refusal: Refusal | null, batch?: Batch }>}
+   */
+  #ask(message) {
+    return new Promise((resolve) => this.#session.ask(message, (refusal, batch) => resolve({ refusal, batch })));
+  }
+
+  /** @param {string} problem */
+  #showProblem(problem) {
+    // An excerpt would hide the note.
+    this.#session.dispatch({ type: 'excerptLeft' });
+    this.#session.note('error', `The linked message cannot be opened. ${problem}`);
+  }
+}

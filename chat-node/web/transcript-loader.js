@@ -1,0 +1,103 @@
+// Loads all messages of a conversation in a time range, for a download.
+//
+// History is read from the start of the range to the present. A corrected message is stored at the time of its
+// correction, so messages of the range can be anywhere after it.
+
+import { lineItem } from './message-items.js';
+import { isChange, isMessage, shownItems, withoutRedacted } from './shown-items.js';
+
+/** @import { Batch, Item, Refusal, Session, Shown } from './types.js' */
+/**
+ * @typedef {object} Range
+ * @property {string} conversation
+ * @property {number} from Inclusive, in Unix milliseconds. 0 stands for the start of history.
+ * @property {number} to Exclusive, in Unix milliseconds.
+ *
+ * @typedef {Range & { messages: Shown[], omitsReactions: boolean }} Transcript
+ */
+
+const MAX_MESSAGES = 100_000;
+const MESSAGES_PER_PAGE = 500;
+/** Together, these allow half a minute for a reconnection or a failover. */
+const MAX_ATTEMPTS = 15;
+const RETRY_DELAY_MS = 2_000;
+
+export class TranscriptLoader {
+  #session;
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /**
+   * Loads a transcript. If any part cannot be loaded, rejects with an error whose message is meant for the user.
+   * @param {Range} range
+   * @param {AbortSignal} signal
+   * @param {(status: string) => void} showProgress
+   * @returns {Promise<Transcript>}
+   */
+  async load(range, signal, showProgress) {
+    const { state, now } = this.#session;
+    /** @type {Item[]} */
+    const items = [];
+    let count = 0;
+    let omitsReactions = false;
+    let isPastRange = false;
+    let cursor = `timestamp=${new Date(Math.max(0, range.from - 1)).toISOString()}`;
+    for (;;) {
+      const { messages, tags } = await this.#loadPage(range.conversation, cursor, signal, showProgress);
+      if (messages.length === 0) break;
+      omitsReactions ||= 'chatroom.dev/reactions-omitted' in tags;
+      for (const line of messages) {
+        // A transcript is the same for every reader, so it includes ignored users.
+        const item = { ...lineItem(state(), line, now()), ignored: false };
+        // The first item after the range is retained, so that corrections of later messages are placed after it.
+        if (!isPastRange || isChange(item)) items.push(item);
+        isPastRange = item.time >= range.to;
+        if (!isPastRange && isMessage(item)) count += 1;
+        cursor = `msgid=${item.msgid}`;
+      }
+      if (count > MAX_MESSAGES) {
+        throw new Error(`The range has more than ${MAX_MESSAGES.toLocaleString('en')} messages. Choose a shorter range.`);
+      }
+      showProgress(`${countMessages(count)} loaded${isPastRange ? ', checking for later edits' : ''}…`);
+    }
+    const isInRange = (/** @type {Shown} */ item) => isMessage(item) && range.from <= item.time && item.time < range.to;
+    return { ...range, messages: shownItems(withoutRedacted(items)).filter(isInRange), omitsReactions };
+  }
+
+  /**
+   * @param {string} conversation
+   * @param {string} cursor
+   * @param {AbortSignal} signal
+   * @param {(status: string) => void} showProgress
+   */
+  async #loadPage(conversation, cursor, signal, showProgress) {
+    const { state, ask, setTimeout } = this.#session;
+    const limit = Math.min(MESSAGES_PER_PAGE, Number(state().support.CHATHISTORY) || MESSAGES_PER_PAGE);
+    const request = { command: 'CHATHISTORY', params: ['AFTER', conversation, cursor, String(limit)] };
+    for (let attempt = 1; ; attempt += 1) {
+      /** @type {{ refusal: Refusal | null, batch?: Batch }} */
+      const { refusal, batch } = await new Promise((resolve) => {
+        ask(request, (refusal, batch) => resolve({ refusal, batch }));
+      });
+      signal.throwIfAborted();
+      if (batch) return batch;
+      if (refusal?.code === 'INVALID_TARGET') {
+        throw new Error(`You are not in a conversation with ${conversation}. Join it and try again.`);
+      }
+      if (attempt === MAX_ATTEMPTS) {
+        throw new Error(refusal?.temporary ? refusal.text : 'The server cannot read the history. Try again later.');
+      }
+      showProgress('The history is not available at the moment. Trying again…');
+      await new Promise((resolve) => setTimeout(() => resolve(undefined), RETRY_DELAY_MS));
+      signal.throwIfAborted();
+    }
+  }
+}
+
+/** @param {number} count */
+export function countMessages(count) {
+  return count === 1 ? '1 message' : `${count.toLocaleString('en')} messages`;
+}

@@ -29,7 +29,7 @@ export class ComposerNotes {
     this.#renderedSubject = stamp;
     byId('subject').hidden = mode === '';
     setText(byId('subject-title'), titles[mode]);
-    byId('subject-text').replaceChildren(excerptOf(text));
+    byId('subject-text').replaceChildren(excerptOf(text, item?.from));
     byId('subject-cancel').setAttribute('aria-label', mode === 'reply' ? 'Cancel the reply' : 'Cancel editing');
   }
 

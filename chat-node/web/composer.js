@@ -10,6 +10,7 @@ import { isComposing } from './elements.js';
 import { EnterKey } from './enter-key.js';
 import { visibleItems } from './excerpt.js';
 import { withoutTerminalEscapes } from './formatting.js';
+import { completionCandidates, mentionCandidates } from './mention-candidates.js';
 import { MentionList } from './mention-list.js';
 import { isService } from './services.js';
 import { findMessage, redactedIds, shownItems } from './shown-items.js';
@@ -63,7 +64,7 @@ export class Composer {
       this.#completion = null;
       this.#historyIndex = -1;
       this.#noteChange();
-      this.#mentions.update(() => this.#candidates().nicks);
+      this.#mentions.update(() => mentionCandidates(chat.state));
       if (!this.#corrected) chat.typing.noteInput(this.#field.value);
     });
   }
@@ -236,7 +237,7 @@ export class Composer {
   #complete(step) {
     const { value, selectionStart } = this.#field;
     if (!this.#completion || this.#completion.text !== value) {
-      const choices = completions(value, selectionStart, this.#candidates());
+      const choices = completions(value, selectionStart, completionCandidates(this.#chat.state));
       if (choices.length === 0) return false;
       this.#completion = { choices, index: step > 0 ? -1 : 0, text: value };
     }
@@ -246,23 +247,6 @@ export class Composer {
     this.#replaceText(choice.text, choice.caret);
     this.#completion = { choices, index, text: choice.text };
     return true;
-  }
-
-  /** Nicks, those who wrote last first, and channels. */
-  #candidates() {
-    const { buffers, active, nick } = this.#chat.state;
-    const buffer = buffers.get(active);
-    const names = new Map();
-    for (let index = buffer.items.length - 1; index >= 0 && names.size < 20; index -= 1) {
-      const { from } = buffer.items[index];
-      if (from && buffer.members.has(from.toLowerCase())) names.set(from.toLowerCase(), from);
-    }
-    const others = [...buffer.members.values()].map((member) => member.nick).sort();
-    for (const name of others) if (!names.has(name.toLowerCase())) names.set(name.toLowerCase(), name);
-    if (buffer.kind === 'direct') names.set(active, buffer.name);
-    names.delete(nick.toLowerCase());
-    const channels = [...buffers.values()].filter(({ kind }) => kind === 'channel').map(({ name }) => name);
-    return { nicks: [...names.values()], channels };
   }
 
   #replaceText(text, caret = text.length) {

@@ -21,7 +21,10 @@ export class Drafts {
     return [...this.#texts].slice(-MAX_STORED_DRAFTS);
   }
 
-  /** @param {string} key */
+  /**
+   * @param {string} key
+   * @returns {Draft | ''}
+   */
   get(key) {
     return this.#texts.get(key) ?? '';
   }

@@ -9,7 +9,7 @@ const BOLD_ITALIC_WIDTH = 3;
 const CONTEXT_CHARACTERS = 3;
 /** Scripts in which a word may directly follow another word. */
 const UNSPACED = String.raw`\p{scx=Han}\p{scx=Hiragana}\p{scx=Katakana}\p{sc=Hangul}\p{sc=Thai}`;
-const BEFORE_SINGLE_OPENER = /(?:^|[\s\p{Ps}\p{Pi}–—，。：、])[*_]*$/u;
+const BEFORE_SINGLE_OPENER = /(?:^|[\s\p{Ps}\p{Pi}–—，。：、])(?:\*\*|__)?$/u;
 const AFTER_SINGLE_OPENER = /^(?:\*\*|_(?=\p{L}))?[^\s*_.,;:/\\=?|{)\]-]/u;
 const BEFORE_SINGLE_CLOSER = /[^\s/\\=([_-]$/u;
 const AFTER_SINGLE_CLOSER = /^(?![./_-][\p{L}\p{N}]|\/)(?:$|[\s\p{P}])/u;

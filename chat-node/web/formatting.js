@@ -10,7 +10,7 @@ const REVERSE = '\x16';
 const CONTROL = /[\x00-\x08\x0b-\x1f\x7f]/;
 // Escape sequences of terminals (ECMA-48): control sequences, operating system commands, and all others.
 const TERMINAL_ESCAPE = /(?:\x1b\[|\x9b)[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]/g;
-const LINK = /\bhttps?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
+const LINK = /(?<![a-z\d])https?:\/\/[^\s<>"'`\x00-\x1f]+/gi;
 
 /**
  * Returns pieces `{ text, styles: [...], href? }`. Colours are removed: each is unreadable on the

@@ -22,6 +22,7 @@ import { PreferenceKeeper } from './preferences.js';
 import { ReadSync } from './read-sync.js';
 import { Redactions } from './redactions.js';
 import { remembered } from './remembered.js';
+import { ReplyLookup } from './reply-lookup.js';
 import { MessageSearch } from './search.js';
 import { Sender } from './sender.js';
 import { hasPassword, isService } from './services.js';
@@ -54,6 +55,7 @@ export class ChatClient {
   #connection;
   #sender;
   #reads;
+  #replies;
   #channels;
   #refresh;
   #requests = new LabeledRequests();
@@ -94,6 +96,7 @@ export class ChatClient {
     const redactions = new Redactions(session);
     this.#sender = new Sender(session, redactions);
     this.#reads = new ReadSync(session);
+    this.#replies = new ReplyLookup(session);
     this.#refresh = new ChannelRefresh(session);
     this.account = new AccountActions(session);
     this.lifetimes = new ChannelLifetimes(session);
@@ -179,6 +182,11 @@ export class ChatClient {
     else this.#connection.probe();
   }
 
+  /** Reports whether the log shows older messages instead of the latest ones. */
+  setScrolledBack(isScrolledBack) {
+    if (isScrolledBack !== this.state.isScrolledBack) this.#dispatch({ type: 'scrolled', isScrolledBack });
+  }
+
   setVisible(visible) {
     this.#dispatch({ type: 'visible', visible });
     if (!visible) this.#reads.flush();
@@ -219,6 +227,8 @@ export class ChatClient {
 
   /** Opens a conversation at one of its messages. */
   showMessage(name, msgid) {
+    // Opening the conversation at an old message must not mark its latest messages as read.
+    this.#dispatch({ type: 'selected', key: keyOf(directName(this.state, name)), isScrolledBack: true });
     this.#openTarget(name);
     if (this.state.active === keyOf(directName(this.state, name))) this.history.jumpTo(msgid);
     else this.#showError(`You are no longer in ${name}. Join it to read this message.`);
@@ -684,6 +694,7 @@ export class ChatClient {
     this.#saveConversations();
     if (next.nick !== '') this.#store.updateSoon(remembered(next));
     this.#reads.noteState();
+    this.#replies.noteState();
     this.#refresh.noteState();
     this.#environment.stateChanged();
   }

@@ -100,6 +100,7 @@ const STANDARD_REPLIES = {
   REDACT_WINDOW_EXPIRED: 'The message was not deleted: it is too old for that.',
   UNKNOWN_MSGID: 'The server does not have this message. It was deleted already, or is no longer stored.',
   'REDACT INVALID_TARGET': 'The message was not deleted: you are no longer in its conversation.',
+  'NOTIFY LIST_FULL': 'Too many conversations have their own notification level. Reset one in the settings first.',
   'MUTE LIST_FULL': 'Your list of muted conversations is full. Remove one in the settings first.',
 };
 /** The page repeats none of these by itself. */

@@ -25,6 +25,7 @@ const IGNORED = new Set([
   '422',
   'ACK',
   'MUTE',
+  'NOTIFY',
   'SILENCE',
   'CHGHOST',
   'SETNAME',

@@ -12,6 +12,7 @@ import { NO_PASSWORDS, PAGE_REFUSED } from './error-texts.js';
 import { fold, isChannel, defaultSupport } from './irc.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
+import { LevelDialog } from './level-dialog.js';
 import { LogView } from './log-view.js';
 import { MessageMenu } from './message-menu.js';
 import { MessageTools } from './message-tools.js';
@@ -102,11 +103,13 @@ const tools = new MessageTools({
   openMenu: (key, anchor, part) => menu.open(key, anchor, part),
   leave: () => composer.focus(),
 });
-const notifications = new Notifications(findStorage('localStorage'), (key) => {
+const notifications = new Notifications(findStorage('localStorage'), (key, msgid) => {
   dialogs.closeAll();
   actions.select(key);
+  if (msgid && chat.state.isScrolledBack) chat.history.jumpTo(msgid);
 });
 const settings = new SettingsDialog(chat, notifications);
+const levels = new LevelDialog(chat);
 const search = new SearchDialog(chat);
 const entry = new EntryDialogs(chat);
 const account = new AccountDialog(chat, (nick, password) => {
@@ -150,7 +153,7 @@ function scheduleRender() {
     notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
-    for (const part of [view, channelView, composer, log, tools, menu, dialogs, settings, search, account])
+    for (const part of [view, channelView, composer, log, tools, menu, dialogs, settings, levels, search, account])
       part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);
@@ -344,8 +347,13 @@ byId('skip').addEventListener('click', (event) => {
 for (const element of document.querySelectorAll('[data-icon]')) element.prepend(icon(element.dataset.icon));
 new Keyboard({ chat, dialogs, composer, drawers, log, search });
 
+function reportVisibility() {
+  chat.setVisible(!document.hidden && document.hasFocus());
+}
+
+for (const type of ['focus', 'blur']) window.addEventListener(type, reportVisibility);
 document.addEventListener('visibilitychange', () => {
-  chat.setVisible(!document.hidden);
+  reportVisibility();
   if (document.hidden) store.saveIfChanged();
   else chat.checkConnection();
 });
@@ -355,7 +363,7 @@ window.addEventListener('hashchange', () => {
   const channels = channelsOfAddress();
   if (channels.length > 0 && !byId('room').hidden) chat.join(channels);
 });
-chat.setVisible(!document.hidden);
+reportVisibility();
 setInterval(() => store.saveIfChanged(), SAVE_EVERY_MS);
 
 const owned = await acquireTabLock(store);

@@ -11,10 +11,12 @@ import { withExcerptPage, withExcerptRequest, withoutExcerpt } from './excerpt.j
 import { applyLine } from './line-reducers.js';
 import { lineItem, outgoingItem } from './message-items.js';
 import { noPreferences, withPreferences } from './preferences.js';
+import { withReadingUpdated } from './reading.js';
 import { withRemembered } from './remembered.js';
+import { withReplyTarget } from './reply-lookup.js';
 import { withoutRedacted } from './shown-items.js';
 import { gapItem, mergeHistory, replaceItem } from './timeline.js';
-import { afterHistory, markOpened } from './unread.js';
+import { afterHistory } from './unread.js';
 
 export function initialState() {
   return {
@@ -29,6 +31,7 @@ export function initialState() {
     buffers: new Map([[SERVER, newBuffer(SERVER, 'server')]]),
     active: SERVER,
     visible: true,
+    isScrolledBack: false,
     list: { loading: false, channels: [] },
     whois: new Map(),
     pendingRequests: new Set(),
@@ -48,6 +51,10 @@ export function networkName(state) {
 
 /** Returns the state after an event. */
 export function reduce(state, event) {
+  return withReadingUpdated(state, applyEvent(state, event));
+}
+
+function applyEvent(state, event) {
   switch (event.type) {
     case 'status':
       return withStatus(state, event.status);
@@ -126,11 +133,15 @@ export function reduce(state, event) {
     case 'accountIdentified':
       return withAccountName(state, event);
     case 'selected':
-      return select(state, event.key);
+      return select(state, event.key, event.isScrolledBack);
     case 'closed':
       return close(state, event.key);
     case 'visible':
-      return setVisible(state, event.visible);
+      return event.visible === state.visible ? state : { ...state, visible: event.visible };
+    case 'scrolled':
+      return { ...state, isScrolledBack: event.isScrolledBack };
+    case 'replyTargetFound':
+      return withReplyTarget(state, event);
     default:
       throw new Error(`unknown event ${event.type}`);
   }
@@ -238,16 +249,10 @@ function withAccountName(state, { key, account }) {
   return close(state.active === key ? select(state, keyOf(account)) : state, key);
 }
 
-function select(state, key) {
+function select(state, key, isScrolledBack = false) {
   if (!state.buffers.has(key) || key === state.active) return state;
   const left = withBuffer(state, state.active, markSeen);
-  const shown = withBuffer(left, key, state.visible ? markOpened : (buffer) => buffer);
-  return { ...withoutExcerpt(shown), active: key };
-}
-
-function setVisible(state, visible) {
-  if (visible === state.visible) return state;
-  return { ...withBuffer(state, state.active, visible ? markOpened : markSeen), visible };
+  return { ...withoutExcerpt(left), active: key, isScrolledBack };
 }
 
 function markSeen(buffer) {

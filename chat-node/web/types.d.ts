@@ -1,5 +1,7 @@
 // Types of the client state, for the type-checked modules. `conversations.js` documents the fields of a `Buffer`.
 
+import type { Level, Version } from './notification-rule.js';
+
 /**
  * An IRC line to send. `cost` is the number of commands that it counts as for the rate limit. `batch` contains the
  * lines that must follow it immediately.
@@ -49,7 +51,12 @@ export interface Item {
   moderated?: boolean;
   /** The STATUSMSG prefix, such as `@`, if the message was sent to one channel rank. */
   to?: string;
-  mention?: boolean;
+  /** The input of the notification rule for this version of a message. */
+  addressing?: Version;
+  /** For a reply to a message that is not loaded: whether the user wrote that message, once that is known. */
+  repliesToUser?: boolean;
+  /** For an invitation: whether the user has joined its channel. */
+  isAccepted?: boolean;
   ignored?: boolean;
   /** Whether the item was delivered live rather than loaded from history. */
   live?: boolean;
@@ -77,7 +84,9 @@ export interface Reaction {
   isOwn: boolean;
 }
 
-export type Quote = { status: 'shown'; from: string; text: string } | { status: 'deleted' | 'ignored' | 'unknown' };
+export type Quote =
+  | { status: 'shown'; from: string; text: string; isOwn: boolean }
+  | { status: 'deleted' | 'ignored' | 'unknown' };
 
 /** An item as the user sees it. A corrected message has the `key` and `time` of its first version. */
 export interface Shown extends Item {
@@ -115,6 +124,7 @@ export interface Buffer {
   loading: string;
   reloading: boolean;
   end: string;
+  level: Level;
   unread: number;
   mentions: number;
   moreUnread: boolean;
@@ -133,6 +143,8 @@ export interface Preferences {
   silenced: string[];
   /** Keys of muted conversations. */
   muted: string[];
+  /** The other conversations with their own level. Missing in preferences that an earlier release has saved. */
+  levels?: { key: string; level: Level }[];
   /** Whether the preferences were set in this browser while the server could not store them. */
   isLocal: boolean;
 }
@@ -179,7 +191,11 @@ export interface State {
   support: Record<string, string>;
   buffers: Map<string, Buffer>;
   active: string;
+  away: boolean;
+  /** Whether the page is visible and has the focus. */
   visible: boolean;
+  /** Whether the log shows older messages instead of the latest ones. */
+  isScrolledBack: boolean;
   channelKeys: Map<string, string>;
   preferences: Preferences;
   excerpt: Excerpt | null;

@@ -38,14 +38,6 @@ export class View {
     this.#chat = chat;
     this.#actions = actions;
     byId('banner-action').addEventListener('click', () => this.#chat.retryNow());
-    byId('mute').addEventListener('click', () => {
-      const { state, preferences } = chat;
-      preferences.run({
-        list: 'muted',
-        name: state.buffers.get(state.active).name,
-        isOn: !isMuted(state, state.active),
-      });
-    });
   }
 
   render(state) {
@@ -157,10 +149,6 @@ export class View {
     topic.classList.toggle('unset', text === '' && buffer.kind === 'channel');
     byId('log').setAttribute('aria-label', `Messages ${server ? 'from the server' : `in ${buffer.name}`}`);
     byId('room').dataset.talk = buffer.kind;
-    const mute = byId('mute');
-    mute.hidden = server;
-    mute.ariaPressed = String(isMuted(state, state.active));
-    mute.title = `${isMuted(state, state.active) ? 'Unmute' : 'Mute'} ${buffer.name}`;
     const heard = [...state.buffers].filter(([key]) => !isMuted(state, key)).map(([, known]) => known);
     const mentions = heard.reduce((sum, known) => sum + known.mentions, 0);
     const unread = heard.some((known) => known.unread > 0);

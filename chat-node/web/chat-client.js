@@ -13,6 +13,7 @@ import { erasedTarget } from './erasure.js';
 import { HistoryLoader } from './history-loader.js';
 import { fold, isChannel, parseSource } from './irc.js';
 import { LabeledRequests } from './labeled-requests.js';
+import { LinkOpener } from './link-opener.js';
 import { hasRank } from './members.js';
 import { MessageActions } from './message-actions.js';
 import { MissedConversations, TARGETS_REQUEST } from './missed-conversations.js';
@@ -28,6 +29,7 @@ import { Sender } from './sender.js';
 import { hasPassword, isService } from './services.js';
 import { explainSignOut } from './signed-out.js';
 import { gapKeys, initialState, reduce } from './state.js';
+import { TranscriptLoader } from './transcript-loader.js';
 import { TypingSender, isTypingLabel } from './typing.js';
 import { NOT_ANSWERED, NO_PASSWORDS, explainError, isRegisteredNick } from './error-texts.js';
 
@@ -104,6 +106,8 @@ export class ChatClient {
     this.messages = new MessageActions(session, this.#sender, redactions);
     this.preferences = new PreferenceKeeper(session);
     this.search = new MessageSearch(session);
+    this.links = new LinkOpener(session, this);
+    this.transcripts = new TranscriptLoader(session);
     this.typing = new TypingSender(session);
   }
 

@@ -6,7 +6,7 @@ import { h, setText } from './dom.js';
 import { fold, isChannel } from './irc.js';
 import { conversationOrder } from './state.js';
 import { isComposing } from './elements.js';
-import { textNodes } from './message-parts.js';
+import { textNodes } from './message-body.js';
 import { unreadLabel } from './unread.js';
 
 const MAX_OPTIONS = 12;

@@ -13,14 +13,17 @@ import { fold, isChannel, defaultSupport } from './irc.js';
 import { Keyboard } from './keyboard.js';
 import { Drawers } from './drawers.js';
 import { LevelDialog } from './level-dialog.js';
+import { LinkNavigation } from './link-navigation.js';
 import { LogView } from './log-view.js';
 import { MessageMenu } from './message-menu.js';
 import { MessageTools } from './message-tools.js';
+import { nickColours } from './nick-colours.js';
 import { Notifications } from './notifications.js';
 import { SearchDialog } from './search-dialog.js';
 import { SettingsDialog } from './settings-dialog.js';
 import * as signIn from './sign-in.js';
 import { SessionStore } from './session-store.js';
+import { TranscriptDialog } from './transcript-dialog.js';
 import { View } from './view.js';
 import { acquireTabLock } from './tab-lock.js';
 
@@ -111,6 +114,8 @@ const notifications = new Notifications(findStorage('localStorage'), (key, msgid
 const settings = new SettingsDialog(chat, notifications);
 const levels = new LevelDialog(chat);
 const search = new SearchDialog(chat);
+const links = new LinkNavigation(chat, findStorage('sessionStorage'));
+const transcript = new TranscriptDialog(chat);
 const entry = new EntryDialogs(chat);
 const account = new AccountDialog(chat, (nick, password) => {
   byId('nick').value = nick;
@@ -153,8 +158,9 @@ function scheduleRender() {
     notifications.render(chat.state);
     if (byId('room').hidden && !enterWhenOnline(chat.state.status)) return;
     const { state } = chat;
-    for (const part of [view, channelView, composer, log, tools, menu, dialogs, settings, levels, search, account])
-      part.render(state);
+    nickColours.selectConversation(state.active);
+    for (const part of [view, channelView, composer, log, tools, menu]) part.render(state);
+    for (const part of [dialogs, settings, levels, search, account, transcript, links]) part.render(state);
   };
   const timer = setTimeout(render, RENDER_FALLBACK_MS);
   requestAnimationFrame(render);

@@ -9,7 +9,7 @@ import { fold } from './irc.js';
 const MAX_RECENT_AUTHORS = 20;
 /** @type {Candidate[]} */
 const BROADCASTS = [
-  { name: 'here', note: 'everybody who is online', isBroadcast: true },
+  { name: 'here', note: 'everybody active', isBroadcast: true },
   { name: 'channel', note: 'all members', isBroadcast: true },
 ];
 

@@ -13,7 +13,7 @@ const MAX_INVITATIONS_PER_CONVERSATION = 10;
  * objects, because `__proto__` is a valid nick.
  * @param {State} state
  */
-export function remembered({ account, isOperator, multiline, preferences, buffers, channelKeys }) {
+export function remembered({ account, away, isOperator, multiline, preferences, buffers, channelKeys }) {
   const conversations = [...buffers].filter(([, buffer]) => buffer.kind !== 'server');
   // Invitations without a msgid must be stored here: history contains only those sent while the user was
   // offline.
@@ -24,6 +24,7 @@ export function remembered({ account, isOperator, multiline, preferences, buffer
   const directs = conversations.filter(([, buffer]) => buffer.kind === 'direct');
   return {
     account,
+    away,
     isOperator,
     multiline,
     preferences,
@@ -51,6 +52,7 @@ export function withRemembered(state, { account = '', isOperator = false, multil
   return {
     ...state,
     account,
+    away: record.away ?? false,
     isOperator,
     multiline,
     preferences: record.preferences ?? state.preferences,

@@ -78,3 +78,14 @@ test('a user who takes a nick does not take over the conversation with its previ
   page.deliver('@msgid=1-1 :oncall!x@h PRIVMSG ann :first', '@msgid=1-2;account=gia :oncall!g@h PRIVMSG ann :second');
   assert.deepEqual(directs(page), ['oncall']);
 });
+
+test('the user is still away after a reload, but not in a new session', () => {
+  const page = signedIn();
+  page.deliver(':s 306 ann :You are away');
+  page.store.save();
+  const tab = new FakePage(page.device);
+  tab.chat.resumeSession();
+  assert.equal(tab.chat.state.away, true);
+  tab.welcome();
+  assert.equal(tab.chat.state.away, false);
+});

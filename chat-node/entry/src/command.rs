@@ -3,6 +3,7 @@
 mod accounts;
 mod channel;
 mod credentials;
+mod hook;
 mod identity_provider;
 mod message;
 mod modes;
@@ -19,10 +20,11 @@ pub use self::{
     credentials::{
         Credentials, Fingerprint, HostKey, Identity, IdentityHash, PasswordKeys, SignInProof, SignedIn,
     },
+    hook::{HookMessage, HookRate, IdempotencyKey},
     identity_provider::{Attestation, AttestedUser, Fact, NameSource, ProviderCommand},
     message::{Attribution, MAX_REACTION_BYTES, Message, MessageKind, reaction_bytes},
     modes::{ChannelFlag, FloodLimit, ListKind, MemberRank, ModeChange},
-    preference::Preference,
+    preference::{NotificationLevel, Preference},
 };
 use crate::{
     deletions::{self, Deletion, GracePeriod},
@@ -64,6 +66,11 @@ impl Command {
             Self::Common(CommonCommand::SetReplayBudget(_)) => return ReplayBudget::SINCE,
             Self::Common(CommonCommand::SetHistoryShare(_)) => return HistoryShare::SINCE,
             Self::Common(_) => true,
+            Self::Directory(DirectoryCommand::SetPreference {
+                preference: Preference::Notify(..), ..
+            }) => {
+                return NotificationLevel::SINCE;
+            }
             Self::Directory(DirectoryCommand::SetPreference { .. }) => return Preference::SINCE,
             Self::Directory(
                 DirectoryCommand::ForgetAccount { .. } | DirectoryCommand::AnnounceAway { .. },
@@ -73,6 +80,8 @@ impl Command {
             Self::Channel(ChannelCommand::DropMessageIds { .. }) => {
                 return ChannelCommand::DROP_MESSAGE_IDS_SINCE;
             }
+            Self::Channel(ChannelCommand::PostHookMessage(_)) => return HookMessage::SINCE,
+            Self::Channel(command) if command.keeps_channel() => return ChannelCommand::KEPT_CHANNELS_SINCE,
             Self::Channel(command) if command.uses_account_numbers() => return AccountNumber::SINCE,
             Self::Directory(
                 DirectoryCommand::Provider(_)

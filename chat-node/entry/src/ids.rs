@@ -61,6 +61,11 @@ number! {
     MemberId
 }
 
+impl UserId {
+    /// The sender of all webhook messages. No real user has this ID, because events are numbered from 1.
+    pub const HOOK: Self = Self(0);
+}
+
 impl AccountNumber {
     /// The feature level (log format version) that introduced account numbers. From this level on, messages
     /// and permissions belong to accounts instead of users.

@@ -75,6 +75,8 @@ capabilities! {
     Search = "soju.im/search",
     /// Synchronizes a user's block and mute preferences across all of the user's clients.
     Preferences = "chatroom.dev/preferences",
+    /// Sends the client each channel's lifetime and history limits.
+    ChannelInfo = "chatroom.dev/channel-info",
 }
 
 impl Capability {

@@ -1,6 +1,6 @@
 //! The MODE command: parses requested mode changes, and formats applied changes.
 //!
-//! The supported channel modes are `CHANMODES=beI,k,fl,CMRimnst` and `PREFIX=(qaohv)~&@%+`.
+//! The supported channel modes are `CHANMODES=beI,k,fl,CHMRimnst` and `PREFIX=(qaohv)~&@%+`.
 
 use std::borrow::Cow;
 
@@ -88,6 +88,7 @@ letters! {
     /// Channel modes that are on or off.
     Flag {
         NoCtcp = 'C',
+        RestrictedBroadcasts = 'H',
         OnlyAccountsSpeak = 'M',
         AccountsOnly = 'R',
         InviteOnly = 'i',

@@ -42,6 +42,25 @@ pub fn split_pieces(text: &str, capacity: usize) -> impl Iterator<Item = Piece<'
     })
 }
 
+/// Converts plain text to the stored form by splitting each line into pieces of at most `capacity` bytes.
+///
+/// Lines are split after a space where possible. Words and URLs then stay intact for clients that show each
+/// piece as a separate message.
+pub fn wrap_at_spaces(text: &str, capacity: usize) -> String {
+    let capacity = capacity.max(char::MAX.len_utf8());
+    let mut wrapped = String::with_capacity(text.len());
+    for mut line in text.split_inclusive('\n') {
+        while line.trim_end_matches('\n').len() > capacity {
+            let limit = line.floor_char_boundary(capacity);
+            let (piece, rest) = line.split_at(line[..limit].rfind(' ').map_or(limit, |space| space + 1));
+            wrapped.extend([piece, "\r"]);
+            line = rest;
+        }
+        wrapped.push_str(line);
+    }
+    wrapped
+}
+
 /// An error in a multiline batch, reported to the client in a `FAIL BATCH` reply.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum MultilineError {

@@ -50,6 +50,7 @@ mod types;
 mod worker;
 
 pub use background_jobs::{BackgroundJobs, DeletionRules, ManagedEntries, ManagedEntry, SettingsRevision};
+pub use chat_state::command::HookRate;
 pub use close::{CloseCode, CloseReason};
 pub use registration::operator_reserve::OPERATOR_RESERVE_TIMEOUT_MS;
 pub use resume::consistent_cut::{InconsistentSnapshot, find_consistent_cut};
@@ -62,6 +63,7 @@ pub use worker::{
     accept_queue::AcceptQueue,
     backlog::MemoryPressure,
     history_job::{HistoryJob, HistoryJobResult, SearchJob, SearchJobResult},
+    hooks::{HookPost, HookResult},
     job_owner::JobOwner,
     passwords::{HashedPassword, PasswordJob, derive_password_keys, derive_salt},
     token_job::{ProviderUser, TokenJob, VerifiedToken},

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chat_protocol::{Folded, casemap};
 use chat_state::{
     channels::{Channel, ChannelShard},
-    command::Message,
+    command::{ChannelCommand, Message, NotificationLevel},
     directory::{Directory, User},
     entry::{Entry, Proposal},
     ids::{
@@ -91,6 +91,16 @@ impl Replicas {
     /// preferences.
     pub(crate) fn supports_rich_messages(&self) -> bool {
         self.min_channel_shard_level().min(self.directory.level()) >= Message::RICH_MESSAGES_SINCE
+    }
+
+    /// Returns whether every channel shard's log format supports registrations that outlive their founder.
+    pub(crate) fn supports_kept_channels(&self) -> bool {
+        self.min_channel_shard_level() >= ChannelCommand::KEPT_CHANNELS_SINCE
+    }
+
+    /// Returns whether every shard's log format supports notification levels and the channel mode `H`.
+    pub(crate) fn supports_notification_settings(&self) -> bool {
+        self.min_channel_shard_level().min(self.directory.level()) >= NotificationLevel::SINCE
     }
 
     pub(crate) fn position(&self, shard: ShardId) -> Position {

@@ -100,6 +100,8 @@ pub struct SessionConfig {
     pub stay_signed_in_ms: u64,
     /// Whether direct messages to an offline account are stored for later delivery.
     pub offline_messages: bool,
+    /// Whether a channel that an account creates is registered and kept, unless the client requests otherwise.
+    pub keep_channels: bool,
     /// Accounts whose owners may become server operators.
     pub server_operators: Vec<String>,
     /// The accounts that get operator status in each configured channel, keyed by case-folded channel name.

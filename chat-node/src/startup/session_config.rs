@@ -33,6 +33,7 @@ pub(crate) fn session_config(config: &NodeConfig, worker: u16, clock: &SystemClo
         guest_account: config.accounts.guests.clone(),
         stay_signed_in_ms: config.accounts.stay_signed_in.as_millis(),
         offline_messages: config.accounts.offline_messages,
+        keep_channels: config.chat.keep_channels,
         server_operators: config.accounts.operators.clone(),
         channel_operators: (config.chat.channels.iter())
             .map(|channel| (Folded::new(&channel.name).as_str().to_owned(), channel.operators.clone()))

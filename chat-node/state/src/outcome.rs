@@ -116,4 +116,8 @@ pub enum Refusal {
 
     /// The message to delete is no longer in the history.
     NoSuchMessage,
+    /// A webhook has exceeded its rate limit, and may post again after `retry_after_ms`.
+    HookRateExceeded {
+        retry_after_ms: u64,
+    },
 }

@@ -7,9 +7,10 @@ use chat_state::{
     command::{
         AccountId, AttachSession, Attestation, AttestedUser, Attribution, ChannelCommand, ChannelFlag,
         Command, CommonCommand, Credentials, DeletedAccount, DirectoryCommand, Fact, Fingerprint, FloodLimit,
-        HostKey, Identity, IdentityHash, Invitee, JoiningAccount, ListKind, MemberRank, Message, MessageKind,
-        ModeChange, NameSource, NamedAccount, OpenSession, PasswordKeys, Period, Preference, ProviderCommand,
-        SignInProof, SignedIn, Target, TokenHash, UserModes,
+        HookMessage, HookRate, HostKey, IdempotencyKey, Identity, IdentityHash, Invitee, JoiningAccount,
+        ListKind, MemberRank, Message, MessageKind, ModeChange, NameSource, NamedAccount, NotificationLevel,
+        OpenSession, PasswordKeys, Period, Preference, ProviderCommand, SignInProof, SignedIn, Target,
+        TokenHash, UserModes,
     },
     deletions::{Deletion, DeletionTarget, GracePeriod},
     entry::{Entry, Origin, ProducerStamp, Proposal},
@@ -349,6 +350,26 @@ fn channel_commands() -> Vec<ChannelCommand> {
         ChannelCommand::PartAccount { account: ACCOUNT, name: "#lounge".into() },
         redaction(),
         ChannelCommand::DropMessageIds { sessions: vec![(UserId(1), SessionId(2))] },
+        ChannelCommand::PostHookMessage(Box::new(HookMessage {
+            worker: 1,
+            request: 2,
+            hook: "alerts".into(),
+            channel,
+            text: "disk full".into(),
+            idempotency_key: Some(IdempotencyKey([3; 16])),
+            rate: HookRate { per_minute: 4, burst: 5 },
+        })),
+        ChannelCommand::Keep { channel, founder: AccountId { name: "ann".into(), registered_at_ms: 1 } },
+        ChannelCommand::JoinAndKeep {
+            founder: AccountId { name: "ann".into(), registered_at_ms: 1 },
+            entrant: JoiningAccount { account: ACCOUNT, rank: None, previous_owner_period: None },
+            join: Box::new(ChannelCommand::UnregisterOrphaned { channel }),
+        },
+        ChannelCommand::Transfer {
+            channel,
+            by: AccountId { name: "ann".into(), registered_at_ms: 1 },
+            to: AccountId { name: "bob".into(), registered_at_ms: 2 },
+        },
     ]
 }
 
@@ -426,8 +447,15 @@ pub(crate) fn add_samples(list: &mut SampleList) {
     let (silence, mute) = (Preference::Silence("~a:bob".into()), Preference::Mute("#lounge".into()));
     list.add_variants(
         "preference",
-        vec![Preference::AccountsOnly, Preference::Accept(UserId(5)), silence, mute],
+        vec![
+            Preference::AccountsOnly,
+            Preference::Accept(UserId(5)),
+            silence,
+            mute,
+            Preference::Notify("#ops".into(), NotificationLevel::Mentions),
+        ],
     );
+    list.add_variants("notification-level", vec![NotificationLevel::All, NotificationLevel::Mentions]);
     list.add_variants(
         "member-prefix",
         vec![
@@ -451,6 +479,7 @@ pub(crate) fn add_samples(list: &mut SampleList) {
             ChannelFlag::NoCtcp,
             ChannelFlag::AccountsOnly,
             ChannelFlag::OnlyAccountsSpeak,
+            ChannelFlag::RestrictedBroadcasts,
         ],
     );
     list.add_variants("list", vec![ListKind::Ban, ListKind::Exception, ListKind::Invitation]);

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ChannelFlag, DeletedAccount, FloodLimit, Identity, Invitee, JoiningAccount, MemberRank, Message,
-    ModeChange, nested,
+    ChannelFlag, DeletedAccount, FloodLimit, HookMessage, Identity, Invitee, JoiningAccount, MemberRank,
+    Message, ModeChange, nested,
 };
 use crate::{
     conversation::{ConversationKey, MessageStamp},
@@ -226,11 +226,48 @@ pub enum ChannelCommand {
     DropMessageIds {
         sessions: Vec<(UserId, SessionId)>,
     },
+    /// Posts a message from an incoming webhook.
+    PostHookMessage(Box<HookMessage>),
+    /// Registers a channel like `Register`, and marks it as *kept*: the registration then outlives the
+    /// founder's account.
+    ///
+    /// If the channel is already registered, only its founder may do this, and the founder does not change.
+    Keep {
+        channel: ChannelId,
+        founder: AccountId,
+    },
+    /// A `JoinAsAccount` that also applies `Keep` if the join creates the channel. If the channel cannot be
+    /// registered, it is not created.
+    JoinAndKeep {
+        founder: AccountId,
+        entrant: JoiningAccount,
+        #[serde(deserialize_with = "nested::deserialize")]
+        join: Box<ChannelCommand>,
+    },
+    /// Makes the account `to` the founder of a registered channel, and marks the channel as kept. Only the
+    /// current founder may do this.
+    Transfer {
+        channel: ChannelId,
+        by: AccountId,
+        to: AccountId,
+    },
 }
 
 impl ChannelCommand {
     /// The first feature level (log format version) that supports [`Self::DropMessageIds`].
     pub const DROP_MESSAGE_IDS_SINCE: FeatureLevel = FeatureLevel(6);
+
+    /// The first feature level (log format version) that supports kept channels; see [`Self::Keep`].
+    pub const KEPT_CHANNELS_SINCE: FeatureLevel = FeatureLevel(6);
+
+    /// Returns whether the command can mark a channel as kept.
+    pub(super) fn keeps_channel(&self) -> bool {
+        match self {
+            Self::AsServerOperator(command) => command.keeps_channel(),
+            Self::Keep { .. } | Self::JoinAndKeep { .. } | Self::Transfer { .. } => true,
+            _ => false,
+        }
+    }
 
     /// Returns whether the command identifies accounts by their numeric ID. Such commands require at least
     /// the log format version [`AccountNumber::SINCE`].

@@ -16,8 +16,8 @@ pub const MAX_REACTION_BYTES: usize = 128;
 
 /// The content of a chat message.
 ///
-/// The same type is used in the log entry and in the event that results from applying it. Only `text` can
-/// differ between the two.
+/// The same type is used in the log entry and in the event that results from applying it. Only `text` and
+/// `tags` can differ between the two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub kind: MessageKind,

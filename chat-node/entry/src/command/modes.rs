@@ -130,6 +130,8 @@ pub enum ChannelFlag {
     AccountsOnly,
     /// Mode `M`: users must be signed in to an account to send messages.
     OnlyAccountsSpeak,
+    /// Mode `H`: only members with a rank can notify everyone with `@here` and `@channel`.
+    RestrictedBroadcasts,
 }
 
 impl ChannelFlag {
@@ -142,6 +144,7 @@ impl ChannelFlag {
             Self::NoCtcp => FeatureLevel(2),
             Self::AccountsOnly => FeatureLevel(3),
             Self::OnlyAccountsSpeak => FeatureLevel(5),
+            Self::RestrictedBroadcasts => FeatureLevel(6),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! User preferences for blocking senders and muting conversations.
+//! User preferences for blocking senders and choosing which messages notify.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,20 @@ pub enum Preference {
     Silence(String),
     /// Turns off client notifications for the conversation with the given case-folded name.
     Mute(String),
+    /// Sets which messages notify in the conversation with the given case-folded name.
+    Notify(String, NotificationLevel),
+}
+
+/// Selects the messages of a conversation that cause a notification. To select none, use [`Preference::Mute`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum NotificationLevel {
+    All,
+    Mentions,
+}
+
+impl NotificationLevel {
+    /// The first feature level (log format version) that supports [`Preference::Notify`].
+    pub const SINCE: FeatureLevel = FeatureLevel(6);
 }
 
 impl Preference {
@@ -23,6 +37,7 @@ impl Preference {
     pub const MAX_ACCEPTED: usize = 100;
     pub const MAX_SILENCED: usize = 100;
     pub const MAX_MUTED: usize = 200;
+    pub const MAX_NOTIFICATION_LEVELS: usize = 200;
 
     /// Returns the maximum number of preferences of this kind per account or guest.
     pub fn max_count(&self) -> usize {
@@ -31,6 +46,16 @@ impl Preference {
             Self::Accept(_) => Self::MAX_ACCEPTED,
             Self::Silence(_) => Self::MAX_SILENCED,
             Self::Mute(_) => Self::MAX_MUTED,
+            Self::Notify(..) => Self::MAX_NOTIFICATION_LEVELS,
+        }
+    }
+
+    /// Returns the conversation whose notifications this preference controls, if any. A user has at most one
+    /// such preference per conversation.
+    pub fn conversation(&self) -> Option<&str> {
+        match self {
+            Self::Mute(name) | Self::Notify(name, _) => Some(name),
+            Self::AccountsOnly | Self::Accept(_) | Self::Silence(_) => None,
         }
     }
 }

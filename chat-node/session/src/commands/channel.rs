@@ -6,13 +6,13 @@ use chat_protocol::{Capability, Line, LineWriter, casemap, name, numeric};
 use chat_state::{
     channels::{Channel, Member},
     command::{ChannelCommand, ChannelFlag, Command, MemberRank},
-    directory::{HiddenHosts, User},
+    directory::{Account, HiddenHosts, User},
     ids::{ShardId, UserId},
 };
 
 use crate::{
     commands::long_reply::WorkBudget,
-    connection::pending_commands::{JoinTargets, PendingKind},
+    connection::pending_commands::{JoinTarget, JoinTargets, PendingKind},
     lines::to_protocol_rank,
     replicas::{ChannelRef, Replicas},
     request::Request,
@@ -20,6 +20,9 @@ use crate::{
     types::{Identity, LineOutcome},
     worker::Worker,
 };
+
+/// Tag of a JOIN that says whether a newly created channel is kept (`yes`) or temporary (`no`).
+const KEEP_TAG: &str = "chatroom.dev/keep";
 
 /// Splits a comma-separated list of names and removes case-insensitive duplicates.
 ///
@@ -46,6 +49,15 @@ impl Request<'_> {
         if !self.check_writable("JOIN") {
             return LineOutcome::Done;
         }
+        let keep = match line.tags.get(KEEP_TAG).as_deref() {
+            None => self.worker.config.keep_channels && self.worker.replicas.supports_kept_channels(),
+            Some("yes") => true,
+            Some("no") => false,
+            Some(_) => {
+                self.fail("JOIN", "INVALID_PARAMS", &[KEEP_TAG], "The value of this tag must be yes or no");
+                return LineOutcome::Done;
+            }
+        };
         let mut keys = line.params.get_or_empty(1).split(',');
         let keys: Vec<_> = names.split(',').map(|name| (name, keys.next().unwrap_or_default())).collect();
         let names = split_unique_names(names);
@@ -63,7 +75,7 @@ impl Request<'_> {
                 .find(|(of, key)| *of == name && !key.is_empty())
                 .map(|(_, key)| (*key).to_owned());
             if valid(name) {
-                targets.push_back((name.to_owned(), key));
+                targets.push_back(JoinTarget { name: name.to_owned(), key, keep });
             } else {
                 self.send_numeric(numeric::ERR_BADCHANMASK, &[name]);
             }
@@ -86,14 +98,24 @@ impl Request<'_> {
         let limit = usize::from(self.worker.replicas.directory().settings().limits.channels_per_user);
         let is_full = self.worker.replicas.channels_of(self.identity.user).count() >= limit;
         if is_full {
-            for (name, _) in &targets {
+            for JoinTarget { name, .. } in &targets {
                 self.send_numeric(numeric::ERR_TOOMANYCHANNELS, &[name]);
             }
             return targets.len();
         }
         let mut rejected_count = 0;
-        while let Some((name, key)) = targets.pop_front() {
+        while let Some(JoinTarget { name, key, keep }) = targets.pop_front() {
             let creates_channel = self.worker.replicas.find_channel(&name).is_none();
+            let own_account = self.worker.replicas.directory().account_of(self.identity.user);
+            let founder = own_account.filter(|_| creates_channel && keep).map(Account::id);
+            if let Some(founder) = &founder
+                && let Err(reason) =
+                    self.require_kept_channels().and_then(|()| self.charge_registration(founder, &name))
+            {
+                self.reject_kept_channel(&name, &reason);
+                rejected_count += 1;
+                continue;
+            }
             if creates_channel && !self.check_storage_quota("JOIN", &name, StoredItem::Channel) {
                 rejected_count += 1;
                 continue;
@@ -112,6 +134,9 @@ impl Request<'_> {
                 join
             };
             let command = match self.worker.prepare_account_join(self.identity.user, &name) {
+                Some(entrant) if let Some(founder) = founder => {
+                    ChannelCommand::JoinAndKeep { founder, entrant, join: Box::new(command) }
+                }
                 Some(entrant) => ChannelCommand::JoinAsAccount { entrant, join: Box::new(command) },
                 None => command,
             };
@@ -256,6 +281,9 @@ impl<Who> Request<'_, Who> {
         let connection = self.connection();
         if !connection.has(Capability::NoImplicitNames) && !connection.has(Capability::DraftNoImplicitNames) {
             self.send_names(Some(channel_ref), &channel_ref.name);
+        }
+        if self.connection().has(Capability::ChannelInfo) {
+            self.send_channel_info(channel_ref.id);
         }
     }
 

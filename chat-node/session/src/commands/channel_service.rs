@@ -4,25 +4,35 @@ use std::sync::Arc;
 
 use chat_protocol::{UnixMillis, casemap};
 use chat_state::{
-    channels::{ChannelShard, MAX_REGISTERED_CHANNELS, Registration},
+    channels::{MAX_REGISTERED_CHANNELS, Registration},
     command::{AccountId, Attestation, ChannelCommand, Command, MemberRank},
     directory::Account,
     directory::AccountKind,
-    ids::UserId,
+    entry::Proposal,
+    ids::{ChannelId, UserId},
 };
 
 use crate::{
-    connection::pending_commands::PendingKind, replicas::ChannelRef, request::Request, service::Service,
-    storage_quota::StoredItem, types::LineOutcome, worker::Worker,
+    commands::long_reply::WorkBudget,
+    connection::pending_commands::{PendingKind, Requester},
+    replicas::ChannelRef,
+    request::Request,
+    service::Service,
+    storage_quota::StoredItem,
+    types::LineOutcome,
+    worker::Worker,
 };
 
 const HELP: &[&str] = &[
     "REGISTER <channel>: keeps a channel that you are the operator of, with its modes, topic and history",
+    "KEEP <channel>: like REGISTER, but the channel also outlives your account",
     "OP <channel> [<nick>]: makes you or somebody else operator; HALFOP and VOICE likewise",
     "ACCESS <channel>: lists the accounts that get a rank when they join",
     "ACCESS <channel> ADD <account> ADMIN|OP|HALFOP|VOICE: adds one",
     "ACCESS <channel> DEL <account>: removes one",
+    "LIST: shows the channels that you have registered",
     "INFO <channel>: shows who registered it",
+    "TRANSFER <channel> <account>: makes another account its founder",
     "DROP <channel>: ends its registration",
 ];
 
@@ -40,6 +50,10 @@ impl Request<'_> {
     /// Handles a ChanServ command, sent either as a message to ChanServ or as the parameters of `CHANSERV`.
     pub(crate) fn handle_chanserv(&mut self, text: &str) -> LineOutcome {
         let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+        if matches!(words[..], [command] if command.eq_ignore_ascii_case("LIST")) {
+            self.list_own_channels();
+            return LineOutcome::Done;
+        }
         let [command, name, words @ ..] = &words[..] else {
             for line in HELP {
                 self.notice_from(Service::ChanServ, line);
@@ -51,14 +65,24 @@ impl Request<'_> {
             self.notice_from(Service::ChanServ, text);
             return LineOutcome::Done;
         }
-        let Some(channel) = self.require_channel(name) else { return LineOutcome::Done };
+        let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
+        // A founder can manage a secret channel without joining it.
+        let is_founder = |channel: &ChannelRef| {
+            self.worker.registration(channel).is_ok_and(|found| Some(&found.founder) == account.as_ref())
+        };
+        let own_channel = self.worker.replicas.channel(name).filter(is_founder);
+        let Some(channel) = own_channel.or_else(|| self.require_channel(name)) else {
+            return LineOutcome::Done;
+        };
         if !self.ensure_shard_access(&[channel.id.shard]) {
             return LineOutcome::Wait;
         }
-        let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
         let context = ChanServContext { channel: &channel, account };
         let result = match (&*command.to_ascii_uppercase(), words) {
             ("REGISTER", _) => self.register_channel(&context),
+            ("KEEP", _) => self.keep_channel(&context),
+            ("TRANSFER", [account]) => self.transfer_channel(&context, account),
+            ("TRANSFER", _) => Err(format!("Write TRANSFER {} <account>.", channel.name)),
             ("OP" | "HALFOP" | "VOICE", words) => {
                 let rank = parse_rank(command).unwrap_or(MemberRank::Voice);
                 self.promote_member(&context, words.first().copied(), rank)
@@ -96,6 +120,63 @@ impl Request<'_> {
     }
 
     fn register_channel(&mut self, context: &ChanServContext<'_>) -> Result<(), String> {
+        let founder = self.prepare_registration(context)?;
+        let done = format!("{} is registered, and you are its founder.", context.channel.name);
+        let command = ChannelCommand::Register { channel: context.channel.id, founder };
+        self.change_registration(context, command, done);
+        Ok(())
+    }
+
+    fn keep_channel(&mut self, context: &ChanServContext<'_>) -> Result<(), String> {
+        self.require_kept_channels()?;
+        let is_registered = self.worker.registration(context.channel).is_ok();
+        let founder =
+            if is_registered { self.require_founder(context)? } else { self.prepare_registration(context)? };
+        let done = format!("{} is kept, with its history, until it is dropped.", context.channel.name);
+        self.change_registration(
+            context,
+            ChannelCommand::Keep { channel: context.channel.id, founder },
+            done,
+        );
+        Ok(())
+    }
+
+    fn transfer_channel(&mut self, context: &ChanServContext<'_>, account: &str) -> Result<(), String> {
+        self.require_kept_channels()?;
+        let by = self.require_founder(context)?;
+        let ChannelRef { id: channel, name } = context.channel;
+        let recipient = self.worker.replicas.directory().account(account);
+        let recipient = recipient.filter(|_| !self.worker.is_guest_account(account));
+        let to = recipient.ok_or_else(|| format!("There is no account {account}."))?.id();
+        // Without this rule, any user could fill another account's limit with unwanted channels.
+        if !self.worker.is_server_operator(self.identity.user)
+            && !self.worker.is_account_in_channel(account, *channel)
+        {
+            return Err(format!("{} must be in {name} to become its founder.", to.name));
+        }
+        if self.is_at_channel_limit(&to) {
+            return Err(format!(
+                "{} has registered {MAX_CHANNELS_PER_ACCOUNT} channels, and must drop one first.",
+                to.name
+            ));
+        }
+        let done = format!("{} is now the founder of {name}.", to.name);
+        self.change_registration(context, ChannelCommand::Transfer { channel: *channel, by, to }, done);
+        Ok(())
+    }
+
+    /// Returns an error message for the user if the room's feature level does not support kept channels.
+    pub(super) fn require_kept_channels(&self) -> Result<(), String> {
+        if self.worker.replicas.supports_kept_channels() {
+            return Ok(());
+        }
+        Err("Channels can be kept and transferred once the room is at feature level 6. Until then, use \
+             ChanServ REGISTER."
+            .to_owned())
+    }
+
+    /// Checks that the requester may register an existing channel, and returns the requester's account.
+    fn prepare_registration(&mut self, context: &ChanServContext<'_>) -> Result<AccountId, String> {
         let name = &context.channel.name;
         let founder = context.require_account()?;
         if self.worker.registration(context.channel).is_ok() {
@@ -108,24 +189,56 @@ impl Request<'_> {
         if !found.is_some_and(|channel| channel.is_at_least(self.identity.user, MemberRank::Operator)) {
             return Err(format!("Only an operator of {name} can register it."));
         }
-        let registrations = self.worker.replicas.channels().iter().flat_map(ChannelShard::registrations);
-        if registrations.filter(|(_, found)| found.founder == founder).count() >= MAX_CHANNELS_PER_ACCOUNT {
+        self.charge_registration(&founder, name)?;
+        Ok(founder)
+    }
+
+    /// Checks a new registration of the channel `name` against the limits of the account and the shard, and
+    /// charges it to the client's storage quota. Returns an error message for the user if a limit is reached.
+    pub(super) fn charge_registration(&mut self, founder: &AccountId, name: &str) -> Result<(), String> {
+        if self.is_at_channel_limit(founder) {
             return Err(format!(
-                "An account can register {MAX_CHANNELS_PER_ACCOUNT} channels. Drop one first."
+                "An account can register {MAX_CHANNELS_PER_ACCOUNT} channels. Drop one first. \
+                 /msg ChanServ LIST shows yours."
             ));
         }
-        if self.worker.replicas.shard(context.channel.id.shard).registrations().len()
-            >= MAX_REGISTERED_CHANNELS
-        {
+        let replicas = &self.worker.replicas;
+        if replicas.shard(replicas.shard_of(name)).registrations().len() >= MAX_REGISTERED_CHANNELS {
             return Err(format!(
                 "The shard that stores {name} has reached its limit of {MAX_REGISTERED_CHANNELS} registered channels."
             ));
         }
-        self.charge_storage_quota(StoredItem::ChannelRegistration)?;
-        let done = format!("{name} is registered, and you are its founder.");
-        let command = ChannelCommand::Register { channel: context.channel.id, founder };
-        self.change_registration(context, command, done);
-        Ok(())
+        self.charge_storage_quota(StoredItem::ChannelRegistration)
+    }
+
+    fn is_at_channel_limit(&mut self, founder: &AccountId) -> bool {
+        self.founded_channels(founder).len() >= MAX_CHANNELS_PER_ACCOUNT
+    }
+
+    /// Returns the sorted names of the channels that are registered to `founder`. The scan of all registrations
+    /// counts against the rate limit of the client's address.
+    fn founded_channels(&mut self, founder: &AccountId) -> Vec<Arc<str>> {
+        let mut names = Vec::new();
+        let mut work = 0;
+        for shard in self.worker.replicas.channels() {
+            work += shard.registrations().len() * WorkBudget::SCAN_COST;
+            let founded = shard.registrations().filter(|(_, registration)| registration.founder == *founder);
+            names.extend(founded.filter_map(|(id, _)| Some(Arc::clone(&shard.channel(id)?.name))));
+        }
+        self.worker.charge_address(self.id, work);
+        names.sort();
+        names
+    }
+
+    fn list_own_channels(&mut self) {
+        let account = self.worker.replicas.directory().account_of(self.identity.user).map(Account::id);
+        let names = account.map(|account| self.founded_channels(&account)).unwrap_or_default();
+        let summary =
+            format!("You have registered {} of at most {MAX_CHANNELS_PER_ACCOUNT} channels.", names.len());
+        self.notice_from(Service::ChanServ, &summary);
+        for name in names {
+            self.notice_from(Service::ChanServ, &name);
+        }
     }
 
     /// Handles ChanServ's OP, HALFOP and VOICE commands by granting `rank` to `nick`. If `nick` is `None`,
@@ -230,24 +343,61 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// Returns the requester's account, provided that the requester is the channel's founder or a server
+    /// Returns the account of the channel's founder, provided that the requester is that founder or a server
     /// operator.
     ///
     /// Otherwise, returns an error message for the user.
     fn require_founder(&self, context: &ChanServContext<'_>) -> Result<AccountId, String> {
         let founder = &self.worker.registration(context.channel)?.founder;
-        let account = context.require_account()?;
-        if account != *founder && !self.worker.is_server_operator(self.identity.user) {
+        if !self.worker.is_server_operator(self.identity.user) && context.require_account()? != *founder {
+            if !self.worker.replicas.directory().is_account_retained(founder) {
+                return Err(format!(
+                    "The founder of {} has no account any more. Ask a server operator.",
+                    context.channel.name
+                ));
+            }
             return Err(format!(
                 "Only {}, who registered {}, can do that.",
                 founder.name, context.channel.name
             ));
         }
-        Ok(account)
+        Ok(founder.clone())
     }
 }
 
 impl Worker {
+    /// Notifies a channel's members of a change to its registration, and confirms the change to the requester.
+    pub(crate) fn on_registration_changed(
+        &mut self,
+        channel: ChannelId,
+        proposal: &Proposal,
+        requester: Option<&Requester>,
+    ) {
+        let command = match &proposal.command {
+            Command::Channel(ChannelCommand::AsServerOperator(command)) => command,
+            Command::Channel(command) => command,
+            _ => return,
+        };
+        if !matches!(command, ChannelCommand::SetAccess { .. } | ChannelCommand::KickAccount { .. }) {
+            self.announce_channel_info(channel);
+        }
+        let Some(requester @ Requester { pending: Some(pending), .. }) = requester else { return };
+        let PendingKind::Registration { name, success_notice } = &pending.kind else { return };
+        self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, success_notice);
+        if let ChannelCommand::Transfer { to, .. } = command {
+            let channel = ChannelRef { id: channel, name: name.as_str().into() };
+            for user in self.replicas.directory().users_of_account(&to.name) {
+                self.grant_entitled_rank(user, &channel);
+            }
+        }
+    }
+
+    /// Returns whether a user who is signed in to `account` is currently in the channel.
+    pub(super) fn is_account_in_channel(&self, account: &str, channel: ChannelId) -> bool {
+        let Some(channel) = self.replicas.shard(channel.shard).channel(channel) else { return false };
+        self.replicas.directory().users_of_account(account).iter().any(|user| channel.member(*user).is_some())
+    }
+
     fn registration(&self, channel: &ChannelRef) -> Result<&Registration, String> {
         let found = self.replicas.shard(channel.id.shard).registration(channel.id);
         found.ok_or_else(|| format!("{} is not registered.", channel.name))
@@ -257,7 +407,15 @@ impl Worker {
         match self.registration(channel) {
             Ok(found) => {
                 let since = UnixMillis(found.registered_at_ms);
-                format!("{} was registered by {} at {since}.", channel.name, found.founder.name)
+                let mut text =
+                    format!("{} was registered by {} at {since}.", channel.name, found.founder.name);
+                if !self.replicas.directory().is_account_retained(&found.founder) {
+                    text.push_str(" That account has been deleted.");
+                }
+                if self.replicas.shard(channel.id.shard).is_kept(channel.id) {
+                    text.push_str(" The channel is kept until it is dropped.");
+                }
+                text
             }
             Err(text) => text,
         }

@@ -7,7 +7,8 @@
 //! `input.rs` queues incoming lines, `table.rs` lists every command, and `timers.rs` enforces connection
 //! timeouts. The handlers are grouped by topic:
 //!
-//! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service.rs` (ChanServ).
+//! - Channels: `channel.rs`, `mode.rs`, `kick.rs`, `invite.rs`, `list.rs`, `channel_service.rs` (ChanServ),
+//!   `channel_info.rs`.
 //! - Messages: `message.rs`, `multiline.rs`, `redact.rs`.
 //! - History: `history.rs`, `history_reply.rs`, `search.rs`, `read_marker.rs`.
 //! - Users: `users.rs` (WHOIS), `who.rs`, `monitor.rs`, `preferences.rs`, `account.rs` (NickServ),
@@ -16,6 +17,7 @@
 
 mod account;
 mod channel;
+mod channel_info;
 mod channel_service;
 mod history;
 mod history_reply;

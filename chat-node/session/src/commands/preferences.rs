@@ -1,4 +1,5 @@
-//! Commands that block or mute other users: ACCEPT (for user mode `+R`), SILENCE and MUTE.
+//! Commands that block other users or control notifications: ACCEPT (for user mode `+R`), SILENCE, MUTE and
+//! NOTIFY.
 //!
 //! Clients with the `chatroom.dev/preferences` capability are sent the full list of these preferences.
 
@@ -8,7 +9,7 @@ use chat_protocol::{
     name, numeric,
 };
 use chat_state::{
-    command::{Command, DirectoryCommand, Preference},
+    command::{Command, DirectoryCommand, NotificationLevel, Preference},
     entry::Proposal,
     ids::{PersonId, ShardId, UserId},
 };
@@ -31,6 +32,14 @@ const BATCH_REFERENCE: &str = "preferences";
 fn parse_list_change(text: &str) -> (bool, &str) {
     text.strip_prefix('-')
         .map_or_else(|| (true, text.strip_prefix('+').unwrap_or(text)), |rest| (false, rest))
+}
+
+/// Returns the name of a notification level in the NOTIFY command.
+fn level_name(level: NotificationLevel) -> &'static str {
+    match level {
+        NotificationLevel::All => "all",
+        NotificationLevel::Mentions => "mentions",
+    }
 }
 
 impl Request<'_> {
@@ -105,14 +114,51 @@ impl Request<'_> {
                 "End of the muted conversations",
             );
         };
-        let limits = self.worker.replicas.directory().settings().limits;
-        if is_set
-            && !name::is_valid_channel(target, usize::from(limits.channel_length))
-            && !name::is_valid_nick(target, usize::from(limits.nick_length))
-        {
-            return self.fail("MUTE", "INVALID_PARAMS", &[target], "This is neither a channel nor a nick");
+        if !is_set || self.check_conversation_name("MUTE", target) {
+            self.set_preference("MUTE", target, Preference::Mute(casemap::fold(target).into_owned()), is_set);
         }
-        self.set_preference("MUTE", target, Preference::Mute(casemap::fold(target).into_owned()), is_set);
+    }
+
+    /// Handles the NOTIFY command, which sets the notification level of a conversation.
+    pub(crate) fn notify(&mut self, line: &Line<'_>) {
+        let target = line.params.get_or_empty(0);
+        if !self.worker.replicas.supports_notification_settings() {
+            let text = "Notification levels require feature level 6. Until then, use MUTE";
+            return self.fail("NOTIFY", "TEMPORARILY_UNAVAILABLE", &[target], text);
+        }
+        let conversation = casemap::fold(target).into_owned();
+        let wanted = match &*line.params.get_or_empty(1).to_ascii_lowercase() {
+            "all" => Some(Preference::Notify(conversation, NotificationLevel::All)),
+            "mentions" => Some(Preference::Notify(conversation, NotificationLevel::Mentions)),
+            "none" => Some(Preference::Mute(conversation)),
+            "default" => None,
+            _ => {
+                let text = "The level must be all, mentions, none or default";
+                return self.fail("NOTIFY", "INVALID_PARAMS", &[target], text);
+            }
+        };
+        let current = self.worker.replicas.notification_preference(self.identity.user, target).cloned();
+        if current.is_none() && !self.check_conversation_name("NOTIFY", target) {
+            return;
+        }
+        match (wanted, current) {
+            (Some(wanted), current) if current.as_ref() != Some(&wanted) => {
+                self.set_preference("NOTIFY", target, wanted, true)
+            }
+            (None, Some(current)) => self.set_preference("NOTIFY", target, current, false),
+            _ => self.send_notification_level(self.identity.user, target),
+        }
+    }
+
+    /// Returns whether `target` is a valid channel name or nick. If not, sends `FAIL INVALID_PARAMS`.
+    fn check_conversation_name(&mut self, verb: &str, target: &str) -> bool {
+        let limits = self.worker.replicas.directory().settings().limits;
+        let is_valid = name::is_valid_channel(target, usize::from(limits.channel_length))
+            || name::is_valid_nick(target, usize::from(limits.nick_length));
+        if !is_valid {
+            self.fail(verb, "INVALID_PARAMS", &[target], "This is neither a channel nor a nick");
+        }
+        is_valid
     }
 
     pub(super) fn set_preference(
@@ -138,7 +184,7 @@ impl Request<'_> {
 
     fn preference_entries(&self, verb: &str) -> Vec<String> {
         let all = self.worker.replicas.preferences_as_commands(self.identity.user);
-        all.filter(|(of, _)| *of == verb).map(|(_, subject)| subject.to_owned()).collect()
+        all.filter(|(of, _)| *of == verb).map(|(_, params)| params.join(" ")).collect()
     }
 }
 
@@ -147,12 +193,33 @@ impl<Who> Request<'_, Who> {
         match verb {
             "ACCEPT" => self.send_numeric(numeric::ERR_ACCEPTFULL, &[]),
             "SILENCE" => self.send_numeric(numeric::ERR_SILELISTFULL, &[subject]),
+            "NOTIFY" => {
+                let text = format!(
+                    "You can mute {} conversations and set a level for {} more: reset another one to default first",
+                    Preference::MAX_MUTED,
+                    Preference::MAX_NOTIFICATION_LEVELS
+                );
+                self.fail(verb, "LIST_FULL", &[subject], &text);
+            }
             _ => {
                 let text =
                     format!("You can mute {} conversations: unmute another one first", Preference::MAX_MUTED);
                 self.fail(verb, "LIST_FULL", &[subject], &text);
             }
         }
+    }
+
+    /// Confirms a NOTIFY command by sending the user's current notification level for `target`.
+    fn send_notification_level(&mut self, user: UserId, target: &str) {
+        let level = match self.worker.replicas.notification_preference(user, target) {
+            Some(Preference::Notify(_, level)) => level_name(*level),
+            Some(Preference::Mute(_)) => "none",
+            _ => "default",
+        };
+        let prefix = self.worker.replicas.directory().prefix(user).cloned().unwrap_or_default();
+        self.reply(|_, out| {
+            LineWriter::begin(out).command(&prefix, "NOTIFY").param(target).param(level).finish();
+        });
     }
 
     /// Sends the user's preferences to a client that has just registered or signed in.
@@ -181,9 +248,9 @@ impl<Who> Request<'_, Who> {
         let (server, mut lines) = (&self.worker.config.server_name, Vec::new());
         let opening = [&*format!("+{BATCH_REFERENCE}"), Capability::Preferences.name()];
         LineWriter::begin(&mut lines).command(server, "BATCH").params(opening).finish();
-        for (verb, subject) in self.worker.replicas.preferences_as_commands(identity.user) {
+        for (verb, params) in self.worker.replicas.preferences_as_commands(identity.user) {
             let line = LineWriter::begin(&mut lines).tag("batch", BATCH_REFERENCE);
-            line.command(server, "PREFERENCE").param(verb).param(subject).finish();
+            line.command(server, "PREFERENCE").param(verb).params(params).finish();
         }
         LineWriter::begin(&mut lines).command(server, "BATCH").param(&format!("-{BATCH_REFERENCE}")).finish();
         self.worker.send(self.id, &lines);
@@ -227,7 +294,8 @@ impl Worker {
                     &format!("{subject} {text}"),
                 );
             }
-            Preference::Silence(_) | Preference::Mute(_) => self.reply_to(own).reply(|_, out| {
+            _ if *verb == "NOTIFY" => self.reply_to(own).send_notification_level(origin.user, subject),
+            _ => self.reply_to(own).reply(|_, out| {
                 LineWriter::begin(out).command(&prefix, verb).param(&format!("{sign}{subject}")).finish();
             }),
         }
@@ -235,16 +303,23 @@ impl Worker {
 }
 
 impl Replicas {
-    /// Returns the user's preferences as pairs of IRC command and argument, such as `("MUTE", "#chat")`.
+    /// Returns the preference that controls the user's notifications for the conversation `target`, if any.
+    fn notification_preference(&self, user: UserId, target: &str) -> Option<&Preference> {
+        let conversation = casemap::fold(target);
+        self.directory().preferences(user)?.iter().find(|found| found.conversation() == Some(&*conversation))
+    }
+
+    /// Returns the user's preferences as pairs of IRC command and parameters, such as `("MUTE", ["#chat"])`.
     ///
     /// ACCEPT entries for guests who have left are omitted.
-    fn preferences_as_commands(&self, user: UserId) -> impl Iterator<Item = (&'static str, &str)> {
+    fn preferences_as_commands(&self, user: UserId) -> impl Iterator<Item = (&'static str, Vec<&str>)> {
         self.directory().preferences(user).into_iter().flatten().filter_map(|preference| {
             Some(match preference {
-                Preference::AccountsOnly => ("MODE", "+R"),
-                Preference::Accept(guest) => ("ACCEPT", &*self.directory().user(*guest)?.nick),
-                Preference::Silence(mask) => ("SILENCE", &**mask),
-                Preference::Mute(name) => ("MUTE", &**name),
+                Preference::AccountsOnly => ("MODE", vec!["+R"]),
+                Preference::Accept(guest) => ("ACCEPT", vec![&*self.directory().user(*guest)?.nick]),
+                Preference::Silence(mask) => ("SILENCE", vec![&**mask]),
+                Preference::Mute(name) => ("MUTE", vec![&**name]),
+                Preference::Notify(name, level) => ("NOTIFY", vec![&**name, level_name(*level)]),
             })
         })
     }

@@ -68,7 +68,11 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
         .required_params(1)
         .unregistered_handler(|request, line| request.cap(line))
         .handler(|request, line| request.cap(line)),
-    command("CHANSERV", "REGISTER|OP|VOICE|ACCESS|INFO|DROP <channel> [<parameter>]")
+    command("CHANNELINFO", "<channel>")
+        .required_params(1)
+        .sent_per_channel()
+        .handler(|request, line| request.channel_info(line)),
+    command("CHANSERV", "REGISTER|KEEP|OP|VOICE|ACCESS|INFO|TRANSFER|DROP <channel> [<parameter>] | LIST")
         .retryable_handler(|request, line| request.handle_chanserv(&line.params.join(" "))),
     command("CHATHISTORY", "BEFORE|AFTER|LATEST|AROUND|BETWEEN|TARGETS <target> <from> [<to>] <limit>")
         .sent_per_channel()
@@ -113,6 +117,10 @@ pub(crate) const COMMANDS: &[CommandInfo] = &[
     command("NOTICE", "<target>{,<target>} <text>")
         .message()
         .retryable_handler(|request, line| request.message(line)),
+    command("NOTIFY", "<channel or nick> all|mentions|none|default")
+        .required_params(2)
+        .requires_rich_messages()
+        .handler(|request, line| request.notify(line)),
     command("OPER", "<account> [<password>]").handler(|request, line| request.oper(line)),
     command("PART", "<channel>{,<channel>} [<reason>]")
         .required_params(1)

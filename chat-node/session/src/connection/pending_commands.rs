@@ -30,8 +30,16 @@ pub(crate) enum TokenConfirmation {
     Rejected,
 }
 
-/// The channels of one JOIN command, each with its optional key.
-pub(crate) type JoinTargets = VecDeque<(String, Option<String>)>;
+/// The channels of one JOIN command.
+pub(crate) type JoinTargets = VecDeque<JoinTarget>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct JoinTarget {
+    pub(crate) name: String,
+    pub(crate) key: Option<String>,
+    /// Whether to register the channel permanently if the join creates it and the user has an account.
+    pub(crate) keep: bool,
+}
 
 /// The kind of a pending command, with the details needed for its reply.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use chat_protocol::casemap;
 use chat_protocol::name::nick_of;
 use chat_state::{
-    command::{Command, DirectoryCommand, ModeChange},
+    command::{ChannelCommand, Command, DirectoryCommand, ModeChange},
     directory::is_mailbox_prefix,
     entry::{Entry, Proposal},
     event::{Event, EventKind},
@@ -33,7 +33,6 @@ use crate::{
     },
     lines::Body,
     replicas::Replicas,
-    service::Service,
     types::ConnectionId,
     worker::{StopReason, Worker},
 };
@@ -69,6 +68,11 @@ impl Worker {
         let is_from_this_node = self.incarnation == Some(proposal.producer.incarnation);
         if is_from_this_node && matches!(outcome, Outcome::Refused(Refusal::UnknownNode)) {
             self.mark_declared_dead();
+        }
+        if is_from_this_node
+            && let Command::Channel(ChannelCommand::PostHookMessage(message)) = &proposal.command
+        {
+            self.on_hook_outcome(message, &outcome);
         }
         let is_parked = self.park_nick_request(proposal, &outcome, &mut requester, is_from_this_node);
         match outcome {
@@ -228,12 +232,8 @@ impl Worker {
                     self.connections.iter_strided(0, 1).map(|(id, _)| id).collect();
                 self.broadcast(shard, event, &all_connections, None, &Body::Announcement { prefix, text });
             }
-            EventKind::RegistrationChanged { .. } => {
-                if let Some(requester @ Requester { pending: Some(pending), .. }) = requester
-                    && let PendingKind::Registration { success_notice, .. } = &pending.kind
-                {
-                    self.reply_to(requester.reply_target()).notice_from(Service::ChanServ, success_notice);
-                }
+            EventKind::RegistrationChanged { channel } => {
+                self.on_registration_changed(*channel, proposal, requester)
             }
             EventKind::Settings { topics, .. } => {
                 self.announce_configured_topics(shard, proposal, event, topics);

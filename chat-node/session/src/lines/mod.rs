@@ -394,6 +394,7 @@ pub(crate) fn flag_letter(flag: ChannelFlag) -> char {
         ChannelFlag::OpTopic => 't',
         ChannelFlag::NoCtcp => 'C',
         ChannelFlag::AccountsOnly => 'R',
+        ChannelFlag::RestrictedBroadcasts => 'H',
         ChannelFlag::OnlyAccountsSpeak => 'M',
     }
 }
@@ -429,6 +430,7 @@ pub(crate) fn channel_flag(flag: Flag) -> ChannelFlag {
         Flag::TopicLocked => ChannelFlag::OpTopic,
         Flag::NoCtcp => ChannelFlag::NoCtcp,
         Flag::AccountsOnly => ChannelFlag::AccountsOnly,
+        Flag::RestrictedBroadcasts => ChannelFlag::RestrictedBroadcasts,
         Flag::OnlyAccountsSpeak => ChannelFlag::OnlyAccountsSpeak,
     }
 }

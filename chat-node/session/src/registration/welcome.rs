@@ -31,7 +31,9 @@ impl<Who> Request<'_, Who> {
         let text = format!("Your host is {server}, running version {version}");
         self.send_numeric_with_text(numeric::RPL_YOURHOST, &[], &text);
         self.send_numeric_with_text(numeric::RPL_CREATED, &[], &format!("This server was started {created}"));
-        let (user_modes, modes, with_parameter) = if self.worker.replicas.supports_rich_messages() {
+        let (user_modes, modes, with_parameter) = if self.worker.replicas.supports_notification_settings() {
+            ("BioR", "abCefHhIiklMmnoqRstv", "abefhIkloqv")
+        } else if self.worker.replicas.supports_rich_messages() {
             ("BioR", "abCefhIiklMmnoqRstv", "abefhIkloqv")
         } else if self.worker.replicas.supports_extended_modes() {
             ("Bio", "abCefhIiklmnoqRstv", "abefhIkloqv")
@@ -50,7 +52,9 @@ impl<Who> Request<'_, Who> {
     }
 
     pub(crate) fn isupport(&mut self) {
-        let (flags, ranks) = if self.worker.replicas.supports_rich_messages() {
+        let (flags, ranks) = if self.worker.replicas.supports_notification_settings() {
+            ("fl,CHMRimnst", Rank::ALL)
+        } else if self.worker.replicas.supports_rich_messages() {
             ("fl,CMRimnst", Rank::ALL)
         } else if self.worker.replicas.supports_extended_modes() {
             ("fl,CRimnst", Rank::ALL)
@@ -66,6 +70,16 @@ impl<Who> Request<'_, Who> {
         };
         let tokens = if self.worker.replicas.supports_rich_messages() {
             tokens.token("ACCEPT", Preference::MAX_ACCEPTED).token("SILENCE", Preference::MAX_SILENCED)
+        } else {
+            tokens
+        };
+        let tokens = if self.worker.replicas.supports_kept_channels() {
+            tokens.flag("chatroom.dev/KEEP")
+        } else {
+            tokens
+        };
+        let tokens = if self.worker.replicas.supports_notification_settings() {
+            tokens.flag("chatroom.dev/NOTIFY")
         } else {
             tokens
         };

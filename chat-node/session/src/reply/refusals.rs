@@ -2,7 +2,7 @@
 
 use chat_protocol::numeric;
 use chat_state::{
-    command::{Command, DirectoryCommand, FloodLimit},
+    command::{ChannelCommand, Command, DirectoryCommand, FloodLimit},
     entry::Origin,
     ids::ShardId,
     outcome::Refusal,
@@ -35,6 +35,9 @@ impl<Who> Request<'_, Who> {
             }
             Refusal::ListFull if let PendingKind::Preference { verb, .. } = kind => {
                 self.send_list_full_error(verb, &subject);
+            }
+            Refusal::ListFull if matches!(kind, PendingKind::Join { .. }) => {
+                self.reject_kept_channel(&subject, "The room has reached its limit of registered channels.");
             }
             Refusal::NickInUse => self.send_numeric(numeric::ERR_NICKNAMEINUSE, &[&subject]),
             Refusal::NickOwned => {
@@ -103,6 +106,7 @@ impl<Who> Request<'_, Who> {
             | Refusal::NoSuchMessage
             | Refusal::Duplicate { .. }
             | Refusal::DuplicateWindow
+            | Refusal::HookRateExceeded { .. }
             | Refusal::IdReused
             | Refusal::StaleSession
             | Refusal::UnknownUser
@@ -117,6 +121,11 @@ impl<Who> Request<'_, Who> {
             | Refusal::NotServerOperator
             | Refusal::BannedFromServer { .. } => {}
         }
+    }
+
+    /// Rejects a JOIN that would create a kept channel, because the channel cannot be registered.
+    pub(crate) fn reject_kept_channel(&mut self, name: &str, reason: &str) {
+        self.fail("JOIN", "CANNOT_KEEP", &[name], &format!("{name} was not created. {reason}"));
     }
 
     fn send_cannot_send_error(&mut self, kind: &PendingKind) {
@@ -204,6 +213,9 @@ impl Worker {
             }
             (None, Command::Directory(command)) => {
                 command.session_to_open().and_then(|open| self.take_waiting_connection(open.request))
+            }
+            (None, Command::Channel(ChannelCommand::PostHookMessage(message))) => {
+                return self.fail_hook_request(message, reject_reason);
             }
             // Background jobs are retried by their owner.
             _ => None,

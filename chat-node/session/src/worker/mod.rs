@@ -5,8 +5,8 @@
 //! - `accept_queue.rs` rate-limits new connections, and `presence_budget.rs` rate-limits presence updates.
 //! - `address_budgets.rs` rate-limits the work that one address causes, and `burst_log.rs` logs the sources of
 //!   floods.
-//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs` and
-//!   `backlog.rs` form the interface to the I/O layer.
+//! - `outbox.rs`, `hints.rs`, `passwords.rs`, `token_job.rs`, `history_job.rs`, `job_owner.rs`, `hooks.rs`
+//!   and `backlog.rs` form the interface to the I/O layer.
 
 pub(crate) mod accept_queue;
 mod address_budgets;
@@ -14,6 +14,7 @@ pub(crate) mod backlog;
 mod burst_log;
 mod hints;
 pub(crate) mod history_job;
+pub(crate) mod hooks;
 pub(crate) mod job_owner;
 pub(crate) mod monitors;
 pub(crate) mod outbox;
@@ -43,8 +44,8 @@ use crate::{
     storage_quota::StorageQuotas,
     types::{ClientInfo, ConnectionId, Counters, Framing, Now, Random, SessionConfig},
     worker::{
-        address_budgets::AddressBudgets, backlog::Backlog, burst_log::BurstLog, monitors::Monitors,
-        outbox::Outbox, passwords::PasswordJob, presence_budget::PresenceBudget,
+        address_budgets::AddressBudgets, backlog::Backlog, burst_log::BurstLog, hooks::HookRequests,
+        monitors::Monitors, outbox::Outbox, passwords::PasswordJob, presence_budget::PresenceBudget,
         reorder_buffer::ReorderBuffer, token_job::TokenJob, user_activity::UserActivity,
     },
 };
@@ -96,6 +97,7 @@ pub struct Worker {
     pub(crate) read_only: Option<String>,
     pub(crate) backlog: Backlog,
     burst_log: BurstLog,
+    hooks: HookRequests,
     pub(crate) monitors: Monitors,
     pub(crate) counters: Counters,
 }
@@ -143,6 +145,7 @@ impl Worker {
             read_only: None,
             backlog: Backlog::default(),
             burst_log: BurstLog::default(),
+            hooks: HookRequests::default(),
             monitors: Monitors::default(),
             counters: Counters::default(),
         }

@@ -3,6 +3,7 @@
 
 mod backlog;
 mod harness;
+mod hooks;
 mod low_memory;
 mod rate_limits;
 mod released;

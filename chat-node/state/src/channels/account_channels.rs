@@ -15,6 +15,7 @@ use crate::{
     ids::{AccountNumber, ChannelId, Position, UserId},
     names::folded,
     outcome::Refusal,
+    shared_map::SharedMap,
     shared_text::SharedText,
     small_map::SmallMap,
 };
@@ -23,6 +24,19 @@ use crate::{
 ///
 /// Only stored once the feature level (the log format version) has reached [`AccountNumber::SINCE`].
 pub(super) type AccountChannels = BTreeMap<AccountNumber, Arc<SmallMap<SharedText, AccountChannel>>>;
+
+/// The inverse of [`AccountChannels`], used to list the accounts that have joined a channel.
+pub(super) type AccountsByChannel = SharedMap<(ChannelId, AccountNumber)>;
+
+pub(super) fn index_accounts_by_channel(account_channels: &AccountChannels) -> AccountsByChannel {
+    let mut index = AccountsByChannel::default();
+    for (account, channels) in account_channels {
+        for (_, entry) in channels.iter() {
+            index.insert((entry.channel, *account), ());
+        }
+    }
+    index
+}
 
 /// A channel that an account has joined, with the account's permission to rejoin it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -62,6 +76,12 @@ impl ChannelShard {
             .into_iter()
             .flat_map(|channels| channels.iter())
             .map(|(_, found)| &found.name)
+    }
+
+    /// Returns the accounts that have `channel` in their channel list, whether or not they are connected.
+    pub fn accounts_of_channel(&self, channel: ChannelId) -> impl Iterator<Item = AccountNumber> {
+        let entries = self.indexes.accounts_by_channel.keys_from(move |(other, _)| *other < channel);
+        entries.take_while(move |(other, _)| *other == channel).map(|(_, account)| *account)
     }
 
     fn account_channel(&self, account: AccountNumber, channel: ChannelId) -> Option<&AccountChannel> {
@@ -110,13 +130,18 @@ impl ChannelShard {
             invite_exempt_at: (earlier.invite_only || exemptions.invite_only).then_some(at),
             key_exempt_at: (earlier.key || exemptions.key).then_some(at),
         };
+        // An existing entry may refer to an earlier channel with the same name.
+        let _ = self.remove_account_channel_by_name(account, &entry.name);
+        self.indexes.accounts_by_channel.insert((channel, account), ());
         let channels = Arc::make_mut(self.account_channels.entry(account).or_default());
         channels.insert(channel_name_key(&entry.name), entry);
         if channels.len() > max_channels
-            && let Some(oldest) =
-                channels.iter().min_by_key(|(_, found)| found.joined).map(|(name, _)| name.clone())
+            && let Some(oldest) = channels
+                .iter()
+                .min_by_key(|(_, found)| found.joined)
+                .map(|(_, found)| Arc::clone(&found.name))
         {
-            channels.remove(&oldest);
+            let _ = self.remove_account_channel_by_name(account, &oldest);
         }
     }
 
@@ -179,6 +204,13 @@ impl ChannelShard {
         }
     }
 
+    /// Removes all channels from the account's channel list.
+    pub(super) fn clear_account_channels(&mut self, account: AccountNumber) {
+        for (_, entry) in self.account_channels.remove(&account).unwrap_or_default().iter() {
+            self.indexes.accounts_by_channel.remove(&(entry.channel, account));
+        }
+    }
+
     /// Removes a channel from the account's channel list. Takes a name instead of an ID, because the channel
     /// may no longer exist.
     pub(super) fn remove_account_channel_by_name(
@@ -187,7 +219,8 @@ impl ChannelShard {
         name: &str,
     ) -> Result<EventKind, Refusal> {
         let channels = self.account_channels.get_mut(&account).ok_or(Refusal::NoChange)?;
-        Arc::make_mut(channels).remove(&channel_name_key(name)).ok_or(Refusal::NoChange)?;
+        let removed = Arc::make_mut(channels).remove(&channel_name_key(name)).ok_or(Refusal::NoChange)?;
+        self.indexes.accounts_by_channel.remove(&(removed.channel, account));
         if channels.is_empty() {
             self.account_channels.remove(&account);
         }

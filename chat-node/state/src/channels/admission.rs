@@ -252,7 +252,7 @@ impl ChannelShard {
     /// Revokes all channel access of a deleted account, so that the next owner of its name does not inherit
     /// any.
     pub(super) fn revoke_account_access(&mut self, account: AccountNumber, ended: &DeletedAccount) {
-        self.account_channels.remove(&account);
+        self.clear_account_channels(account);
         let names_account =
             |entry: &ListEntry| is_account_mask_from_period(entry, &ended.name, Some(ended.name_period));
         for channel in self.state.channels.keys().copied().collect::<Vec<_>>() {

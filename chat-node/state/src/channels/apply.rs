@@ -40,6 +40,7 @@ impl ChannelShard {
         self.state.common.begin_entry(entry);
         self.expire_history();
         self.expire_absences();
+        self.expire_hook_state();
     }
 
     /// Finishes applying the current log entry, and evicts expired events from the replay buffer.
@@ -144,10 +145,13 @@ impl ChannelShard {
                 self.drop_message_ids(sessions).map(|kind| (None, kind))
             }
             Command::Channel(ChannelCommand::UnregisterOrphaned { channel }) => {
-                self.remove_registration(*channel).map(|kind| (None, kind))
+                self.unregister_orphaned(*channel).map(|kind| (None, kind))
             }
             Command::Channel(ChannelCommand::ShedHistory { through, until_ms }) => {
                 self.shed_history(*through, *until_ms).map(|kind| (None, kind))
+            }
+            Command::Channel(ChannelCommand::PostHookMessage(post)) => {
+                self.post_hook_message(post).map(|kind| (Some(UserId::HOOK), kind))
             }
             Command::Channel(command) => {
                 let origin = self.validate_session(proposal)?;
@@ -177,6 +181,9 @@ impl ChannelShard {
             ChannelCommand::JoinAsAccount { entrant, join } => {
                 self.join((user, directory_position), join, Some(*entrant), authority)
             }
+            ChannelCommand::JoinAndKeep { founder, entrant, join } => {
+                self.join_and_keep((user, directory_position), join, *entrant, founder, authority)
+            }
             ChannelCommand::Part { channel, reason, prefix } => {
                 self.part(user, *channel, reason.as_deref(), prefix)
             }
@@ -205,6 +212,10 @@ impl ChannelShard {
             ChannelCommand::Register { channel, founder } => {
                 self.register(user, *channel, founder, directory_position, authority)
             }
+            ChannelCommand::Keep { channel, founder } => {
+                self.keep(user, *channel, founder, directory_position, authority)
+            }
+            ChannelCommand::Transfer { channel, by, to } => self.transfer(*channel, by, to, authority),
             ChannelCommand::SetAccess { channel, by, account, rank } => {
                 self.set_access(*channel, by, account, *rank, authority)
             }
@@ -220,6 +231,7 @@ impl ChannelShard {
             | ChannelCommand::RemoveAccount { .. }
             | ChannelCommand::PartAccount { .. }
             | ChannelCommand::DropMessageIds { .. }
+            | ChannelCommand::PostHookMessage(_)
             | ChannelCommand::CopyDirectMessage { .. }
             | ChannelCommand::GrantRank { .. }
             | ChannelCommand::SetProviderRank { .. }

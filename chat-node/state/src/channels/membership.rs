@@ -232,10 +232,10 @@ impl ChannelShard {
     /// - It is registered.
     /// - Its last member lost the connection and may return.
     pub(super) fn remove_channel_if_unused(&mut self, channel: ChannelId) {
-        let is_kept = self.is_retained_for_absent_member(channel)
+        let is_retained = self.is_retained_for_absent_member(channel)
             || self.registration(channel).is_some()
             || self.undeclared.contains_key(&channel);
-        if self.channel(channel).is_some_and(Channel::is_empty_and_undeclared) && !is_kept {
+        if self.channel(channel).is_some_and(Channel::is_empty_and_undeclared) && !is_retained {
             let ended = self.state.channels.remove(&channel).expect("the channel exists");
             self.indexes.channels_by_name.remove(&folded(&ended.name));
             self.state.last_evicted_in_channel.remove(&channel);

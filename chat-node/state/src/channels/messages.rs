@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use chat_protocol::wire_sizes::MAX_BODY_TEXT_BYTES;
+use chat_protocol::{Tags, wire_sizes::MAX_BODY_TEXT_BYTES};
 
 use crate::{
     channels::{
@@ -26,6 +26,11 @@ use crate::{
 /// previous message. Without this limit, a flood could push timestamps far into the future.
 pub const MAX_TIMESTAMP_LEAD_MS: u64 = 60_000;
 
+/// Message tag that tells clients not to notify anyone because of `@here` or `@channel` in the text.
+///
+/// It is a client-only tag, so senders can also set it themselves.
+const NO_BROADCAST_TAG: &str = "+chatroom.dev/no-broadcast";
+
 impl ChannelShard {
     pub(super) fn apply_message(
         &mut self,
@@ -46,6 +51,7 @@ impl ChannelShard {
         if message.author().is_some_and(|author| self.is_account_erased(author.number)) {
             return Err(Refusal::CannotSend);
         }
+        let mut restricts_broadcasts = false;
         let (name, is_ranked) = match target {
             Target::Channel { channel, .. } => {
                 let channel = self.require_channel(*channel)?;
@@ -56,6 +62,7 @@ impl ChannelShard {
                 if channel.has(ChannelFlag::NoCtcp) && message.is_ctcp() {
                     return Err(Refusal::NoCtcp);
                 }
+                restricts_broadcasts = channel.has(ChannelFlag::RestrictedBroadcasts);
                 (Arc::clone(&channel.name), channel.rank(origin.user).is_some())
             }
             Target::User { user } => {
@@ -64,7 +71,10 @@ impl ChannelShard {
                 (Arc::from(""), false)
             }
         };
-        let stored = truncate_message(message, target, &name);
+        let mut stored = truncate_message(message, target, &name);
+        if restricts_broadcasts && !is_ranked {
+            suppress_broadcast(&mut stored);
+        }
         if stored.kind.is_text() && stored.text.is_empty() {
             // The prefix and the target leave no space for any text.
             return Err(Refusal::Malformed);
@@ -149,7 +159,7 @@ impl ChannelShard {
     pub(super) fn store_message(&mut self, event: &Arc<Event>) {
         let EventKind::Message { target, number, message, .. } = &event.kind else { return };
         let Some(sender) = event.actor else { return };
-        if self.level() >= AccountNumber::SINCE && message.author().is_none() {
+        if self.level() >= AccountNumber::SINCE && message.author().is_none() && sender != UserId::HOOK {
             self.user_accounts.wrote_as_guest.insert(sender);
         }
         if *number == 0 {
@@ -214,6 +224,19 @@ impl ChannelShard {
             prefix: Arc::clone(prefix),
             topic: text,
         })
+    }
+}
+
+/// Adds [`NO_BROADCAST_TAG`] to a message that contains an at sign, in any of its Unicode forms.
+///
+/// The text is not parsed further, so that the rules for mentions can change without a new feature level.
+fn suppress_broadcast(message: &mut Arc<Message>) {
+    if message.text.contains(['@', '＠', '﹫'])
+        && Tags::from_raw(&message.tags).get(NO_BROADCAST_TAG).is_none()
+    {
+        let tags = &mut Arc::make_mut(message).tags;
+        let separator = if tags.is_empty() { "" } else { ";" };
+        *tags = format!("{NO_BROADCAST_TAG}{separator}{tags}");
     }
 }
 

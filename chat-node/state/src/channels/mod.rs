@@ -9,7 +9,8 @@
 //!   identity provider (`provider_ranks.rs`).
 //! - Accounts: the account of each user (`user_accounts.rs`), and the channels of each account
 //!   (`account_channels.rs`).
-//! - Messages: sending and deduplication (`messages.rs`), `redaction.rs`, and `history/mod.rs`.
+//! - Messages: sending and deduplication (`messages.rs`), webhooks (`hooks.rs`), `redaction.rs`, and
+//!   `history/mod.rs`.
 
 mod absences;
 mod account_channels;
@@ -21,6 +22,7 @@ mod departed_users;
 mod direct_message_copies;
 mod flood_limits;
 pub mod history;
+mod hooks;
 mod legacy_snapshot;
 mod membership;
 mod messages;
@@ -42,12 +44,13 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::channel::Ranks;
 use self::{
     absences::Absences,
-    account_channels::AccountChannels,
+    account_channels::{AccountChannels, AccountsByChannel},
     admission::AdmissionStates,
     channel::Authority,
     declared::UndeclaredChannels,
     flood_limits::FloodLimits,
     history::{ConversationKey, History, LegacyHistory, Tail},
+    hooks::Hooks,
     registrations::Registrations,
     sender_sessions::Participant,
     user_accounts::UserAccounts,
@@ -57,6 +60,7 @@ pub use self::{
     channel::{Channel, ListEntry, Member, Topic},
     departed_users::{Forgotten, MAX_FORGOTTEN_USERS},
     direct_message_copies::CopyCursor,
+    hooks::MAX_IDEMPOTENCY_KEYS,
     messages::MAX_TIMESTAMP_LEAD_MS,
     registrations::{MAX_REGISTERED_CHANNELS, Registration},
     sender_sessions::{MAX_SESSIONS_PER_USER, MESSAGE_ID_WINDOW},
@@ -116,6 +120,16 @@ pub struct ChannelShard {
     /// Included in snapshots once the feature level (log format version) reaches
     /// [`AccountNumber::SINCE`](crate::ids::AccountNumber::SINCE).
     account_channels: AccountChannels,
+    /// The registered channels whose registration outlives the founder's account.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`KEPT_CHANNELS_SINCE`](crate::command::ChannelCommand::KEPT_CHANNELS_SINCE).
+    kept_channels: BTreeSet<ChannelId>,
+    /// The rate limiter and idempotency keys of each webhook.
+    ///
+    /// Included in snapshots once the feature level (log format version) reaches
+    /// [`HookMessage::SINCE`](crate::command::HookMessage::SINCE).
+    hooks: Hooks,
     pub(crate) replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -151,6 +165,7 @@ pub(crate) struct State {
 struct Indexes {
     /// Channel IDs by case-folded channel name.
     channels_by_name: BTreeMap<String, ChannelId>,
+    accounts_by_channel: AccountsByChannel,
     /// The direct conversations of each account or guest, except those whose summaries are packed.
     direct_conversations: BTreeMap<PersonId, BTreeSet<ConversationKey>>,
     /// The users who have left the room and were removed from this shard, in order of departure. The position
@@ -186,6 +201,8 @@ impl ChannelShard {
             user_accounts: UserAccounts::default(),
             admission_states: AdmissionStates::new(),
             account_channels: AccountChannels::new(),
+            kept_channels: BTreeSet::new(),
+            hooks: Hooks::new(),
             replay_buffer: ReplayBuffer::starting_at(Position(1)),
             history: History::Legacy(LegacyHistory::default()),
             tail: Tail::default(),

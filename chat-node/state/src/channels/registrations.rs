@@ -1,4 +1,7 @@
 //! Registered channels, which persist without members and assign ranks to accounts.
+//!
+//! An ordinary registration ends when the founder's account is deleted. The registration of a *kept* channel
+//! lasts until the founder or a server operator drops it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     channels::{Authority, ChannelShard},
-    command::{AccountId, MemberRank},
+    command::{AccountId, ChannelCommand, JoiningAccount, MemberRank},
     directory::Directory,
     event::EventKind,
     ids::{ChannelId, Position, UserId},
@@ -59,7 +62,12 @@ impl ChannelShard {
         self.registrations.iter().map(|(channel, registration)| (*channel, &**registration))
     }
 
-    /// Returns the registered channels whose founder's account has been deleted.
+    /// Returns whether the channel has a registration that outlives the founder's account.
+    pub fn is_kept(&self, channel: ChannelId) -> bool {
+        self.kept_channels.contains(&channel)
+    }
+
+    /// Returns the registered channels that are not kept, and whose founder's account has been deleted.
     pub fn abandoned_channels<'a>(
         &'a self,
         directory: &'a Directory,
@@ -67,7 +75,9 @@ impl ChannelShard {
         let is_abandoned = move |found: &Registration| {
             directory.position() >= found.founder_seen && !directory.is_account_retained(&found.founder)
         };
-        self.registrations().filter(move |(_, found)| is_abandoned(found)).map(|(channel, _)| channel)
+        self.registrations()
+            .filter(move |(channel, found)| !self.is_kept(*channel) && is_abandoned(found))
+            .map(|(channel, _)| channel)
     }
 
     pub(super) fn register(
@@ -93,6 +103,63 @@ impl ChannelShard {
             access: BTreeMap::new(),
         };
         self.registrations.insert(channel, Arc::new(registration));
+        Ok(EventKind::RegistrationChanged { channel })
+    }
+
+    /// Marks a channel as kept, and registers it first if necessary.
+    pub(super) fn keep(
+        &mut self,
+        user: UserId,
+        channel: ChannelId,
+        founder: &AccountId,
+        founder_seen: Position,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        if let Some(registration) = self.registration(channel) {
+            registration.check_founder(founder, authority)?;
+        } else {
+            self.register(user, channel, founder, founder_seen, authority)?;
+        }
+        self.kept_channels.insert(channel);
+        Ok(EventKind::RegistrationChanged { channel })
+    }
+
+    /// Applies `join`, and marks the channel as kept if the join has created it.
+    pub(super) fn join_and_keep(
+        &mut self,
+        (user, directory_position): (UserId, Position),
+        join: &ChannelCommand,
+        entrant: JoiningAccount,
+        founder: &AccountId,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        if self.registrations.len() >= MAX_REGISTERED_CHANNELS {
+            return Err(Refusal::ListFull);
+        }
+        let joined = self.join((user, directory_position), join, Some(entrant), authority)?;
+        if let EventKind::Joined { channel, created: true, .. } = joined {
+            self.keep(user, channel, founder, directory_position, authority)
+                .expect("the creator of a channel is its operator, and the shard is below its limit");
+        }
+        Ok(joined)
+    }
+
+    /// Makes `to` the founder of a registered channel.
+    ///
+    /// The channel becomes kept. Otherwise, an `UnregisterOrphaned` command for the previous founder that is
+    /// still in flight would end the new founder's registration.
+    pub(super) fn transfer(
+        &mut self,
+        channel: ChannelId,
+        by: &AccountId,
+        to: &AccountId,
+        authority: Authority,
+    ) -> Result<EventKind, Refusal> {
+        let registration = Arc::make_mut(self.registrations.get_mut(&channel).ok_or(Refusal::NoChange)?);
+        registration.check_founder(by, authority)?;
+        registration.founder = to.clone();
+        registration.access.remove(&folded(&to.name));
+        self.kept_channels.insert(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }
 
@@ -131,8 +198,14 @@ impl ChannelShard {
         self.remove_registration(channel)
     }
 
-    pub(super) fn remove_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
+    /// Ends the registration of a channel whose founder's account has been deleted, unless the channel is kept.
+    pub(super) fn unregister_orphaned(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
+        if self.is_kept(channel) { Err(Refusal::NoChange) } else { self.remove_registration(channel) }
+    }
+
+    fn remove_registration(&mut self, channel: ChannelId) -> Result<EventKind, Refusal> {
         self.registrations.remove(&channel).ok_or(Refusal::NoChange)?;
+        self.kept_channels.remove(&channel);
         self.remove_channel_if_unused(channel);
         Ok(EventKind::RegistrationChanged { channel })
     }

@@ -13,18 +13,20 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{
         Absences, ChannelShard, Identities, Indexes, Registrations, State,
-        account_channels::AccountChannels,
+        account_channels::{AccountChannels, index_accounts_by_channel},
         admission::AdmissionStates,
         declared::UndeclaredChannels,
         flood_limits::FloodLimits,
         history::{ConversationKey, History, Lane, Record, Retention, SEGMENTS_SINCE, Summaries, Tail},
+        hooks::Hooks,
         legacy_snapshot::{ConversationIndex, DecodedChunks},
         user_accounts::UserAccounts,
     },
     clock::UnconfirmedJump,
+    command::{ChannelCommand, HookMessage},
     deletions,
     event::Event,
-    ids::{AccountNumber, Index, Position, UserId, home_shard},
+    ids::{AccountNumber, ChannelId, Index, Position, UserId, home_shard},
     names::folded,
     replay_buffer::{ReplayBudget, ReplayBuffer},
     snapshot::{ContentType, RestoreError, decode_extension, decode_state, encode, encode_extension},
@@ -46,6 +48,8 @@ pub struct Snapshot {
     user_accounts: UserAccounts,
     admission_states: AdmissionStates,
     account_channels: AccountChannels,
+    kept_channels: BTreeSet<ChannelId>,
+    hooks: Hooks,
     replay_buffer: ReplayBuffer,
     history: History,
     tail: Tail,
@@ -127,6 +131,12 @@ impl Snapshot {
         if let History::Summarized(summaries) = &self.history {
             summaries.encode(&mut bytes);
         }
+        if self.state.common.level >= ChannelCommand::KEPT_CHANNELS_SINCE {
+            encode_extension(&mut bytes, &self.kept_channels);
+        }
+        if self.state.common.level >= HookMessage::SINCE {
+            encode_extension(&mut bytes, &self.hooks);
+        }
         bytes
     }
 
@@ -185,6 +195,8 @@ impl ChannelShard {
             user_accounts: self.user_accounts.clone(),
             admission_states: self.admission_states.clone(),
             account_channels: self.account_channels.clone(),
+            kept_channels: self.kept_channels.clone(),
+            hooks: self.hooks.clone(),
             replay_buffer: self.replay_buffer.clone(),
             history: match &self.history {
                 History::Summarized(summaries) => History::Summarized(summaries.without_indexes()),
@@ -235,6 +247,9 @@ impl ChannelShard {
         } else {
             (History::Legacy(chunks.history(index)?), Tail::default())
         };
+        let kept_channels =
+            decode_extension(state.common.level >= ChannelCommand::KEPT_CHANNELS_SINCE, &mut added)?;
+        let hooks = decode_extension(state.common.level >= HookMessage::SINCE, &mut added)?;
         let mut whole = Vec::with_capacity(events.len());
         for (offset, event) in (0_u64..).zip(events) {
             whole.push(match event {
@@ -243,7 +258,7 @@ impl ChannelShard {
             });
         }
         let replay_buffer = ReplayBuffer::restore(oldest, whole, state.common.position)?;
-        let indexes = Indexes::build(&state, &history);
+        let indexes = Indexes::build(&state, &history, &account_channels);
         if indexes.channels_by_name.len() != state.channels.len() {
             return Err(RestoreError::Inconsistent("two channels have the same name"));
         }
@@ -258,6 +273,8 @@ impl ChannelShard {
             user_accounts,
             admission_states,
             account_channels,
+            kept_channels,
+            hooks,
             replay_buffer,
             history,
             tail,
@@ -267,13 +284,14 @@ impl ChannelShard {
 }
 
 impl Indexes {
-    fn build(state: &State, history: &History) -> Self {
+    fn build(state: &State, history: &History, account_channels: &AccountChannels) -> Self {
         let mut derived = Self {
             channels_by_name: state
                 .channels
                 .iter()
                 .map(|(id, channel)| (folded(&channel.name), *id))
                 .collect(),
+            accounts_by_channel: index_accounts_by_channel(account_channels),
             departed_users_by_position: state
                 .forgotten
                 .iter()

@@ -54,6 +54,9 @@ impl Directory {
         }
         let mut all = self.preferences(user).cloned().unwrap_or_default();
         all.retain(|kept| !matches!(kept, Preference::Accept(guest) if self.user(*guest).is_none()));
+        if let Some(conversation) = preference.conversation() {
+            all.retain(|other| other.conversation() != Some(conversation));
+        }
         if !is_set {
             all.remove(preference);
         } else if all.iter().filter(|other| discriminant(*other) == discriminant(preference)).count()

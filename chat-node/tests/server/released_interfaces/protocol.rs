@@ -18,7 +18,7 @@ fn capabilities_tokens_and_commands_are_still_there() {
         let tokens = client.wait(" 005 early ");
         client.send("QUIT");
         client.read_until_closed();
-        tokens.contains(",CMRimnst ")
+        tokens.contains(",CHMRimnst ")
     });
     let mut client = Client::tcp(&node);
     client.send("CAP LS 302");

@@ -23,6 +23,7 @@ fn config_key(name: &str) -> Option<(&'static str, &'static str)> {
         "topic-length" => ("chat.limits", "topicLength"),
         "kick-length" => ("chat.limits", "kickLength"),
         "away-length" => ("chat.limits", "awayLength"),
+        "keep-channels" => ("chat", "keepChannels"),
         "hide-addresses" => ("", "hideAddresses"),
         "account-registration" => ("accounts", "registration"),
         "stay-signed-in" => ("accounts", "staySignedIn"),

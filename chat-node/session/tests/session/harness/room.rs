@@ -91,6 +91,7 @@ impl Room {
             hide_addresses: false,
             stay_signed_in_ms: 0,
             offline_messages: true,
+            keep_channels: false,
             reconnect_to: "*".into(),
             password_iterations: 1,
             identity_provider: None,
@@ -355,7 +356,7 @@ impl Room {
 
     /// Runs jobs and commits requests until none are left. All requests queued for a shard are committed as
     /// one entry.
-    fn run_until_idle(&mut self) {
+    pub(crate) fn run_until_idle(&mut self) {
         loop {
             while self.worker.replay_missed(self.now, || false) {}
             while self.disk.read_history(&mut self.worker, self.now)

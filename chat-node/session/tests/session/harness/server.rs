@@ -28,6 +28,7 @@ struct Options {
     hide_addresses: bool,
     stay_signed_in_ms: u64,
     offline_messages: bool,
+    keep_channels: bool,
     account_registration: bool,
     server_operators: Vec<String>,
     channel_operators: BTreeMap<String, Vec<String>>,
@@ -49,6 +50,7 @@ impl Options {
             hide_addresses: false,
             stay_signed_in_ms: DEFAULT_STAY_SIGNED_IN.as_millis(),
             offline_messages: true,
+            keep_channels: false,
             account_registration: true,
             server_operators: Vec::new(),
             channel_operators: BTreeMap::new(),
@@ -82,6 +84,7 @@ impl Options {
             "hide-addresses" => self.hide_addresses = value == "yes",
             "stay-signed-in" => self.stay_signed_in_ms = number()? * 1000,
             "offline-messages" => self.offline_messages = value == "yes",
+            "keep-channels" => self.keep_channels = value == "yes",
             "account-required" => self.account_required = value == "yes",
             "account-registration" => self.account_registration = value == "yes",
             "identity-provider" => self.identity_provider = Some(value.into()),
@@ -126,6 +129,7 @@ impl<const SHARDS: u16> Server for InProcess<SHARDS> {
             config.identity_provider = options.identity_provider;
             config.stay_signed_in_ms = options.stay_signed_in_ms;
             config.offline_messages = options.offline_messages;
+            config.keep_channels = options.keep_channels;
             config.hide_addresses = options.hide_addresses;
             config.account_registration = options.account_registration;
             config.server_operators = options.server_operators;

@@ -90,6 +90,10 @@ impl Summaries {
             return conversation;
         }
         let key = conversation.in_lane(if message.kind.is_text() { Lane::Main } else { Lane::Reactions });
+        // Webhooks have their own rate limit, so their messages never count as a burst.
+        if author == PersonId::Guest(UserId::HOOK) {
+            return key;
+        }
         // A full shard trims its largest lane, so that lane's size is the effective byte limit of every
         // conversation.
         let is_nearly_full = self.bytes >= limits.max_bytes / 100 * NEARLY_FULL_PERCENT;

@@ -1,0 +1,165 @@
+//! Proposes the messages of incoming webhooks to the log, and reports the results to the I/O layer.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use chat_protocol::{multiline::wrap_at_spaces, wire_sizes::MAX_BODY_TEXT_BYTES};
+use chat_state::{
+    command::{ChannelCommand, Command, HookMessage, HookRate, IdempotencyKey},
+    outcome::{Outcome, Refusal},
+};
+
+use crate::{token, types::Now, worker::Worker};
+
+const UNKNOWN_OUTCOME: &str = "the log did not confirm the message in time";
+
+/// An authenticated webhook request.
+#[derive(Clone, Debug)]
+pub struct HookPost {
+    /// ID under which [`Worker::take_hook_results`] returns the result. It must be unique within the worker.
+    pub request: u64,
+    /// Name of the webhook.
+    pub hook: Arc<str>,
+    /// Name of the declared channel that the webhook posts to.
+    pub channel: String,
+    /// The message text, with LF between lines. It must not be empty, contain CR or NUL, or exceed the limits
+    /// of a multiline message.
+    pub text: String,
+    pub idempotency_key: Option<String>,
+    pub rate: HookRate,
+}
+
+/// The result of a webhook request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HookResult {
+    /// The message is committed to the log.
+    Posted,
+    /// The message was already committed by an earlier request with the same idempotency key.
+    Duplicate,
+    /// The idempotency key was already used for a different message. Nothing was posted.
+    KeyReused,
+    RateLimited {
+        retry_after_ms: u64,
+    },
+    /// The room's settings in the log do not declare the channel.
+    ChannelNotFound,
+    /// The commit could not be confirmed, for the given reason. The message may still be committed later.
+    Unavailable(String),
+}
+
+impl From<&Refusal> for HookResult {
+    fn from(refusal: &Refusal) -> Self {
+        match *refusal {
+            Refusal::NoChange => Self::Duplicate,
+            Refusal::IdReused => Self::KeyReused,
+            Refusal::HookRateExceeded { retry_after_ms } => Self::RateLimited { retry_after_ms },
+            Refusal::NoSuchChannel => Self::ChannelNotFound,
+            _ => Self::Unavailable(UNKNOWN_OUTCOME.to_owned()),
+        }
+    }
+}
+
+/// A worker's state for webhook requests.
+#[derive(Default)]
+pub(crate) struct HookRequests {
+    results: Vec<(u64, HookResult)>,
+    /// For each webhook that is over its rate limit, the monotonic time at which it may post again. Until
+    /// then, the worker rejects its requests without writing them to the log.
+    limited_until_ms: BTreeMap<Arc<str>, u64>,
+}
+
+impl Worker {
+    /// Starts posting a webhook's message. [`Self::take_hook_results`] returns the result.
+    pub fn post_hook_message(&mut self, now: Now, post: HookPost) {
+        self.now = now;
+        self.hooks.limited_until_ms.retain(|_, until_ms| *until_ms > now.monotonic_ms);
+        let request = post.request;
+        match self.prepare_hook_message(post) {
+            Ok(message) => {
+                let shard = message.channel.shard;
+                self.request(
+                    shard,
+                    None,
+                    Command::Channel(ChannelCommand::PostHookMessage(Box::new(message))),
+                );
+            }
+            Err(result) => self.hooks.results.push((request, result)),
+        }
+    }
+
+    /// Returns the results of webhook requests since the last call, each with its request ID.
+    ///
+    /// While the log is unavailable, a request may get no result. A request that was reported as
+    /// [`HookResult::Unavailable`] gets a second result if it is committed after all.
+    pub fn take_hook_results(&mut self) -> Vec<(u64, HookResult)> {
+        mem::take(&mut self.hooks.results)
+    }
+
+    /// Builds the log command for a request. Returns the request's result as the error if that result is
+    /// already known.
+    fn prepare_hook_message(&self, post: HookPost) -> Result<HookMessage, HookResult> {
+        let HookPost { request, hook, channel, text, idempotency_key, rate } = post;
+        let unavailable = |reason: &str| Err(HookResult::Unavailable(reason.to_owned()));
+        if self.incarnation.is_none() {
+            return unavailable("this node is starting");
+        }
+        if self.feature_level() < HookMessage::SINCE {
+            return unavailable(
+                "webhooks require feature level 6: upgrade all nodes, and unset featureLevel",
+            );
+        }
+        let channel = self.replicas.find_channel(&channel).filter(|channel| channel.declared_topic.is_some());
+        let channel = channel.ok_or(HookResult::ChannelNotFound)?;
+        let line_start = format!(":{} PRIVMSG {} :", HookMessage::sender_prefix(&hook), channel.name);
+        let message = HookMessage {
+            worker: self.config.worker,
+            request,
+            hook,
+            channel: channel.id,
+            text: wrap_at_spaces(&text, MAX_BODY_TEXT_BYTES.saturating_sub(line_start.len())),
+            idempotency_key: idempotency_key.as_deref().map(hash_idempotency_key),
+            rate,
+        };
+        let shard = channel.id.shard;
+        self.replicas
+            .shard(shard)
+            .check_idempotency_key(&message)
+            .map_err(|refusal| HookResult::from(&refusal))?;
+        if let Some(until_ms) = self.hooks.limited_until_ms.get(&message.hook) {
+            return Err(HookResult::RateLimited { retry_after_ms: until_ms - self.now.monotonic_ms });
+        }
+        let overload = self.out_of_memory_reason().or_else(|| self.shard_overload_reason(shard));
+        self.read_only.as_deref().or(overload).map_or(Ok(message), unavailable)
+    }
+
+    /// Records the result of a webhook message that this node proposed and the state machine has processed.
+    pub(crate) fn on_hook_outcome(&mut self, message: &HookMessage, outcome: &Outcome) {
+        if message.worker != self.config.worker {
+            return;
+        }
+        let result = match outcome {
+            Outcome::Applied(_) => {
+                self.counters.committed_messages += 1;
+                HookResult::Posted
+            }
+            Outcome::Refused(refusal) => refusal.into(),
+            Outcome::Repeated => return,
+        };
+        if let HookResult::RateLimited { retry_after_ms } = result {
+            self.hooks
+                .limited_until_ms
+                .insert(Arc::clone(&message.hook), self.now.monotonic_ms + retry_after_ms);
+        }
+        self.hooks.results.push((message.request, result));
+    }
+
+    /// Records that the log did not confirm a webhook message. `reject_reason` is `None` if the outcome is
+    /// unknown.
+    pub(crate) fn fail_hook_request(&mut self, message: &HookMessage, reject_reason: Option<&str>) {
+        let reason = reject_reason.unwrap_or(UNKNOWN_OUTCOME);
+        self.hooks.results.push((message.request, HookResult::Unavailable(reason.to_owned())));
+    }
+}
+
+fn hash_idempotency_key(key: &str) -> IdempotencyKey {
+    IdempotencyKey(*token::hash(key).0.first_chunk().expect("a SHA-256 hash has 32 bytes"))
+}

@@ -1,0 +1,192 @@
+//! Tests of webhook messages: delivery, acknowledgement, rate limits and idempotency keys.
+
+use chat_session::{ConnectionId, HookPost, HookRate, HookResult};
+use chat_state::{
+    channels::MAX_IDEMPOTENCY_KEYS,
+    ids::FeatureLevel,
+    settings::{DeclaredChannel, Settings},
+};
+use contract::config::ConnectionLimits;
+
+use crate::harness::room::Room;
+
+/// A room with the declared channel `#alerts`, which the guest `ann` has joined.
+struct Fixture {
+    room: Room,
+    ann: ConnectionId,
+    rate: HookRate,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self::at_level(FeatureLevel::SUPPORTED)
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
+        let channels = vec![DeclaredChannel { name: "#alerts".into(), topic: String::new() }];
+        let settings = Settings { channels, history_max_messages: 200, ..Settings::default() };
+        let limits = ConnectionLimits { command_burst: 10_000, ..ConnectionLimits::default() };
+        let mut room = Room::new(4, settings, limits, level, |_| {});
+        let ann = room.register("ann", "192.0.2.1");
+        room.run(ann, &["JOIN #alerts"]);
+        Self { room, ann, rate: HookRate { per_minute: 60, burst: u16::MAX } }
+    }
+
+    fn request(&self, text: &str, key: Option<&str>) -> HookPost {
+        HookPost {
+            request: 7,
+            hook: "prometheus".into(),
+            channel: "#Alerts".into(),
+            text: text.into(),
+            idempotency_key: key.map(str::to_owned),
+            rate: self.rate,
+        }
+    }
+
+    fn submit(&mut self, post: HookPost) -> Vec<HookResult> {
+        self.room.worker.post_hook_message(self.room.now, post);
+        self.room.run_until_idle();
+        self.results()
+    }
+
+    fn post(&mut self, text: &str, key: Option<&str>) -> Vec<HookResult> {
+        self.submit(self.request(text, key))
+    }
+
+    fn results(&mut self) -> Vec<HookResult> {
+        self.room.worker.take_hook_results().into_iter().map(|(_, result)| result).collect()
+    }
+
+    /// Returns the history of `#alerts` as a new member reads it.
+    fn history(&mut self) -> String {
+        let reader = self.room.register("reader", "192.0.2.2");
+        self.room.run(reader, &["CAP REQ :batch draft/chathistory", "JOIN #alerts"]);
+        self.room.run(reader, &["CHATHISTORY LATEST #alerts * 500"])
+    }
+}
+
+#[test]
+fn a_message_is_delivered_and_stored_as_a_bots() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.post("disk full", None), [HookResult::Posted]);
+    let delivered = fixture.room.run(fixture.ann, &[]);
+    assert!(fixture.room.run(fixture.ann, &["NICK prometheus/hook"]).contains(" 432 "));
+    fixture.room.restart();
+    for lines in [delivered, fixture.history()] {
+        assert!(lines.contains("bot :prometheus/hook!hook@hook PRIVMSG #alerts :disk full\r\n"), "{lines}");
+    }
+}
+
+#[test]
+fn a_long_line_arrives_complete_and_is_split_between_words() {
+    let mut fixture = Fixture::new();
+    fixture.post(&"https://example.org/größe ".repeat(100), None);
+    let lines = fixture.room.run(fixture.ann, &[]);
+    assert_eq!(lines.matches("https://example.org/größe").count(), 100, "{lines}");
+}
+
+#[test]
+fn a_message_is_acknowledged_only_after_its_commit() {
+    let mut fixture = Fixture::new();
+    fixture.room.pause_logs(false, true);
+    assert_eq!(fixture.post("rejected", None), []);
+    fixture.room.refuse("the disk is full");
+    assert_eq!(fixture.results(), [HookResult::Unavailable("the disk is full".into())]);
+    assert_eq!(fixture.post("delayed", None), []);
+    fixture.room.pause_logs(false, false);
+    assert_eq!(fixture.results(), [HookResult::Posted]);
+}
+
+#[test]
+fn a_retry_is_posted_once_while_in_flight_and_after_a_failover_or_restart() {
+    let mut fixture = Fixture::new();
+    fixture.room.pause_logs(false, true);
+    fixture.post("disk full", Some("a"));
+    fixture.post("disk full", Some("a"));
+    fixture.room.pause_logs(false, false);
+    assert_eq!(fixture.results(), [HookResult::Posted, HookResult::Duplicate]);
+    fixture.room.fail_over();
+    assert_eq!(fixture.post("disk full", Some("a")), [HookResult::Duplicate]);
+    fixture.room.restart();
+    assert_eq!(fixture.post("disk full", Some("a")), [HookResult::Duplicate]);
+    assert_eq!(fixture.post("disk fuller", Some("a")), [HookResult::KeyReused]);
+    assert_eq!(fixture.history().matches("disk full").count(), 1);
+
+    let other_hook = HookPost { hook: "flux".into(), ..fixture.request("disk full", Some("a")) };
+    assert_eq!(fixture.submit(other_hook), [HookResult::Posted]);
+}
+
+#[test]
+fn idempotency_keys_expire_after_a_day() {
+    let mut fixture = Fixture::new();
+    fixture.post("first", Some("a"));
+    for (hours, expected) in [(23, HookResult::Duplicate), (2, HookResult::Posted)] {
+        fixture.room.now.unix_ms += hours * 3_600_000;
+        fixture.post("advances the shard's clock", None);
+        assert_eq!(fixture.post("first", Some("a")), [expected]);
+    }
+}
+
+#[test]
+fn only_the_latest_idempotency_keys_are_stored() {
+    let mut fixture = Fixture::new();
+    fixture.room.run(fixture.ann, &["PART #alerts"]);
+    for key in 0..=MAX_IDEMPOTENCY_KEYS {
+        fixture.post("alert", Some(&key.to_string()));
+    }
+    assert_eq!(fixture.post("alert", Some("1")), [HookResult::Duplicate]);
+    assert_eq!(fixture.post("alert", Some("0")), [HookResult::Posted]);
+}
+
+#[test]
+fn a_hook_over_its_rate_is_rejected_until_the_stated_time() {
+    let mut fixture = Fixture::new();
+    fixture.rate = HookRate { per_minute: 6, burst: 2 };
+    assert_eq!(fixture.post("one", Some("1")), [HookResult::Posted]);
+    assert_eq!(fixture.post("two", None), [HookResult::Posted]);
+    assert_eq!(fixture.post("three", Some("3")), [HookResult::RateLimited { retry_after_ms: 10_000 }]);
+    assert_eq!(fixture.post("one", Some("1")), [HookResult::Duplicate]);
+    let other_hook = HookPost { hook: "flux".into(), ..fixture.request("deployed", None) };
+    assert_eq!(fixture.submit(other_hook), [HookResult::Posted]);
+
+    // Further requests are rejected without the log.
+    fixture.room.pause_logs(false, true);
+    fixture.room.advance_time(9_000);
+    assert_eq!(fixture.post("three", Some("3")), [HookResult::RateLimited { retry_after_ms: 1_000 }]);
+    fixture.room.pause_logs(false, false);
+    fixture.room.advance_time(1_000);
+    assert_eq!(fixture.post("three", Some("3")), [HookResult::Posted]);
+
+    fixture.room.restart();
+    assert!(matches!(fixture.post("four", None)[..], [HookResult::RateLimited { .. }]));
+}
+
+#[test]
+fn a_flood_does_not_displace_an_alert_storm() {
+    let mut fixture = Fixture::new();
+    fixture.room.run(fixture.ann, &["PRIVMSG #alerts :hello"]);
+    // A user's share of this channel is 50 messages.
+    for number in 0..120 {
+        fixture.post(&format!("firing {number}"), None);
+    }
+    fixture.room.run(fixture.ann, &["PRIVMSG #alerts :flood"; 400]);
+    assert_eq!(fixture.history().matches(":firing ").count(), 120);
+}
+
+#[test]
+fn a_hook_cannot_post_to_a_channel_that_is_not_declared() {
+    let mut fixture = Fixture::new();
+    fixture.room.run(fixture.ann, &["JOIN #private"]);
+    let post = HookPost { channel: "#private".into(), ..fixture.request("hello", None) };
+    assert_eq!(fixture.submit(post), [HookResult::ChannelNotFound]);
+    assert_eq!(fixture.room.run(fixture.ann, &[]), "");
+}
+
+#[test]
+fn a_room_at_level_5_explains_why_it_rejects_hooks() {
+    let results = Fixture::at_level(FeatureLevel(5)).post("hello", None);
+    assert!(
+        matches!(&results[..], [HookResult::Unavailable(reason)] if reason.contains("feature level 6")),
+        "{results:?}"
+    );
+}

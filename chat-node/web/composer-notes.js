@@ -1,8 +1,11 @@
 // Renders the status lines around the message field: the message being replied to or corrected, who is
 // typing, and whether the text can be sent.
 
+import { isBroadcastRestricted } from './channel-info.js';
+import { keyOf } from './conversations.js';
 import { setText } from './dom.js';
 import { byId } from './elements.js';
+import { findMentions } from './mentions.js';
 import { excerptOf, singleLinePreview } from './message-parts.js';
 import { planMessages } from './multiline.js';
 import { typingText } from './typing.js';
@@ -47,7 +50,18 @@ export class ComposerNotes {
    */
   drawHint(outgoing, state) {
     const { pieces, problem } = outgoing ? planMessages(outgoing, state) : { pieces: [], problem: '' };
-    setText(byId('say-hint'), problem || (pieces.length > 1 ? `Will be sent as ${pieces.length} messages` : ''));
-    byId('say-hint').classList.toggle('problem', problem !== '');
+    const warning = problem || (outgoing ? broadcastWarning(outgoing, state) : '');
+    setText(byId('say-hint'), warning || (pieces.length > 1 ? `Will be sent as ${pieces.length} messages` : ''));
+    byId('say-hint').classList.toggle('problem', warning !== '');
   }
+}
+
+/**
+ * @param {Outgoing} outgoing
+ * @param {State} state
+ */
+function broadcastWarning({ target, text }, state) {
+  if (keyOf(target) !== state.active || !isBroadcastRestricted(state)) return '';
+  const { here, channel } = findMentions(text, []);
+  return here || channel ? 'Your @here or @channel will notify nobody: this channel restricts them.' : '';
 }

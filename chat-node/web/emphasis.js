@@ -31,6 +31,8 @@ export function findEmphasis(line) {
     const end = index + run.length;
     const before = line.slice(Math.max(0, index - CONTEXT_CHARACTERS), index);
     const after = line.slice(end, end + CONTEXT_CHARACTERS);
+    const isQuotedLiteral = /["']$/.test(before) && /^["']/.test(after);
+    if (isQuotedLiteral) continue;
     let to = index;
     while (to < end && canClose(run, before, after)) {
       const depth = openers.findLastIndex(
@@ -46,7 +48,10 @@ export function findEmphasis(line) {
       if (width < opener.width) openers.push({ ...opener, width: opener.width - width });
       to += width;
     }
-    if (to === index && canOpen(run, before, after)) openers.push({ character: run[0], start: index, width: run.length });
+    const isLiteral = to === index && !canOpen(run, before, after);
+    // A literal asterisk suggests code or a pattern, in which a single asterisk before it is also literal.
+    if (isLiteral && run === '*' && openers.at(-1)?.character === '*' && openers.at(-1)?.width === 1) openers.pop();
+    if (to === index && !isLiteral) openers.push({ character: run[0], start: index, width: run.length });
     if (openers.length > MAX_OPEN_DELIMITERS) openers.shift();
   }
   return found;
@@ -59,8 +64,7 @@ export function findEmphasis(line) {
  */
 function canOpen(run, before, after) {
   if (run.length === 1) return BEFORE_SINGLE_OPENER.test(before) && AFTER_SINGLE_OPENER.test(after);
-  const isQuotedLiteral = /["']$/.test(before) && /^["']/.test(after);
-  return BEFORE_DOUBLE_OPENER.test(before) && /^[^\s,;)]/.test(after) && !isQuotedLiteral;
+  return BEFORE_DOUBLE_OPENER.test(before) && /^[^\s,;)]/.test(after);
 }
 
 /**

@@ -113,10 +113,3 @@ export function safeHref(url) {
     return null;
   }
 }
-
-/** Whether the text contains the nick as a whole word. */
-export function mentions(text, nick) {
-  if (nick === '') return false;
-  const escaped = nick.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
-  return new RegExp(`(^|[^\\p{L}\\p{N}_])${escaped}($|[^\\p{L}\\p{N}_])`, 'iu').test(plainText(text));
-}

@@ -133,7 +133,8 @@ export class HistoryLoader {
     const edge =
       direction === 'BEFORE' ? excerpt.hasOlder && excerpt.items[0] : excerpt.hasNewer && excerpt.items.at(-1);
     if (!edge || !edge.msgid) return;
-    const adjacent = direction === 'BEFORE' ? excerpt.items.slice(0, EXCERPT_LINES) : excerpt.items.slice(-EXCERPT_LINES);
+    const adjacent =
+      direction === 'BEFORE' ? excerpt.items.slice(0, EXCERPT_LINES) : excerpt.items.slice(-EXCERPT_LINES);
     const adjacentIds = adjacent.map(({ msgid = '' }) => msgid);
     this.#requestExcerpt(direction, `msgid=${edge.msgid}`, adjacentIds);
   }

@@ -3,7 +3,7 @@
 import { joinLines } from './channel-keys.js';
 import { keyOf } from './conversations.js';
 import { fold } from './irc.js';
-import { parseMessageLink, peerAccount } from './message-links.js';
+import { parseMessageLink } from './message-links.js';
 
 /** @import { Batch, Message, Refusal, Session } from './types.js' */
 /**
@@ -18,7 +18,7 @@ const ERR_NOSUCHCHANNEL = '403';
 export class LinkOpener {
   #session;
   #chat;
-  /** @type {{ key: string, msgid: string } | null} The jump to make once the conversation has been loaded. */
+  /** @type {{ bufferId?: symbol, msgid: string } | null} The jump to make once the conversation is loaded. */
   #pendingJump = null;
 
   /**
@@ -39,18 +39,20 @@ export class LinkOpener {
     if (!link) return this.#showProblem('The link is incomplete. Ask its sender to copy it again.');
     const problem = await (link.channel ? this.#openChannel(link.channel) : this.#openDirect(link.participants));
     if (problem) return this.#showProblem(problem);
-    this.#pendingJump = { key: this.#session.state().active, msgid: link.msgid };
+    const { buffers, active } = this.#session.state();
+    this.#pendingJump = { bufferId: buffers.get(active)?.id, msgid: link.msgid };
     this.jumpIfLoaded();
   }
 
   /** Makes the pending jump if its conversation is ready. Must be called after the state has changed. */
   jumpIfLoaded() {
     if (!this.#pendingJump || !this.#session.isOnline()) return;
-    const { key, msgid } = this.#pendingJump;
+    const { bufferId, msgid } = this.#pendingJump;
     const { buffers, active } = this.#session.state();
-    if (key === active && buffers.get(key)?.loading === 'latest') return;
+    const isStillOpen = buffers.get(active)?.id === bufferId;
+    if (isStillOpen && buffers.get(active)?.loading === 'latest') return;
     this.#pendingJump = null;
-    if (key === active) this.#chat.history.jumpTo(msgid);
+    if (isStillOpen) this.#chat.history.jumpTo(msgid);
   }
 
   /**
@@ -79,7 +81,7 @@ export class LinkOpener {
    * @returns {Promise<string | undefined>} The problem, if there is one.
    */
   async #openDirect(participants = []) {
-    const { account, nick, buffers } = this.#session.state();
+    const { account, nick } = this.#session.state();
     const names = participants.map(fold);
     const ownIndex = names.indexOf(fold(names.includes(fold(account)) ? account : nick));
     if (ownIndex < 0) {
@@ -89,10 +91,7 @@ export class LinkOpener {
     const { refusal, batch } = await this.#ask({ command: 'CHATHISTORY', params: ['LATEST', peer, '*', '1'] });
     if (refusal && refusal.code !== 'INVALID_TARGET') return refusal.text;
     if (!batch?.messages.length) return `You have no stored conversation with ${peer}.`;
-    const existing = [...buffers.values()].find(
-      ({ kind, items }) => kind === 'direct' && fold(peerAccount(items)) === fold(peer),
-    );
-    this.#chat.openDirect(existing?.name ?? batch.target);
+    this.#chat.openDirect(peer);
   }
 
   /**

@@ -216,6 +216,7 @@ export class LogView {
 
   #drawToBottom() {
     this.#toBottom.hidden = this.#atBottom;
+    if (this.#drawnKey === this.#chat.state.active) this.#chat.setScrolledBack(!this.#atBottom);
     const text =
       this.#newBelow === 0 ? 'Latest' : `${this.#newBelow} new ${this.#newBelow === 1 ? 'message' : 'messages'}`;
     setText(document.getElementById('to-bottom-text'), this.#drawnExcerpt ? 'Back to the present' : text);

@@ -38,7 +38,7 @@ export function formatMessageLink(pageUrl, state, item) {
  * Returns the account of the other user in a direct conversation, or an empty string if it is unknown.
  * @param {Item[]} items
  */
-export function peerAccount(items) {
+function peerAccount(items) {
   return items.findLast(({ self, source }) => source && !self)?.account ?? '';
 }
 

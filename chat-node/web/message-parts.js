@@ -4,8 +4,6 @@ import { h, icon, tint } from './dom.js';
 import { displayedText } from './markup.js';
 import { isLong } from './message-text.js';
 
-export { textNodes } from './message-body.js';
-
 /** @import { Reaction, Shown } from './types.js' */
 /**
  * @typedef {object} Actions

@@ -47,7 +47,10 @@ export function findOwnReaction({ reactions = [] }, text) {
  * @param {string} text
  */
 function normalizeReaction(text) {
-  return text.replace(/\ufe0e|\ufe0f/g, '').normalize().trim();
+  return text
+    .replace(/\ufe0e|\ufe0f/g, '')
+    .normalize()
+    .trim();
 }
 
 /**

@@ -5,6 +5,7 @@ import { h, screenReaderText, icon, tint } from './dom.js';
 import { bodyElement, textNodes } from './message-body.js';
 import { foldButton, quoteButton, reactionButtons } from './message-parts.js';
 import { isLong } from './message-text.js';
+import { isHighlighted } from './unread.js';
 
 const clock = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
 const clockExact = new Intl.DateTimeFormat(undefined, { dateStyle: 'full', timeStyle: 'medium' });
@@ -95,7 +96,7 @@ function buildMessage({ item, head }, actions) {
     'message',
     head && 'head',
     item.self && 'self',
-    item.mention && 'mention',
+    isHighlighted(item) && 'mention',
     item.kind === 'notice' && 'notice',
     isHook(item.from) && 'hook',
   ];
@@ -119,7 +120,7 @@ function buildAction({ item }, actions) {
   return h(
     'article',
     {
-      class: `row message action${item.self ? ' self' : ''}${item.mention ? ' mention' : ''}`,
+      class: `row message action${item.self ? ' self' : ''}${isHighlighted(item) ? ' mention' : ''}`,
       'data-state': item.state,
       tabindex: -1,
     },

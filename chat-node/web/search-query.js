@@ -1,29 +1,34 @@
 // Parses search queries and highlights their matches in messages. Pure functions.
 
-/**
- * Detects terms that start with a non-letter or in a script written without spaces. Unless they start with a
- * digit, these terms can match in the middle of a word.
- */
-const MATCHES_MID_WORD = /^[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}\P{L}]/u;
-const WORD_END = /[\p{L}\p{N}]$/u;
-const UNSPACED_END = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Thai}]$/u;
+import { withoutTerminalEscapes } from './formatting.js';
+import { foldForSearch } from './search-folding.js';
+
+/** The quotation marks that keyboards of phones and of other languages produce. */
+const QUOTATION_MARKS = /[“”„‟«»‹›「」『』｢｣《》〝〞〟＂]/g;
+/** Scripts in which a word may start or end at any character. */
+const UNSPACED = ['Han', 'Hiragana', 'Katakana', 'Hangul', 'Thai', 'Lao', 'Tibetan', 'Myanmar', 'Khmer'];
+const WORD_CHARACTER = `[^\\p{P}\\p{S}\\p{Z}${UNSPACED.map((script) => `\\p{scx=${script}}`).join('')}]`;
+const ENDS_WITH_WORD = new RegExp(`${WORD_CHARACTER}$`, 'u');
+const STARTS_WITH_WORD = new RegExp(`^${WORD_CHARACTER}`, 'u');
 const SNIPPET_BEFORE = 80;
 const SNIPPET_LENGTH = 320;
 
 /**
- * Separates `from:nick` and `in:#channel` from the words and phrases.
+ * Separates `from:nick` and `in:#channel` from the words and phrases. Phrases keep their quotation marks.
  * @param {string} query
  */
 export function parseQuery(query) {
   const filters = { from: '', in: '' };
   const words = [];
-  // Phone keyboards replace straight quotes with typographic ones.
-  for (const word of query.replace(/[“”„]/g, '"').match(/"[^"]*"?|\S+/g) ?? []) {
-    const [, name, value] = /^(from|in):@?(.+)$/i.exec(word) ?? [];
+  const normalized = withoutTerminalEscapes(query).replace(QUOTATION_MARKS, '"');
+  for (const word of normalized.match(/"[^"]*"?|[^\s"]+/g) ?? []) {
+    // Input methods for Chinese and Japanese produce full-width forms of ASCII characters.
+    const halfWidth = word.replace(/[！-～]/g, (character) => character.normalize('NFKC'));
+    const [, name, value] = /^(from|in):@?(.+)$/i.exec(halfWidth) ?? [];
     if (name) filters[name.toLowerCase() === 'in' ? 'in' : 'from'] = value;
     else words.push(word);
   }
-  const terms = words.map((word) => word.replaceAll('"', '').trim()).filter(Boolean);
+  const terms = words.filter((word) => /[^\s"]/.test(word));
   return { ...filters, text: words.join(' '), terms };
 }
 
@@ -53,22 +58,31 @@ export function snippet(whole, terms) {
  * @param {string[]} terms
  */
 function findMatches(characters, terms) {
-  const folded = characters.map(normalizeForSearch);
+  const folded = characters.map(foldForSearch);
   const owners = folded.flatMap((each, at) => Array(each.length).fill(at));
   const text = folded.join('');
   const matches = characters.map(() => false);
-  for (const term of terms.map(normalizeForSearch).filter(Boolean)) {
-    for (let at = text.indexOf(term); at >= 0; at = text.indexOf(term, at + 1)) {
-      const before = text.slice(Math.max(0, at - 2), at);
-      const needsBoundary = !MATCHES_MID_WORD.test(term) || /^\p{N}/u.test(term);
-      if (needsBoundary && WORD_END.test(before) && !UNSPACED_END.test(before)) continue;
-      matches.fill(true, owners[at], owners[at + term.length] ?? characters.length);
+  for (const term of terms) {
+    const wanted = foldForSearch(term.replaceAll('"', '')).trim();
+    if (wanted === '') continue;
+    const isClosedPhrase = term.endsWith('"');
+    const isVersion = /^\d+\.\d/.test(wanted);
+    for (let at = text.indexOf(wanted); at >= 0; at = text.indexOf(wanted, at + 1)) {
+      const end = at + wanted.length;
+      // A version may follow a letter, as in "v1.2.3".
+      const canStart = isVersion ? !/\d/.test(text.charAt(at - 1)) : !isWithinWord(text, at);
+      const canEnd = !isClosedPhrase || !isWithinWord(text, end);
+      if (canStart && canEnd) matches.fill(true, owners[at], owners[end] ?? characters.length);
     }
   }
   return matches;
 }
 
-/** @param {string} text */
-function normalizeForSearch(text) {
-  return text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase().replaceAll('ς', 'σ').replace(/\s+/g, ' ');
+/**
+ * Returns whether an offset is between two characters of a word.
+ * @param {string} text
+ * @param {number} at
+ */
+function isWithinWord(text, at) {
+  return ENDS_WITH_WORD.test(text.slice(Math.max(0, at - 2), at)) && STARTS_WITH_WORD.test(text.slice(at, at + 2));
 }

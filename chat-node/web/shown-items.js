@@ -58,8 +58,10 @@ export function withoutRedacted(items, events = items) {
     redacted.has(item.msgid) && !['deleted', 'redaction'].includes(item.kind);
   if (!items.some(needsTombstone)) return items;
   return items.map((item) => {
-    const { key, kind, time, msgid, from, source, account, self } = item;
-    return needsTombstone(item) ? { key, kind: 'deleted', was: kind, time, msgid, from, source, account, self } : item;
+    const { key, kind, time, msgid, from, source, account, self, addressing } = item;
+    return needsTombstone(item)
+      ? { key, kind: 'deleted', was: kind, time, msgid, from, source, account, self, addressing }
+      : item;
   });
 }
 
@@ -182,5 +184,7 @@ function parsePosition(msgid = '') {
  */
 function quoteOf(parent, isRedacted) {
   if (!parent) return { status: isRedacted ? 'deleted' : 'unknown' };
-  return parent.ignored ? { status: 'ignored' } : { status: 'shown', from: parent.from ?? '', text: parent.text ?? '' };
+  return parent.ignored
+    ? { status: 'ignored' }
+    : { status: 'shown', from: parent.from ?? '', text: parent.text ?? '', isOwn: Boolean(parent.self) };
 }

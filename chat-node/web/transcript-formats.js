@@ -155,5 +155,7 @@ function firstMsgid({ msgid, versions }) {
 
 /** @param {Shown[]} messages */
 function indexByVersion(messages) {
-  return new Map(messages.flatMap((message) => [message.msgid, ...(message.versions ?? [])].map((id) => [id, message])));
+  return new Map(
+    messages.flatMap((message) => [message.msgid, ...(message.versions ?? [])].map((id) => [id, message])),
+  );
 }

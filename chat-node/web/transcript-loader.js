@@ -59,7 +59,9 @@ export class TranscriptLoader {
         cursor = `msgid=${item.msgid}`;
       }
       if (count > MAX_MESSAGES) {
-        throw new Error(`The range has more than ${MAX_MESSAGES.toLocaleString('en')} messages. Choose a shorter range.`);
+        throw new Error(
+          `The range has more than ${MAX_MESSAGES.toLocaleString('en')} messages. Choose a shorter range.`,
+        );
       }
       showProgress(`${countMessages(count)} loaded${isPastRange ? ', checking for later edits' : ''}…`);
     }

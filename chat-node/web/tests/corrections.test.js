@@ -172,7 +172,11 @@ test('reactions that look the same share a button, and are removed in the spelli
     ['❤\ufe0f', '❤'],
     ['caf\u00e9', 'cafe\u0301'],
   ]) {
-    const history = [said(1, 'bob', 'hi'), reacted(2, 'bob', 1, `react=${other}`), reacted(3, 'ann', 1, `react=${own}`)];
+    const history = [
+      said(1, 'bob', 'hi'),
+      reacted(2, 'bob', 1, `react=${other}`),
+      reacted(3, 'ann', 1, `react=${own}`),
+    ];
     const page = new FakeChannel({ history });
     assert.deepEqual(reactionsOf(page.shown[0]), [`${own} bob,ann`]);
     page.chat.messages.toggleReaction(page.shown[0], other);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { mentions, plainText, readFormatting } from '../formatting.js';
+import { plainText, readFormatting } from '../formatting.js';
 
 const links = (text) =>
   readFormatting(text)
@@ -42,15 +42,6 @@ test('styles are toggled; colours and control characters are removed', () => {
   ]);
   assert.equal(plainText('\x0304,12red\x03 plain \x04ff00ffpink\x04 \x16x\x07\x00y'), 'red plain pink xy');
   assert.equal(plainText('\x03 12'), ' 12');
-});
-
-test('a mention is the nick as a whole word, in upper or lower case', () => {
-  assert.equal(mentions('Anna: hi', 'anna'), true);
-  assert.equal(mentions('ask @anna, please', 'anna'), true);
-  assert.equal(mentions('hanna and annabel', 'anna'), false);
-  assert.equal(mentions('hey [x]y', '[x]y'), true);
-  assert.equal(mentions('anything', ''), false);
-  assert.equal(mentions('\x02an\x02na', 'anna'), true);
 });
 
 test('escape sequences of terminals are removed', () => {

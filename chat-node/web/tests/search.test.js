@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { snippet } from '../search-query.js';
+import { parseQuery, snippet } from '../search-query.js';
 import { FakeChannel, corrected, line, reacted, redacted, said, timeOf } from './fake-channel.js';
 
 const hits = (page) => page.chat.state.search.hits.map(({ conversation, text }) => `${conversation} ${text}`);
@@ -67,6 +67,21 @@ test('matches are marked at the beginning of words, in any case and script, also
   assert.deepEqual(marked('Café decaf CAFE\u0301S', 'cafe'), ['Café', 'CAFE\u0301']);
   assert.deepEqual(marked('東京都 go🚀 out of\nmemory', '京都', '🚀', 'of memory'), ['京都', '🚀', 'of memory']);
   assert.deepEqual(marked(`${'word '.repeat(500)}needle`, 'needle'), ['needle']);
+});
+
+test('queries from any keyboard are parsed and highlighted as the server matches them', () => {
+  for (const [query, text, ...expected] of [
+    ['« OPS-12 »', 'OPS-123 OPS–12.', 'OPS–12'],
+    ['"OPS-12', 'OPS-123', 'OPS-12'],
+    ['看「10.0.0.1」', '10.0.0.15 是10.0.0.1吗', '10.0.0.1'],
+    ['1.2.3', 'v1.2.3 11.2.3', '1.2.3'],
+    ['„INFO  Starting“', 'INFO \t Starting', 'INFO Starting'],
+    ["lodz strasse it's 42 버전", 'Łódź, Straße, it’s ٤٢ 새버전을', 'Łódź', 'Straße', 'it’s', '٤٢', '버전'],
+  ]) {
+    const marked = snippet(text, parseQuery(query).terms).flatMap((piece) => (piece.isMatch ? piece.text : []));
+    assert.deepEqual(marked, expected, query);
+  }
+  assert.deepEqual(parseQuery('ｆｒｏｍ：＠ann　in：＃ops'), { from: 'ann', in: '#ops', text: '', terms: [] });
 });
 
 test('old messages are shown apart, follow what happens to them, and join the present when they reach it', () => {

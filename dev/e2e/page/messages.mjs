@@ -90,6 +90,24 @@ export async function useMenu(person, beginning, action) {
   await push(person, `#message-menu [data-action="${action}"]`);
 }
 
+/** Copies the link to a message, and returns it. Reads the clipboard by pasting into the message field. */
+export async function copyLink(person, beginning) {
+  const { page } = person;
+  // Overwrite any earlier link in the clipboard, because the new link is written asynchronously.
+  await page.write('#say', 'no link');
+  await page.press('a');
+  await page.press('c');
+  await useMenu(person, beginning, 'link');
+  await page.click('#say');
+  const link = await until('the link is pasted', async () => {
+    await page.press('a');
+    await page.press('v');
+    return page.ask(() => /^http.*message=.*/.exec(document.getElementById('say').value)?.[0]);
+  });
+  await page.write('#say', '');
+  return link;
+}
+
 /** Sends many messages from an IRC client, and waits until they are stored. */
 export async function flood(client, target, texts) {
   for (let at = 0; at < texts.length; at += 100) {

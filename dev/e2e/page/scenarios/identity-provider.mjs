@@ -5,6 +5,7 @@ import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 
 import { CLIENT, IdentityProvider } from '../identity-provider.mjs';
+import { copyLink, reads } from '../messages.mjs';
 import { until } from '../wait.mjs';
 
 export const name = 'identity-provider';
@@ -51,6 +52,12 @@ async function signIn(world, { issuer }) {
   await anna.page.reload();
   await anna.online();
   await anna.sees('signed in');
+
+  // A link to a message survives the round trip to the provider.
+  const colleague = await world.person('carl');
+  await colleague.visit(await copyLink(anna, 'signed in'));
+  await signInAs(colleague, 'carl');
+  await reads(colleague, '[data-found] .text', 'signed in');
 
   // Her session ends overnight, and she does not need the provider to return.
   await anna.page.closeTab();

@@ -28,14 +28,19 @@ const CLOSE_MS = 10_000;
 
 /** The path of the installed browser; throws an error that says how to install one if none is. */
 export function findChromium() {
-  for (const name of NAMES) {
+  return findProgram('Chromium', NAMES);
+}
+
+/** Returns the path of the first of these binaries in PATH. The first name is also that of the Debian package. */
+export function findProgram(title, names) {
+  for (const name of names) {
     for (const folder of (process.env.PATH ?? '').split(path.delimiter)) {
       const program = path.join(folder, name);
       if (isProgram(program)) return program;
     }
   }
   throw new Error(
-    `cannot find Chromium: none of ${NAMES.join(', ')} is in PATH. Install it: apt-get install --yes chromium`,
+    `cannot find ${title}: none of ${names.join(', ')} is in PATH. Install it: apt-get install --yes ${names[0]}`,
   );
 }
 
@@ -97,8 +102,8 @@ export class Browser {
   }
 
   /** Opens another tab of the browser that has this page. */
-  openBeside(page) {
-    return this.#openIn(this.#contexts.get(page), {}, async () => {});
+  openBeside(page, display = {}) {
+    return this.#openIn(this.#contexts.get(page), display, async () => {});
   }
 
   async #openIn(browserContextId, display, dispose) {
@@ -108,7 +113,10 @@ export class Browser {
       newWindow: true,
     });
     const { sessionId } = await this.send('Target.attachToTarget', { targetId, flatten: true });
-    const call = (method, params) => this.send(method, params, sessionId);
+    const call = (method, params) =>
+      method.startsWith('Browser.')
+        ? this.send(method, { browserContextId, ...params })
+        : this.send(method, params, sessionId);
     const page = new Page(call, dispose);
     this.#contexts.set(page, browserContextId);
     this.#pages.set(sessionId, page);

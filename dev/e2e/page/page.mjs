@@ -3,6 +3,7 @@
 
 import fs from 'node:fs';
 
+import { makeDirectory } from './temporary.mjs';
 import { bounded, until } from './wait.mjs';
 
 const KEYS = { ArrowUp: 38, ArrowDown: 40, ArrowRight: 39, Enter: 13, Escape: 27, Tab: 9 };
@@ -72,6 +73,22 @@ export class Page {
     return result.value;
   }
 
+  /** Runs a function in every document that the page loads from now on, before the document's own scripts. */
+  runOnLoad(act, ...args) {
+    return this.#call('Page.addScriptToEvaluateOnNewDocument', { source: `(${act})(...${JSON.stringify(args)})` });
+  }
+
+  allowNotifications(origin) {
+    return this.#call('Browser.setPermission', { origin, permission: { name: 'notifications' }, setting: 'granted' });
+  }
+
+  /** Lets the page download files, and returns the directory in which they are saved. */
+  async allowDownloads() {
+    const downloadPath = makeDirectory('downloads');
+    await this.#call('Browser.setDownloadBehavior', { behavior: 'allow', downloadPath });
+    return downloadPath;
+  }
+
   /** Waits until the function returns a true value in the page. `what` names the awaited state. */
   until(what, act, ...args) {
     const scene = () => this.ask(() => `the page shows: ${document.body.innerText.slice(-1500)}`);
@@ -100,9 +117,14 @@ export class Page {
     this.#listeners.set(method, [...(this.#listeners.get(method) ?? []), tell]);
   }
 
+  /** Returns the centre of an element, once a click there would hit it. */
+  locate(selector) {
+    return this.until(`“${selector}” can be clicked`, placeToClick, selector);
+  }
+
   /** Clicks on an element with the mouse, once it is in view and not covered by another one. */
   async click(selector, whilePressed = async () => {}) {
-    const { x, y } = await this.until(`“${selector}” can be clicked`, placeToClick, selector);
+    const { x, y } = await this.locate(selector);
     const mouse = (type) =>
       this.#call('Input.dispatchMouseEvent', { type, x, y, button: 'left', buttons: 1, clickCount: 1 });
     await mouse('mousePressed');
@@ -143,7 +165,7 @@ export class Page {
       selector,
     );
     await this.ask((s) => document.querySelector(s).select(), selector);
-    await this.#call('Input.insertText', { text });
+    await this.type(text);
   }
 
   /** Presses a key: `Enter`, `Escape`, `ArrowUp`, or a letter together with Ctrl. */

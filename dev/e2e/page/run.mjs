@@ -1,8 +1,9 @@
-// Tests the chat page in a real Chromium against a real chat node.
+// Tests the chat page in real browsers against a real chat node.
 //
 //     node dev/e2e/page/run.mjs --chat-node target/debug/chat-node [OPTIONS]
 //
-// Needs Node 18 or newer, Chromium and openssl. A scenario passes if it runs to its end and no page
+// Needs Node 18 or newer, Chromium and openssl, and Firefox for the extended tier.
+// A scenario passes if it runs to its end and no page
 // logs an error or a warning. Prints one line per scenario. Exit codes: 0 if all passed, 1 if one
 // failed or the tests could not run, 2 for invalid arguments.
 
@@ -72,12 +73,22 @@ async function play(scenario, { browser, program, screenshots }) {
   return faults;
 }
 
+async function launch(name) {
+  if (name === 'chromium') return Browser.launch(findChromium());
+  // Imported on demand, so that the other scenarios do not load Puppeteer.
+  const { Firefox } = await import('./firefox.mjs');
+  return Firefox.launch();
+}
+
 async function run({ program, screenshots, failures, chosen }) {
   if (screenshots) fs.mkdirSync(screenshots, { recursive: true });
-  const browser = await Browser.launch(findChromium());
+  const browsers = new Map();
   let failed = 0;
   try {
     for (const scenario of chosen) {
+      const browserName = scenario.browser ?? 'chromium';
+      if (!browsers.has(browserName)) browsers.set(browserName, await launch(browserName));
+      const browser = browsers.get(browserName);
       const began = Date.now();
       const faults = await play(scenario, { browser, program, screenshots });
       const seconds = ((Date.now() - began) / 1000).toFixed(1);
@@ -87,7 +98,7 @@ async function run({ program, screenshots, failures, chosen }) {
       if (faults.length > 0 && failures) fs.appendFileSync(failures, `${scenario.name}\n`);
     }
   } finally {
-    await browser.close();
+    for (const browser of browsers.values()) await browser.close();
   }
   console.log(`${chosen.length - failed} passed, ${failed} failed`);
   return failed === 0 ? 0 : 1;

@@ -32,10 +32,16 @@ export class World {
   }
 
   /** The same user in a new tab of the same browser, which has opened the page. */
-  async newTab({ page, nick }) {
-    const person = new Person(await this.#browser.openBeside(page), nick);
-    this.#people.push(person);
+  async newTab(user) {
+    const person = await this.blankTab(user);
     await person.page.go(this.node.address);
+    return person;
+  }
+
+  /** The same user in a new, empty tab of the same browser. */
+  async blankTab({ page, nick }, display = {}) {
+    const person = new Person(await this.#browser.openBeside(page, display), nick);
+    this.#people.push(person);
     return person;
   }
 

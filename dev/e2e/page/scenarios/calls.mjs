@@ -4,11 +4,13 @@ import assert from 'node:assert/strict';
 
 import { PASSWORD, registered, signIn } from '../account.mjs';
 import { becomes, hasBadge, reads, useMenu } from '../messages.mjs';
+import { clickNotification, hasNotifications } from '../notifications.mjs';
 
 export const name = 'calls';
 export const title = 'mentions, direct messages and invitations notify until they are read or deleted';
 
 const CHANNEL = '#calls';
+const FIREFOX_FOR_ANDROID = 'Mozilla/5.0 (Android 14; Mobile; rv:140.0) Gecko/140.0 Firefox/140.0';
 
 export async function play(world) {
   const bert = await world.joined('bert', CHANNEL);
@@ -18,7 +20,8 @@ export async function play(world) {
   await bert.say('ada: this is history');
   await bert.allAcknowledged();
   const ada = await world.person('ada');
-  await ada.page.call('Page.addScriptToEvaluateOnNewDocument', { source: `(${recordNotifications})()` });
+  await ada.page.runOnLoad(stubNotifications);
+  await ada.page.call('Emulation.setUserAgentOverride', { userAgent: FIREFOX_FOR_ANDROID });
   await ada.visit(world.node.address);
   await ada.page.click('#more summary');
   await ada.page.write('#password', PASSWORD);
@@ -37,24 +40,24 @@ export async function play(world) {
   await hasBadge(ada, '#noise', '1');
   await bert.say('this is for nobody');
   await bert.say('ada: <b>look</b> here');
-  await isCalled(ada, `bert in ${CHANNEL}: ada: <b>look</b> here`);
+  await hasNotifications(ada, `bert in ${CHANNEL}: ada: <b>look</b> here`);
   await useMenu(bert, 'ada: <b>', 'delete');
   await bert.page.click('#delete-confirm');
-  await isCalled(ada);
+  await hasNotifications(ada);
 
   carl.send('INVITE ada #secret');
-  await isCalled(ada, 'carl: carl invites you to #secret.');
+  await hasNotifications(ada, 'carl: carl invites you to #secret.');
   await bert.say('/msg ada lunch?');
-  await isCalled(ada, 'carl: carl invites you to #secret.', 'bert: lunch?');
+  await hasNotifications(ada, 'carl: carl invites you to #secret.', 'bert: lunch?');
   await becomes(ada, 'the title', `(2) ${CHANNEL} – chat`, () => document.title);
   const phone = await signIn(world, 'ada');
   await phone.openConversation('bert');
   await phone.sees('lunch?');
-  await isCalled(ada, 'carl: carl invites you to #secret.');
-  await ada.page.ask(() => Notification.all.find((each) => each.isOpen).dispatchEvent(new Event('click')));
+  await hasNotifications(ada, 'carl: carl invites you to #secret.');
+  await clickNotification(ada);
   await setHidden(ada, false);
   await ada.isTold('carl invites you to #secret.');
-  await isCalled(ada);
+  await hasNotifications(ada);
   assert.equal(await ada.page.ask(() => Notification.all.length), 3, 'nothing else has called');
 
   await ada.page.ask(() => void (Notification.permission = 'denied'));
@@ -64,11 +67,22 @@ export async function play(world) {
     '#notify-hint',
     'Your browser blocks notifications from this page. Allow them in its settings for this site.',
   );
-}
 
-function isCalled(person, ...texts) {
-  return becomes(person, 'the notifications', texts, () =>
-    Notification.all.filter((each) => each.isOpen).map(({ text }) => text),
+  // Chrome for Android has the API, but reserves it for service workers.
+  await bert.page.runOnLoad(() => {
+    window.Notification = class {
+      static permission = 'default';
+      constructor() {
+        throw new TypeError('Illegal constructor');
+      }
+    };
+  });
+  await bert.page.reload();
+  await bert.page.click('#open-settings');
+  await reads(
+    bert,
+    '#notify-hint',
+    'This browser cannot show notifications from this page. The title of the tab counts them.',
   );
 }
 
@@ -80,7 +94,7 @@ function setHidden({ page }, isHidden) {
 }
 
 /** Replaces `Notification` with a recording stub. Runs in the page. */
-function recordNotifications() {
+function stubNotifications() {
   window.Notification = class extends EventTarget {
     static permission = 'default';
     static all = [];
@@ -88,10 +102,11 @@ function recordNotifications() {
       this.permission = navigator.userActivation.isActive ? 'granted' : 'denied';
     }
     isOpen = true;
-    constructor(heading, { body }) {
+    constructor(title, { body } = {}) {
       super();
-      this.text = `${heading}: ${body}`;
-      Notification.all.push(this);
+      this.title = title;
+      this.body = body;
+      if (Notification.permission === 'granted') Notification.all.push(this);
     }
     close() {
       this.isOpen = false;

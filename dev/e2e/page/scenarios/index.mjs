@@ -1,18 +1,25 @@
 // All scenarios, in the order in which they run. Each has a `name` for `--only` and for
-// screenshots, a `title`, and `play(world)`, which runs it.
+// screenshots, a `title`, and `play(world)`, which runs it. A scenario runs in Chromium unless its `browser` is
+// `firefox`.
 
 import * as accessibility from './accessibility.mjs';
 import * as accountChannels from './account-channels.mjs';
+import * as accountForms from './account-forms.mjs';
 import * as accounts from './accounts.mjs';
+import * as attention from './attention.mjs';
 import * as calls from './calls.mjs';
 import * as corrections from './corrections.mjs';
 import * as drafts from './drafts.mjs';
 import * as erasure from './erasure.mjs';
 import * as history from './history.mjs';
 import * as identityProvider from './identity-provider.mjs';
+import * as incident from './incident.mjs';
+import * as keptChannels from './kept-channels.mjs';
 import * as longMessages from './long-messages.mjs';
 import * as lostEcho from './lost-echo.mjs';
 import * as manyChannels from './many-channels.mjs';
+import * as markup from './markup.mjs';
+import * as messageLinks from './message-links.mjs';
 import * as moderation from './moderation.mjs';
 import * as newPassword from './new-password.mjs';
 import * as overnight from './overnight.mjs';
@@ -24,10 +31,12 @@ import * as proxy from './proxy.mjs';
 import * as receipts from './receipts.mjs';
 import * as refusals from './refusals.mjs';
 import * as reload from './reload.mjs';
+import * as renamedAccount from './renamed-account.mjs';
 import { killed, stopped } from './restart.mjs';
 import * as search from './search.mjs';
 import * as talk from './talk.mjs';
 import * as tomorrow from './tomorrow.mjs';
+import * as transcript from './transcript.mjs';
 import * as workingDay from './working-day.mjs';
 import * as writing from './writing.mjs';
 
@@ -41,6 +50,11 @@ export const scenarios = [
   history,
   refusals,
   accounts,
+  accountForms,
+  renamedAccount,
+  keptChannels.desktop,
+  keptChannels.phone,
+  keptChannels.limit,
   tomorrow.guests,
   tomorrow.accounts,
   accountChannels.everyDevice,
@@ -58,15 +72,22 @@ export const scenarios = [
   workingDay.phone,
   workingDay.keyboard,
   calls,
+  attention,
   corrections,
   overnight,
   longMessages,
   search,
+  markup,
+  messageLinks,
+  transcript,
   peace,
   writing,
   phone,
   accessibility,
   policy,
+  incident.desktop,
+  incident.phone,
+  incident.firefox,
 ];
 
 /** The scenarios of `cargo xtask test`. `cargo xtask test --extended` has the others. */

@@ -147,14 +147,14 @@ async function workingDay(world, display) {
   await push(bert, '.invite button');
   await bert.isIn('#incidents');
 
-  await push(anna, '#mute');
-  await anna.page.until('the channel is muted', () => document.querySelector('#mute[aria-pressed=true]'));
+  for (const control of ['#open-level', '#level-none', '#level-save']) await push(anna, control);
+  await anna.page.until('the channel is muted', () => document.querySelector('#open-level[data-level=none]'));
   if (display.phone) await push(anna, '#open-sidebar');
   await looksRight('muted');
   await push(anna, '#open-settings');
   await push(anna, '#registered-only');
   await isInView(anna, '#accept-nick');
-  await reads(anna, '#mute-list bdi', '#incidents');
+  await reads(anna, '#level-list bdi', '#incidents');
   await looksRight('settings');
 }
 
@@ -234,14 +234,16 @@ export const keyboard = {
     await reads(anna, '.hit mark', 'release');
     await press('ArrowDown', 'Enter');
     await hasFocus(anna, question);
-    await tabTo('#mute', 'Shift+Tab');
+    await tabTo('#open-level', 'Shift+Tab');
     await press('Enter');
-    await anna.isTold('#team is muted.');
+    await hasFocus(anna, '#level-mentions');
+    await press('ArrowDown', 'Enter');
+    await hasFocus(anna, '#open-level[data-level=none]');
     await tabTo('#open-settings', 'Shift+Tab');
     await press('Enter');
-    await tabTo('#mute-list button');
+    await tabTo('#level-list button');
     await press('Enter');
-    await reads(anna, '#mute-list li');
+    await reads(anna, '#level-list li');
     await press('Escape');
     await hasFocus(anna, '#open-settings');
     await press('Escape');

@@ -25,7 +25,7 @@ const AFTER_DOUBLE_CLOSER = new RegExp(String.raw`^(?:$|[^\p{L}\p{N}/]|[${UNSPAC
 export function findEmphasis(line) {
   const found = [];
   /** @type {{ character: string, start: number, width: number }[]} */
-  const openers = [];
+  let openers = [];
   for (const { 0: run, index } of line.matchAll(/\*+|_+/g)) {
     if (run.length > BOLD_ITALIC_WIDTH) continue;
     const end = index + run.length;
@@ -48,10 +48,13 @@ export function findEmphasis(line) {
       if (width < opener.width) openers.push({ ...opener, width: opener.width - width });
       to += width;
     }
-    const isLiteral = to === index && !canOpen(run, before, after);
-    // A literal asterisk suggests code or a pattern, in which a single asterisk before it is also literal.
-    if (isLiteral && run === '*' && openers.at(-1)?.character === '*' && openers.at(-1)?.width === 1) openers.pop();
-    if (to === index && !isLiteral) openers.push({ character: run[0], start: index, width: run.length });
+    if (to > index) continue;
+    if (canOpen(run, before, after)) {
+      openers.push({ character: run[0], start: index, width: run.length });
+    } else if (run === '*') {
+      // A literal asterisk suggests code or a pattern, in which the single asterisks before it are also literal.
+      openers = openers.filter(({ character, width }) => character !== '*' || width > 1);
+    }
     if (openers.length > MAX_OPEN_DELIMITERS) openers.shift();
   }
   return found;

@@ -20,6 +20,7 @@ const SNIPPET_LENGTH = 320;
 export function parseQuery(query) {
   const filters = { from: '', in: '' };
   const words = [];
+  /** @type {string} */
   const normalized = withoutTerminalEscapes(query).replace(QUOTATION_MARKS, '"');
   for (const word of normalized.match(/"[^"]*"?|[^\s"]+/g) ?? []) {
     // Input methods for Chinese and Japanese produce full-width forms of ASCII characters.

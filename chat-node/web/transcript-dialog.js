@@ -18,7 +18,6 @@ const JSON_LINES = { format: formatJsonLines, extension: 'jsonl', type: 'applica
 export class TranscriptDialog {
   #chat;
   #dialog = dialogById('transcript');
-  #openButtons = document.querySelectorAll('[data-open-transcript]');
   #conversation = '';
   /** @type {AbortController | null} Cancels the download in progress. */
   #download = null;
@@ -26,12 +25,7 @@ export class TranscriptDialog {
   /** @param {{ state: State, transcripts: TranscriptLoader }} chat */
   constructor(chat) {
     this.#chat = chat;
-    for (const button of this.#openButtons) {
-      button.addEventListener('click', () => {
-        button.closest('dialog')?.close();
-        this.#open();
-      });
-    }
+    byId('open-transcript').addEventListener('click', () => this.#open());
     this.#dialog.addEventListener('close', () => this.#download?.abort());
     onSubmit('transcript-form', () => this.#start());
   }
@@ -39,7 +33,7 @@ export class TranscriptDialog {
   /** @param {State} state */
   render({ buffers, active, caps }) {
     const hasHistory = caps.has('draft/chathistory') && buffers.get(active)?.kind !== 'server';
-    for (const button of this.#openButtons) button.toggleAttribute('hidden', !hasHistory);
+    byId('open-transcript').hidden = !hasHistory;
     if (this.#download && buffers.get(keyOf(this.#conversation))?.reloading) {
       this.#download.abort();
       showProblem('Messages were erased while the conversation was loading. Try again.');

@@ -3,6 +3,7 @@
 // History is read from the start of the range to the present. A corrected message is stored at the time of its
 // correction, so messages of the range can be anywhere after it.
 
+import { keyOf } from './conversations.js';
 import { lineItem } from './message-items.js';
 import { isChange, isMessage, shownItems, withoutRedacted } from './shown-items.js';
 
@@ -46,8 +47,8 @@ export class TranscriptLoader {
     let isPastRange = false;
     let cursor = `timestamp=${new Date(Math.max(0, range.from - 1)).toISOString()}`;
     for (;;) {
-      const { messages, tags } = await this.#loadPage(range.conversation, cursor, signal, showProgress);
-      if (messages.length === 0) break;
+      const page = await this.#loadPage(range.conversation, cursor, signal, showProgress);
+      const { messages, tags } = page;
       omitsReactions ||= 'chatroom.dev/reactions-omitted' in tags;
       for (const line of messages) {
         // A transcript is the same for every reader, so it includes ignored users.
@@ -63,10 +64,29 @@ export class TranscriptLoader {
           `The range has more than ${MAX_MESSAGES.toLocaleString('en')} messages. Choose a shorter range.`,
         );
       }
+      if (this.#isLastPage(range.conversation, page)) break;
       showProgress(`${countMessages(count)} loaded${isPastRange ? ', checking for later edits' : ''}…`);
     }
     const isInRange = (/** @type {Shown} */ item) => isMessage(item) && range.from <= item.time && item.time < range.to;
     return { ...range, messages: shownItems(withoutRedacted(items)).filter(isInRange), omitsReactions };
+  }
+
+  get #pageSize() {
+    return Math.min(MESSAGES_PER_PAGE, Number(this.#session.state().support.CHATHISTORY) || MESSAGES_PER_PAGE);
+  }
+
+  /**
+   * Returns whether a page reaches the present. A busy conversation may never yield an empty page, so a partly filled
+   * page also counts if its last line was received live.
+   * @param {string} conversation
+   * @param {Batch} page
+   */
+  #isLastPage(conversation, { messages, tags }) {
+    const last = messages.at(-1);
+    if (!last) return true;
+    if (messages.length >= this.#pageSize || 'chatroom.dev/more' in tags) return false;
+    const items = this.#session.state().buffers.get(keyOf(conversation))?.items ?? [];
+    return items.some(({ live, msgid }) => live && msgid === last.tags.msgid);
   }
 
   /**
@@ -76,9 +96,8 @@ export class TranscriptLoader {
    * @param {(status: string) => void} showProgress
    */
   async #loadPage(conversation, cursor, signal, showProgress) {
-    const { state, ask, setTimeout } = this.#session;
-    const limit = Math.min(MESSAGES_PER_PAGE, Number(state().support.CHATHISTORY) || MESSAGES_PER_PAGE);
-    const request = { command: 'CHATHISTORY', params: ['AFTER', conversation, cursor, String(limit)] };
+    const { ask, setTimeout } = this.#session;
+    const request = { command: 'CHATHISTORY', params: ['AFTER', conversation, cursor, String(this.#pageSize)] };
     for (let attempt = 1; ; attempt += 1) {
       /** @type {{ refusal: Refusal | null, batch?: Batch }} */
       const { refusal, batch } = await new Promise((resolve) => {

@@ -56,6 +56,16 @@ test('a transcript has the current version of exactly the messages in its range,
   );
 });
 
+test('a download ends although new messages keep arriving', async () => {
+  const history = [...HISTORY];
+  const { messages } = await load((page, round) => {
+    history.push(said(100 + round, 'bob', 'chatter'));
+    page.deliver(history.at(-1));
+    page.serveHistory(history);
+  });
+  assert.equal(messages.length, 3);
+});
+
 test('a lasting failure or a cancellation yields no partial transcript', async () => {
   const failLater = (page, round) => (round >= 2 ? failRequests(page) : page.serveHistory(HISTORY));
   await assert.rejects(load(failLater), /cannot read the history/);

@@ -27,8 +27,11 @@ export class ChannelRefresh {
     this.#previous = canRequest ? buffer : undefined;
     if (!canRequest) return;
     if (buffer.id !== previous?.id) {
-      this.#request('CHANNELINFO');
-      this.#request('MODE');
+      // Deferred, so that the request for the channel's messages passes the rate limit first.
+      this.#session.setTimeout(() => {
+        this.#request('CHANNELINFO');
+        this.#request('MODE');
+      }, 0);
     } else if (buffer.members.size < previous.members.size || buffer.info?.lifetime !== previous.info?.lifetime) {
       this.schedule();
     }

@@ -55,7 +55,7 @@ export class EntryDialogs {
     const dialog = dialogById('limit-dialog');
     this.#unkept = dialog.open ? [...this.#unkept, channel] : [channel];
     const isOne = this.#unkept.length === 1;
-    setText(byId('limit-title'), `${this.#unkept.join(', ')} ${isOne ? 'was' : 'were'} not created`);
+    setText(byId('limit-title'), `${this.#unkept.join(', ')} cannot be kept`);
     setText(byId('limit-reason'), reason);
     setText(byId('limit-confirm'), isOne ? 'Create a temporary channel' : 'Create temporary channels');
     if (!dialog.open) dialog.showModal();

@@ -62,10 +62,8 @@ export const phone = {
     const { page } = gus;
     await gus.say('this will be lost');
     await gus.allAcknowledged();
-    // This ends the session, as its expiry would, and leaves the browser's data in place.
+    // This ends the session, as its expiry would, and the page starts a new one.
     await gus.say('/quote QUIT');
-    await page.until('the session has ended', () => document.getElementById('status').dataset.phase !== 'online');
-    await page.reload();
     await gus.isTold('This is a new channel. The earlier #inc-43 was temporary');
 
     const hal = await world.joined('hal', '#inc-43');
@@ -111,7 +109,7 @@ export const limit = {
       }
     }
     const ada = await signIn(world, 'ada', { channels: '#one-more' });
-    await reads(ada, '#limit-title', '#one-more was not created');
+    await reads(ada, '#limit-title', '#one-more cannot be kept');
     await review(world, ada, 'offer');
     client.send('MODE #one-more');
     await client.hears(/ 403 ada #one-more/);

@@ -24,7 +24,7 @@ impl Requirement {
 }
 
 /// System programs that `cargo xtask test` needs.
-pub(crate) const FOR_TESTS: [Requirement; 15] = [
+pub(crate) const FOR_TESTS: [Requirement; 16] = [
     // Used by tests to send signals.
     Requirement::new(&["kill"], "procps"),
     // A static binary, from which the development cluster's tests build an image.
@@ -44,6 +44,8 @@ pub(crate) const FOR_TESTS: [Requirement; 15] = [
     Requirement::new(&["weechat-headless"], "weechat-headless"),
     Requirement::new(WEECHAT_FIFO_PLUGIN_PATHS, "weechat-plugins"),
     Requirement::new(&["/usr/lib/python3/dist-packages/irc/bot.py"], "python3-irc"),
+    // Installs the Python libraries that post to webhooks.
+    Requirement::new(&["/usr/bin/pip3"], "python3-pip"),
 ];
 
 /// The Go toolchain. `devcluster` installs this package on demand, and uses it to download a newer Go version
@@ -57,11 +59,15 @@ const WEECHAT_FIFO_PLUGIN_PATHS: &[&str] = &[
     "/usr/lib/weechat/plugins/fifo.so",
 ];
 
+/// The second browser. It is installed on demand, because the standard tier does not use it.
+pub(crate) const FIREFOX: Requirement = Requirement::new(&["firefox-esr", "firefox"], "firefox-esr");
+
 /// The `faketime` tool, which runs a process with a fake system time.
 const FAKETIME: Requirement = Requirement::new(&["faketime"], "faketime");
 
 /// Additional system programs that `cargo xtask test --full` needs.
-pub(crate) const FOR_FULL_TESTS: [Requirement; 3] = [
+pub(crate) const FOR_FULL_TESTS: [Requirement; 4] = [
+    Requirement::new(&["curl"], "curl"),
     Requirement::new(&["docker-registry"], "docker-registry"),
     Requirement::new(&["mkfs.ext4", "/usr/sbin/mkfs.ext4"], "e2fsprogs"),
     FAKETIME,

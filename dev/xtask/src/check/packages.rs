@@ -8,12 +8,14 @@ use host::root;
 
 use crate::{
     cmd::Cmd,
-    requirements::{self, FOR_FULL_TESTS, FOR_TESTS, GO},
+    requirements::{self, FIREFOX, FOR_FULL_TESTS, FOR_TESTS, GO},
     runner::Runner,
 };
 
 pub(super) const JAVASCRIPT: &[&str] = &["nodejs", "npm"];
 pub(super) const PYTHON: &[&str] = &["flake8", "mypy"];
+pub(super) const PIP: &[&str] = &["python3-pip"];
+pub(super) const WEBHOOK_SENDER_TESTS: &str = "tests with webhook senders";
 
 /// A group of Rust tests that need certain system packages.
 struct TestGroup {
@@ -24,7 +26,7 @@ struct TestGroup {
     filterset: &'static str,
 }
 
-const RUST_TEST_GROUPS: [TestGroup; 7] = [
+const RUST_TEST_GROUPS: [TestGroup; 8] = [
     TestGroup {
         packages: &["procps", "redis-tools"],
         description: "tests of chat node processes and of Valkey",
@@ -54,6 +56,11 @@ const RUST_TEST_GROUPS: [TestGroup; 7] = [
         packages: &["irssi", "weechat-headless", "weechat-plugins", "python3-irc"],
         description: "tests with IRC clients",
         filterset: "binary(server) & test(/^programs::/)",
+    },
+    TestGroup {
+        packages: PIP,
+        description: WEBHOOK_SENDER_TESTS,
+        filterset: "binary(server) & test(/^hooks::python_senders::/)",
     },
     TestGroup {
         packages: &["busybox-static"],
@@ -89,6 +96,19 @@ pub(super) fn install(runner: &Runner, full: bool) -> Result<()> {
     let remedy =
         format!("{error}. Ask an administrator to run: apt-get install --no-install-recommends {missing}");
     runner.record_skipped("installing packages", &remedy);
+    Ok(())
+}
+
+/// Installs Firefox if it is missing. Without root, the test summary shows the installation command instead.
+pub(super) fn install_firefox(runner: &Runner) -> Result<()> {
+    if requirements::missing_packages(&[FIREFOX]).is_empty() {
+        return Ok(());
+    }
+    let Err(error) = root::obtain("to install Firefox") else {
+        return requirements::install_missing(&[FIREFOX]);
+    };
+    let remedy = format!("{error}. Ask an administrator to run: apt-get install {}", FIREFOX.package);
+    runner.record_skipped("installing Firefox", &remedy);
     Ok(())
 }
 

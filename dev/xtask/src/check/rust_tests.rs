@@ -7,7 +7,10 @@ use std::{collections::BTreeSet, fs, thread};
 
 use anyhow::Result;
 
-use super::{packages, tools::Tools};
+use super::{
+    packages,
+    tools::{Tools, install_webhook_senders},
+};
 use crate::{
     cmd::Cmd,
     runner::{FailedTests, LONG_TIMEOUT, Runner, SHORT_TIMEOUT},
@@ -20,7 +23,7 @@ const REAL_PROCESS_FILTERSET: &str = "binary_id(chat-node::server) | binary(stor
 ///
 /// They cover every listener, failover of stateful and stateless rooms, backups, and compatibility with
 /// earlier releases. The JetStream tests run only with `--extended`, because nats-server has to be compiled.
-const STANDARD_SERVER_TEST_PREFIXES: [&str; 22] = [
+const STANDARD_SERVER_TEST_PREFIXES: [&str; 23] = [
     "accounts::",
     "admin::",
     "backup::encryption::each_private_key_opens_a_backup",
@@ -28,6 +31,7 @@ const STANDARD_SERVER_TEST_PREFIXES: [&str; 22] = [
     "cluster::no_message_is_lost_when_a_leader_is_killed",
     "cluster::without_quorum_the_room_is_read_only",
     "control::",
+    "hooks::requests::",
     "http::",
     "lifecycle::",
     "messaging::",
@@ -98,10 +102,14 @@ impl TestSelection {
 pub(super) fn run(runner: &Runner, tools: &Tools, tests: &TestSelection) -> Result<()> {
     runner.run("Rust tests", LONG_TIMEOUT, || {
         let slots = thread::available_parallelism()?.get() * TEST_SLOTS_PER_CORE;
-        let nextest = tools.nextest_command()?.args(["--workspace", "--test-threads", &slots.to_string()]);
+        let mut nextest =
+            tools.nextest_command()?.args(["--workspace", "--test-threads", &slots.to_string()]);
         let mut filterset = packages::without_missing_packages(runner, &tests.filterset());
         if matches!(tests, TestSelection::Extended | TestSelection::Named(_)) {
             filterset = packages::without_missing_privileges(runner, &filterset);
+            if packages::require_packages(runner, packages::WEBHOOK_SENDER_TESTS, packages::PIP) {
+                nextest = nextest.env("PYTHONPATH", install_webhook_senders()?);
+            }
         }
         let nextest = nextest.args(["--filterset", &filterset]);
         // Remove the previous run's report, so that its failures are not attributed to this run.

@@ -41,6 +41,9 @@ const NEXTEST_VERSION: &str = "0.9.132";
 /// cluster tests.
 const NATS_GO_MODULE: &str = "chat-node/stores/jetstream/nats-server";
 
+/// Path of the file that pins the Python libraries with which the tests post to webhooks.
+const WEBHOOK_SENDER_REQUIREMENTS: &str = "chat-node/tests/server/hooks/requirements.txt";
+
 /// An external tool and the conda-forge package that provides it.
 pub(super) struct CondaTool {
     program: &'static str,
@@ -211,7 +214,24 @@ fn compile_nextest() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Returns the directory for tools that are compiled from source.
+/// Installs slack-sdk and Apprise if necessary, and returns the directory to use as `PYTHONPATH`.
+pub(super) fn install_webhook_senders() -> Result<PathBuf> {
+    let directory = compiled_tools_dir()?.join("webhook-senders");
+    let installed_requirements = directory.join("requirements.txt");
+    let requirements = fs::read(WEBHOOK_SENDER_REQUIREMENTS)?;
+    if !fs::read(&installed_requirements).is_ok_and(|installed| installed == requirements) {
+        Cmd::new("/usr/bin/pip3")
+            .args(["install", "--quiet", "--upgrade", "--no-deps", "--only-binary=:all:", "--no-compile"])
+            .args(["--requirement", WEBHOOK_SENDER_REQUIREMENTS, "--target"])
+            .args([&directory])
+            .env("PIP_ROOT_USER_ACTION", "ignore")
+            .run()?;
+        fs::write(installed_requirements, requirements)?;
+    }
+    Ok(directory)
+}
+
+/// Returns the directory for tools that are compiled from source or installed with pip.
 fn compiled_tools_dir() -> Result<PathBuf> {
     Ok(path::absolute(target_dir().join("tools"))?)
 }

@@ -315,6 +315,27 @@ mod tests {
     }
 
     #[test]
+    fn invalid_hooks_are_rejected() {
+        let valid = "{name: a, channel: '#A', tokenFile: t},";
+        let file = |hooks: &str| format!("chat: {{channels: [{{name: '#a'}}]}}\nhooks: [{hooks}]\n");
+        for (text, expected) in [
+            (file(&valid.replace("#A", "#b")), "hooks[0].channel: `#b` is not a declared channel"),
+            (file(&valid.replace("a,", "a!b,")), "hooks[0].name: `a!b` must start with a lowercase letter"),
+            (file(&valid.replace('}', ", burst: 0}")), "hooks[0].burst: is 0, must be from 1 to 10000"),
+            (
+                file(&valid.replace('}', ", burst: 70000}")),
+                "hooks[0].burst: must be a whole number from 1 to",
+            ),
+            (file(&valid.repeat(2)), "hooks[1].name: `a` is listed twice"),
+            (file(&valid.repeat(101)), "at most 100"),
+            (file(valid) + "listeners: {web: off}", "turn on listeners.web"),
+        ] {
+            let error = load_error(&text);
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
     fn yaml_errors_say_what_to_write() {
         for (text, expected) in [
             ("workers: many", "workers: must be a whole number from 1 to 64 (line 1)"),

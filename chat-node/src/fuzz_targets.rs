@@ -7,7 +7,7 @@ use std::{
     net::IpAddr,
 };
 
-use chat_protocol::wire_sizes::MAX_CLIENT_LINE_BYTES;
+use chat_protocol::{multiline, wire_sizes::MAX_CLIENT_LINE_BYTES};
 use hyper::{
     HeaderMap, StatusCode,
     header::{HOST, HeaderValue, ORIGIN},
@@ -19,6 +19,7 @@ use tungstenite::{Message, WebSocket, protocol::Role};
 pub use crate::accounts::identity_provider::fuzz_target::identity_token;
 use crate::{
     accounts::scram_hash,
+    hooks,
     listeners::{
         forwarded, http,
         origin::OriginPolicy,
@@ -28,6 +29,16 @@ use crate::{
     },
     worker::websocket::{self, Decoder, Received, Violation},
 };
+
+/// Fuzzes the conversion of a webhook's body. The text must fit into one message, and its only control
+/// characters must be line feeds, tabs, bold and italics.
+pub fn hook_payload(input: &[u8]) {
+    let Ok(payload) = hooks::payload::parse(input) else { return };
+    let Some(text) = hooks::message::render(&payload) else { return };
+    assert!(!text.trim().is_empty());
+    assert!(text.len() <= multiline::MAX_BYTES && text.split('\n').count() <= multiline::MAX_LINES);
+    assert!(text.chars().all(|c| !c.is_control() || "\n\t\x02\x1d".contains(c)), "{text:?}");
+}
 
 /// Fuzzes the WebSocket frame decoder.
 ///

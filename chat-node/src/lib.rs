@@ -11,6 +11,7 @@
 //! - `memory/mod.rs` keeps the process within its memory limit.
 //! - `accounts/mod.rs` and `certificates/mod.rs` load the accounts and certificates that administrators
 //!   provide.
+//! - `hooks/mod.rs` serves incoming webhooks.
 //! - `backup/mod.rs` and `check.rs` implement the subcommands `backup`, `backups`, `restore` and `check`.
 
 mod accounts;
@@ -25,6 +26,7 @@ mod startup;
 // twice.
 #[cfg(debug_assertions)]
 pub mod fuzz_targets;
+mod hooks;
 mod listeners;
 mod logging;
 mod memory;

@@ -36,7 +36,7 @@ pub struct Hook {
     /// Channel that the hook posts to. It must be declared in `chat.channels`.
     pub channel: String,
     /// File that contains the hook's token, which has 16 to 256 characters. Senders post to `/hooks/TOKEN`.
-    /// The file is reloaded when it changes.
+    /// During a rotation, a second line may hold another token. The file is reloaded when it changes.
     pub token_file: PathBuf,
     /// Number of messages per minute that the hook may post in the long run, on all nodes together.
     #[serde(default = "default_messages_per_minute")]

@@ -6,8 +6,8 @@ use chat_log::log::LogStatus;
 use contract::metrics::{
     ACKNOWLEDGE_SECONDS, BUILD_INFO, CERTIFICATE_NOT_AFTER_SECONDS, CONNECTIONS, CONNECTIONS_CLOSED,
     DELIVERIES, EARLY_DISCONNECTS, FLUSH_SECONDS, HISTORY_BYTES, HISTORY_DAMAGED_CHUNKS, HISTORY_FULL_SHARDS,
-    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, LATE_DELIVERIES, LOG_BYTES,
-    LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
+    HISTORY_MAX_BYTES, HISTORY_STORED_BYTES, HISTORY_TRIMMED_MESSAGES, HOOK_REQUESTS, LATE_DELIVERIES,
+    LOG_BYTES, LOOP_ITERATION_SECONDS, MESSAGES, QUEUED_REGISTRATIONS, READ_ONLY, RESUME_EVENTS_READ,
     RESUMES_AFTER_LOSS, SHARD_POSITION,
 };
 use prometheus_client::{
@@ -55,6 +55,7 @@ impl Collector for NodeCollector {
 
         self.encode_connections(&mut encoder, &totals)?;
         self.encode_messages(&mut encoder, &totals)?;
+        self.encode_hooks(&mut encoder)?;
         self.encode_history(&mut encoder)?;
         self.encode_sessions(&mut encoder, &totals)?;
         self.encode_latencies(&mut encoder, &totals)?;
@@ -138,6 +139,23 @@ impl NodeCollector {
             ),
             &ConstCounter::new(counters.resumed_after_loss),
         )
+    }
+
+    /// Encodes the counters of requests to incoming webhooks.
+    fn encode_hooks(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let mut family = encoder.encode_descriptor(
+            HOOK_REQUESTS,
+            "Requests to incoming webhooks",
+            None,
+            MetricType::Counter,
+        )?;
+        for (hook, counts) in self.0.hooks.request_counts() {
+            for (result, count) in counts {
+                let labels = [("hook", hook.as_str()), ("result", result)];
+                ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+            }
+        }
+        Ok(())
     }
 
     /// Encodes the size and health of the message history.

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use crate::{
     admin::{damaged_history, measured_disk::FlushHistogram, room_state_summary::StateSummary},
     certificates::Certificates,
+    hooks::Hooks,
     listeners::admission::Admission,
     logging,
     startup::{file_descriptors, settings},
@@ -51,6 +52,7 @@ pub(crate) struct SharedState {
     pub(crate) worker_pool: Arc<WorkerPool>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) certificates: Certificates,
+    pub(crate) hooks: Hooks,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) segments: Arc<chat_history::SegmentStore>,
     /// Handle for controlling this node's Raft membership, or `None` if the log does not use Raft.
@@ -119,6 +121,7 @@ impl SharedState {
         logging::set_level(config.telemetry.level);
         file_descriptors::raise_limit(config.limits.max_connections);
         self.admission.configure(&config);
+        self.hooks.reload(&config.hooks);
         if let (Some(cluster), LogConfig::Raft(log)) = (&self.cluster, &config.log) {
             cluster.set_split_options(settings::split_options(log));
         }
@@ -189,7 +192,7 @@ impl SharedState {
             damaged_history: damaged_history::list(&self.segments),
             pending_deletions: state_summary.warnings.pending_deletions.clone().map(Box::new),
             managed_accounts: state_summary.warnings.managed_accounts.clone().map(Box::new),
-            hook_problems: Vec::new(),
+            hook_problems: self.hooks.problems(),
             shards: state_summary
                 .shards
                 .iter()

@@ -9,6 +9,7 @@ use contract::{
         NodeConfig, RaftLog,
     },
     duration::Span,
+    hooks::{self, MAX_HOOKS},
     setting_ranges,
 };
 
@@ -27,6 +28,7 @@ pub(super) fn validate(config: &NodeConfig) -> Result<(), (String, String)> {
     check_channel_modes(config)?;
     check_accounts(config)?;
     check_chat(config)?;
+    check_hooks(config)?;
     check_duration("drainDeadline", config.drain_deadline)?;
     check_duration("resumeWindow", config.resume_window)
 }
@@ -315,6 +317,31 @@ fn check_chat(config: &NodeConfig) -> Result<(), (String, String)> {
         })?;
     }
     Ok(())
+}
+
+fn check_hooks(config: &NodeConfig) -> Result<(), (String, String)> {
+    let count = config.hooks.len();
+    ensure(count <= MAX_HOOKS, "hooks", || format!("has {count} hooks, must have at most {MAX_HOOKS}"))?;
+    let mut names = BTreeSet::new();
+    for (n, hook) in config.hooks.iter().enumerate() {
+        let key = |field: &str| format!("hooks[{n}].{field}");
+        hooks::check_name(&hook.name).map_err(|rule| (key("name"), format!("`{}` {rule}", hook.name)))?;
+        ensure(names.insert(&hook.name), &key("name"), || format!("`{}` is listed twice", hook.name))?;
+        let is_declared =
+            config.chat.channels.iter().any(|channel| channel.name.eq_ignore_ascii_case(&hook.channel));
+        ensure(is_declared, &key("channel"), || {
+            format!("`{}` is not a declared channel: add it to chat.channels", hook.channel)
+        })?;
+        ensure(!hook.token_file.as_os_str().is_empty(), &key("tokenFile"), || {
+            "must be the path of a file".to_owned()
+        })?;
+        check_range(&key("messagesPerMinute"), hook.messages_per_minute.into())?;
+        check_range(&key("burst"), hook.burst.into())?;
+    }
+    let has_web_listener = config.listeners.web.is_some() || config.listeners.webs.is_some();
+    ensure(count == 0 || has_web_listener, "hooks", || {
+        "are served on the web listeners, which are off: turn on listeners.web or listeners.webs".to_owned()
+    })
 }
 
 fn ensure(condition: bool, key: &str, reason: impl FnOnce() -> String) -> Result<(), (String, String)> {

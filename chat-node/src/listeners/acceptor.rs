@@ -12,7 +12,6 @@ use std::{
 };
 
 use chat_session::OPERATOR_RESERVE_TIMEOUT_MS;
-use contract::config::NodeConfig;
 use hyper::{
     Request, Response, StatusCode, body::Incoming as RequestBody, header::HeaderMap, upgrade::OnUpgrade,
 };
@@ -22,14 +21,15 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::oneshot,
-    sync::watch,
     time::timeout,
 };
 use tokio_rustls::server::TlsStream;
 
 use crate::{
     accounts::identity_provider::{IdentityProvider, sign_in},
+    admin::shared_state::SharedState,
     certificates::Certificate,
+    hooks,
     listeners::{
         ClientListeners, IrcEndpoint, WebEndpoint,
         admission::{Admission, Permit, RejectReason, Slot},
@@ -43,7 +43,7 @@ use crate::{
         trusted_proxies::{Client, TrustedProxies},
         web::{self, RequestOutcome, RoomInfo},
     },
-    worker::pool::{IncomingConnection, WorkerPool},
+    worker::pool::IncomingConnection,
 };
 
 /// Handle to the thread that accepts client connections. Dropping it closes the listeners and stops the
@@ -56,11 +56,10 @@ pub(crate) struct Acceptor {
 impl Acceptor {
     pub(crate) fn start(
         listeners: ClientListeners,
-        admission: &Arc<Admission>,
-        worker_pool: &Arc<WorkerPool>,
-        config: &watch::Receiver<Arc<NodeConfig>>,
+        shared_state: &Arc<SharedState>,
         identity_provider: Option<&Arc<IdentityProvider>>,
     ) -> io::Result<Self> {
+        let SharedState { admission, worker_pool, .. } = &**shared_state;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (open, closed) = oneshot::channel();
         {
@@ -82,10 +81,9 @@ impl Acceptor {
                 let context = WebContext {
                     certificate,
                     allowed_origins,
-                    config: config.clone(),
+                    shared_state: Arc::clone(shared_state),
                     identity_provider: identity_provider.cloned(),
                     trusted_proxies: Arc::clone(&listeners.trusted_proxies),
-                    worker_pool: Arc::clone(worker_pool),
                     refusal_sender: RejectionSender::new(),
                     handshakes: https::HandshakeLimiter::new(),
                 };
@@ -104,10 +102,9 @@ impl Acceptor {
 struct WebContext {
     certificate: Option<Arc<Certificate>>,
     allowed_origins: Vec<String>,
-    config: watch::Receiver<Arc<NodeConfig>>,
+    shared_state: Arc<SharedState>,
     identity_provider: Option<Arc<IdentityProvider>>,
     trusted_proxies: Arc<TrustedProxies>,
-    worker_pool: Arc<WorkerPool>,
     refusal_sender: RejectionSender,
     handshakes: https::HandshakeLimiter,
 }
@@ -116,7 +113,7 @@ async fn accept_web(listener: TcpListener, admission: Arc<Admission>, web: Arc<W
     let mut backoff = AcceptBackoff::new();
     loop {
         let Some((stream, peer)) = backoff.handle_accept(listener.accept().await).await else { continue };
-        match admission.admit(web.worker_pool.expected_wait()) {
+        match admission.admit(web.shared_state.worker_pool.expected_wait()) {
             // An operator may need to load the web client, but HTTP alone must not hold a slot for long. An
             // upgraded WebSocket outlives this task.
             Ok(permit) if permit.slot == Slot::Operator => {
@@ -216,13 +213,18 @@ async fn respond<C: UpgradableConnection>(
             return http::closing_text_response(StatusCode::BAD_REQUEST, format!("{error}\n"));
         }
     };
+    if request.uri().path().starts_with(contract::hooks::PATH_PREFIX) {
+        let mut response = hooks::route::handle_request(request, &web.shared_state).await;
+        web::add_security_headers(&mut response);
+        return response;
+    }
     if let Some(provider) = web.identity_provider.as_ref().filter(|_| request.uri().path() == sign_in::PATH) {
         let mut response = sign_in::handle_request(request, client.address, provider).await;
         web::add_security_headers(&mut response);
         return response;
     }
     let provider = web.identity_provider.as_ref().map(|provider| provider.host());
-    let room_info = || RoomInfo::from_config(&web.config.borrow(), provider);
+    let room_info = || RoomInfo::from_config(&web.shared_state.config.borrow(), provider);
     let origins = OriginPolicy {
         allowed: &web.allowed_origins,
         is_proxied: web.trusted_proxies.contains(peer.address),
@@ -240,7 +242,7 @@ async fn respond<C: UpgradableConnection>(
         );
     }
     let upgrade = hyper::upgrade::on(&mut request);
-    let worker_pool = Arc::clone(&web.worker_pool);
+    let worker_pool = Arc::clone(&web.shared_state.worker_pool);
     tokio::spawn(async move {
         match finish_upgrade::<C>(upgrade).await {
             Ok(UpgradedConnection { stream, tls, received }) => {

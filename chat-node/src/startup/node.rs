@@ -36,6 +36,7 @@ use crate::{
     },
     certificates::{Certificates, certificate::CertificateError},
     config::FileWatch,
+    hooks::{self, Hooks},
     listeners::{
         self, AdminListeners, BindError, ClientListeners, ListenerAddresses, PeerEndpoint,
         acceptor::Acceptor, admission::Admission,
@@ -271,6 +272,7 @@ impl Node {
             worker_pool: WorkerPool::new(handles),
             admission: Admission::from_config(config),
             certificates,
+            hooks: Hooks::load(&config.hooks),
             log: Arc::clone(&log),
             segments: Arc::clone(&segments),
             cluster,
@@ -345,6 +347,7 @@ impl Node {
     ) -> Result<(), NodeError> {
         let BoundListeners { listeners, admin_listeners, addresses } = bound_listeners;
         let admin = tokio::spawn(admin::serve(admin_listeners, Arc::clone(&self.shared_state)));
+        tokio::spawn(hooks::watch_token_files(Arc::clone(&self.shared_state)));
         let mut startup_progress =
             StartupProgress { workers_catching_up: self.workers.len(), initialized: false };
         let mut listeners = Some(listeners);
@@ -372,10 +375,8 @@ impl Node {
             if startup_progress.is_complete()
                 && let Some(listeners) = listeners.take()
             {
-                let SharedState { admission, worker_pool, .. } = &*self.shared_state;
                 let provider = self.identity_provider.as_ref();
-                let configs = self.shared_state.config.subscribe();
-                let opened = Acceptor::start(listeners, admission, worker_pool, &configs, provider);
+                let opened = Acceptor::start(listeners, &self.shared_state, provider);
                 acceptor = Some(opened.map_err(system_error("the acceptor thread"))?);
                 self.shared_state.set_phase(Phase::Serving);
                 let ListenerAddresses { irc, ircs, web, webs, admin, control, peer } = addresses;

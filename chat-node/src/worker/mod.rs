@@ -8,6 +8,7 @@
 //! - `pool.rs` assigns connections to workers.
 //! - `connections.rs` drives the sockets (`socket.rs`), which use `transport.rs` for TLS and `websocket.rs`
 //!   for framing.
+//! - `hook_posts.rs` posts the messages of incoming webhooks.
 //! - `stats.rs` defines the counters and histograms.
 //! - `password_hasher.rs`, `history_reader.rs` and `snapshots.rs` run slow work on separate threads.
 //!   `fair_pool.rs` shares such threads among client addresses.
@@ -16,6 +17,7 @@
 mod connections;
 pub(crate) mod fair_pool;
 pub(crate) mod history_reader;
+pub(crate) mod hook_posts;
 pub(crate) mod job_runner;
 pub(crate) mod latency;
 pub(crate) mod password_hasher;
@@ -49,6 +51,7 @@ use crate::{
     accounts::identity_provider::TokenVerifier,
     worker::{
         history_reader::HistoryReader,
+        hook_posts::HookPosts,
         job_runner::JobRunner,
         latency::CommitLatency,
         password_hasher::{PasswordHasher, ReplyTo},
@@ -153,6 +156,7 @@ pub(crate) struct WorkerThread {
     /// Connections whose reads are paused until the log accepts the unsent requests.
     stalled: Vec<ConnectionId>,
     snapshots: SnapshotRequests,
+    hook_posts: HookPosts,
     latency: CommitLatency,
     iteration_started_at: Instant,
     next_tick_ms: u64,
@@ -219,6 +223,7 @@ impl WorkerThread {
             unsent_requests: BTreeMap::new(),
             stalled: Vec::new(),
             snapshots: SnapshotRequests::default(),
+            hook_posts: HookPosts::default(),
             latency: CommitLatency::default(),
             iteration_started_at: Instant::now(),
             next_tick_ms: 0,
@@ -307,6 +312,7 @@ impl WorkerThread {
             job_runner.run(&self.core, now);
         }
         self.submit_requests()?;
+        self.hook_posts.send_results(&mut self.core);
         self.write_all(now);
         // After the writes, only slow clients still have buffered output.
         if is_tick_due && self.core.memory_pressure() != MemoryPressure::Low {
@@ -344,6 +350,10 @@ impl WorkerThread {
                     self.core.set_memory_pressure(pressure);
                     self.next_tick_ms = self.next_tick_ms.min(now.monotonic_ms);
                 }
+                WorkerCommand::PostHookMessage(request) if self.unsent_requests.is_empty() => {
+                    self.hook_posts.post(&mut self.core, request, now);
+                }
+                WorkerCommand::PostHookMessage(request) => request.reject("the room's log is overloaded"),
                 WorkerCommand::Reconfigure(config) => self.reconfigure(&config),
                 // The requester may have gone away meanwhile.
                 WorkerCommand::Snapshot(reply) => {
@@ -501,6 +511,7 @@ impl WorkerThread {
 
     fn tick(&mut self, now: Now, late_ms: u64) {
         self.core.tick(now);
+        self.hook_posts.remove_abandoned();
         if let Some(job_runner) = &mut self.setup.job_runner {
             job_runner.tick(&self.core, now);
         }

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     listeners::{admission::Permit, trusted_proxies::Client},
-    worker::{stats::WorkerStats, waker::WorkerWaker},
+    worker::{hook_posts::HookRequest, stats::WorkerStats, waker::WorkerWaker},
 };
 
 /// An accepted client connection that has not been registered with a worker yet.
@@ -59,6 +59,8 @@ pub(crate) enum WorkerCommand {
     HistoryRead(chat_session::HistoryJobResult),
     Searched(chat_session::SearchJobResult),
     MemoryPressure(chat_session::MemoryPressure),
+    /// Posts the message of an incoming webhook.
+    PostHookMessage(HookRequest),
     /// Applies a reloaded configuration file.
     Reconfigure(Arc<contract::config::NodeConfig>),
     /// Requests a snapshot of all shards, which the worker sends on the given channel.
@@ -69,8 +71,8 @@ pub(crate) enum WorkerCommand {
 
 /// A handle for sending commands to one worker and reading its statistics.
 ///
-/// The channel can be unbounded: admission permits limit the number of queued connections, and other commands
-/// are rare.
+/// The channel can be unbounded: permits limit the number of queued connections and webhook messages, and
+/// other commands are rare.
 #[derive(Debug)]
 pub(crate) struct WorkerHandle {
     pub(crate) commands: mpsc::Sender<WorkerCommand>,
@@ -117,6 +119,12 @@ impl WorkerPool {
             // Sending only fails if the worker has already stopped.
             let _ = worker.send(command());
         }
+    }
+
+    /// Passes a hook's message to the first worker, so that messages are posted in the order of their arrival.
+    pub(crate) fn post_hook_message(&self, request: HookRequest) {
+        // If the worker has stopped, dropping the request closes its reply channel.
+        let _ = self.workers[0].send(WorkerCommand::PostHookMessage(request));
     }
 
     /// Returns a consistent snapshot of all shards, or `None` if the first worker has stopped.

@@ -16,6 +16,7 @@ mod hibernation;
 mod hints;
 mod history;
 mod history_size;
+mod hooks;
 mod http;
 mod identity_provider;
 mod lifecycle;

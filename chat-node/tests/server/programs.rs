@@ -17,6 +17,7 @@ use harness::process::Process;
 
 use crate::{
     client::{Client, tag},
+    hooks,
     node::{Node, temp_dir, wait_until},
     room, store,
 };
@@ -72,7 +73,11 @@ fn start_irssi(home: &Path, port: u16) -> ClientProcess {
     let config = config.replace("HOME", &path);
     fs::write(home.join("config"), config).expect("written");
     let mut command = Command::new("script");
-    command.env("TERM", "xterm").args(["--quiet", "--command", &format!("exec irssi --home={path}")]);
+    command.env("TERM", "xterm").env("LC_ALL", "C.UTF-8").args([
+        "--quiet",
+        "--command",
+        &format!("exec irssi --home={path}"),
+    ]);
     spawn_client(command.arg("/dev/null"), "irssi")
 }
 
@@ -239,6 +244,24 @@ fn terminal_clients_show_multiline_messages_and_redactions_as_plain_text() {
         wait_until(&format!("{nick} is left in peace"), || {
             witness.send(&format!("PRIVMSG {nick} :hello"));
             witness.wait_any(&[numeric, &format!("PRIVMSG {nick} :hello")]).contains(numeric)
+        });
+    }
+}
+
+#[test]
+fn irssi_shows_an_alert_as_readable_lines() {
+    let (dir, token_files) = (temp_dir(), hooks::TokenFiles::new());
+    let node = token_files.start_node();
+    register_accounts(&node);
+    let _irssi = start_irssi(&dir.path().join("irssi"), node.irc.port());
+    let log = dir.path().join("irssi/log");
+    wait_until("ann joins", || count_matching_lines(&log, &["ann [", "#lounge"]) > 0);
+    let alert = r#"{"attachments": [{"color": "danger", "title": "[FIRING:1] DiskFull", "title_link": "http://a.test",
+        "text": "*Usage* &gt; 95%", "fields": [{"title": "host", "value": "db_1"}]}]}"#;
+    hooks::post(&node, alert).assert_ok();
+    for text in ["🔴 [FIRING:1] DiskFull (http://a.test)", "Usage > 95%", "host: db_1"] {
+        wait_until(&format!("irssi shows {text}"), || {
+            count_matching_lines(&log, &["alerts/hook>", text]) == 1
         });
     }
 }

@@ -1,0 +1,273 @@
+//! Converts Slack's inline markup to text with IRC formatting codes.
+//!
+//! Alerts are full of identifiers, globs and queries, so anything that is not clearly markup stays as it is.
+//! Every lookahead stops where the next construct of its kind could start, which keeps the time linear.
+
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+pub(super) const BOLD: &str = "\x02";
+pub(super) const ITALIC: &str = "\x1d";
+pub(super) const CODE_FENCE: &str = "```";
+
+/// The only HTML entities that Slack decodes.
+const ENTITIES: [(&str, &str); 3] = [("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
+/// Characters at which clients would end a link.
+const URL_DELIMITERS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\'').add(b'<').add(b'>').add(b'`');
+
+/// The markup that a text may contain. Each variant includes the ones before it.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) enum Syntax {
+    /// HTML entities and emoji codes.
+    Plain,
+    /// Links and mentions in angle brackets.
+    Links,
+    /// Slack's "mrkdwn": bold, italics and code blocks.
+    Mrkdwn,
+    /// Markdown's headings and links. Single asterisks mean italics instead of bold.
+    Markdown,
+}
+
+/// Converts a sender's text. The result has no leading blank lines and no trailing whitespace.
+pub(super) fn convert(text: &str, syntax: Syntax) -> String {
+    let text = remove_controls(text);
+    let mut rest = text.as_str();
+    let mut parts = Vec::new();
+    while syntax >= Syntax::Mrkdwn
+        && let Some((before, after)) = rest.split_once(CODE_FENCE)
+        && let Some((mut code, after)) = after.split_once(CODE_FENCE)
+    {
+        if syntax == Syntax::Markdown
+            && let Some((language, lines)) = code.split_once('\n')
+            && language.chars().all(char::is_alphanumeric)
+        {
+            code = lines;
+        }
+        parts.extend([convert_lines(before, syntax), code_block(&decode_entities(code))]);
+        rest = after.trim_start_matches(' ');
+    }
+    parts.push(convert_lines(rest, syntax));
+    join_non_blank(parts, "\n")
+}
+
+/// Removes terminal escape sequences, control characters and bidirectional overrides. Line breaks become LF.
+pub(super) fn remove_controls(text: &str) -> String {
+    let is_allowed = |c: &char| {
+        *c == '\t' || !(c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'))
+    };
+    let mut output = String::new();
+    for line in text.replace("\r\n", "\n").split(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']) {
+        output.extend(anstream::adapter::strip_str(line).flat_map(str::chars).filter(is_allowed));
+        output.push('\n');
+    }
+    output.pop();
+    output
+}
+
+pub(super) fn join_non_blank(parts: impl IntoIterator<Item = String>, separator: &str) -> String {
+    parts.into_iter().filter(|part| !part.trim().is_empty()).collect::<Vec<_>>().join(separator)
+}
+
+/// Encloses each line in `code`, because IRC clients reset the formatting at the end of a line.
+pub(super) fn apply_style(text: &str, code: &str) -> String {
+    let style =
+        |line: &str| if line.trim().is_empty() { line.to_owned() } else { format!("{code}{line}{code}") };
+    map_lines(text, style)
+}
+
+pub(super) fn map_lines(text: &str, map: impl Fn(&str) -> String) -> String {
+    let mut output = String::new();
+    for line in text.split('\n') {
+        output.push_str(&map(line));
+        output.push('\n');
+    }
+    output.pop();
+    output
+}
+
+pub(super) fn code_block(code: &str) -> String {
+    format!("{CODE_FENCE}\n{}\n{CODE_FENCE}", code.trim_matches('\n'))
+}
+
+/// Formats a link as `label (URL)`, so that its target is always visible. `label` must already be converted.
+pub(super) fn format_link(label: &str, url: &str) -> String {
+    let url = decode_entities(url.trim());
+    let encoded = utf8_percent_encode(&url, URL_DELIMITERS);
+    if url.is_empty() {
+        label.to_owned()
+    } else if label.is_empty() || label == url {
+        encoded.to_string()
+    } else {
+        format!("{label} ({encoded})")
+    }
+}
+
+/// Returns the mention for one of Slack's names for a channel's members.
+pub(super) fn broadcast_mention(name: &str) -> Option<&'static str> {
+    match name {
+        "here" => Some("@here"),
+        "channel" | "everyone" | "group" => Some("@channel"),
+        _ => None,
+    }
+}
+
+fn decode_entities(text: &str) -> String {
+    ENTITIES.iter().fold(text.to_owned(), |text, (entity, character)| text.replace(entity, character))
+}
+
+fn convert_lines(text: &str, syntax: Syntax) -> String {
+    let converted = map_lines(text, |line| {
+        let line = line.trim_end();
+        let heading = line.strip_prefix('#').and_then(|rest| rest.trim_start_matches('#').strip_prefix(' '));
+        match heading.filter(|_| syntax == Syntax::Markdown) {
+            Some(heading) => apply_style(&convert_line(heading, syntax).replace(BOLD, ""), BOLD),
+            None => convert_line(line, syntax),
+        }
+    });
+    converted.trim_matches('\n').to_owned()
+}
+
+fn convert_line(line: &str, syntax: Syntax) -> String {
+    let mut output = String::new();
+    let mut emphasis = Emphasis::default();
+    let mut rest = line;
+    while let Some(first) = rest.chars().next() {
+        let parsed = match first {
+            '&' => parse_entity(rest),
+            '`' => parse_code(rest),
+            'h' => parse_bare_url(rest),
+            ':' if !output.ends_with(is_identifier_character) => parse_emoji(rest),
+            '<' if syntax >= Syntax::Links => parse_angle_brackets(rest, syntax),
+            '[' if syntax == Syntax::Markdown => parse_markdown_link(rest),
+            '*' | '_' if syntax >= Syntax::Mrkdwn => {
+                let (marker, after) = split_while(rest, |c| c == first);
+                emphasis.push_marker(&mut output, marker, after.chars().next(), syntax);
+                rest = after;
+                continue;
+            }
+            _ => None,
+        };
+        if let Some((converted, after)) = parsed {
+            output.push_str(&converted);
+            rest = after;
+        } else {
+            output.push(first);
+            rest = &rest[first.len_utf8()..];
+        }
+    }
+    output
+}
+
+/// Positions in the output of the emphasis markers that have not been closed yet.
+#[derive(Default)]
+struct Emphasis {
+    asterisk: Option<usize>,
+    double_asterisk: Option<usize>,
+    underscore: Option<usize>,
+}
+
+impl Emphasis {
+    /// Appends a run of asterisks or underscores. If it closes an earlier one, both become formatting codes.
+    fn push_marker(&mut self, output: &mut String, marker: &str, next: Option<char>, syntax: Syntax) {
+        let (opened_at, code) = match marker {
+            "*" if syntax == Syntax::Markdown => (&mut self.asterisk, ITALIC),
+            "*" => (&mut self.asterisk, BOLD),
+            // Slack has no such marker, but Grafana's default template uses it.
+            "**" => (&mut self.double_asterisk, BOLD),
+            "_" => (&mut self.underscore, ITALIC),
+            _ => return output.push_str(marker),
+        };
+        let previous = output.chars().next_back().unwrap_or(' ');
+        let next = next.unwrap_or(' ');
+        let is_word_start = previous.is_whitespace() || "([>*_".contains(previous);
+        let can_open = is_word_start && !next.is_whitespace() && !"./,;)]=".contains(next);
+        let can_close = !previous.is_whitespace() && !"/([".contains(previous) && !next.is_alphanumeric();
+        if let Some(start) = opened_at.take_if(|_| can_close) {
+            output.replace_range(start..start + marker.len(), code);
+            output.push_str(code);
+            // Spans cannot overlap, so markers that were opened inside this span stay literal.
+            for inner in [&mut self.asterisk, &mut self.double_asterisk, &mut self.underscore] {
+                inner.take_if(|position| *position > start);
+            }
+            return;
+        }
+        if can_open {
+            *opened_at = Some(output.len());
+        }
+        output.push_str(marker);
+    }
+}
+
+/// The converted text of the construct at the start of the input, and the input that follows it.
+type Parsed<'a> = Option<(String, &'a str)>;
+
+fn split_while(text: &str, is_included: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|c| !is_included(c)).unwrap_or(text.len()))
+}
+
+/// Returns whether `c` can be part of an IPv6 address, an ARN or a similar identifier with colons.
+fn is_identifier_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == ':'
+}
+
+fn is_url(text: &str) -> bool {
+    let has_scheme =
+        |scheme: &str| text.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
+    ["http://", "https://", "mailto:"].into_iter().any(has_scheme)
+}
+
+fn parse_entity(text: &str) -> Parsed<'_> {
+    ENTITIES
+        .into_iter()
+        .find_map(|(entity, character)| Some((character.to_owned(), text.strip_prefix(entity)?)))
+}
+
+fn parse_code(text: &str) -> Parsed<'_> {
+    let (code, after) = text[1..].split_once('`')?;
+    Some((format!("`{}`", decode_entities(code)), after))
+}
+
+fn parse_bare_url(text: &str) -> Parsed<'_> {
+    is_url(text).then(|| {
+        let (word, _) = split_while(text, |c| !c.is_whitespace() && c != '<');
+        let url = word.trim_end_matches(['*', '_', '.', ',', ')']);
+        (decode_entities(url), &text[url.len()..])
+    })
+}
+
+fn parse_emoji(text: &str) -> Parsed<'_> {
+    let (name, after) = split_while(&text[1..], |c| c.is_ascii_alphanumeric() || "_+-".contains(c));
+    let after =
+        after.strip_prefix(':').filter(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric()))?;
+    // The table has GitHub's names. Slack's names for the coloured circles and squares have a prefix.
+    let emoji =
+        emojis::get_by_shortcode(name).or_else(|| emojis::get_by_shortcode(name.strip_prefix("large_")?))?;
+    Some((emoji.as_str().to_owned(), after))
+}
+
+/// Parses `<URL|label>`, `<@user>`, `<#channel>` and `<!command|label>`.
+fn parse_angle_brackets(text: &str, syntax: Syntax) -> Parsed<'_> {
+    let (contents, after) = split_while(&text[1..], |c| c != '<' && c != '>');
+    let after = after.strip_prefix('>')?;
+    let (target, label) = contents.split_once('|').unwrap_or((contents, ""));
+    let label = convert_line(label.trim(), syntax);
+    let converted = match target.split_at_checked(1)? {
+        _ if is_url(target) => format_link(&label, target),
+        ("!", command) if command.contains('^') && !label.is_empty() => label,
+        ("!", name) => broadcast_mention(name.trim())?.to_owned(),
+        (sigil @ ("@" | "#"), id) if !id.is_empty() && !id.contains(' ') => {
+            let name = if label.is_empty() { id } else { label.trim_start_matches(sigil) };
+            format!("{sigil}{name}")
+        }
+        _ => return None,
+    };
+    // Without its brackets, a mention or URL would merge with the word that follows it.
+    let separator = if after.starts_with(|c: char| c.is_alphanumeric() || c == '<') { " " } else { "" };
+    Some((converted + separator, after))
+}
+
+fn parse_markdown_link(text: &str) -> Parsed<'_> {
+    let (label, after) = split_while(&text[1..], |c| c != '[' && c != ']');
+    let (url, after) = split_while(after.strip_prefix("](")?, |c| !" [()".contains(c));
+    let after = after.strip_prefix(')')?;
+    is_url(url).then(|| (format_link(&convert_line(label, Syntax::Markdown), url), after))
+}

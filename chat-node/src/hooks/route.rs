@@ -1,0 +1,136 @@
+//! Handles `POST /hooks/TOKEN` on the web ports.
+
+use std::{sync::Arc, time::Duration};
+
+use chat_session::HookResult;
+use contract::hooks::{Hook, PATH_PREFIX};
+use http_body_util::BodyExt;
+use hyper::{
+    HeaderMap, Method, Request, Response,
+    body::{Body as _, Incoming},
+};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::timeout,
+};
+
+use super::{
+    message,
+    outcome::Outcome,
+    payload::{self, MAX_BODY_BYTES},
+};
+use crate::{
+    admin::shared_state::{Phase, SharedState},
+    listeners::http::{self, Body},
+    worker::hook_posts::HookRequest,
+};
+
+/// Timeout for receiving a request's body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for committing a message. It leaves Alertmanager, which may give up after ten seconds, time to retry.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which the body of a rejected request is read and discarded.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
+
+pub(crate) async fn handle_request(request: Request<Incoming>, shared_state: &SharedState) -> Response<Body> {
+    if request.method() != Method::POST {
+        return http::method_not_allowed("POST");
+    }
+    let (head, mut body) = request.into_parts();
+    let hooks = &shared_state.hooks;
+    let hook = head.uri.path().strip_prefix(PATH_PREFIX).and_then(|token| hooks.find_by_token(token));
+    let (Ok(outcome) | Err(outcome)) = match &hook {
+        Some(hook) => post(hook, &head.headers, &mut body, shared_state).await,
+        None => Err(Outcome::InvalidToken),
+    };
+    hooks.count_request(hook.as_ref(), &outcome);
+    if !body.is_end_stream() {
+        // Closing a socket with unread data causes a TCP reset, which would hide the response from the sender.
+        tokio::spawn(timeout(DISCARD_TIMEOUT, async move { while let Some(Ok(_)) = body.frame().await {} }));
+    }
+    outcome.response()
+}
+
+/// Posts the request's message, and waits until it is committed.
+async fn post(
+    hook: &Hook,
+    headers: &HeaderMap,
+    body: &mut Incoming,
+    shared_state: &SharedState,
+) -> Result<Outcome, Outcome> {
+    let hooks = &shared_state.hooks;
+    let idempotency_key = parse_idempotency_key(headers)?;
+    let text = timeout(BODY_TIMEOUT, read_message(body, &hooks.body_bytes)).await.map_err(|_| {
+        Outcome::Unavailable(format!("the request's body did not arrive within {} s", BODY_TIMEOUT.as_secs()))
+    })??;
+    if shared_state.phase() == Phase::Draining {
+        return Err(Outcome::Unavailable("this node is shutting down".to_owned()));
+    }
+    let slot = Arc::clone(&hooks.post_slots).try_acquire_owned().map_err(|_| too_many_requests())?;
+    let (reply, result) = oneshot::channel();
+    shared_state.worker_pool.post_hook_message(HookRequest {
+        hook: hook.clone(),
+        text,
+        idempotency_key,
+        reply,
+        slot,
+    });
+    let Ok(Ok(result)) = timeout(COMMIT_TIMEOUT, result).await else {
+        return Err(Outcome::Unavailable(
+            "the message was not committed in time, but may still appear".to_owned(),
+        ));
+    };
+    match result {
+        HookResult::Posted => Ok(Outcome::Posted),
+        HookResult::Duplicate => Ok(Outcome::Duplicate),
+        HookResult::KeyReused => Err(Outcome::KeyReused),
+        HookResult::RateLimited { retry_after_ms } => Err(Outcome::RateLimited { retry_after_ms }),
+        // The node's configuration declares the channel, so it exists once the room applies these settings.
+        HookResult::ChannelNotFound => Err(Outcome::Unavailable(format!(
+            "the room has not yet applied the settings that declare {}",
+            hook.channel
+        ))),
+        HookResult::Unavailable(reason) => Err(Outcome::Unavailable(reason)),
+    }
+}
+
+fn too_many_requests() -> Outcome {
+    Outcome::Unavailable("this node is handling too many requests to hooks".to_owned())
+}
+
+fn parse_idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Outcome> {
+    let Some(value) = headers.get("idempotency-key") else { return Ok(None) };
+    // The IETF draft puts the key in quotes, but most senders do not.
+    match str::from_utf8(value.as_bytes()).map(|key| key.trim_matches('"')) {
+        Ok(key) if (1..=MAX_IDEMPOTENCY_KEY_BYTES).contains(&key.len()) => Ok(Some(key.to_owned())),
+        _ => Err(Outcome::InvalidPayload(format!(
+            "the header Idempotency-Key must be 1 to {MAX_IDEMPOTENCY_KEY_BYTES} bytes of UTF-8"
+        ))),
+    }
+}
+
+/// Reads the body and converts it to the message's text. Holds a permit of `budget` for each buffered byte.
+async fn read_message(body: &mut Incoming, budget: &Semaphore) -> Result<String, Outcome> {
+    let too_large = || Outcome::TooLarge(format!("the body must be at most {MAX_BODY_BYTES} bytes"));
+    if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
+        return Err(too_large());
+    }
+    let reserve = |bytes: usize| budget.try_acquire_many(bytes as u32).map_err(|_| too_many_requests());
+    let mut reserved = reserve(0)?;
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| Outcome::InvalidPayload("the body is incomplete".to_owned()))?;
+        let Some(data) = frame.data_ref() else { continue };
+        if bytes.len() + data.len() > MAX_BODY_BYTES {
+            return Err(too_large());
+        }
+        reserved.merge(reserve(data.len())?);
+        bytes.extend_from_slice(data);
+    }
+    message::render(&payload::parse(&bytes)?).ok_or_else(|| {
+        Outcome::InvalidPayload(
+            r#"the message has no text; send "text", "attachments" or "blocks" in Slack's format"#.to_owned(),
+        )
+    })
+}

@@ -1,0 +1,65 @@
+//! Hooks while nodes fail, or the room cannot commit.
+
+use super::*;
+use crate::{
+    room::{Room, config_with},
+    store,
+};
+
+#[test]
+fn a_key_is_posted_once_across_nodes_restarts_and_a_lost_quorum() {
+    let files = TokenFiles::new();
+    let mut room = Room::new(3);
+    room.shared_config = config_with(&files.yaml(""));
+    let mut nodes = room.run();
+    run_on_all(&nodes, |node| post_with_retries(node, "before"));
+
+    nodes.truncate(1);
+    post_with_key(&nodes[0], "during", "during").assert_error(503, "unavailable: ");
+    drop(nodes);
+
+    let nodes = room.wait_until_ready((0..3).map(|n| room.start(n)).collect());
+    for text in ["during", "before", "after"] {
+        run_on_all(&nodes, |node| post_with_retries(node, text));
+    }
+    assert_eq!(join_as_reader(&nodes[1]).history("#lounge"), ["before", "during", "after"]);
+}
+
+/// Runs `action` for all nodes concurrently.
+fn run_on_all(nodes: &[Node], action: impl Fn(&Node) + Sync) {
+    std::thread::scope(|scope| {
+        for node in nodes {
+            scope.spawn(|| action(node));
+        }
+    });
+}
+
+#[test]
+fn the_nodes_of_a_stateless_room_share_keys_and_the_rate_limit() {
+    let files = TokenFiles::new();
+    let mut room = store::Room::new();
+    let yaml = files.yaml("burst: 1, messagesPerMinute: 1");
+    let (one, other) = (room.start_node_with(&yaml), room.start_node_with(&yaml));
+    let mut reader = join_as_reader(&other);
+    post_with_retries(&one, "first");
+    one.kill();
+    reader.wait(":first");
+    post_with_retries(&other, "first");
+    post(&other, &text_payload("second")).assert_error(503, "rate_limited: ");
+    assert_eq!(reader.history("#lounge"), ["first"]);
+}
+
+#[test]
+fn a_room_at_an_older_feature_level_says_what_to_change() {
+    let files = TokenFiles::new();
+    let node = Node::temporary_with(&format!("featureLevel: 5\n{}", files.yaml("")));
+    post(&node, &text_payload("a")).assert_error(503, "feature level 6");
+}
+
+#[test]
+fn a_body_that_never_arrives_times_out() {
+    let files = TokenFiles::new();
+    let node = files.start_node();
+    send(&node, &request_head(TOKEN, "Content-Length: 10\r\n")).assert_error(503, "did not arrive");
+    send(&node, &request_head(TOKEN, "Content-Length: 9999999999\r\n")).assert_error(413, "too_large: ");
+}

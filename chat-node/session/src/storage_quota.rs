@@ -31,7 +31,7 @@ pub(crate) enum StoredItem<'a> {
     ChannelMask(&'a str),
     AccessEntry,
     Invitation,
-    /// A `SILENCE`, `MUTE` or `ACCEPT` entry, with its mask or name.
+    /// A `SILENCE`, `MUTE`, `NOTIFY` or `ACCEPT` entry, with its mask or name.
     Preference(&'a str),
     /// A new read marker, with its target.
     ReadMarker(&'a str),

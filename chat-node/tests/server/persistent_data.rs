@@ -10,9 +10,9 @@ use crate::{
 const CAPABILITIES: &str = "message-tags batch server-time echo-message draft/chathistory draft/read-marker \
     draft/multiline draft/message-redaction draft/event-playback soju.im/search chatroom.dev/preferences";
 
-/// Creates two accounts, a registered channel, and channel and direct messages. Both clients then quit.
+/// Creates two accounts, a registered and a kept channel, and channel and direct messages. Both clients then quit.
 pub(crate) fn populate(node: &Node) {
-    wait_until("the room reaches its feature level", || node.status().feature_level >= 5);
+    wait_until("the room reaches its feature level", || node.status().feature_level >= 6);
     let [mut ada, mut bea] = ["ada", "bea"].map(|nick| {
         let mut client = Client::tcp(node).register(nick, CAPABILITIES);
         client.send("REGISTER * * correct-horse");
@@ -34,6 +34,10 @@ pub(crate) fn populate(node: &Node) {
     ada.send("BATCH +b draft/multiline #club\r\n@batch=b PRIVMSG #club :a trace\r\n@batch=b PRIVMSG #club :  at main");
     ada.send("BATCH -b\r\nMODE #club +M\r\nMODE ada +R\r\nSILENCE +troll\r\nMUTE +#noise");
     ada.wait(" MUTE +#noise");
+    bea.send("@chatroom.dev/keep=yes JOIN #incident\r\nMODE #incident +H");
+    bea.wait(" MODE #incident +H");
+    ada.send("NOTIFY #incident all");
+    ada.wait(" NOTIFY #incident all");
     ada.send("PRIVMSG bea :between us");
     bea.wait(" PRIVMSG bea :between us");
     ada.send("MARKREAD #club timestamp=2026-01-01T00:00:00.000Z");
@@ -55,7 +59,7 @@ pub(crate) fn assert_intact(node: &Node) {
     ada.send("PASS ada:correct-horse");
     ada.send("NICK ada\r\nUSER test 0 * :A test\r\nCAP END");
     ada.wait(" 001 ada ");
-    for preference in ["MODE +R", "SILENCE troll!*@*", "MUTE #noise"] {
+    for preference in ["MODE +R", "SILENCE troll!*@*", "MUTE #noise", "NOTIFY #incident all"] {
         ada.wait(&format!(" PREFERENCE {preference}"));
     }
     ada.send("JOIN #club");
@@ -79,6 +83,11 @@ pub(crate) fn assert_intact(node: &Node) {
     ada.wait(" PRIVMSG bea :between us");
     ada.send("MARKREAD #club");
     ada.wait("MARKREAD #club timestamp=2026-01-01T00:00:00.000Z");
+    ada.send("JOIN #incident\r\nMODE #incident");
+    assert!(ada.wait(" 324 ada #incident ").contains('H'));
+    ada.send("CHANNELINFO #incident");
+    ada.wait(" CHANNELINFO #incident kept ");
+    ada.wait(" ABSENT #incident bea");
     ada.send("QUIT");
     ada.wait("ERROR ");
 }

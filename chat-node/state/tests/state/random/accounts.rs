@@ -149,6 +149,10 @@ impl Scenario {
         };
         let is_registered = self.room.shard(channel.shard).registration(channel).is_some();
         let command = match kind {
+            12 if is_registered && n % 3 == 1 => {
+                ChannelCommand::Transfer { channel, by: own.clone(), to: own }
+            }
+            12 if n % 3 == 2 => ChannelCommand::Keep { channel, founder: own },
             12 if is_registered => ChannelCommand::Unregister { channel, by: own },
             12 => ChannelCommand::Register { channel, founder: own },
             _ => {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use chat_state::{
     command::{
-        ChannelCommand, ChannelFlag, Command, FloodLimit, ListKind, MemberRank, Message, MessageKind,
-        ModeChange, Target,
+        ChannelCommand, ChannelFlag, Command, FloodLimit, HookMessage, HookRate, IdempotencyKey, ListKind,
+        MemberRank, Message, MessageKind, ModeChange, Target,
     },
     ids::{Generation, home_shard},
 };
@@ -59,6 +59,19 @@ impl Scenario {
                 if let Some(target) = other(target, self) {
                     self.room.invite(client, channel, target.user);
                 }
+            }
+            Step::ChannelMessage { kind: 4, id, text, .. } => {
+                let post = HookMessage {
+                    worker: 0,
+                    request: 0,
+                    hook: "alerts".into(),
+                    channel,
+                    text: format!("alert {text}"),
+                    idempotency_key: id.map(|id| IdempotencyKey(u128::from(id).to_le_bytes())),
+                    rate: HookRate { per_minute: 60, burst: 2 },
+                };
+                let command = Command::Channel(ChannelCommand::PostHookMessage(Box::new(post)));
+                self.room.propose_as_node(client.node, channel.shard, command);
             }
             Step::ChannelMessage { kind, id, text, .. } => {
                 let (message, at_least) = message(&self.room, client, kind, id, text);

@@ -1,5 +1,6 @@
 # Most of these values are fields of the ChatRoom's spec; `kubectl explain chatroom.spec` describes them.
 # Fields that are omitted or null get the defaults from the CustomResourceDefinition.
+# values-team.yaml is a complete example: the recommended room for a team.
 
 # The room is named after the release. nameOverride is appended to that name; fullnameOverride replaces
 # it. Changing the name deletes the existing room and creates a new one.
@@ -57,18 +58,25 @@ chat:
       # flood: "5:10"       # each member may send at most 5 messages in 10 seconds
       # modes: m            # modes that are always set; m: only operators and voiced users may speak
       # key: sesame         # key that users need to join the channel
+  # keepChannels: true             # channels that accounts create stay when everybody has left
+  # hooks:                         # incoming webhooks in Slack's format, at /hooks/TOKEN on the web port
+  #   - name: alertmanager         # also the key of the hook's token in the Secret
+  #     channel: "#lounge"         # one of the channels above
+  #     messagesPerMinute: 60
+  #     burst: 500
+  # hooksSecretName: lounge-hooks  # Secret with the tokens; default: the room's name followed by -hooks
   # accounts:
   #   secretName: lounge-accounts  # Secret with the names and passwords of accounts you manage
   #   operators: [ann]             # accounts that may moderate every channel
   #   registration: Open           # Closed: users cannot register their own accounts
   #   required: false              # true: clients need an account to connect
-  # guests: everybody            # with required: true, this account's password admits guests
+  #   guests: everybody            # with required: true, this account's password admits guests
   #   oidc:                        # OpenID Connect provider that users sign in with
   #     issuer: https://login.example.org
   #     clientId: chat
   #     allow: [{domains: [example.org]}]
   #   staySignedIn: 30d            # how long a browser stays signed in
-  # offlineMessages: true        # store direct messages to accounts that are offline
+  #   offlineMessages: true        # store direct messages to accounts that are offline
   # hideAddresses: true            # hide users' IP addresses from each other
 
 listeners: {}
@@ -142,7 +150,8 @@ metrics:
   prometheusNamespace: ""
 
 # The `helm test` pod, which joins the room, sends a message and checks that it is delivered. The test
-# uses TLS if the room has no plaintext IRC listener.
+# uses TLS if the room has no plaintext IRC listener. It connects as a guest, so a room with
+# chat.accounts.required has no test.
 test:
   # Image of the test pod, used if node.image is not set. The project publishes no images: build the
   # image and tag it with this name, or set your own repository.

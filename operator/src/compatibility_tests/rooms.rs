@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 use crate::{
     api::ChatRoom,
     build::{self, BuildInputs, Objects, backup::BackupObjects},
-    generate,
     names::CONFIG_FILE,
-    testing::{NOW, defaults},
+    testing::{NOW, defaults, example_manifests},
     validate::{Room, validate},
 };
 
@@ -63,11 +62,9 @@ fn rooms_of_every_release_produce_the_same_objects() {
 /// Saves the example manifests as compatibility samples for this release. Does nothing unless the test run is
 /// recording samples.
 fn save_examples(release: &Release) {
-    for (path, text) in generate::generated_files().unwrap() {
-        if let Some(name) = path.to_str().and_then(|path| path.strip_prefix("manifests/examples/")) {
-            let (_header, example) = text.split_once('\n').unwrap();
-            release.record_sample(&format!("rooms/{name}"), example);
-        }
+    for (file, text) in example_manifests() {
+        let lines = text.split_inclusive('\n').skip_while(|line| line.starts_with("# Generated"));
+        release.record_sample(&format!("rooms/{file}"), &lines.collect::<String>());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Example ChatRoom manifests.
+//! Example ChatRoom manifests. `manifests/examples/team.yaml` is not generated, because its fields have comments.
 
 use serde_json::{Value, json};
 
@@ -53,11 +53,6 @@ pub(super) fn rooms() -> Vec<Example> {
             name: "backed-up",
             description: "A room with nightly backups to S3.",
             manifest: backed_up(),
-        },
-        Example {
-            name: "team",
-            description: "A room with custom channels, history, limits, worker threads and ports.",
-            manifest: team(),
         },
     ]
 }
@@ -172,40 +167,4 @@ fn jetstream() -> Value {
         "chat": {"channels": [{"name": "#harbor", "topic": "Ships and weather"}], "history": one_year_history()},
     });
     room("harbor", &spec)
-}
-
-fn team() -> Value {
-    let spec = json!({
-        "replicas": 1,
-        "mode": {"stateful": {
-            "shards": 8,
-            "tolerate": {"nodeFailures": 0},
-            "storage": {"size": "2Gi", "retain": "Delete"},
-        }},
-        "node": {
-            "workers": 2,
-            "resources": {
-                "requests": {"cpu": "200m", "memory": "128Mi"},
-                "limits": {"memory": "512Mi"},
-            },
-            "maxConnections": 5_000,
-            "resumeWindow": "15m",
-            "logFormat": "json",
-        },
-        "chat": {
-            "motd": "The team's room.\nBe kind.",
-            "channels": [
-                {"name": "#general", "topic": "Everything"},
-                {"name": "#incidents", "topic": "What is broken"},
-            ],
-            "history": one_year_history(),
-            "limits": {"nickLength": 20, "channelsPerUser": 50},
-        },
-        "listeners": {
-            "irc": {"port": 6667},
-            "web": {"port": 80, "allowedOrigins": ["https://chat.example.org"]},
-        },
-        "service": {"type": "NodePort"},
-    });
-    room("team", &spec)
 }

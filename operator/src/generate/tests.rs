@@ -5,7 +5,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray,
 };
 
-use crate::{api, cli::GenerateOptions, metrics::Metrics};
+use crate::{api, cli::GenerateOptions, metrics::Metrics, testing::example_manifests};
 
 #[test]
 fn committed_files_match_the_generated_ones() {
@@ -78,13 +78,20 @@ fn items_have_defaults(schema: &serde_json::Value) -> bool {
 
 #[test]
 fn examples_are_rooms_that_pass_validation() {
-    for super::examples::Example { name, manifest, .. } in super::examples::rooms() {
-        let mut room: api::ChatRoom = serde_json::from_value(manifest).unwrap();
+    for (name, manifest) in example_manifests() {
+        let mut room: api::ChatRoom = serde_yaml::from_str(&manifest).unwrap();
         room.metadata.namespace = Some("default".into());
         room.metadata.uid = Some("uid".into());
         let valid = crate::validate::validate(&room, &Default::default(), &crate::testing::defaults());
         assert!(valid.is_ok(), "{name}: {valid:?}");
     }
+}
+
+#[test]
+fn team_example_and_team_values_describe_the_same_room() {
+    let parse = |text: &str| serde_yaml::from_str::<serde_json::Value>(text).unwrap();
+    let values = parse(include_str!("../../../charts/chatroom/values-team.yaml"));
+    assert_eq!(parse(&example_manifests()["team.yaml"])["spec"], values);
 }
 
 #[test]
@@ -108,6 +115,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         node_metrics::LOG_BYTES,
         node_metrics::HISTORY_DAMAGED_CHUNKS,
         node_metrics::HISTORY_TRIMMED_MESSAGES,
+        node_metrics::HOOK_REQUESTS,
         node_metrics::READ_ONLY,
         node_metrics::CERTIFICATE_NOT_AFTER_SECONDS,
     ];

@@ -116,3 +116,12 @@ pub(crate) fn format_condition(status: &ChatRoomStatus, type_: &str) -> String {
     let found = condition_types::find(&status.conditions, type_);
     found.map(|found| format!("{} {}: {}", found.status, found.reason, found.message)).unwrap_or_default()
 }
+
+/// Returns the contents of the files in `manifests/examples`, keyed by file name.
+pub(crate) fn example_manifests() -> std::collections::BTreeMap<String, String> {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/examples")).unwrap();
+    files
+        .map(Result::unwrap)
+        .map(|file| (file.file_name().into_string().unwrap(), std::fs::read_to_string(file.path()).unwrap()))
+        .collect()
+}

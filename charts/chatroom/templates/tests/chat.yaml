@@ -1,6 +1,7 @@
 {{- $irc := include "chatroom.port" (list . "irc") }}
 {{- $ircs := include "chatroom.port" (list . "ircs") }}
-{{- if or $irc $ircs }}
+{{- /* The test connects as a guest. */}}
+{{- if and (or $irc $ircs) (not ((.Values.chat).accounts).required) }}
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,0 +1,21 @@
+suite: recommended values for a team
+release: {name: team, namespace: chat}
+values: [../values-team.yaml]
+tests:
+  - it: creates a replicated room with kept channels and a hook
+    template: chatroom.yaml
+    asserts:
+      - equal: {path: spec.mode.stateful.tolerate.nodeFailures, value: 1}
+      - equal: {path: spec.chat.keepChannels, value: true}
+      - equal: {path: spec.chat.hooks, value: [{name: alertmanager, channel: "#alerts"}]}
+
+  - it: shows how to create the tokens, and does not suggest helm test
+    template: NOTES.txt
+    asserts:
+      - matchRegexRaw: {pattern: 'create secret generic team-hooks --from-literal "alertmanager='}
+      - notMatchRegexRaw: {pattern: test team}
+
+  - it: has no test pod, because guests cannot connect
+    template: tests/chat.yaml
+    asserts:
+      - hasDocuments: {count: 0}

@@ -1,0 +1,53 @@
+# The recommended room for a team: three nodes, accounts, channels that last, a year of history, nightly
+# backups, and a webhook for alerts. Run it on a different cluster than the one whose alerts it receives.
+#
+# Set your own bucket and region at the end of this file, and put the bucket's credentials into the variables
+# AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Then create the Secrets and the room:
+#
+#   ANN_PASSWORD=$(openssl rand -hex 12)
+#   HOOK_TOKEN=$(openssl rand -hex 24)
+#   kubectl create secret generic team-accounts --from-literal "ann=$ANN_PASSWORD"
+#   kubectl create secret generic team-hooks --from-literal "alertmanager=$HOOK_TOKEN"
+#   kubectl create secret generic team-backups \
+#     --from-literal "AWS_ACCESS_KEY_ID=$AWS_ACCESS_KEY_ID" \
+#     --from-literal "AWS_SECRET_ACCESS_KEY=$AWS_SECRET_ACCESS_KEY"
+#   helm install team charts/chatroom --values charts/chatroom/values-team.yaml
+#   kubectl wait chatroom/team --for=condition=RolledOut --timeout=10m
+#   echo "Password of ann: $ANN_PASSWORD"
+#   echo "Path of the hook: /hooks/$HOOK_TOKEN"
+#
+# To try the room, run `kubectl port-forward service/team 8080` and open http://localhost:8080/.
+# The room is reachable only inside the cluster. The chart's README shows how to expose it with TLS, and
+# docs/webhooks.md how to configure Alertmanager.
+mode:
+  stateful:
+    tolerate: {nodeFailures: 1}   # three nodes, any one may fail
+    storage:
+      size: 10Gi                  # twice history.maxBytes, plus space for the log
+      retain: Retain              # the volumes outlive a deleted ChatRoom
+node:
+  resources:
+    requests: {cpu: 100m, memory: 512Mi}
+    limits: {memory: 512Mi}
+chat:
+  motd: "Alerts arrive in #alerts. Create a channel for each incident."
+  channels:
+    - {name: "#general", topic: Welcome to the team}
+    - {name: "#alerts", topic: Alerts from Alertmanager}
+  keepChannels: true              # channels that users create stay when everybody has left
+  accounts:
+    secretName: team-accounts     # one key per user; for single sign-on, see docs/sso.md
+    required: true
+    registration: Closed
+    operators: [ann]
+  hooks:                          # each token is in the Secret team-hooks, under the hook's name
+    - {name: alertmanager, channel: "#alerts"}
+  history:                        # the first limit that is reached applies
+    maxAge: 365d
+    maxMessages: 1000000          # per channel: 2,700 messages a day for a year
+    maxBytes: 4Gi                 # 1Gi for each of the 4 shards: a million messages of 1 KB
+backup:
+  schedule: "0 3 * * *"
+  keep: 14
+  to:
+    s3: {bucket: chat-backups, region: eu-central-1, secretName: team-backups}

@@ -155,5 +155,5 @@
   finding: "v1alpha1 spec.load: new validation rule: has(self.file) || has(self.stages) != has(self.csv) (set exactly one of stages and csv)"
   reason: It replaces a rule that was the same for a load without a file.
 - sample: crd.yaml
-  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CMRimnst]*$') (must contain only modes that take no parameter: C, M, R, i, m, n, s and t)"
-  reason: It replaces a rule that accepted the same letters, but for M.
+  finding: "v1alpha1 spec.chat.channels[].modes: new validation rule: self.matches('^[CHMRimnst]*$') (must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t)"
+  reason: It replaces a rule that accepted the same letters, except for H and, before 0.4.0, M.

@@ -821,14 +821,15 @@ spec:
                         modes:
                           description: |-
                             Channel modes that are always set, as a string of mode letters such as "nt". The letters are C (no
-                            CTCP requests), M (only signed-in or voiced users may speak; requires feature level 5), R (only
+                            CTCP requests), H (only operators, voiced users and hooks may notify with @here and @channel; requires
+                            feature level 6), M (only signed-in or voiced users may speak; requires feature level 5), R (only
                             signed-in users may join), i (invite-only), m (only operators and voiced users may speak), n (only
                             members may speak), s (hidden from channel lists) and t (only operators may set the topic).
                           maxLength: 10
                           type: string
                           x-kubernetes-validations:
-                          - message: "must contain only modes that take no parameter: C, M, R, i, m, n, s and t"
-                            rule: self.matches('^[CMRimnst]*$')
+                          - message: "must contain only modes that take no parameter: C, H, M, R, i, m, n, s and t"
+                            rule: self.matches('^[CHMRimnst]*$')
                         name:
                           default: ""
                           description: Channel name including the `#`, such as "#lounge". YAML requires the quotes.
@@ -974,6 +975,70 @@ spec:
                         minimum: 1.0
                         type: integer
                     type: object
+                  hooks:
+                    description: |-
+                      Incoming webhooks, through which Alertmanager, Grafana or scripts post messages in Slack's format.
+                      Senders post to `/hooks/TOKEN` on a web port. Requires feature level 6.
+                    items:
+                      description: An incoming webhook, which posts messages in Slack's format to one channel.
+                      properties:
+                        burst:
+                          description: >-
+                            Number of messages that the hook may post at once before `messagesPerMinute`
+                            applies. Defaults to 500.
+                          maximum: 10000.0
+                          minimum: 1.0
+                          type: integer
+                        channel:
+                          description: |-
+                            Channel that the hook posts to, such as "#alerts". Required. The channel must be declared in
+                            `spec.chat.channels`.
+                          maxLength: 200
+                          type: string
+                        messagesPerMinute:
+                          description: |-
+                            Sustained number of messages per minute that the hook may post, on all nodes together. Further requests
+                            get the status 503 with `Retry-After`. Defaults to 60.
+                          maximum: 6000.0
+                          minimum: 1.0
+                          type: integer
+                        name:
+                          description: |-
+                            Unique name of the hook, such as alertmanager. It is also the key of the hook's token in the
+                            `hooksSecretName` Secret. The hook's messages come from `NAME/hook`.
+                          maxLength: 32
+                          type: string
+                          x-kubernetes-validations:
+                          - message: >-
+                              must start with a lowercase letter, and contain only lowercase letters, digits,
+                              '-' and '_', such as alertmanager
+                            rule: self.matches('^[a-z][a-z0-9_-]*$')
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .channel
+                        message: "must be the name of a channel in spec.chat.channels. '#' begins a comment in YAML, so write the name in quotes: \"#alerts\""
+                        rule: has(self.channel) && self.channel.startsWith('#')
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  hooksSecretName:
+                    description: |-
+                      Name of the Secret with the hooks' tokens. Defaults to the room's name followed by `-hooks`.
+                      
+                      Each key is the name of a hook, and its value is a token of 16 to 256 characters. Changes to the Secret
+                      take effect within about a minute. The HooksInvalid condition lists the hooks without a usable token.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  keepChannels:
+                    description: |-
+                      Whether a channel that a signed-in user creates from any client is kept, with its history, after its
+                      last member leaves. In the web client, the user chooses. Defaults to false. Requires feature level 6.
+                    type: boolean
                   limits:
                     default:
                       awayLength: 200
@@ -2680,7 +2745,7 @@ spec:
                   `spec.hibernated`, and replaces Ready once it is true.
                   
                   These conditions are present only while true: Reconciling, Stalled, ScalingLimited, FailoverLimited,
-                  MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid,
+                  MemoryLimitLow, AutoscalerConflict, SettingsIgnored, SignInUnrestricted, AccountsInvalid, HooksInvalid,
                   DeletionPending, HistoryLimited, HistoryDamaged, RetentionHeld, VolumeDeleted and DataLost.
                 items:
                   description: >-
@@ -2753,7 +2818,7 @@ spec:
                     default: true
                     description: Always true.
                     type: boolean
-                  r995d825b:
+                  r9fa97780:
                     default: true
                     description: Always true.
                     type: boolean

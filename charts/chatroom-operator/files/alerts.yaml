@@ -149,6 +149,31 @@ groups:
             New passwords of these accounts have no effect. The condition AccountsInvalid names the entries: `kubectl
             --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
 
+      - alert: ChatRoomHooksInvalid
+        expr: max by (namespace, chatroom) (chatroom_operator_room_condition{type="HooksInvalid"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A hook of room {{ $labels.chatroom }} has no usable token
+          description: >-
+            Senders cannot post through the hook. The condition HooksInvalid lists the hook and its Secret: `kubectl
+            --namespace {{ $labels.namespace }} describe chatroom {{ $labels.chatroom }}`.
+
+      - alert: ChatRoomHookFailing
+        # Requests with an unknown token have no hook. They are left out, because anybody can send them.
+        expr: |-
+          sum by (namespace, chatroom, hook, result) (
+            rate(chat_hook_requests_total{hook!="", result!~"posted|duplicate"}[10m])
+          ) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Room {{ $labels.chatroom }} keeps rejecting messages of hook {{ $labels.hook }}
+          description: >-
+            Requests to {{ $labels.namespace }}/{{ $labels.chatroom }} fail with the result {{ $labels.result }}. For
+            rate_limited, raise the hook's messagesPerMinute in spec.chat.hooks. Otherwise, the response in the sender's
+            log explains the cause.
+
       - alert: ChatRoomStalled
         expr: |-
           max by (namespace, chatroom) (

@@ -241,6 +241,28 @@ tests:
           - {labels: '{alertname="ChatRoomHistoryTrimmed", chatroom="forum"}', value: 1}
           - {labels: '{alertname="ChatRoomAccountsInvalid", chatroom="forum"}', value: 1}
 
+  - name: hooks that keep failing, unlike a short failover or unknown tokens
+    interval: 1m
+    input_series:
+      - series: chatroom_operator_leader{namespace="system", pod="a"}
+        values: 1x60
+      - series: chatroom_operator_room_condition{namespace="team", chatroom="forum", type="HooksInvalid"}
+        values: 1x60
+      - series: chat_hook_requests_total{namespace="team", chatroom="forum", pod="a", hook="ci", result="rate_limited"}
+        values: 0+1x60
+      - series: chat_hook_requests_total{namespace="team", chatroom="forum", pod="a", hook="grafana", result="posted"}
+        values: 0+1x60
+      - series: chat_hook_requests_total{namespace="team", chatroom="forum", pod="a", hook="grafana", result="unavailable"}
+        values: 0x14 50x45
+      - series: chat_hook_requests_total{namespace="team", chatroom="forum", pod="a", result="invalid_token"}
+        values: 0+1x60
+    promql_expr_test:
+      - expr: count by (alertname, hook) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChatRoomHooksInvalid"}', value: 1}
+          - {labels: '{alertname="ChatRoomHookFailing", hook="ci"}', value: 1}
+
   - name: a CRD that is rolled back, and upgraded again
     interval: 1m
     input_series:

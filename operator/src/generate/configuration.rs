@@ -101,7 +101,8 @@ fn fields(schema: &Value) -> Vec<(String, Value)> {
 
 impl ConfigKey {
     fn is_section(&self) -> bool {
-        !self.name.contains('.') && self.is_mapping()
+        let is_list_of_mappings = !fields(&self.schema["items"]).is_empty();
+        !self.name.contains('.') && (self.is_mapping() || is_list_of_mappings)
     }
 
     fn is_mapping(&self) -> bool {

@@ -44,8 +44,7 @@ pub(super) fn hooks_invalid_condition(
     }
     let message = format!(
         "Secret {} is missing or lacks a usable token ({}). Create or edit the Secret: each key must be the \
-         name of a hook, and its value a random token, such as the output of `openssl rand -hex 24`. The nodes \
-         read the change within about a minute",
+         name of a hook, and its value the hook's token. The nodes read the change within about a minute",
         chat.hooks_secret(&chat_room.name_any()),
         listed.join("; ")
     );

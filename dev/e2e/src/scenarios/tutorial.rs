@@ -20,5 +20,8 @@ pub(super) async fn tutorial_works_as_written(world: &mut World) -> Result<Strin
     // The message is printed when it is sent, from the restored room, and after the upgrade.
     let copies = output.matches("PRIVMSG #general :Hello, team").count();
     ensure!(copies == 3, "the message was printed {copies} times instead of 3:\n{output}");
+    ensure!(output.lines().any(|line| line == "ok"), "the hook did not respond with `ok`:\n{output}");
+    let is_alert = |line: &str| line.contains(":alertmanager/hook!") && line.contains("[FIRING:1] DiskFull");
+    ensure!(output.lines().any(is_alert), "the alert is not in the channel:\n{output}");
     Ok(format!("{} blocks of commands", blocks.len()))
 }

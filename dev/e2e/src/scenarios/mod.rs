@@ -15,6 +15,7 @@ mod external_changes;
 mod fault;
 mod first_install;
 mod hibernation;
+mod hooks;
 mod install;
 mod many_rooms;
 mod monitoring;
@@ -192,6 +193,8 @@ scenarios! {
     Independent {
     tls::room_serves_over_tls [] "a room with TLS names the missing Secret, then serves IRC and the web page with it",
     accounts::administrators_manage_accounts [] "accounts in a Secret moderate a room, a changed password takes effect, and a blank password schedules the account's deletion",
+    hooks::alerts_arrive_while_pods_are_killed [] "Alertmanager sends 200 alerts to the example room for a team while its pods are killed, and every alert is in the channel",
+    hooks::hooks_change_without_a_restart [Long ObjectStore] "in the room of the chart's values for a team, hooks are added, rotated and removed without a restart, no report contains a token, and a backup succeeds",
     hibernation::rooms_hibernate_and_wake [] "rooms of both modes hibernate and wake with all messages, and `helm --wait` returns",
     multi_node::room_uses_an_external_store [] "a room uses an external store, with the password in a Secret",
     multi_node::room_uses_postgres [] "a room with its log in PostgreSQL outside of the cluster is scaled and rolled out, and the database restarts",
@@ -231,7 +234,7 @@ scenarios! {
     bad_week::bad_week [Long ObjectStore] "a bad merge, a blank Secret, rollbacks of both charts, an S3 outage, a quota and a lost store: all data is retained or restored, and no condition wrongly reports success",
     }
     Installations {
-    tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, back it up, restore it and upgrade the charts",
+    tutorial::tutorial_works_as_written [Long] "the commands of the tutorial create a room with TLS and accounts, expose it, post an alert, back it up, restore it and upgrade the charts",
     deletion::older_crd_stops_the_operator [] "the CRD is rolled back and upgraded again: the operator says so, and the room keeps its backups and its spec",
     cluster_policies::cluster_assigns_the_users [] "the cluster chooses the users of pods, as OpenShift does: the operator and both kinds of rooms run",
     first_install::first_hour_with_a_private_registry [Long] "images and charts are pushed to a registry with a password and installed from there; a first room grows to three nodes, the operator is upgraded and rolled back, and the deleted room comes back with its messages",

@@ -19,6 +19,19 @@ const INVALID_SPECS: &[(&str, &[&str])] = &[
         "\n  mode: {stateful: {}}\n  chat:\n    channels:\n    - name: #lounge",
         &["channels[0].name", "comment"],
     ),
+    (
+        "{mode: {stateful: {}}, chat: {hooks: [{name: ../CI, channel: '#a'}]}}",
+        &["hooks[0].name", "lowercase"],
+    ),
+    ("{mode: {stateful: {}}, chat: {hooks: [{name: ci, channel: '#a', burst: 0}]}}", &["hooks[0].burst"]),
+    (
+        "{mode: {stateful: {}}, chat: {hooks: [{name: ci, channel: '#a'}, {name: ci, channel: '#b'}]}}",
+        &["hooks[1]", "Duplicate"],
+    ),
+    (
+        "\n  mode: {stateful: {}}\n  chat:\n    hooks:\n    - name: ci\n      channel: #alerts",
+        &["hooks[0].channel", "comment"],
+    ),
     ("{mode: {stateful: {}}, chat: {history: {maxAge: a week}}}", &["maxAge"]),
     ("{mode: {stateful: {}}, node: {resumeWindow: '5'}}", &["resumeWindow"]),
     ("{mode: {stateful: {}}, service: {nodePorts: {irc: 30667}}}", &["nodePorts", "NodePort"]),

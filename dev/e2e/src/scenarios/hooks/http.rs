@@ -1,0 +1,33 @@
+//! HTTP requests to servers in the cluster.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::Result;
+use reqwest::{Client, Method, header::CONTENT_TYPE};
+use serde_json::Value;
+use tokio_rustls::rustls::crypto::ring;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) body: String,
+}
+
+pub(super) async fn get(server: SocketAddr, path: &str) -> Result<Response> {
+    request(server, Method::GET, path, String::new()).await
+}
+
+pub(super) async fn post(server: SocketAddr, path: &str, body: &Value) -> Result<Response> {
+    request(server, Method::POST, path, body.to_string()).await
+}
+
+async fn request(server: SocketAddr, method: Method, path: &str, body: String) -> Result<Response> {
+    // reqwest needs a crypto provider even without TLS. The process may have installed one already.
+    let _ = ring::default_provider().install_default();
+    let client = Client::builder().no_proxy().tls_certs_only([]).timeout(TIMEOUT).build()?;
+    let request = client.request(method, format!("http://{server}{path}"));
+    let response = request.header(CONTENT_TYPE, "application/json").body(body).send().await?;
+    Ok(Response { status: response.status().as_u16(), body: response.text().await? })
+}

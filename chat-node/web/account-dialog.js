@@ -77,7 +77,7 @@ export class AccountDialog {
 
   render() {
     const { hasAccount, state } = this.#chat;
-    for (const id of ['open-sign-in', 'settings-sign-in']) byId(id).hidden = hasAccount;
+    for (const id of ['guest-note', 'settings-sign-in']) byId(id).hidden = hasAccount;
     byId('settings-register').hidden = hasAccount || !state.caps.has('draft/account-registration');
     byId('settings-password').hidden = !hasAccount;
     setText(byId('settings-account'), hasAccount ? `You are signed in as ${state.account}.` : 'You are a guest.');

@@ -22,7 +22,6 @@ export interface Line extends Message {
 
 /** A batch of history, search results or preferences. `tags` are the tags of its opening line. */
 export interface Batch {
-  target: string;
   messages: Line[];
   tags: Record<string, string>;
 }

@@ -1,15 +1,15 @@
 // Finds out whether unread replies refer to the user's own messages, if those messages are not loaded.
 
 import { SERVER, isInView, withBuffer } from './conversations.js';
+import { loadLaterChanges } from './later-changes.js';
 import { lineItem } from './message-items.js';
+import { isMsgid } from './message-links.js';
 import { findMessage, shownItems } from './shown-items.js';
 import { recount, unreadMessages } from './unread.js';
 
-/** @import { Answer, Buffer, Session, State } from './types.js' */
+/** @import { Answer, Buffer, Item, Refusal, Session, State } from './types.js' */
 
 const RETRY_DELAY_MS = 5_000;
-/** The msgid in a reply is untrusted input from its author. */
-const VALID_MSGID = /^[\w.-]{1,64}$/;
 
 /**
  * Records in all replies to a message whether the user wrote that message.
@@ -60,15 +60,23 @@ export class ReplyLookup {
       this.#isBusy = false;
       this.noteState();
     };
-    /** @type {Answer} */
-    const answer = (refusal, batch) => {
+    /** @type {(refusal: Refusal | null, items: Item[]) => void} */
+    const finish = (refusal, items) => {
       if (refusal?.temporary) {
         setTimeout(proceed, RETRY_DELAY_MS);
         return;
       }
-      const items = (batch?.messages ?? []).map((line) => lineItem(state(), line, now()));
       dispatch({ type: 'replyTargetFound', key, msgid, isOwn: Boolean(findMessage(shownItems(items), msgid)?.self) });
       proceed();
+    };
+    /** @type {Answer} */
+    const answer = (refusal, batch) => {
+      const items = (batch?.messages ?? []).map((line) => lineItem(state(), line, now()));
+      const isFound = findMessage(shownItems(items), msgid) !== undefined;
+      if (refusal || isFound || !state().caps.has('soju.im/search')) return finish(refusal, items);
+      // A correction deletes the version that it replaces, so the message may now have another msgid.
+      const query = { target: name, msgids: [msgid], since: new Date(0).toISOString(), isCancelled: () => false };
+      loadLaterChanges(this.#session, query, finish);
     };
     this.#isBusy = true;
     // Closing a conversation cancels its requests without a response, so this request belongs to no conversation.
@@ -85,7 +93,7 @@ function findUnknownTarget(buffer) {
   if (!buffer.items.some(({ about }) => about)) return undefined;
   const reply = unreadMessages(buffer).findLast(({ item, isForUser }) => {
     const isUnknown = item.quote?.status === 'unknown' && item.repliesToUser === undefined;
-    return isUnknown && !isForUser && VALID_MSGID.test(item.about ?? '');
+    return isUnknown && !isForUser && isMsgid(item.about ?? '');
   });
   return reply?.item.about;
 }

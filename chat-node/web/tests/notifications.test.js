@@ -87,11 +87,11 @@ test('a reply to an earlier version of an own message notifies', () => {
   assert.deepEqual(after(said(4, 'bob', 'yes', '+reply=0.0-1')), ['yes']);
 });
 
-for (const [target, response, expected] of [
+for (const [target, response, expected, changes] of [
   ['an own message', [said(1, 'ann', 'question')], ['yes']],
-  ['an own corrected message', [corrected(2, 'ann', 'question', 1), redacted(3, 'ann', 1)], ['yes']],
+  ['an own corrected message', [], ['yes'], [corrected(80, 'ann', 'question', 1), redacted(81, 'ann', 1)]],
   ['another user’s message', [said(1, 'eve', 'question')], []],
-  ['a deleted message', [said(2, 'ann', 'its neighbour')], []],
+  ['a deleted message', [said(2, 'ann', 'its neighbour')], [], [redacted(80, 'eve', 1)]],
 ]) {
   test(`a reply to ${target} that is not loaded is looked up once`, () => {
     const { page, after } = inBackground();
@@ -99,6 +99,8 @@ for (const [target, response, expected] of [
     const [request] = page.sent('CHATHISTORY');
     assert.deepEqual(request.params.slice(0, 3), ['AROUND', '#c', 'msgid=0.0-1']);
     page.answer(request, 'chathistory #c', response);
+    if (changes) page.answer(page.sent('SEARCH')[0], 'soju.im/search', changes);
+    for (const search of page.sent('SEARCH')) page.answer(search, 'soju.im/search', []);
     assert.deepEqual([after(), page.counts(), page.sent('CHATHISTORY')], [expected, [2, expected.length], []]);
   });
 }

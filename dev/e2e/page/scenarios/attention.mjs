@@ -21,6 +21,8 @@ export async function play(world) {
   await register(ada);
   await ada.say('a qeustion');
   const question = await ada.page.ask((row) => document.querySelector(row).dataset.msgid, await rowOf(ada, 'a qeu'));
+  await flood(otto, CHANNEL, ['one', 'two', 'three']);
+  await ada.sees('three');
   await useMenu(ada, 'a qeustion', 'edit');
   await ada.say('a question');
   await otto.hears(/NOTICE .*deleted/);

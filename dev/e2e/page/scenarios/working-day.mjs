@@ -55,7 +55,7 @@ async function workingDay(world, display) {
   await useTool(anna, QUESTION, 'reply');
   await hasFocus(anna, '#say');
   await anna.page.type('@');
-  await reads(anna, '#mentions [role=option]', 'bert', 'carl');
+  await reads(anna, '#mentions .option-name', 'bert', 'carl', '@here', '@channel');
   await looksRight('mention');
   await push(anna, '#mentions [role=option]');
   await hasDraft(anna, '@bert ');

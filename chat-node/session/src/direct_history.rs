@@ -79,9 +79,10 @@ impl Replicas {
         user: UserId,
         nick: &str,
     ) -> Option<(&'a str, DirectHistory<'a>)> {
-        let holder = self.recipient_by_nick(nick);
-        let current_owner = holder.map(|(holder, _)| self.resolve_participant(PersonId::Guest(holder)));
-        let mut name = holder.map(|(_, holder)| &*holder.nick);
+        let holder = self.addressee(nick);
+        let current_owner =
+            holder.as_ref().map(|holder| self.resolve_participant(PersonId::Guest(holder.id)));
+        let mut name = holder.map(|holder| holder.name);
         let (mut found, mut by_earlier_nick) = (DirectHistory::default(), None);
         for (who, history) in self.histories_by_person(user) {
             let account = if let Participant::Account(name) = who { Some(name) } else { None };

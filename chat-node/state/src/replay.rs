@@ -1,10 +1,13 @@
 //! Replay: finds the events that a client missed while it was disconnected.
 
+mod account;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+use self::account::ReplayAccount;
 use crate::{
     channels::{ChannelShard, Forgotten, Member, Ranks},
     command::{MemberRank, ModeChange, Target},
@@ -73,6 +76,7 @@ pub enum Gap {
 /// - Channel events, direct messages with their echoes, TAGMSG and STATUSMSG are shown if the user was a
 ///   member at the time and had the required rank. Past membership is derived by undoing changes to the
 ///   current membership.
+/// - Direct messages and invitations of the account's other users are shown from the user's sign-in on.
 /// - Changes of nick, away status, real name and account are shown if the two users shared a channel at the
 ///   time.
 /// - A disconnect takes two steps. Each shard removes the user from its channels (`Forgotten`, which clients
@@ -93,6 +97,8 @@ pub enum Gap {
 ///   buffer. After that, the departure itself is reported as missing.
 /// - Two kinds of gap are not reported: one that contained only an invitation in a shard where the user never
 ///   acted, and one that contained only the user's own messages to a channel that the user was not in.
+/// - An evicted direct message of another user of the account is not reported if that user has left and a
+///   later message of the conversation is still replayed.
 ///
 /// # Order
 ///
@@ -215,6 +221,7 @@ struct ShardReplayState<'a> {
 /// The state of a replay in progress for one resuming user.
 struct ReplayState<'a> {
     user: UserId,
+    account: Option<ReplayAccount>,
     /// The last event that the client has seen in the directory shard (which stores users and accounts). The
     /// replay starts after it.
     directory_seen: Position,
@@ -260,6 +267,7 @@ impl<'a> ReplayState<'a> {
         let concerned = BTreeSet::from([Audience::ChannelPeers, Audience::User(user)]);
         let mut view = Self {
             user,
+            account: ReplayAccount::of(user, directory),
             directory_seen,
             directory_events: directory.replay_buffer().events_for(directory_seen, &concerned),
             shards: BTreeMap::new(),
@@ -306,6 +314,7 @@ impl<'a> ReplayState<'a> {
                 concerned.insert(Audience::ChannelMembership(channel));
             }
         }
+        concerned.extend(self.account.iter().flat_map(ReplayAccount::audiences));
         let events = replay_buffer.events_for(after, &concerned);
         let mut changes_by_member: BTreeMap<(UserId, ChannelId), Vec<MembershipChange>> = BTreeMap::new();
         for FoundEvent { event, .. } in events.iter().rev() {
@@ -379,7 +388,9 @@ impl<'a> ReplayState<'a> {
                 gaps.insert(Gap::Channel { channel: *id, name, oldest });
             }
         }
-        if shard.last_evicted_for_user(self.user).is_some_and(|last| last > after) {
+        if shard.last_evicted_for_user(self.user).is_some_and(|last| last > after)
+            || self.account.as_ref().is_some_and(|account| account.has_evicted_messages(shard, after))
+        {
             gaps.insert(Gap::Direct { shard: shard.shard(), oldest });
         }
     }
@@ -469,7 +480,7 @@ impl<'a> ReplayState<'a> {
                 Some(n) => (streams[n].0, streams[n].1.next()),
                 None => (ShardId::DIRECTORY, changes.next()),
             };
-            let FoundEvent { event, directory_position } = found.expect("the event was peeked");
+            let found @ FoundEvent { event, directory_position } = found.expect("the event was peeked");
             passed = passed.max(match next {
                 None => event.position,
                 // Directory events that are still waiting for this event have not been passed yet.
@@ -482,6 +493,7 @@ impl<'a> ReplayState<'a> {
                         view.cursor = position_before(streams[n].1.peek(), view.shard);
                     }
                     self.process_shard_event(event)
+                        || self.account.as_ref().is_some_and(|account| account.shares(found))
                 }
             };
             if visible {

@@ -14,7 +14,7 @@ use crate::{
     command::{Message, Target},
     common::CommonState,
     event::{Event, EventKind},
-    ids::{ChannelId, Position, ShardId, UserId},
+    ids::{AccountNumber, ChannelId, Position, ShardId, UserId},
     snapshot::RestoreError,
 };
 
@@ -70,6 +70,8 @@ pub enum Audience {
     ChannelMembership(ChannelId),
     /// A single user, who either caused the event or is its target.
     User(UserId),
+    /// All users of an account, for the direct messages that the account sent or received.
+    Account(AccountNumber),
     /// Everyone who shares a channel with the affected user. Used for QUITs and for changes of nick, away
     /// status, real name or account.
     ChannelPeers,
@@ -200,6 +202,12 @@ impl AudienceIndex {
     }
 }
 
+/// Returns the accounts of a direct message's sender and recipient. Guests are omitted.
+pub fn accounts_of(message: &Message) -> impl Iterator<Item = AccountNumber> {
+    let recipient = message.attribution.as_ref().and_then(|attribution| attribution.recipient);
+    message.author().map(|author| author.number).into_iter().chain(recipient)
+}
+
 /// Calls `visit` for each audience that `event` is relevant to.
 fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
     if let Some(actor) = event.actor {
@@ -218,7 +226,10 @@ fn for_each_audience(event: &Event, mut visit: impl FnMut(Audience)) {
             visit(Audience::Channel(*channel));
             visit(Audience::User(*target));
         }
-        EventKind::Message { target: Target::User { user }, .. } => visit(Audience::User(*user)),
+        EventKind::Message { target: Target::User { user }, message, .. } => {
+            visit(Audience::User(*user));
+            accounts_of(message).for_each(|account| visit(Audience::Account(account)));
+        }
         EventKind::Settings { topics, .. } => {
             topics.iter().for_each(|(channel, _)| visit(Audience::Channel(*channel)));
         }

@@ -1,22 +1,24 @@
 //! The INVITE command.
 
-use chat_protocol::{Line, numeric, tags};
+use chat_protocol::{Line, MsgId, numeric, tags};
 use chat_state::{
     command::{ChannelCommand, Command, Invitee},
-    directory::Session,
-    ids::UserId,
+    ids::{FeatureLevel, UserId},
 };
 
 use crate::{
     connection::pending_commands::PendingKind,
+    delivery::{addressees::Addressee, invitations::INVITE_MSGID_TAG},
     replicas::{ChannelRef, Replicas},
     request::Request,
     storage_quota::StoredItem,
     types::LineOutcome,
 };
 
-/// Message tag on the NOTICE that an offline account receives instead of an INVITE. Its value is the channel
-/// name.
+/// The first feature level at which an invitation is stored even if the invited nick is connected.
+const STORE_ALL_INVITATIONS_SINCE: FeatureLevel = FeatureLevel(6);
+
+/// Message tag on the NOTICE as which an invitation is stored in history. Its value is the channel name.
 const INVITE_TAG: &str = "+chatroom.dev/invite";
 
 impl Request<'_> {
@@ -31,8 +33,9 @@ impl Request<'_> {
 
     /// Invites `nick` to a channel. Returns `None` if the invitation was rejected with an error reply.
     fn invite_to(&mut self, nick: &str, channel_name: &str) -> Option<LineOutcome> {
-        let supports_offline = self.supports_offline_invitations();
-        if !(supports_offline && self.worker.is_personal_account(nick)) {
+        let is_in_room = self.worker.replicas.addressee(nick).is_some_and(|found| !found.user.is_mailbox());
+        let may_use_mailbox = self.supports_offline_invitations() && self.worker.is_personal_account(nick);
+        if !is_in_room && !may_use_mailbox {
             self.require_user(nick)?;
         }
         let channel_ref = self.require_channel(channel_name)?;
@@ -40,18 +43,18 @@ impl Request<'_> {
             return None;
         }
         let replicas = &self.worker.replicas;
-        let Some((target, found)) = replicas.recipient_by_nick(nick) else {
+        let Some(addressee) = replicas.addressee(nick) else {
             self.open_mailbox(nick);
             return Some(LineOutcome::Wait);
         };
-        let (target_nick, invitee_prefix) = (found.nick.clone(), found.prefix.clone());
-        if let Some(numeric) = replicas.blocked_sender_error(target, self.identity.user) {
+        let target = addressee.id;
+        let target_nick = addressee.name.to_owned();
+        let invitee_prefix = addressee.user.prefix.clone();
+        if let Some(numeric) = replicas.blocked_by_account_error(target, self.identity.user) {
             self.send_numeric(numeric, &[&target_nick]);
             return None;
         }
-        if supports_offline
-            && replicas.is_offline_account(target)
-            && !self.ensure_shard_access(&[replicas.home_shard(target)])
+        if self.stores_invitations_to(&addressee) && !self.ensure_shard_access(&[replicas.home_shard(target)])
         {
             return Some(LineOutcome::Wait);
         }
@@ -75,25 +78,39 @@ impl Request<'_> {
         self.worker.stores_offline_messages() && self.worker.replicas.supports_rich_messages()
     }
 
-    /// Sends the invitation as a direct message if `target` is an account whose owner is offline.
-    ///
-    /// Unlike an INVITE, a direct message is stored in history.
-    pub(crate) fn send_offline_invitation(&mut self, target: UserId, channel: &str) {
-        let (directory, home) = (self.worker.replicas.directory(), self.worker.replicas.home_shard(target));
-        let has_shard_access =
-            directory.user(self.identity.user).is_some_and(|own| own.shards.contains(&home));
-        if self.worker.replicas.is_offline_account(target)
-            && has_shard_access
-            && self.supports_offline_invitations()
-        {
-            let mut tag = format!("{INVITE_TAG}=").into_bytes();
-            tags::escape_into(channel, &mut tag);
-            self.send_notice_as_user(
-                target,
-                &format!("I have invited you to {channel}"),
-                &String::from_utf8_lossy(&tag),
-            );
+    fn stores_invitations_to(&self, addressee: &Addressee<'_>) -> bool {
+        let replicas = &self.worker.replicas;
+        if replicas.directory().account_of(addressee.id).is_none() {
+            return false;
         }
+        if replicas.min_channel_shard_level() >= STORE_ALL_INVITATIONS_SINCE
+            && replicas.is_account_connected(addressee.id)
+        {
+            return true;
+        }
+        let is_nick_connected = addressee.user.nick == addressee.name && replicas.is_connected(addressee.id);
+        !is_nick_connected && self.supports_offline_invitations()
+    }
+
+    /// Stores a committed invitation of an account as a direct message, which devices that sign in later find
+    /// in history. `msgid` identifies the INVITE.
+    pub(crate) fn store_invitation(&mut self, invitee: &str, channel: &str, msgid: MsgId) {
+        let replicas = &self.worker.replicas;
+        let Some(addressee) = replicas.addressee(invitee) else { return };
+        let home = replicas.home_shard(addressee.id);
+        let has_shard_access =
+            replicas.directory().user(self.identity.user).is_some_and(|own| own.shards.contains(&home));
+        if !has_shard_access || !self.stores_invitations_to(&addressee) {
+            return;
+        }
+        let mut notice_tags = Vec::new();
+        if replicas.is_account_connected(addressee.id) {
+            notice_tags.extend(format!("{INVITE_MSGID_TAG}={msgid};").bytes());
+        }
+        notice_tags.extend(format!("{INVITE_TAG}=").bytes());
+        tags::escape_into(channel, &mut notice_tags);
+        let text = format!("I have invited you to {channel}");
+        self.send_notice_as_user(invitee, &text, &String::from_utf8_lossy(&notice_tags));
     }
 
     /// Lists the channels that the user has been invited to but has not joined (`RPL_INVITELIST`).
@@ -114,13 +131,16 @@ impl Request<'_> {
 }
 
 impl Replicas {
-    /// Returns whether the user is signed in to an account but has no connected client.
-    ///
-    /// Detached sessions count as offline, because they may expire without being resumed.
-    fn is_offline_account(&self, user: UserId) -> bool {
+    /// Returns whether `user`, or another user of its account, has a connected client.
+    fn is_account_connected(&self, user: UserId) -> bool {
+        self.other_users_of_account(user).into_iter().chain([user]).any(|user| self.is_connected(user))
+    }
+
+    /// Returns whether the user has a connected client. Detached sessions do not count, because they may
+    /// expire without being resumed.
+    fn is_connected(&self, user: UserId) -> bool {
         let directory = self.directory();
         let sessions = directory.user(user).into_iter().flat_map(|found| &found.sessions);
-        directory.account_of(user).is_some()
-            && sessions.filter_map(|id| directory.session(*id)).all(Session::is_detached)
+        sessions.filter_map(|id| directory.session(*id)).any(|session| !session.is_detached())
     }
 }

@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 
 use crate::{
     connection::pending_commands::PendingKind,
+    delivery::addressees::Addressee,
     limits::MAX_TARGETS,
     lines::{ID_TAG, to_protocol_rank, verb},
     replicas::Replicas,
@@ -213,7 +214,7 @@ impl Request<'_> {
         let replicas = &self.worker.replicas;
         let numeric = match replicas.resolve_recipient(target, has_mailboxes) {
             Some(Recipient { target: Target::User { user }, .. })
-                if let Some(numeric) = replicas.blocked_sender_error(user, self.identity.user) =>
+                if let Some(numeric) = replicas.blocked_by_account_error(user, self.identity.user) =>
             {
                 numeric
             }
@@ -238,9 +239,9 @@ impl Request<'_> {
     /// Sends a NOTICE from this user to `recipient`.
     ///
     /// The user must already have write access to the recipient's shard; see [`Self::ensure_shard_access`].
-    pub(super) fn send_notice_as_user(&mut self, recipient: UserId, text: &str, tags: &str) {
+    pub(super) fn send_notice_as_user(&mut self, recipient: &str, text: &str, tags: &str) {
         let replicas = &self.worker.replicas;
-        if let Some(recipient) = replicas.resolve_recipient(&replicas.nick_or(recipient, ""), true) {
+        if let Some(recipient) = replicas.resolve_recipient(recipient, true) {
             self.propose_message(
                 recipient,
                 &MessageContent { kind: MessageKind::Notice, text, tags, id: None },
@@ -299,6 +300,17 @@ impl Worker {
 }
 
 impl Replicas {
+    /// Returns the error numeric if `SILENCE` or `+R` forbids `sender` to write to `recipient`.
+    ///
+    /// The account's other users count too, because each may have kept its preferences from before it signed
+    /// in.
+    pub(super) fn blocked_by_account_error(&self, recipient: UserId, sender: UserId) -> Option<Numeric> {
+        let directory = self.directory();
+        let others = self.other_users_of_account(recipient).into_iter();
+        let others = others.filter(|other| directory.preferences(*other) != directory.preferences(recipient));
+        [recipient].into_iter().chain(others).find_map(|user| self.blocked_sender_error(user, sender))
+    }
+
     fn resolve_recipient(&self, written: &str, has_mailboxes: bool) -> Option<Recipient> {
         let (status, plain) = name::split_status_target(written, "~&@%+");
         let is_known = |rank: &MemberRank| rank.min_feature_level() <= self.min_channel_shard_level();
@@ -318,14 +330,14 @@ impl Replicas {
                 away: None,
             });
         }
-        let (user, known) =
-            self.recipient_by_nick(written).filter(|(_, user)| has_mailboxes || !user.is_mailbox())?;
+        let Addressee { id: user, name, .. } =
+            self.addressee(written).filter(|found| has_mailboxes || !found.user.is_mailbox())?;
         Some(Recipient {
             shard: self.home_shard(user),
             target: Target::User { user },
             raw_target: written.to_owned(),
-            to_nick: known.nick.to_string(),
-            away: known.away_message().map(str::to_owned),
+            to_nick: name.to_owned(),
+            away: self.away_reply(user, name).map(str::to_owned),
         })
     }
 }

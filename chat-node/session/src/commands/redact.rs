@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chat_protocol::{Line, name};
+use chat_protocol::{Line, multiline::split_pieces, name, wire_sizes::MAX_BODY_TEXT_BYTES};
 use chat_state::{
     channels::history::{ConversationKey, ConversationPart, PageRange, Query, Record, RecordFilter},
     command::{Attribution, ChannelCommand, Command, Message, MessageKind, Target},
@@ -92,11 +92,14 @@ impl Request<'_> {
             // message.
             let person = PersonId::new(*recipient, account);
             *recipient = self.current_user_of(person, written).unwrap_or(*recipient);
-            to_nick = replicas.nick_or(*recipient, written);
+            to_nick = match replicas.addressee(written) {
+                Some(addressee) if addressee.id == *recipient => addressee.name.to_owned(),
+                _ => replicas.nick_or(*recipient, written),
+            };
             attribution = self.attribution(shard, &Target::User { user: *recipient });
             attribution = attribution
                 .map(|found| Attribution { recipient: replicas.account_of_person(person), ..found });
-            if replicas.blocked_sender_error(*recipient, user).is_some()
+            if replicas.blocked_by_account_error(*recipient, user).is_some()
                 || replicas.directory().user(*recipient).is_none()
             {
                 reason = "";
@@ -110,7 +113,14 @@ impl Request<'_> {
             to_nick,
             text: name::truncate(reason, usize::from(replicas.directory().settings().limits.kick_length))
                 .to_owned(),
-            tags: Redaction { msgid, age_seconds, is_by_author, is_reaction: !sent.kind.is_text() }.encode(),
+            tags: Redaction {
+                msgid,
+                age_seconds,
+                is_by_author,
+                is_reaction: !sent.kind.is_text(),
+                has_several_lines: has_several_lines(sent, written),
+            }
+            .encode(),
             id: None,
             attribution,
         });
@@ -127,9 +137,16 @@ impl Request<'_> {
     /// several, prefers the user named `nick`.
     fn current_user_of(&self, person: PersonId, nick: &str) -> Option<UserId> {
         let users = self.worker.replicas.users_of_person(person);
-        let named = self.worker.replicas.recipient_by_nick(nick).map(|(user, _)| user);
+        let named = self.worker.replicas.addressee(nick).map(|addressee| addressee.id);
         named.filter(|user| users.contains(user)).or(users.first().copied())
     }
+}
+
+/// Returns whether a client without `draft/multiline` receives the message to `target` as several lines.
+fn has_several_lines(message: &Message, target: &str) -> bool {
+    let overhead = message.prefix.len() + target.len() + ": PRIVMSG  :".len();
+    let pieces = split_pieces(&message.text, MAX_BODY_TEXT_BYTES.saturating_sub(overhead));
+    message.is_multiline() && pieces.filter(|piece| !piece.text.is_empty()).count() > 1
 }
 
 impl<Who> Request<'_, Who> {

@@ -5,10 +5,9 @@ use std::{borrow::Cow, sync::Arc};
 use chat_protocol::{Capability, numeric};
 use chat_state::{
     command::{Command, CommonCommand, MemberRank, MessageKind, Target},
-    directory::User,
     entry::Proposal,
     event::{Event, EventKind},
-    ids::{ChannelId, PersonId, ShardId, UserId},
+    ids::{ChannelId, ShardId, UserId},
 };
 use smallvec::SmallVec;
 
@@ -78,33 +77,7 @@ impl Worker {
                 let body = Body::Mode { prefix: &prefix, name, changes: &changes };
                 self.send_to_channel(shard, event, *channel, reply_target, &body);
             }
-            EventKind::Invited { channel, name, prefix, target, target_nick } => {
-                let (prefix, nick) =
-                    (self.current_prefix(event, prefix), self.replicas.nick_or(*target, target_nick));
-                let mut recipients = self.connections.of_user(*target).to_vec();
-                let members = self.connections.of_channel(*channel).iter();
-                recipients
-                    .extend(members.filter(|id| self.connections.get(**id).has(Capability::InviteNotify)));
-                let body = Body::Invite { prefix: &prefix, nick: &nick, name };
-                self.broadcast(shard, event, &recipients, reply_target.map(|target| target.id), &body);
-                if let Some(reply_target) = reply_target {
-                    self.reply_to(reply_target)
-                        .send_numeric_without_text(numeric::RPL_INVITING, &[&nick, name]);
-                    let user = self.replicas.directory().user(*target);
-                    if let Some(away) = user.and_then(User::away_message).map(str::to_owned) {
-                        self.reply_to(reply_target).send_numeric_with_text(
-                            numeric::RPL_AWAY,
-                            &[&nick],
-                            &away,
-                        );
-                    }
-                    if let Some(identity) = self.connections.get(reply_target.id).identity() {
-                        self.for_connection(reply_target.id)
-                            .with_identity(identity)
-                            .send_offline_invitation(*target, name);
-                    }
-                }
-            }
+            EventKind::Invited { .. } => self.deliver_invitation(shard, event, reply_target),
             EventKind::Forgotten { user, channels } => self.on_quitting_user_removed(*user, channels),
             _ => {}
         }
@@ -114,7 +87,7 @@ impl Worker {
     /// longer exists.
     ///
     /// A user who is in the process of quitting still has a prefix.
-    fn current_prefix(&self, event: &Event, fallback: &Arc<str>) -> Arc<str> {
+    pub(super) fn current_prefix(&self, event: &Event, fallback: &Arc<str>) -> Arc<str> {
         let current = event.actor.and_then(|actor| self.replicas.directory().prefix(actor));
         Arc::clone(current.unwrap_or(fallback))
     }
@@ -127,32 +100,39 @@ impl Worker {
         requester: Option<&Requester>,
     ) {
         let EventKind::Message { target, name, message, session, .. } = &event.kind else { return };
+        let Target::Channel { channel, min_rank } = *target else {
+            return self.deliver_direct_message(shard, event, requester);
+        };
         let sender = self.connections.of_session(*session);
-        let mut receivers = self.receivers_of(target, event.actor, sender);
-        if message.kind == MessageKind::Redact {
-            receivers.extend(self.direct_message_readers(event));
+        let mut receivers: SmallVec<[ConnectionId; 8]> =
+            SmallVec::from_slice(self.connections.of_channel(channel));
+        if let Some(rank) = min_rank {
+            receivers.retain(|id| self.has_rank(*id, channel, rank));
         }
         // In a room with many nodes, most nodes have no recipient.
         if receivers.is_empty() && sender.is_none() {
             return;
         }
         let prefix = self.current_prefix(event, &message.prefix);
-        let shown = match target {
-            Target::Channel { min_rank: None, .. } => Cow::Borrowed(&**name),
-            Target::Channel { min_rank: at_least, .. } => [statusmsg_prefix(*at_least), name].concat().into(),
-            Target::User { user } => self.replicas.nick_or(*user, &message.to_nick).into(),
+        let shown = match min_rank {
+            None => Cow::Borrowed(&**name),
+            Some(_) => [statusmsg_prefix(min_rank), name].concat().into(),
         };
-        let body = Body::Message {
-            prefix: &prefix,
-            kind: message.kind,
-            target: &shown,
-            text: &message.text,
-            tags: &message.tags,
-        };
-        let to_self = matches!(target, Target::User { user } if Some(*user) == event.actor);
-        let skip = if to_self { None } else { sender };
-        let sent = self.broadcast(shard, event, &receivers, skip, &body);
-        self.counters.deliveries += sent;
+        let body = Body::message(message, &prefix, &shown);
+        self.counters.deliveries += self.broadcast(shard, event, &receivers, sender, &body);
+        self.confirm_message(shard, event, sender, requester, &body);
+    }
+
+    /// Sends the echo of a message, and the recipient's away message, to the connection of its sender.
+    pub(super) fn confirm_message(
+        &mut self,
+        shard: ShardId,
+        event: &Event,
+        sender: Option<ConnectionId>,
+        requester: Option<&Requester>,
+        echo: &Body<'_>,
+    ) {
+        let EventKind::Message { message, .. } = &event.kind else { return };
         // Echo even if the session has since moved to another connection. That connection has already
         // received the events that it missed.
         if let Some(id) = sender.filter(|id| self.connections.get(*id).gets_echo(message.kind)) {
@@ -161,7 +141,7 @@ impl Worker {
                 shard,
                 event,
                 ReplyTarget::for_recipient(id, requester.map(Requester::reply_target)),
-                &body,
+                echo,
                 id_tag,
             );
         }
@@ -169,56 +149,13 @@ impl Worker {
         self.counters.committed_messages += 1;
         self.log_burst(event);
         let PendingKind::Message { away, .. } = &pending.kind else { return };
-        if let (Some(away), MessageKind::Privmsg) = (away, message.kind) {
+        if let (Some(away), Body::Message { kind: MessageKind::Privmsg, target, .. }) = (away, echo) {
             self.reply_to(requester.reply_target()).send_numeric_with_text(
                 numeric::RPL_AWAY,
-                &[&shown],
+                &[target],
                 away,
             );
         }
-    }
-
-    fn receivers_of(
-        &self,
-        target: &Target,
-        actor: Option<UserId>,
-        sender: Option<ConnectionId>,
-    ) -> SmallVec<[ConnectionId; 8]> {
-        match *target {
-            Target::Channel { channel, min_rank } => {
-                let mut members = SmallVec::from_slice(self.connections.of_channel(channel));
-                if let Some(rank) = min_rank {
-                    members.retain(|id| self.has_rank(*id, channel, rank));
-                }
-                members
-            }
-            Target::User { user } => {
-                let mut receivers = SmallVec::from_slice(self.connections.of_user(user));
-                if let Some(actor) = actor.filter(|actor| *actor != user) {
-                    // The sender's other sessions see the message too.
-                    let own = self.connections.of_user(actor).iter().copied();
-                    receivers.extend(own.filter(|id| Some(*id) != sender));
-                }
-                receivers
-            }
-        }
-    }
-
-    /// Returns all connections of the sender and recipient accounts of the direct message in `event`.
-    ///
-    /// Used to deliver a redaction, since any of these clients may have read the original message from
-    /// history.
-    fn direct_message_readers(&self, event: &Event) -> Vec<ConnectionId> {
-        let EventKind::Message { target: Target::User { .. }, message, .. } = &event.kind else {
-            return Vec::new();
-        };
-        let recipient = message.attribution.as_ref().and_then(|found| found.recipient).map(PersonId::Account);
-        let users = event
-            .author()
-            .into_iter()
-            .chain(recipient)
-            .flat_map(|person| self.replicas.users_of_person(person));
-        users.flat_map(|user| self.connections.of_user(user)).copied().collect()
     }
 
     fn has_rank(&self, id: ConnectionId, channel: ChannelId, rank: MemberRank) -> bool {

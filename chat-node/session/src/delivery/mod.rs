@@ -2,14 +2,19 @@
 //!
 //! - `sessions.rs`, `users.rs` and `accounts.rs` handle events of the directory shard.
 //! - `channels.rs` and `erasures.rs` handle events of channel shards.
+//! - `direct_messages.rs` and `invitations.rs` deliver to all users of an account, and `addressees.rs`
+//!   resolves the nick or account name that the sender used.
 //! - `audience.rs` selects the recipients of presence updates.
 //! - `fan_out.rs` sends one line to many connections.
 
 mod accounts;
+pub(crate) mod addressees;
 pub(crate) mod audience;
 mod channels;
+pub(crate) mod direct_messages;
 mod erasures;
 pub(crate) mod fan_out;
+pub(crate) mod invitations;
 mod sessions;
 mod users;
 
@@ -168,11 +173,11 @@ impl Worker {
             EventKind::Closing { prefix, .. } if !is_mailbox_prefix(prefix) => {
                 self.notify_monitors(nick_of(prefix));
             }
-            EventKind::NickChanged { prefix, nick, .. } => {
+            EventKind::NickChanged { prefix, nick, .. }
+                if !casemap::eq_ignore_case(nick_of(prefix), nick) =>
+            {
                 self.notify_monitors(nick_of(prefix));
-                if !casemap::eq_ignore_case(nick_of(prefix), nick) {
-                    self.notify_monitors(nick);
-                }
+                self.notify_monitors(nick);
             }
             _ => {}
         }
@@ -212,10 +217,10 @@ impl Worker {
             | EventKind::RealNameChanged { .. }
             | EventKind::UserModesChanged { .. }
             | EventKind::ServerOperatorChanged { .. }
-            | EventKind::Noted
-            | EventKind::ReadMarked { .. } => {
+            | EventKind::Noted => {
                 self.handle_user_event(shard, proposal, event, requester.map(Requester::reply_target));
             }
+            EventKind::ReadMarked { user, target } => self.broadcast_read_marker(*user, target, requester),
             EventKind::AccountChanged { .. }
             | EventKind::AccountRegistered { .. }
             | EventKind::AccountDeleted { .. }

@@ -1,4 +1,4 @@
-//! Handles directory shard events about a user: nick, away status, real name, modes and read markers.
+//! Handles directory shard events about a user: nick, away status, real name and modes.
 
 use std::sync::Arc;
 
@@ -61,7 +61,6 @@ impl Worker {
                     self.send_user_modes(requester, if *is_operator { "+o" } else { "-o" });
                 }
             }
-            EventKind::ReadMarked { user, target } => self.broadcast_read_marker(*user, target, requester),
             _ => {}
         }
     }

@@ -15,7 +15,7 @@ use chat_protocol::{
     multiline::is_multiline,
 };
 use chat_state::{
-    command::{ChannelFlag, ListKind, MemberRank, MessageKind, ModeChange},
+    command::{ChannelFlag, ListKind, MemberRank, Message, MessageKind, ModeChange},
     event::{Event, EventKind},
     ids::{Lineage, Position, ShardId},
 };
@@ -72,6 +72,22 @@ impl TagContext<'_> {
             line = line.tag("time", &UnixMillis(self.meta.time_ms).to_string());
         }
         if self.variant.has_account_tag() { line.tag_if_some("account", self.meta.account) } else { line }
+    }
+
+    /// Returns the tag of the batch that encloses the event's lines, if there is one.
+    fn enclosing_batch(&self) -> Option<&LabelTag> {
+        self.recipient.tag.filter(|tag| tag.key == "batch")
+    }
+
+    /// Starts a further line of an event. Only the first line has the `label` and the `msgid`.
+    fn begin_later_line<'o>(&self, client_tags: &str, out: &'o mut Vec<u8>) -> LineWriter<'o> {
+        let line = self.begin_with_common_tags(self.enclosing_batch(), out);
+        if !self.variant.has_message_tags() {
+            return line;
+        }
+        line.tag_if_some("bot", self.meta.is_bot.then_some(""))
+            .tag_if_some(CONVERSATION_TAG, self.recipient.conversation)
+            .client_tags(client_tags)
     }
 
     /// Starts the first line of an event, with all message tags that the recipient supports.
@@ -259,6 +275,10 @@ fn finish_line(line: chat_protocol::write::BodyWriter<'_>, text: Option<&str>) {
 }
 
 impl<'a> Body<'a> {
+    pub(crate) fn message(message: &'a Message, prefix: &'a str, target: &'a str) -> Self {
+        Self::Message { prefix, kind: message.kind, target, text: &message.text, tags: &message.tags }
+    }
+
     /// Replaces the line's source prefix. Used when the sender's prefix has changed since the event.
     pub(crate) fn with_source(mut self, source: &'a str) -> Self {
         let (Self::Join { prefix, .. }
@@ -319,13 +339,7 @@ pub(crate) fn historical_body<'a>(event: &'a Event, target_nick: &'a str) -> Opt
         EventKind::Invited { name, prefix, target_nick, .. } => {
             Body::Invite { prefix, nick: target_nick, name }
         }
-        EventKind::Message { message, .. } => Body::Message {
-            prefix: &message.prefix,
-            kind: message.kind,
-            target: target_nick,
-            text: &message.text,
-            tags: &message.tags,
-        },
+        EventKind::Message { message, .. } => Body::message(message, &message.prefix, target_nick),
         EventKind::NickChanged { prefix, nick, .. } => Body::Nick { prefix, nick },
         EventKind::AwayChanged { prefix, message, .. } => Body::Away { prefix, message: message.as_deref() },
         EventKind::RealNameChanged { prefix, real_name, .. } => Body::SetName { prefix, real_name },

@@ -2,7 +2,7 @@
 
 use chat_protocol::{
     Capability, LineWriter,
-    multiline::{CONCAT_TAG, Piece, split_pieces},
+    multiline::{CONCAT_TAG, MAX_BYTES, Piece, split_pieces},
     wire_sizes::MAX_BODY_TEXT_BYTES,
 };
 
@@ -18,32 +18,42 @@ pub(super) fn write(
     // ":" prefix " " verb " " target " :"
     let pieces =
         split_pieces(text, MAX_BODY_TEXT_BYTES.saturating_sub(prefix.len() + verb.len() + target.len() + 5));
-    // A `label` tag goes on the first line only, so only a `batch` tag is carried over.
-    let (source, outer) = (prefix, context.recipient.tag.filter(|tag| tag.key == "batch"));
     if !context.variant.has_multiline() {
+        let repeated_tags = repeatable_tags(tags, text);
         for (nth, piece) in pieces.filter(|piece| !piece.text.is_empty()).enumerate() {
             let line = if nth == 0 {
                 context.begin_first_line(tags, out)
             } else {
-                context.begin_with_common_tags(outer, out)
+                context.begin_later_line(&repeated_tags, out)
             };
-            let line = if nth > 0 && context.meta.is_bot && context.variant.has_message_tags() {
-                line.tag("bot", "")
-            } else {
-                line
-            };
-            line.command(source, verb).param(target).trailing(piece.text);
+            line.command(prefix, verb).param(target).trailing(piece.text);
         }
         return;
     }
     let batch = format!("m{}-{}", context.meta.msgid.stream.shard, context.meta.msgid.position);
     let opening = [&*format!("+{batch}"), Capability::Multiline.name(), target];
-    context.begin_first_line(tags, out).command(source, "BATCH").params(opening).finish();
+    context.begin_first_line(tags, out).command(prefix, "BATCH").params(opening).finish();
     for Piece { text, continues_line } in pieces {
         let line =
             LineWriter::begin(out).tag("batch", &batch).tag_if_some(CONCAT_TAG, continues_line.then_some(""));
-        line.command(source, verb).param(target).trailing(text);
+        line.command(prefix, verb).param(target).trailing(text);
     }
-    let line = LineWriter::begin(out).tag_if_some("batch", outer.map(|tag| &*tag.value));
-    line.command(source, "BATCH").param(&format!("-{batch}")).finish();
+    let line = LineWriter::begin(out).tag_if_some("batch", context.enclosing_batch().map(|tag| &*tag.value));
+    line.command(prefix, "BATCH").param(&format!("-{batch}")).finish();
+}
+
+/// Returns the client-only tags to repeat on each separate line of `text`.
+///
+/// The copies are limited to about the maximum size of a text, so that one message cannot overflow the
+/// recipients' send queues. Earlier tags have priority, because the server puts its own first.
+fn repeatable_tags(tags: &str, text: &str) -> String {
+    let mut remaining_bytes = MAX_BYTES / split_pieces(text, MAX_BODY_TEXT_BYTES).count();
+    let mut repeated = Vec::new();
+    for tag in tags.split(';') {
+        if tag.len() < remaining_bytes {
+            remaining_bytes -= tag.len() + 1;
+            repeated.push(tag);
+        }
+    }
+    repeated.join(";")
 }

@@ -14,16 +14,20 @@ pub(crate) struct Redaction<'a> {
     /// Whether the message was deleted by its own author.
     pub(crate) is_by_author: bool,
     pub(crate) is_reaction: bool,
+    /// Whether clients without `draft/multiline` received the message as several lines. This value is stored
+    /// only if it is set, and older nodes ignore it.
+    pub(crate) has_several_lines: bool,
 }
 
 impl<'a> Redaction<'a> {
     pub(crate) fn encode(self) -> String {
         format!(
-            "{} {} {} {}",
+            "{} {} {} {}{}",
             self.msgid,
             self.age_seconds,
             u8::from(self.is_by_author),
-            u8::from(self.is_reaction)
+            u8::from(self.is_reaction),
+            if self.has_several_lines { " 1" } else { "" }
         )
     }
 
@@ -31,7 +35,13 @@ impl<'a> Redaction<'a> {
         let mut fields = stored.split(' ');
         let mut next = || fields.next().unwrap_or_default();
         let (msgid, age_seconds) = (next(), next().parse().unwrap_or(0));
-        Self { msgid, age_seconds, is_by_author: next() == "1", is_reaction: next() == "1" }
+        Self {
+            msgid,
+            age_seconds,
+            is_by_author: next() == "1",
+            is_reaction: next() == "1",
+            has_several_lines: next() == "1",
+        }
     }
 
     pub(super) fn write(
@@ -41,15 +51,22 @@ impl<'a> Redaction<'a> {
         reason: &str,
         out: &mut Vec<u8>,
     ) {
-        let (line, source) = (context.begin_first_line("", out), prefix);
+        let mut line = context.begin_first_line("", out);
+        let mut extent = "";
         if context.variant.has_redaction() {
-            let line = line.command(source, "REDACT").param(target).param(self.msgid);
-            return finish_line(line, Some(reason).filter(|reason| !reason.is_empty()));
+            let redact = line.command(prefix, "REDACT").param(target).param(self.msgid);
+            finish_line(redact, Some(reason).filter(|reason| !reason.is_empty()));
+            if !self.has_several_lines || context.variant.has_multiline() {
+                return;
+            }
+            // The specification allows a msgid only on the first line, so REDACT cannot remove the others.
+            line = context.begin_later_line("", out);
+            extent = "all lines of ";
         }
         let whose = if self.is_by_author { "their own" } else { "another person's" };
         let colon = if reason.is_empty() { "" } else { ": " };
-        let text = format!("(deleted {whose} message from {} ago{colon}{reason})", self.format_age());
-        line.command(source, "NOTICE").param(target).trailing(&text);
+        let text = format!("(deleted {extent}{whose} message from {} ago{colon}{reason})", self.format_age());
+        line.command(prefix, "NOTICE").param(target).trailing(&text);
     }
 
     fn format_age(self) -> String {

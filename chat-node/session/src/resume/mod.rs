@@ -1,6 +1,7 @@
 //! Session resumption: attaches a session to a new connection, and replays everything that the client missed
 //! exactly once.
 //!
+//! - `missed_events.rs` sends the replayed events.
 //! - `gaps.rs` reports events that can no longer be replayed.
 //! - `consistent_cut.rs` finds a common recovery point for shard logs that have lost their latest entries.
 //! - `relocation.rs` moves clients to other nodes, and `relocation_state.rs` holds its queue and rate
@@ -8,18 +9,17 @@
 
 pub(crate) mod consistent_cut;
 pub(crate) mod gaps;
+mod missed_events;
 mod relocation;
 mod relocation_state;
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
-use chat_protocol::name::nick_of;
 use chat_protocol::{Capability, LineWriter};
 use chat_state::{
-    command::{Command, DirectoryCommand, Target},
+    command::{Command, DirectoryCommand},
     directory::Directory,
-    event::{Event, EventKind},
-    ids::{ChannelId, Generation, SessionId, ShardId, UserId},
+    ids::{Generation, SessionId, ShardId, UserId},
     nick_history::NickHistory,
     replay::{ReplayedEvent, replay},
 };
@@ -27,8 +27,9 @@ use chat_state::{
 use crate::{
     close::CloseReason,
     connection::{Phase, pending_commands::TokenConfirmation},
-    lines::{Body, RecipientTags, historical_body, labeled_response::LabelTag, statusmsg_prefix},
-    resume::{gaps::may_have_missed_own_rename, relocation_state::Relocation},
+    resume::{
+        gaps::may_have_missed_own_rename, missed_events::earliest_nick_position, relocation_state::Relocation,
+    },
     types::{ConnectionId, Identity, Now},
     worker::Worker,
 };
@@ -40,9 +41,6 @@ const CATCH_UP_TIMEOUT_MS: u64 = 10_000;
 /// Maximum expected clock skew between the timestamps of two shards, whose leaders may run on different
 /// hosts.
 const MAX_CLOCK_SKEW_MS: u64 = 30_000;
-
-/// Reference tag of the batch that contains the replayed events.
-const REPLAY_BATCH_TAG: &str = "resume";
 
 /// Per-worker state for resuming sessions and for moving clients to other nodes.
 #[derive(Default)]
@@ -236,6 +234,9 @@ impl Worker {
         missed
             .events
             .retain(|missed| seen.contains_key(&missed.shard) || self.may_postdate_session(identity, missed));
+        missed
+            .events
+            .retain(|missed| !self.replicas.is_redundant_invitation(identity.user, &missed.event, &seen));
         self.counters.resume_events_read += missed.events_read as u64;
         self.replicas.add_diverged_gaps(identity.user, &seen, &lost, &mut missed.gaps);
         let mut to_resync = self.send_gaps(id, identity.user, &missed.gaps);
@@ -246,7 +247,7 @@ impl Worker {
             self.replicas.add_all_channels(identity.user, &mut to_resync);
         }
         self.send_replay_batch_marker(id, true);
-        let starts_at = missed.events.iter().map(|replayed| replayed.directory_at).min();
+        let starts_at = missed.events.iter().map(earliest_nick_position).min();
         let nick_history = NickHistory::since(
             self.replicas.directory(),
             starts_at.unwrap_or_else(|| self.replicas.directory().position()),
@@ -268,9 +269,8 @@ impl Worker {
             self.resync_channel(id, identity, &channel);
         }
         if self.connections.get(id).has(Capability::ReadMarker) {
-            for channel in self.replicas.joined_channels(identity.user) {
-                self.for_connection(id).send_read_marker(identity.user, &channel.name);
-            }
+            let directory_seen = seen.get(&ShardId::DIRECTORY).copied().unwrap_or_default();
+            self.for_connection(id).send_missed_read_markers(identity.user, directory_seen);
         }
         self.for_connection(id).send_preferences();
         // The PING is the last line of the resume: a client that answers it has received
@@ -298,127 +298,6 @@ impl Worker {
         };
         follows || event.time_ms >= opened_at_ms.saturating_sub(MAX_CLOCK_SKEW_MS)
     }
-
-    fn send_replay_batch_marker(&mut self, id: ConnectionId, open: bool) {
-        self.for_connection(id).reply(|server, out| {
-            let line = LineWriter::begin(out).command(server, "BATCH");
-            if open {
-                line.param(&format!("+{REPLAY_BATCH_TAG}")).param(Capability::Resume.name()).finish();
-            } else {
-                line.param(&format!("-{REPLAY_BATCH_TAG}")).finish();
-            }
-        });
-    }
-
-    fn replay_event(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        replayed: &ReplayedEvent,
-        nick_history: &NickHistory,
-    ) {
-        let ReplayedEvent { shard, event, directory_at } = replayed;
-        let shard = *shard;
-        if !self.should_replay_to(id, identity, event) {
-            return;
-        }
-        let target = match &event.kind {
-            EventKind::Message { target: Target::Channel { min_rank, .. }, name, .. } => {
-                format!("{}{name}", statusmsg_prefix(*min_rank))
-            }
-            EventKind::Message { message, .. } => message.to_nick.clone(),
-            _ => String::new(),
-        };
-        if let EventKind::Settings { topics, .. } = &event.kind {
-            self.replay_topics(id, identity, shard, event, topics);
-            return;
-        }
-        let Some(mut body) = historical_body(event, &target) else { return };
-        body = body.with_seen_msgid(self.replicas.directory_cursor(event, *directory_at));
-        let prefix_at_event = |user| nick_history.prefix(self.replicas.directory(), user, *directory_at);
-        let (actor, recipient) = match shard {
-            ShardId::DIRECTORY => (None, None),
-            _ => (event.actor.and_then(prefix_at_event), recipient(&event.kind).and_then(prefix_at_event)),
-        };
-        if let Some(prefix) = &actor {
-            body = body.with_source(prefix);
-        }
-        if let Some(prefix) = &recipient {
-            body = body.with_target_nick(nick_of(prefix));
-        }
-        let own_message = match &event.kind {
-            EventKind::Message { session, message, .. } if *session == identity.session => message.id,
-            _ => None,
-        };
-        let own_message = own_message.filter(|_| self.connections.get(id).has(Capability::MessageId));
-        self.send_replayed(id, shard, event, &body, own_message);
-    }
-
-    /// Returns whether a missed event should be replayed to a resuming client. This depends on the client's
-    /// capabilities, and on how the event involves its user.
-    fn should_replay_to(&self, id: ConnectionId, identity: Identity, event: &Event) -> bool {
-        let connection = self.connections.get(id);
-        match &event.kind {
-            EventKind::Invited { target, .. } => {
-                *target == identity.user || connection.has(Capability::InviteNotify)
-            }
-            EventKind::Message { target, session, message, .. } => {
-                let to_self = *target == Target::User { user: identity.user };
-                *session != identity.session || to_self || connection.gets_echo(message.kind)
-            }
-            _ => true,
-        }
-    }
-
-    /// Replays the topic changes caused by an update of the room's settings, for the channels that the user
-    /// is in.
-    fn replay_topics(
-        &mut self,
-        id: ConnectionId,
-        identity: Identity,
-        shard: ShardId,
-        event: &Event,
-        topics: &[(ChannelId, String)],
-    ) {
-        let server = self.config.server_name.clone();
-        for (channel, topic) in topics {
-            let Some(channel) = self.replicas.shard(shard).channel(*channel) else { continue };
-            if channel.member(identity.user).is_some() {
-                let name = Arc::clone(&channel.name);
-                self.send_replayed(
-                    id,
-                    shard,
-                    event,
-                    &Body::Topic { prefix: &server, name: &name, topic },
-                    None,
-                );
-            }
-        }
-    }
-
-    fn send_replayed(
-        &mut self,
-        id: ConnectionId,
-        shard: ShardId,
-        event: &Event,
-        body: &Body<'_>,
-        own_message: Option<u64>,
-    ) {
-        let meta = self.replicas.event_meta(shard, event);
-        let connection = self.connections.get(id);
-        if body.required_capability().is_some_and(|capability| !connection.has(capability)) {
-            return;
-        }
-        let tag = LabelTag { key: "batch", value: REPLAY_BATCH_TAG.to_owned() };
-        let mut line = Vec::new();
-        body.write(
-            meta,
-            connection.line_format,
-            RecipientTags { tag: Some(&tag), id: own_message, conversation: None },
-            &mut line,
-        );
-        self.send(id, &line);
-    }
 }
 
 #[cfg(feature = "mutations")]
@@ -429,15 +308,6 @@ fn off_by_one(
         seen.values_mut().for_each(|position| position.0 += 1);
     }
     seen
-}
-
-/// Returns the user that a kick, invite or direct message is addressed to. Returns `None` for other events.
-fn recipient(kind: &EventKind) -> Option<UserId> {
-    match kind {
-        EventKind::Kicked { target, .. } | EventKind::Invited { target, .. } => Some(*target),
-        EventKind::Message { target: Target::User { user }, .. } => Some(*user),
-        _ => None,
-    }
 }
 
 impl Worker {

@@ -370,6 +370,7 @@ impl Worker {
         self.reply_to(requester.reply_target()).send_channels_of_account();
         self.for_connection(id).send_initial_preferences();
         if let Some(Identity { user, .. }) = self.connections.get(id).identity() {
+            self.for_connection(id).send_read_markers_of_account(user);
             for channel in self.replicas.joined_channels(user) {
                 self.grant_entitled_rank(user, &channel);
             }

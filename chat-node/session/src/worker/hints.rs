@@ -59,7 +59,7 @@ impl Replicas {
     /// Adds the chat nodes of `user`, and of all other users signed in to the same account, to `hint` (the
     /// set of nodes to wake). Returns `None` if there are too many users.
     ///
-    /// The other users are included because they can request the account's direct messages and read markers.
+    /// The other users are included because they receive the account's direct messages and read markers.
     fn add_account_nodes(&self, user: UserId, hint: &mut Hint) -> Option<()> {
         if let Some(account) = self.directory().account_of(user) {
             self.add_user_nodes(self.directory().users_of_account(&account.name).into_iter(), hint)?;

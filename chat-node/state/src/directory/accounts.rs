@@ -361,6 +361,11 @@ impl Directory {
         self.accounts.accounts.get(self.accounts.account_name_of(user)?).map(|account| &**account)
     }
 
+    /// Returns the position of the user's latest sign-in, or `None` for a guest.
+    pub(crate) fn sign_in_position(&self, user: UserId) -> Option<Position> {
+        self.accounts.signed_in.get(&user).map(|signed_in| signed_in.at)
+    }
+
     /// Returns whether the user signed in after the account's last password change.
     ///
     /// This detects clients that signed in with an old password and are still connected.

@@ -1,7 +1,12 @@
 //! Account behavior of a simulated client. The client registers its own account, signs in to it, and tries to
 //! take the nicks of other accounts.
 
-use chat_state::{command::Target, event::EventKind, ids::Position, ids::ShardId};
+use chat_state::{
+    command::Target,
+    event::{Event, EventKind},
+    ids::{Position, ShardId},
+    replay_buffer::accounts_of,
+};
 
 use super::{Batch, Client, Phase, line::Line};
 use crate::{
@@ -13,6 +18,15 @@ use crate::{
 /// Returns the name of the account that belongs to the client with the given number.
 fn account_name(client_number: usize) -> String {
     format!("account{client_number}")
+}
+
+/// Returns the events that may have produced the message `line`. Without a msgid, there can be several.
+fn stored_copies<'a>(line: &Line, reference: &'a ReferenceReplica) -> impl Iterator<Item = &'a Event> {
+    let shard = line.msgid().map(|msgid| ShardId(msgid.shard));
+    let copies = reference.find_message(line.last_param()).iter();
+    copies
+        .filter(move |(stored_in, _)| shard.is_none_or(|shard| shard == *stored_in))
+        .filter_map(|(shard, at)| reference.event(*shard, *at).map(|event| &**event))
 }
 
 impl Client {
@@ -68,13 +82,30 @@ impl Client {
     /// rather than to its current nick.
     ///
     /// Such a message shows the sender's nick at the time of sending, which may be out of date.
-    pub(super) fn is_queued_direct_message(&self, line: &Line) -> bool {
+    pub(super) fn is_queued_direct_message(&self, line: &Line, reference: &ReferenceReplica) -> bool {
         let is_to = |nick: &str| line.param(0).eq_ignore_ascii_case(nick);
         let is_own = line.source_user().is_some_and(|(nick, _)| nick == self.view.nick);
+        let is_to_regular_user = |event: &Event| matches!(event.kind, EventKind::Message { target: Target::User { user }, .. } if !reference.is_mailbox(user));
         self.phase != Phase::Resuming
             && !is_own
             && is_to(&account_name(self.number))
             && !is_to(&self.view.nick)
+            && !stored_copies(line, reference).any(is_to_regular_user)
+    }
+
+    /// Returns whether `line` is a direct message from or to another user of the client's account, such as the
+    /// user of an earlier session that has not expired yet.
+    pub(super) fn is_shared_direct_message(&self, line: &Line, reference: &ReferenceReplica) -> bool {
+        let Some(account) = reference.directory.account_number(&account_name(self.number)) else {
+            return false;
+        };
+        let own = self.sessions.last().and_then(|session| reference.user(&session.username));
+        stored_copies(line, reference).any(|event| {
+            let EventKind::Message { target: Target::User { user }, message, .. } = &event.kind else {
+                return false;
+            };
+            event.actor != own && Some(*user) != own && accounts_of(message).any(|party| party == account)
+        })
     }
 
     /// Checks that a `CHATHISTORY` batch of direct messages contains only messages between this client and

@@ -229,6 +229,9 @@ impl Run {
             let got: BTreeSet<_> = inbox.iter().filter_map(Received::message).collect();
             let details = |number| format!("message {number}: {device:?} got{}", quote(&inbox));
             for number in &got {
+                let copies = inbox.iter().filter(|line| line.message() == Some(*number)).count();
+                let is_once = copies == 1 || self.model.may_arrive_twice(*number);
+                require(is_once, "a message arrives once", || details(*number))?;
                 let is_replayed = has_resumed && self.model.is_erased(*number);
                 require(!is_replayed, "a resume replays no erased text", || details(*number))?;
                 let is_allowed = self.model.is_erased(*number) || self.model.may_be_sent(*device, *number);

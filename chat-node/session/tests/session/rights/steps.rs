@@ -101,8 +101,7 @@ pub(crate) enum Form {
     Line,
     Multiline,
     Reaction,
-    /// A message that the server generates on a user's behalf, for a redaction or an invitation of an offline
-    /// account.
+    /// A message that the server generates on a user's behalf, for a redaction or an invitation of an account.
     Generated,
 }
 

@@ -35,6 +35,9 @@ impl Model {
     /// Its clients stay connected as the guests that they were before signing in. Its messages are kept.
     pub(super) fn drop_account(&mut self, account: User) {
         self.accounts.remove(&account);
+        for presence in self.presences_of(account).collect::<Vec<_>>() {
+            self.forget_shared_deliveries(presence);
+        }
         for (number, presence) in self.presences.iter_mut().filter(|(_, presence)| presence.user == account) {
             // A resume may repeat what the client could read until now.
             for message in self.messages.iter_mut().filter(|message| message.other_than(account).is_some()) {

@@ -77,7 +77,7 @@ impl Model {
         Some(())
     }
 
-    /// Invites a user to the channel. An offline account receives a direct message.
+    /// Invites a user to the channel. An account's invitation is also stored as a direct message.
     ///
     /// Only an invitation by a half-operator or higher rank grants a permission.
     fn invite(
@@ -87,17 +87,18 @@ impl Model {
         invitation: Invitation,
         rank: Option<Rank>,
     ) -> Option<()> {
-        let (nick, holder) = (invitation.nick, self.holder_of(invitation.nick));
+        let (nick, holder) = (invitation.nick, self.addressee(invitation.nick));
         let user = holder.map(|holder| self.presences[&holder].user).or(self.account_named(nick))?;
         let is_member = holder.is_some_and(|holder| self.channels[name].members.contains_key(&holder));
         if is_member || !self.may_write_to(presence, user, holder)? {
             return Some(());
         }
-        let clients = self.devices(|session| Some(session.presence) == holder && session.is_connected);
-        if clients.is_empty() && self.accounts.contains_key(&user) {
+        if self.accounts.contains_key(&user) {
             let to = Side { user, nick, original: user };
             self.messages.push(Message::between(self.side(presence), Some(to)));
         }
+        let nick = holder.map_or(nick, |holder| self.presences[&holder].nick);
+        let invitation = Invitation { nick, ..invitation };
         self.channel(name).invitations.extend((rank >= Some(Rank::HalfOp)).then_some((user, invitation)));
         Some(())
     }

@@ -52,13 +52,26 @@ impl Model {
 
     /// Returns whether `sender` may message `recipient`, or `None` if that is unspecified.
     ///
-    /// `present` is the recipient's presence that holds the addressed nick, if any.
+    /// `present` is the addressed presence of the recipient, if any. The preferences that another presence has
+    /// kept from before its sign-in apply too.
     pub(super) fn may_write_to(
         &self,
         sender: PresenceId,
         recipient: User,
         present: Option<PresenceId>,
     ) -> Option<bool> {
+        let preferences = |presence| self.preferences_of(recipient, Some(self.presences[&presence].guest));
+        let mut is_allowed = self.is_accepted(sender, recipient, present)?;
+        for other in self.presences_of(recipient) {
+            if Some(preferences(other)) != present.map(preferences) {
+                is_allowed &= self.is_accepted(sender, recipient, Some(other))?;
+            }
+        }
+        Some(is_allowed)
+    }
+
+    /// Returns whether the preferences of one presence of `recipient` let `sender` write to it.
+    fn is_accepted(&self, sender: PresenceId, recipient: User, present: Option<PresenceId>) -> Option<bool> {
         let (from, guest) =
             (self.presences[&sender], present.map(|presence| self.presences[&presence].guest));
         let (preferences, account) = (self.preferences_of(recipient, guest), self.account_name(from.user));

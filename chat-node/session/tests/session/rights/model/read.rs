@@ -19,7 +19,7 @@ pub(super) struct Message {
     pub(super) from: Side,
     pub(super) to: Option<Side>,
     pub(super) delivered_to: BTreeSet<PresenceId>,
-    /// For a direct message, the presence that held the nick to which it was addressed.
+    /// For a direct message, the presence to which it was addressed.
     pub(super) addressed: Option<PresenceId>,
     pub(super) form: Form,
     /// Whether the message was erased together with its author's account.
@@ -182,6 +182,12 @@ impl Model {
             || message.other_than(self.presence_of(device).user).is_some()
     }
 
+    /// Returns whether the author wrote to itself, and may therefore receive both the message and its echo.
+    pub(crate) fn may_arrive_twice(&self, number: MessageNumber) -> bool {
+        let message = &self.messages[number];
+        message.to.is_some_and(|to| to.original == message.from.original)
+    }
+
     pub(crate) fn is_erased(&self, number: MessageNumber) -> bool {
         self.messages[number].is_erased || self.messages[number].is_redacted
     }
@@ -209,9 +215,9 @@ impl Model {
                 conversation = Some(Conversation::Channel(target));
             }
         } else {
-            let holder = self.holder_of(target);
+            let holder = self.addressee(target);
             let to = match holder {
-                Some(holder) => self.side(holder),
+                Some(holder) => Side { nick: target, ..self.side(holder) },
                 None => {
                     let user = self.account_named(target)?;
                     Side { user, nick: target, original: user }
@@ -224,7 +230,10 @@ impl Model {
             }
         }
         for session in self.sessions.values_mut() {
-            session.due.extend(message.delivered_to.contains(&session.presence).then_some(number));
+            let user = self.presences[&session.presence].user;
+            let is_participant = !self.awaits_upgrade && message.other_than(user).is_some();
+            let is_due = is_participant || message.delivered_to.contains(&session.presence);
+            session.due.extend(is_due.then_some(number));
         }
         self.messages.push(message);
         Some(Expected::Said(number, form, conversation))

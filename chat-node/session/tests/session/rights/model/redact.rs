@@ -26,8 +26,8 @@ impl Model {
         }
         let to = original.to.map(|Side { user, .. }| {
             let nicks = self.nicks_of(user);
-            let nick =
-                if nicks.contains(&target) { target } else { nicks.first().copied().unwrap_or(target) };
+            let is_own_name = nicks.contains(&target) || self.account_name(user) == Some(target);
+            let nick = if is_own_name { target } else { nicks.first().copied().unwrap_or(target) };
             Side { user, nick, original: user }
         });
         // The clients of a deleted account stay as guests, and still show the message.

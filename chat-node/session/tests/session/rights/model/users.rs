@@ -19,6 +19,25 @@ impl Model {
         self.presences.iter().find(|(_, presence)| presence.nick == nick).map(|(number, _)| *number)
     }
 
+    /// Returns the presences of `user`, oldest first.
+    pub(super) fn presences_of(&self, user: User) -> impl Iterator<Item = PresenceId> {
+        self.presences.iter().filter(move |(_, presence)| presence.user == user).map(|(id, _)| *id)
+    }
+
+    /// Returns the holder of the nick `name`, or else the oldest presence of the account with that name.
+    pub(super) fn addressee(&self, name: &str) -> Option<PresenceId> {
+        let account = self.account_named(name).filter(|_| !self.awaits_upgrade);
+        self.holder_of(name).or_else(|| self.presences_of(account?).next())
+    }
+
+    /// Stops expecting the replay of messages that `presence` receives only through its account. A resume
+    /// covers such messages from the latest sign-in on, and only while the account exists.
+    pub(super) fn forget_shared_deliveries(&mut self, presence: PresenceId) {
+        for session in self.sessions.values_mut().filter(|session| session.presence == presence) {
+            session.due.retain(|number| self.messages[*number].delivered_to.contains(&presence));
+        }
+    }
+
     pub(crate) fn presence_of(&self, device: Device) -> Presence {
         self.presences[&self.sessions[&device].presence]
     }
@@ -107,6 +126,7 @@ impl Model {
         } else if user != account {
             return Some(Expected::NotSignedIn);
         }
+        self.forget_shared_deliveries(presence);
         for channel in self.channels.values_mut() {
             channel.claim_rank(presence, account);
         }
